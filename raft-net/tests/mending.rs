@@ -143,6 +143,20 @@ fn two_replicas_with_a_damaged_header_of_the_last_segment_elect_a_leader() {
     assert_two_recover(net, content);
 }
 
+/// The replica found all entries in the damaged file, so it asked no one and had no timer. Until the group's next entry, it
+/// counted as damaged, and its manager was not ready.
+#[test]
+fn mending_ends_in_an_idle_group() {
+    let (mut net, _) = net();
+    net.kill_twice(2);
+    flip(&segments(&net, 2)[1], 59);
+    net.boot(2);
+    net.open(2);
+    net.connect_all();
+    net.run(Duration::from_secs(1));
+    assert!(!is_damaged(&mut net, 2));
+}
+
 /// The copy of the segment took the last byte of the disk, so the node ended, and again at each start.
 #[test]
 fn mending_waits_for_room_on_the_disk() {

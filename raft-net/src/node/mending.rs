@@ -19,6 +19,8 @@ use crate::node::host::Host;
 
 /// How long to wait for an answer before another member is asked.
 const RETRY: Duration = Duration::from_millis(300);
+/// How often to look whether the new file has replaced the damaged one.
+const REPLACED: Duration = Duration::from_millis(10);
 
 impl Group {
     /// Begins or ends the mending, as the log says.
@@ -54,9 +56,11 @@ impl Group {
     /// Asks a member for missing entries, unless one was asked a moment ago. They go into a copy of their segment, so
     /// without room on the disk, the mending waits.
     pub(crate) fn ask_for_entries(&mut self, host: &mut Host, now: Time, wal: &Wal, has_room: bool) {
-        let Some(mending) = &self.mending else { return };
-        let Some(missing) = wal.missing(self.id).filter(|_| mending.retry_at.is_none_or(|at| at <= now))
-        else {
+        let is_due = |mending: &&Mending| mending.retry_at.is_none_or(|at| at <= now);
+        let Some(mending) = self.mending.as_ref().filter(is_due) else { return };
+        let Some(missing) = wal.missing(self.id) else {
+            // All entries are there, but not durable yet. Nothing else would wake an idle group.
+            self.mending = Some(Mending { retry_at: Some(now.after(REPLACED)), ..*mending });
             return;
         };
         if !self.applier.is_ready() && wal.states(self.id).is_some_and(|states| !states.is_empty()) {
