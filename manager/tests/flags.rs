@@ -140,6 +140,18 @@ fn a_certificate_is_for_a_host_without_a_port() {
     assert!(stderr(&output).contains("invalid value '10.0.0.1:9092'"), "{}", stderr(&output));
 }
 
+/// Such a certificate let one node speak as another.
+#[test]
+fn a_certificate_does_not_get_the_name_of_another_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path().to_str().unwrap();
+    assert!(manager(&["certs", "init", "--dir", dir]).status.success());
+    for host in ["node-2.Flotilla.internal", "*.flotilla.internal"] {
+        let output = manager(&["certs", "node", "1", "--dir", dir, "--host", host]);
+        assert!(stderr(&output).contains(&format!("cannot hold the name '{host}'")), "{output:?}");
+    }
+}
+
 #[test]
 fn log_verify_refuses_a_directory_that_is_none_of_ours() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");

@@ -16,7 +16,7 @@ use rcgen::{
 use time::{Duration, OffsetDateTime};
 
 use crate::address::HostPort;
-use crate::certificates::{AUTHORITY_FILE, node_files, node_name};
+use crate::certificates::{AUTHORITY_FILE, NODES, node_files, node_name};
 
 /// The file with the private key of the authority.
 pub const AUTHORITY_KEY_FILE: &str = "ca.key";
@@ -112,6 +112,11 @@ impl Authority {
         hosts: &[String],
         valid: std::time::Duration,
     ) -> Result<[PathBuf; 2], AuthorityError> {
+        // With the name of another node, or a wildcard for it, this one could pass for that node.
+        let is_of_node = |host: &&String| host.trim_end_matches('.').to_ascii_lowercase().ends_with(NODES);
+        if let Some(host) = hosts.iter().find(is_of_node) {
+            return Err(AuthorityError::Name(host.clone()));
+        }
         let here = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
         let names = [&[node_name(node)][..], &here, hosts].concat();
         self.issue(names, &format!("node-{node}"), node_files(node), valid)

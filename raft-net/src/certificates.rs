@@ -28,7 +28,7 @@ pub const AUTHORITY_FILE: &str = "ca.pem";
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// How the host names of nodes end. The domain `internal` is reserved for private use.
-const NODES: &str = ".flotilla.internal";
+pub(crate) const NODES: &str = ".flotilla.internal";
 
 /// The host name in the certificate of a node.
 pub fn node_name(node: NodeId) -> String {
