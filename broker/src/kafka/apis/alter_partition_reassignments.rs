@@ -13,7 +13,7 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
 use manager::metadata::access::Operation;
 use raft_core::NodeId;
 
-use super::call::{CHANGED_AT_ONCE, Call, CallError, client_timeout};
+use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
 use crate::kafka::answer_budget::Answer;
 use crate::kafka::rights::Need;
 use crate::kafka::wire::{Api, Field, Shape, text};
@@ -42,20 +42,19 @@ pub(super) async fn answer<B: Placement>(mut call: Call<'_, B>) -> Result<Answer
             .with_error_message(Some(text(denied)));
         return call.answer(&response);
     }
-    let (backend, timeout) = (call.backend(), client_timeout(request.timeout_ms));
+    let (backend, patience) = (call.backend(), Patience::new(request.timeout_ms));
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         // The error of each partition repeats the name.
         let end = topic.name.char_indices().map(|(at, _)| at).find(|at| *at >= NAME_BYTES);
         let name = &topic.name[..end.unwrap_or(topic.name.len())];
         let results = gather::each(&topic.partitions, CHANGED_AT_ONCE, |partition| async move {
-            let outcome = match brokers(partition) {
-                Some(brokers) => {
-                    backend.move_partition(name, partition.partition_index, brokers, timeout).await
-                }
-                None => Err(TopicError::Unsupported { feature: "cancelling a move" }),
+            let moved = async {
+                let brokers =
+                    brokers(partition).ok_or(TopicError::Unsupported { feature: "cancelling a move" })?;
+                backend.move_partition(name, partition.partition_index, brokers, patience.for_next()?).await
             };
-            result(partition, outcome)
+            result(partition, moved.await)
         });
         let results = results.await;
         topics.push(ReassignableTopicResponse::default().with_name(topic.name).with_partitions(results));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable};
 use manager::metadata::access::{Access, QuotaKind};
+use tokio::time::Instant;
 
 use crate::kafka::answer_budget::{Answer, Reserved};
 use crate::kafka::edge::Edge;
@@ -13,7 +14,7 @@ use crate::kafka::rights::Rights;
 use crate::kafka::session::Session;
 use crate::kafka::throttle::ClientQuota;
 use crate::kafka::wire::{CheckedBody, EncodeError, Malformed, Reply, Request, Response, encode};
-use crate::service::Security;
+use crate::service::{Security, TopicError};
 
 /// A request to answer.
 #[derive(Debug)]
@@ -139,4 +140,43 @@ pub(super) const ADMIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout in a request, kept between a tenth of a second and five minutes.
 pub(super) fn client_timeout(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::from(timeout_ms.clamp(100, 300_000).unsigned_abs()))
+}
+
+/// The time for a request with many changes, of which [`CHANGED_AT_ONCE`] run at a time.
+#[derive(Clone, Copy)]
+pub(super) struct Patience {
+    begun: Instant,
+    timeout: Duration,
+}
+
+impl Patience {
+    /// A client that does not want to wait still gets all changes that can begin within this time.
+    const AT_LEAST: Duration = Duration::from_secs(5);
+
+    pub(super) fn new(timeout_ms: i32) -> Self {
+        Self { begun: Instant::now(), timeout: client_timeout(timeout_ms) }
+    }
+
+    /// The timeout for a change that begins now. Once the client has given up, none begins.
+    pub(super) fn for_next(self) -> Result<Duration, TopicError> {
+        let has_given_up = self.begun.elapsed() > self.timeout.max(Self::AT_LEAST);
+        if has_given_up { Err(TopicError::Unknown { waited: self.timeout }) } else { Ok(self.timeout) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A request with thousands of topics went on creating or deleting them for minutes after its timeout.
+    #[tokio::test(start_paused = true)]
+    async fn no_change_begins_after_the_client_has_given_up() {
+        let (hasty, patient) = (Patience::new(0), Patience::new(30_000));
+        tokio::time::advance(Patience::AT_LEAST).await;
+        assert!(hasty.for_next().is_ok());
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert!(hasty.for_next().is_err() && patient.for_next().is_ok());
+        tokio::time::advance(Duration::from_secs(25)).await;
+        assert!(patient.for_next().is_err());
+    }
 }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::create_partitions_response::{
 use manager::TopicName;
 use manager::metadata::access::Operation;
 
-use super::call::{CHANGED_AT_ONCE, Call, CallError, client_timeout};
+use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
 use super::repeated::repeated;
 use crate::kafka::answer_budget::Answer;
 use crate::kafka::rights::Need;
@@ -36,10 +36,11 @@ pub(super) async fn answer<B: TopicAdmin>(mut call: Call<'_, B>) -> Result<Answe
     let request: CreatePartitionsRequest = call.decode().await?;
     let repeated = &repeated(request.topics.iter().map(|topic| topic.name.as_str()));
     let (backend, rights, request) = (call.backend(), call.rights(), &request);
+    let patience = Patience::new(request.timeout_ms);
     let results = gather::each(&request.topics, CHANGED_AT_ONCE, |topic| async move {
         let is_repeated = repeated.contains(topic.name.as_str());
         let grown = match rights.topic(Operation::Alter, &topic.name) {
-            Ok(()) => grow(backend, request, topic, is_repeated).await,
+            Ok(()) => grow(backend, request, topic, is_repeated, patience).await,
             Err(denied) => Err(denied.into()),
         };
         result(topic, grown)
@@ -53,6 +54,7 @@ async fn grow<B: TopicAdmin>(
     request: &CreatePartitionsRequest,
     topic: &CreatePartitionsTopic,
     is_repeated: bool,
+    patience: Patience,
 ) -> Result<(), TopicError> {
     if is_repeated {
         return Err(TopicError::Unsupported { feature: "the same topic twice in one request" });
@@ -65,7 +67,7 @@ async fn grow<B: TopicAdmin>(
         .map_err(|_| TopicError::Absent { name: topic.name.to_string() })?;
     let partitions = u32::try_from(topic.count).unwrap_or(0);
     let intent = if request.validate_only { Intent::Validate } else { Intent::Do };
-    backend.grow_topic(name, partitions, intent, client_timeout(request.timeout_ms)).await
+    backend.grow_topic(name, partitions, intent, patience.for_next()?).await
 }
 
 fn result(topic: &CreatePartitionsTopic, outcome: Result<(), TopicError>) -> CreatePartitionsTopicResult {

@@ -14,7 +14,7 @@ use manager::metadata::{Setting, TopicSettings};
 use manager::{TopicId, TopicName};
 use uuid::Uuid;
 
-use super::call::{CHANGED_AT_ONCE, Call, CallError, client_timeout};
+use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
 use super::repeated::repeated;
 use super::settings;
 use crate::kafka::answer_budget::Answer;
@@ -60,10 +60,11 @@ pub(super) async fn answer<B: TopicAdmin>(mut call: Call<'_, B>) -> Result<Answe
     let request: CreateTopicsRequest = call.decode().await?;
     let repeated = &repeated(request.topics.iter().map(|topic| topic.name.as_str()));
     let (backend, rights, request) = (call.backend(), call.rights(), &request);
+    let patience = Patience::new(request.timeout_ms);
     let results = gather::each(&request.topics, CHANGED_AT_ONCE, |topic| async move {
         let is_repeated = repeated.contains(topic.name.as_str());
         let created = match rights.create_topic(&topic.name) {
-            Ok(()) => create(backend, request, topic, is_repeated).await,
+            Ok(()) => create(backend, request, topic, is_repeated, patience).await,
             Err(denied) => Err(TopicError::from(denied).into()),
         };
         result(topic, created)
@@ -77,13 +78,14 @@ async fn create<B: TopicAdmin>(
     request: &CreateTopicsRequest,
     topic: &CreatableTopic,
     is_repeated: bool,
+    patience: Patience,
 ) -> Result<CreatedTopic, Refused> {
     if is_repeated {
         return Err(TopicError::Unsupported { feature: "the same topic twice in one request" }.into());
     }
     let topic = checked(topic)?;
     let intent = if request.validate_only { Intent::Validate } else { Intent::Do };
-    Ok(backend.create_topic(topic, intent, client_timeout(request.timeout_ms)).await?)
+    Ok(backend.create_topic(topic, intent, patience.for_next()?).await?)
 }
 
 fn checked(topic: &CreatableTopic) -> Result<NewTopic, Refused> {

@@ -1,7 +1,6 @@
 //! DeleteTopics: deletes topics by name or by id. Any broker can do it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use kafka_protocol::messages::delete_topics_request::DeleteTopicsRequest;
 use kafka_protocol::messages::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
@@ -10,10 +9,9 @@ use kafka_protocol::protocol::StrBytes;
 use manager::metadata::TopicRef;
 use manager::metadata::access::Operation;
 use manager::{TopicId, TopicName};
-use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::call::{CHANGED_AT_ONCE, Call, CallError, client_timeout};
+use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
 use crate::kafka::answer_budget::Answer;
 use crate::kafka::rights::{Need, Rights};
 use crate::kafka::wire::{Api, Field, Shape, text};
@@ -32,29 +30,23 @@ pub(super) const API: Api = Api {
 };
 const TOPIC: &[Field] = &[Field::new("name", Shape::Text), Field::new("topic id", Shape::Fixed(16))];
 
-/// After the client's timeout, no further deletion begins. But a client that does not want to wait gets this long.
-const BEGUN_WITHIN: Duration = Duration::from_secs(5);
-
 pub(super) async fn answer<B: Catalog + TopicAdmin>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: DeleteTopicsRequest = call.decode().await?;
     let by_name = request.topic_names.into_iter().map(|name| Requested::Name(name.0));
     let by_either = request.topics.into_iter().map(|topic| match topic.name {
-        Some(name) => Requested::Name(name.0),
+        Some(name) if topic.topic_id.is_nil() => Requested::Name(name.0),
+        Some(name) => Requested::Both(name.0, topic.topic_id),
         None => Requested::Id(topic.topic_id),
     });
     let topics: Vec<Requested> = by_name.chain(by_either).collect();
-    let (backend, rights, timeout) = (call.backend(), call.rights(), client_timeout(request.timeout_ms));
+    let (backend, rights, patience) = (call.backend(), call.rights(), Patience::new(request.timeout_ms));
     let version = call.request.version;
-    let begun = Instant::now();
     let results = gather::each(&topics, CHANGED_AT_ONCE, |topic| async move {
-        let outcome = match topic.check(backend, rights).and_then(|()| topic.reference()) {
-            Ok(_) if begun.elapsed() > timeout.max(BEGUN_WITHIN) => {
-                Err(TopicError::Unknown { waited: timeout })
-            }
-            Ok(topic) => backend.delete_topic(topic, timeout).await,
-            Err(error) => Err(error),
+        let deleted = async {
+            topic.check(backend, rights)?;
+            backend.delete_topic(topic.reference()?, patience.for_next()?).await
         };
-        result(version, topic, outcome)
+        result(version, topic, deleted.await)
     });
     let results = results.await;
     call.answer(&DeleteTopicsResponse::default().with_responses(results))
@@ -64,6 +56,8 @@ pub(super) async fn answer<B: Catalog + TopicAdmin>(mut call: Call<'_, B>) -> Re
 enum Requested {
     Name(StrBytes),
     Id(Uuid),
+    /// They could mean two topics. Kafka refuses that, too.
+    Both(StrBytes, Uuid),
 }
 
 impl Requested {
@@ -71,7 +65,7 @@ impl Requested {
     /// can guess an id.
     fn check<B: Catalog>(&self, backend: &B, rights: &Rights<'_>) -> Result<(), TopicError> {
         let name = match self {
-            Self::Name(name) => Some(name.as_str().into()),
+            Self::Name(name) | Self::Both(name, _) => Some(name.as_str().into()),
             Self::Id(id) => backend.topic_name(TopicId::new(*id)),
         };
         name.map_or(Ok(()), |name| Ok(rights.topic(Operation::Delete, &name)?))
@@ -80,6 +74,7 @@ impl Requested {
     fn reference(&self) -> Result<TopicRef, TopicError> {
         match self {
             Self::Id(id) => Ok(TopicRef::Id(TopicId::new(*id))),
+            Self::Both(..) => Err(TopicError::Unsupported { feature: "a topic with both a name and an id" }),
             // No topic has an invalid name.
             Self::Name(name) => TopicName::new(name.as_str())
                 .map(TopicRef::Name)
@@ -102,6 +97,7 @@ fn result(
             let (name, id) = match topic {
                 Requested::Name(name) => (Some(WireTopicName(name.clone())), Uuid::nil()),
                 Requested::Id(id) => (None, *id),
+                Requested::Both(name, id) => (Some(WireTopicName(name.clone())), *id),
             };
             DeletableTopicResult::default()
                 .with_name(name)

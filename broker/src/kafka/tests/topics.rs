@@ -271,6 +271,16 @@ async fn topics_are_deleted_by_name_and_by_id() {
     assert!(server.broker.topics().is_empty());
 }
 
+/// The client meant an earlier topic of that name, and the broker deleted the present one.
+#[tokio::test]
+async fn a_name_with_the_id_of_another_topic_deletes_nothing() {
+    let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
+    let topic = DeleteTopicState::default().with_name(Some(name("lines"))).with_topic_id(Uuid::from_u128(9));
+    let request = DeleteTopicsRequest::default().with_topics(vec![topic]);
+    assert_eq!(server.client().await.call(6, &request).await.responses[0].error_code, 42);
+    assert!(server.broker.topic("lines").is_some());
+}
+
 #[tokio::test]
 async fn a_topic_that_is_requested_several_times_is_described_once() {
     let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
