@@ -302,7 +302,8 @@ fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
         [] => "-".to_owned(),
         some => some.iter().map(i32::to_string).collect::<Vec<_>>().join(","),
     };
-    let mut table = Table::new(["PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN-SYNC", "AWAY", "DAMAGED"]);
+    let mut table =
+        Table::new(["PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN-SYNC", "BEHIND", "AWAY", "DAMAGED"]);
     for partition in &partitions {
         table.row([
             partition.partition.to_string(),
@@ -311,6 +312,7 @@ fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
             list(&partition.replicas),
             // Only a leader can tell.
             partition.leader.map_or_else(|| "?".to_owned(), |_| list(&partition.in_sync)),
+            list(&partition.behind),
             list(&partition.away),
             list(&partition.damaged),
         ]);
@@ -332,9 +334,11 @@ struct Described {
     partition: i32,
     leader: Option<i32>,
     epoch: i32,
-    /// The brokers that should have a replica. Each one is in exactly one of the next three lists.
+    /// The brokers that should have a replica. Each one is in exactly one of the next four lists.
     replicas: Vec<i32>,
     in_sync: Vec<i32>,
+    /// Brokers that lack records, as after a restart or with a full disk.
+    behind: Vec<i32>,
     /// Brokers that the queried broker is not connected to.
     away: Vec<i32>,
     /// Brokers that report their own replica as damaged.
@@ -349,14 +353,17 @@ impl Described {
             .iter()
             .map(|node| node.0)
             .partition(|node| damaged.contains(&(index, *node)));
-        let (away, in_sync) =
+        let (away, there): (_, Vec<i32>) =
             whole.into_iter().partition(|node| partition.offline_replicas.contains(&BrokerId(*node)));
+        let (in_sync, behind) =
+            there.into_iter().partition(|node| partition.isr_nodes.contains(&BrokerId(*node)));
         Self {
             partition: index,
             leader: (partition.leader_id.0 >= 0).then_some(partition.leader_id.0),
             epoch: partition.leader_epoch,
             replicas: partition.replica_nodes.iter().map(|node| node.0).collect(),
             in_sync,
+            behind,
             away,
             damaged,
         }
@@ -424,22 +431,23 @@ pub(super) fn confirmed(what: &str) -> Result<bool, Failure> {
 mod tests {
     use super::*;
 
+    /// A copy that only caught up was listed as damaged.
     #[test]
-    fn a_replica_is_in_sync_or_away_or_damaged() {
+    fn a_replica_is_in_sync_or_behind_or_away_or_damaged() {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
         let partition = MetadataResponsePartition::default()
             .with_partition_index(4)
             .with_leader_id(BrokerId(1))
             .with_leader_epoch(7)
-            .with_replica_nodes(ids(&[1, 2, 3]))
+            .with_replica_nodes(ids(&[1, 2, 3, 4]))
             .with_isr_nodes(ids(&[1, 3]))
             .with_offline_replicas(ids(&[2]));
         let described = |damaged: &[(i32, i32)]| {
             let shown = Described::of(&partition, &damaged.iter().copied().collect());
             serde_json::to_value(shown).expect("it is JSON")
         };
-        let expected = json!({"partition": 4, "leader": 1, "epoch": 7, "replicas": [1, 2, 3],
-                              "in-sync": [1], "away": [2], "damaged": [3]});
+        let expected = json!({"partition": 4, "leader": 1, "epoch": 7, "replicas": [1, 2, 3, 4],
+                              "in-sync": [1], "behind": [4], "away": [2], "damaged": [3]});
         assert_eq!(described(&[(4, 3), (5, 1)]), expected);
         assert_eq!(described(&[])["in-sync"], json!([1, 3]));
     }

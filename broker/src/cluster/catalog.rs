@@ -61,10 +61,12 @@ pub(super) fn topic_among(handle: &NodeHandle, topic: &Topic, live: &[NodeId]) -
         let has_stopped = |node| handle.read_status(|status| status.is_behind(GroupId::ROOT, node));
         let is_stuck = leader.is_some_and(|(node, _)| !replicas.contains(&node) && has_stopped(node));
         let is_behind = |node: &NodeId| is_stuck || behind.iter().flatten().any(|behind| behind == node);
-        let is_in_sync = |node: &NodeId| {
-            live.binary_search(node).is_ok() && !is_behind(node) && !(is_damaged && *node == handle.id())
-        };
-        PartitionInfo { leader, in_sync: replicas.iter().copied().filter(is_in_sync).collect(), replicas }
+        let is_offline =
+            |node: &NodeId| live.binary_search(node).is_err() || (is_damaged && *node == handle.id());
+        let (offline, mut in_sync): (Vec<NodeId>, Vec<NodeId>) =
+            replicas.iter().copied().partition(is_offline);
+        in_sync.retain(|node| !is_behind(node));
+        PartitionInfo { leader, replicas, in_sync, offline }
     };
     Arc::new(TopicInfo {
         name: Arc::from(topic.name.as_str()),

@@ -121,7 +121,12 @@ impl FakeBroker {
 
     pub(crate) fn add_topic(&self, name: &str, partitions: u32) -> Arc<TopicInfo> {
         let leader = Some((broker(1), epoch(3)));
-        let info = PartitionInfo { leader, replicas: vec![broker(1), broker(2)], in_sync: vec![broker(1)] };
+        let info = PartitionInfo {
+            leader,
+            replicas: vec![broker(1), broker(2)],
+            in_sync: vec![broker(1)],
+            offline: vec![broker(2)],
+        };
         let partitions: Vec<_> = (0..partitions).map(|_| FakePartition::new()).collect();
         let info =
             TopicInfo { name: name.into(), id: TopicId::random(), partitions: vec![info; partitions.len()] };

@@ -60,9 +60,11 @@ pub struct PartitionInfo {
     pub leader: Option<(NodeId, LeaderEpoch)>,
     /// The brokers that hold a replica, in the order of the metadata.
     pub replicas: Vec<NodeId>,
-    /// Those of `replicas` that this broker is connected to. It leaves itself out if its own replica is damaged. The
-    /// other brokers do not know that, so a client that looks for damaged replicas must ask every broker.
+    /// Those of `replicas` that are neither offline nor behind the leader.
     pub in_sync: Vec<NodeId>,
+    /// Those of `replicas` that this broker is not connected to, and itself if its own replica is damaged. The other
+    /// brokers do not know that, so a client that looks for damaged replicas must ask every broker.
+    pub offline: Vec<NodeId>,
 }
 
 /// A setting of a topic.

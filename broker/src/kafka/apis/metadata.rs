@@ -161,7 +161,6 @@ fn failed(name: Option<WireTopicName>, id: Uuid, error: &TopicError) -> Metadata
 
 fn partition(index: i32, info: &PartitionInfo) -> MetadataResponsePartition {
     let ids = |brokers: &[NodeId]| brokers.iter().copied().map(broker_id).collect::<Vec<BrokerId>>();
-    let offline = info.replicas.iter().copied().filter(|replica| !info.in_sync.contains(replica));
     let error = info.leader.is_none().then_some(ResponseError::LeaderNotAvailable);
     MetadataResponsePartition::default()
         .with_error_code(error.map_or(0, |error| error.code()))
@@ -170,7 +169,7 @@ fn partition(index: i32, info: &PartitionInfo) -> MetadataResponsePartition {
         .with_leader_epoch(info.leader.map_or(-1, |(_, epoch)| epoch.as_i32()))
         .with_replica_nodes(ids(&info.replicas))
         .with_isr_nodes(ids(&info.in_sync))
-        .with_offline_replicas(ids(&offline.collect::<Vec<_>>()))
+        .with_offline_replicas(ids(&info.offline))
 }
 
 #[cfg(any(test, feature = "fuzzing"))]
