@@ -22,7 +22,7 @@ use crate::members::members;
 use crate::operation::{Operation, OperationId, Ticket};
 use crate::reply::{Balance, RefusedBy, Reply, Report};
 use crate::timeout::Timeout;
-use crate::unsettled::Unsettled;
+use crate::unsettled::{NotKept, Unsettled};
 use crate::view::View;
 
 /// How long past the timeout to wait for the node's answer.
@@ -108,12 +108,31 @@ impl Session {
     /// Writes an operation down, and sends it for the first time.
     async fn begin(&self, operation: Operation, timeout: Duration) -> Reply {
         let (id, to_keep) = (OperationId::draw(), operation.clone());
-        match self.with_unsettled(move |unsettled| unsettled.keep(id, &to_keep)).await {
-            Ok(ticket) => self.operate((ticket, id), operation, Attempt::First, timeout).await,
-            Err(error) => Reply::refused(
-                RefusedBy::Atm,
-                format_args!("refused: this ATM cannot write the operation down: {error}"),
-            ),
+        let NotKept { why, written } =
+            match self.with_unsettled(move |unsettled| unsettled.keep(id, &to_keep)).await {
+                Ok(ticket) => return self.operate((ticket, id), operation, Attempt::First, timeout).await,
+                Err(not_kept) => not_kept,
+            };
+        let refusal = Reply::refused(
+            RefusedBy::Atm,
+            format_args!("refused: this ATM cannot write the operation down: {why}"),
+        );
+        match written {
+            Some(ticket) => self.withdraw(ticket, &operation, refusal).await,
+            None => refusal,
+        }
+    }
+
+    /// Answers with `refusal` once the operation cannot be retried any more.
+    async fn withdraw(&self, ticket: Ticket, operation: &Operation, refusal: Reply) -> Reply {
+        match self.with_unsettled(move |unsettled| unsettled.withdraw(ticket)).await {
+            Ok(()) => refusal,
+            Err(why) => {
+                let sentence = format!(
+                    "unknown outcome: nothing was done so far, but the disk of this ATM fails: {why}"
+                );
+                unknown_operation(sentence, ticket, operation)
+            }
         }
     }
 
@@ -165,6 +184,7 @@ impl Session {
                 self.with_unsettled(move |unsettled| unsettled.settle(ticket)).await;
                 refusal.map_or(reply, |refusal| self.refused(&refusal))
             }
+            Verdict::NotSent(refusal) => self.withdraw(ticket, &operation, refusal).await,
             Verdict::Open { sentence } => {
                 self.with_unsettled(move |unsettled| unsettled.give_up(ticket)).await;
                 unknown_operation(sentence, ticket, &operation)
@@ -262,6 +282,8 @@ enum Attempt {
 enum Verdict {
     /// The outcome is known and will not change.
     Settled(Reply),
+    /// The operation has not reached the bank, and will not.
+    NotSent(Reply),
     /// The operation may have taken effect, or may still do so.
     Open { sentence: String },
 }
@@ -270,7 +292,7 @@ fn judge(result: Result<Applied, RequestError>, attempt: Attempt) -> Verdict {
     match result {
         Ok(applied) => Verdict::Settled(applied.into()),
         Err(RequestError::Refused(refusal)) => match attempt {
-            Attempt::First => Verdict::Settled(refused_by_group(&refusal)),
+            Attempt::First => Verdict::NotSent(refused_by_group(&refusal)),
             Attempt::Again => Verdict::Open {
                 sentence: format!(
                     "unknown outcome: this retry did nothing ({refusal}), but an earlier attempt may have succeeded"
@@ -336,7 +358,7 @@ mod tests {
     #[test]
     fn without_a_majority_nothing_was_done() {
         for refusal in [Refusal::NoMajority, Refusal::Forming { waiting_for: vec![NodeId::new(2)] }] {
-            let Verdict::Settled(reply) = judge(Err(refusal.into()), Attempt::First) else {
+            let Verdict::NotSent(reply) = judge(Err(refusal.into()), Attempt::First) else {
                 panic!("a refused first attempt did nothing")
             };
             assert!(reply.to_string().starts_with("no majority: nothing was done"), "{reply}");

@@ -36,6 +36,21 @@ pub struct Kept {
     in_flight: bool,
 }
 
+/// Why an operation must not be sent.
+#[derive(Debug)]
+pub struct NotKept {
+    /// The reason.
+    pub why: io::Error,
+    /// Its ticket, if its file is complete but not durable. [Withdraw](Unsettled::withdraw) it.
+    pub written: Option<Ticket>,
+}
+
+impl From<io::Error> for NotKept {
+    fn from(why: io::Error) -> Self {
+        Self { why, written: None }
+    }
+}
+
 impl Unsettled {
     /// Reads what the last run has left in the data directory.
     ///
@@ -64,21 +79,19 @@ impl Unsettled {
     ///
     /// # Errors
     /// When the file cannot be written, or when there are [`MAX_UNSETTLED`] already. Do not send the operation then.
-    pub fn keep(&mut self, id: OperationId, operation: &Operation) -> io::Result<Ticket> {
+    pub fn keep(&mut self, id: OperationId, operation: &Operation) -> Result<Ticket, NotKept> {
         if self.open.len() >= MAX_UNSETTLED {
-            return Err(io::Error::other(format!(
-                "{MAX_UNSETTLED} operations have an unknown outcome; retry them first"
-            )));
+            let why = format!("{MAX_UNSETTLED} operations have an unknown outcome; retry them first");
+            return Err(io::Error::other(why).into());
         }
         let kept = Kept { id, operation: operation.clone(), in_flight: true };
         let ticket = self.next;
         let mut file = File::create(self.path(ticket))?;
-        file.write_all(&serde_json::to_vec(&kept)?)?;
-        file.sync_all()?;
-        File::open(&self.dir)?.sync_all()?;
+        file.write_all(&serde_json::to_vec(&kept).map_err(io::Error::from)?)?;
         self.next = ticket.next();
         self.open.insert(ticket, kept);
-        Ok(ticket)
+        let durable = file.sync_all().and_then(|()| self.sync_names());
+        durable.map(|()| ticket).map_err(|why| NotKept { why, written: Some(ticket) })
     }
 
     /// The answer has not come.
@@ -95,8 +108,19 @@ impl Unsettled {
         found.map(|(ticket, kept)| (*ticket, kept.clone()))
     }
 
-    /// Removes an operation, because its outcome is known now. If the power fails, it may come back; a retry does no
-    /// harm then.
+    /// Removes an operation that never reached the bank. Durable on return, because a retry would carry it out.
+    ///
+    /// # Errors
+    /// When the disk fails. The operation is then offered like one without an answer.
+    pub fn withdraw(&mut self, ticket: Ticket) -> io::Result<()> {
+        self.give_up(ticket);
+        fs::remove_file(self.path(ticket))?;
+        self.sync_names()?;
+        self.open.remove(&ticket);
+        Ok(())
+    }
+
+    /// Removes an operation that the bank has answered. If the power fails, it may come back; a retry gets the same answer.
     pub fn settle(&mut self, ticket: Ticket) {
         self.open.remove(&ticket);
         if let Err(error) = fs::remove_file(self.path(ticket)) {
@@ -107,6 +131,10 @@ impl Unsettled {
     /// All operations that have no answer, oldest first.
     pub fn iter(&self) -> impl Iterator<Item = (Ticket, &Operation)> {
         self.open.iter().filter(|(_, kept)| !kept.in_flight).map(|(ticket, kept)| (*ticket, &kept.operation))
+    }
+
+    fn sync_names(&self) -> io::Result<()> {
+        File::open(&self.dir)?.sync_all()
     }
 
     fn path(&self, ticket: Ticket) -> PathBuf {
@@ -167,5 +195,23 @@ mod tests {
             unsettled.keep(OperationId::new(id), &operation(1)).unwrap();
         }
         assert!(unsettled.keep(OperationId::new(99), &operation(1)).is_err());
+    }
+
+    /// The ATM said "refused", and offered the operation after its restart. A person had repeated it meanwhile.
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn an_operation_that_is_not_durable_is_withdrawn_or_stays_open() {
+        let data = tempfile::tempdir().unwrap();
+        let mut unsettled = Unsettled::open(data.path()).unwrap();
+        // This file takes any bytes, and refuses a sync.
+        std::os::unix::fs::symlink("/dev/null", data.path().join("unsettled/1")).unwrap();
+        let failed = unsettled.keep(OperationId::new(11), &operation(1)).unwrap_err();
+        unsettled.withdraw(failed.written.unwrap()).unwrap();
+        assert_eq!(fs::read_dir(&unsettled.dir).unwrap().count(), 0);
+
+        let ticket = unsettled.keep(OperationId::new(22), &operation(2)).unwrap();
+        fs::rename(&unsettled.dir, data.path().join("out of reach")).unwrap();
+        assert!(unsettled.withdraw(ticket).is_err());
+        assert_eq!(tickets(&unsettled), [ticket]);
     }
 }
