@@ -9,6 +9,9 @@ use crate::layout;
 use crate::recovery::execute;
 use crate::space::Space;
 
+/// A block of 4 KiB for each of 12,288 logs.
+const BLOCKS_BYTES: u64 = 48 << 20;
+
 /// Removes the ballast if the disk has no room to open the log. `journal_bytes` is the length of a file of the journal.
 pub(crate) fn give_up(fs: &dyn Fs, dir: &Path, journal_bytes: u64) -> Result<(), OpenError> {
     match space(fs, dir)? {
@@ -36,10 +39,24 @@ pub(crate) fn keep(fs: &dyn Fs, dir: &Path, journal_bytes: u64) -> Result<(), Op
 }
 
 /// The room that an opening needs. It writes the entries that only the two files of the journal have into their segments.
+/// Each of these may need a further block, however few bytes it gets. A small disk cannot spare that for so many.
 fn bytes(space: Space, journal_bytes: u64) -> u64 {
-    space.reserve() / 4 + 2 * journal_bytes
+    let blocks = BLOCKS_BYTES.min(space.total / 8);
+    blocks.max(space.reserve() / 4) + 2 * journal_bytes
 }
 
 fn space(fs: &dyn Fs, dir: &Path) -> Result<Option<Space>, OpenError> {
     fs.space(dir).map_err(OpenError::io("measure the free space of", dir))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A broker with 10,000 new partitions on a disk of 400 MiB could not start when another program had filled that.
+    #[test]
+    fn the_ballast_has_a_block_for_each_of_many_logs() {
+        let (disk, journal) = (Space { free: 0, total: 400 << 20 }, 16 << 20);
+        assert!(bytes(disk, journal) >= 10_000 * 4096 + 2 * journal);
+    }
 }

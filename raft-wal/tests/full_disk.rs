@@ -17,7 +17,7 @@ fn a_log_on_a_full_disk_gives_up_its_ballast_and_takes_it_back_when_there_is_roo
         drop(Wal::open(Arc::new(disk.clone()), Path::new("/node"), Options::default()).unwrap());
     };
     // Little room is no reason to make a ballast, and none to give it up.
-    for (free_mib, expected) in [(40, false), (500, true), (40, true), (1, false), (40, false), (500, true)] {
+    for (free_mib, expected) in [(90, false), (500, true), (90, true), (1, false), (90, false), (500, true)] {
         open(free_mib);
         assert_eq!(has_ballast(), expected, "{free_mib} MiB free");
     }
