@@ -91,6 +91,30 @@ fn an_older_broker_does_not_replace_the_log_of_a_manager() {
     assert_eq!(recovered(&fs), (entry(2, 5), entry(2, 7)));
 }
 
+/// The first recovery used no broker, so all brokers refused the managers. The second one took the higher term for newer
+/// metadata, and changed nothing. The cluster could not be repaired without a backup.
+#[test]
+fn a_second_recovery_takes_over_what_the_first_one_left_out() {
+    for (start, expected) in [(None, entry(0, 0)), (Some(4), entry(2, 4))] {
+        let fs = MemoryDisk::new();
+        write_log(&fs, (MANAGER, 1), &[1, 1], None);
+        write_log(&fs, (BROKER, 9), &[1, 1, 2, 2, 2], start);
+        let first = Recovery { lost: [2, 3].map(NodeId::new).into(), yes: true, ..Recovery::default() };
+        recover(&(Arc::new(fs.clone()) as Arc<dyn Fs>), Path::new(MANAGER), &first).unwrap();
+        assert_eq!(run(&fs).unwrap(), [ROOT]);
+        assert_eq!(recovered(&fs), (expected, entry(2, 5)));
+        assert_eq!(run(&fs).unwrap(), [], "nothing is left out any more");
+    }
+}
+
+#[test]
+fn a_disk_with_a_snapshot_of_its_own_history_cannot_go_back() {
+    let fs = MemoryDisk::new();
+    write_log(&fs, (MANAGER, 1), &[1, 1, 1_000_001, 1_000_001], Some(3));
+    write_log(&fs, (BROKER, 9), &[1, 1, 2, 2, 2], None);
+    assert!(matches!(run(&fs), Err(RecoverError::Follower(CatchUpError::TooLate(_)))));
+}
+
 /// The command once saw entries only, and no snapshot without any.
 #[test]
 fn a_broker_that_has_only_a_snapshot_gives_it_to_the_manager() {

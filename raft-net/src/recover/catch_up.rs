@@ -1,7 +1,7 @@
 //! Fills in what this disk lacks of the root group, from the disk of a node that only follows it.
 //!
 //! A broker has a copy of the managers' log and never votes there. So all entries of its copy are committed, and they may
-//! replace those that this disk has in their place.
+//! replace those that this disk has in their place. That includes the entries since an earlier recovery that left them out.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -40,6 +40,12 @@ pub enum CatchUpError {
     /// An entry is damaged.
     #[error("entry {0} of the other copy is damaged: use another broker")]
     Damaged(LogId),
+    /// An earlier recovery has left out entries of that copy, and this disk has taken a snapshot since.
+    #[error(
+        "an earlier recovery has left out metadata of {}, and this disk cannot go back any more: restore a backup instead",
+        .0.display()
+    )]
+    TooLate(PathBuf),
     /// Its snapshot cannot be read.
     #[error("cannot read the snapshot of the other copy: {0}")]
     State(#[from] StateError),
@@ -52,6 +58,8 @@ pub enum CatchUpError {
 pub(super) struct OtherCopy {
     dir: PathBuf,
     pub(super) last: LogId,
+    /// Whether the log on this disk ends later, and yet lacks entries of this copy. Only a recovery leads to that.
+    pub(super) was_left_out: bool,
     /// The last entry that both logs have, and the follower's entries after it.
     common: Option<LogId>,
     entries: Vec<Entry>,
@@ -76,8 +84,8 @@ pub(super) fn read_other(
         Err(why) => return Err(CatchUpError::Lock { dir, why }),
     };
     let log = dump(&**fs, other, GroupId::ROOT)?;
-    let mut last = log.start();
-    let mut common = Some(last).filter(|start| own.contains(*start));
+    let (start, mut last) = (log.start(), log.start());
+    let mut common = Some(start).filter(|start| own.contains(*start));
     let mut entries: Vec<Entry> = Vec::new();
     for entry in log {
         let entry = entry?;
@@ -93,7 +101,13 @@ pub(super) fn read_other(
             entries.push(Entry { id, kind: entry.kind, payload: entry.payload.into() });
         }
     }
-    Ok(OtherCopy { dir, last, common, entries, _lock: lock })
+    let was_left_out = last < own.last_id() && last.index >= own.before().index && !own.contains(last);
+    let snapshot = wal.states(GroupId::ROOT).and_then(|mut states| states.pop());
+    let can_go_back = common.map_or(start != LogId::ZERO, |common| snapshot <= Some(common));
+    if was_left_out && !can_go_back {
+        return Err(CatchUpError::TooLate(dir));
+    }
+    Ok(OtherCopy { dir, last, was_left_out, common, entries, _lock: lock })
 }
 
 /// Adds the entries to `batch` that the other copy has and this log, with the terms `own`, lacks. Returns the last entry
@@ -105,8 +119,8 @@ pub(super) fn catch_up(
     own: &TermRuns,
     other: OtherCopy,
 ) -> Result<(LogId, Option<Membership>), CatchUpError> {
-    let OtherCopy { dir, last, common, mut entries, _lock } = other;
-    if last <= own.last_id() {
+    let OtherCopy { dir, last, was_left_out, common, mut entries, _lock } = other;
+    if last <= own.last_id() && !was_left_out {
         return Ok((own.last_id(), None)); // As in an election, the later log has all committed entries (Raft §5.4.1).
     }
     let mut membership = None;

@@ -37,10 +37,6 @@ use crate::older_copy::{self, LOST};
 use catch_up::{OtherCopy, catch_up, copy_state, read_other};
 use copy::{latest_membership, member_on};
 
-/// How far the term rises at least, and at most twice as far. Terms count elections, so the lost disks cannot have been
-/// that far. The rest is random: if a group is recovered from two copies by mistake, they share no term.
-const TERMS: u64 = 1_000_000;
-
 /// Which nodes are lost, and which groups go on without them.
 #[derive(Clone, Debug, Default)]
 pub struct Recovery {
@@ -57,6 +53,12 @@ pub struct Recovery {
     pub yes: bool,
 }
 
+impl Recovery {
+    /// How far the term rises at least, and at most twice as far. Terms count elections, so the lost disks cannot have been
+    /// that far. The rest is random: if a group is recovered from two copies by mistake, they share no term.
+    pub const TERMS: u64 = 1_000_000;
+}
+
 /// What a disk holds, and what was recovered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -67,6 +69,8 @@ pub struct Recovered {
     pub groups: Vec<GroupId>,
     /// The last entry of the root group in [`Recovery::follower`].
     pub follower_last: Option<LogId>,
+    /// Whether an earlier recovery has left out entries of that copy. They replace what this disk has got since.
+    pub goes_back: bool,
 }
 
 /// Why nothing was recovered.
@@ -134,11 +138,10 @@ pub fn recover(fs: &Arc<dyn Fs>, dir: &Path, recovery: &Recovery) -> Result<Reco
         other => RecoverError::Open(other),
     })?;
     let result = snapshot_after_end(&wal, &mut states).and_then(|snapshot| {
-        let mut recovered = choose(&states, wal.identity().disk, recovery)?;
         let root = states.iter().find(|state| state.group == GroupId::ROOT);
         let other = root.zip(recovery.follower.as_deref());
         let other = other.map(|(root, other)| read_other(fs, &wal, &root.runs, other)).transpose()?;
-        recovered.follower_last = other.as_ref().map(|other| other.last);
+        let recovered = choose(&states, wal.identity().disk, recovery, other.as_ref())?;
         if recovery.yes && !recovered.groups.is_empty() {
             if let Some(snapshot) = snapshot.filter(|_| recovered.groups.contains(&GroupId::ROOT)) {
                 let mut batch = wal.batch();
@@ -170,13 +173,26 @@ fn snapshot_after_end(wal: &Wal, states: &mut [GroupState]) -> Result<Option<Sto
     Ok(Some(snapshot))
 }
 
-fn choose(states: &[GroupState], disk: DiskId, recovery: &Recovery) -> Result<Recovered, RecoverError> {
+fn choose(
+    states: &[GroupState],
+    disk: DiskId,
+    recovery: &Recovery,
+    other: Option<&OtherCopy>,
+) -> Result<Recovered, RecoverError> {
     let Recovery { lost, groups: named, .. } = recovery;
     let members = states.iter().filter_map(|state| member_on(&latest_membership(state), disk));
     if let Some(me) = members.into_iter().find(|me| lost.contains(&me.node)) {
         return Err(RecoverError::NotLost(me.node));
     }
-    let copies: Vec<StoredCopy> = states.iter().map(|state| StoredCopy::new(state, disk, lost)).collect();
+    let mut copies: Vec<StoredCopy> = states.iter().map(|state| StoredCopy::new(state, disk, lost)).collect();
+    let goes_back = other.is_some_and(|other| other.was_left_out);
+    // Since the earlier recovery, this disk may be a majority by itself.
+    let is_alone = |copy: &&mut StoredCopy| copy.need == Need::Nothing && copy.members.len() == 1;
+    if let Some(root) =
+        copies.iter_mut().find(|copy| goes_back && copy.group == GroupId::ROOT).filter(is_alone)
+    {
+        root.need = Need::ThisCopy;
+    }
     let is_chosen = |copy: &&StoredCopy| match named.is_empty() {
         true => copy.need == Need::ThisCopy,
         false => named.contains(&copy.group) && copy.can_go_on(),
@@ -184,7 +200,7 @@ fn choose(states: &[GroupState], disk: DiskId, recovery: &Recovery) -> Result<Re
     let groups: Vec<GroupId> = copies.iter().filter(is_chosen).map(|copy| copy.group).collect();
     match named.iter().find(|group| !groups.contains(group)) {
         Some(group) => Err(RecoverError::NotNeeded(*group)),
-        None => Ok(Recovered { copies, groups, follower_last: None }),
+        None => Ok(Recovered { copies, groups, follower_last: other.map(|other| other.last), goes_back }),
     }
 }
 
@@ -218,7 +234,7 @@ fn write(
             }
         }
         let newest = state.hard_state.term.max(last.term).max(state.doubt.unwrap_or_default().term);
-        let term = Term::new(newest.as_u64().saturating_add(TERMS + random % TERMS));
+        let term = Term::new(newest.as_u64().saturating_add(Recovery::TERMS + random % Recovery::TERMS));
         batch.hard_state(state.group, HardState { term, vote: Some(me) });
         let alone = Configuration::new([me])?.into();
         batch.append(state.group, Entry::of_membership(LogId::new(term, last.index.next()), &alone));

@@ -37,15 +37,21 @@ struct Page<'a> {
 impl Page<'_> {
     /// Says what the copy of the follower adds.
     fn taken_over(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Recovered { copies, groups, follower_last } = self.recovered;
+        let Recovered { copies, groups, follower_last, goes_back } = self.recovered;
         let own = copies.iter().find(|copy| copy.group == GroupId::ROOT && groups.contains(&copy.group));
         let (Some(own), Some(last), Some(dir)) = (own, follower_last, &self.recovery.follower) else {
             return Ok(());
         };
         let result = match (*last > own.last, self.recovery.yes) {
+            (_, true) if *goes_back => {
+                "An earlier recovery left that out. This disk has taken it over, and given up all changes since then"
+            }
+            (_, false) if *goes_back => {
+                "An earlier recovery left that out. With --yes, this disk takes it over, and gives up all changes since then"
+            }
             (true, true) => "This disk has taken over what it lacked",
             (true, false) => "With --yes, this disk takes over what it lacks",
-            (false, _) => "It has nothing that this disk lacks",
+            (false, _) => "This disk is at least as far",
         };
         writeln!(
             f,
