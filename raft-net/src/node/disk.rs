@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use raft_core::{GroupId, PersistToken, Time};
 use raft_wal::Round;
 
-use crate::node::limits::DISK_STALL;
+use crate::node::limits::{DISK_HANG, DISK_STALL};
 use crate::node::output::Ticket;
 
 /// Who must hear that a round is durable.
@@ -30,6 +30,8 @@ pub(crate) struct Disk {
     owed: VecDeque<(Round, Vec<Owed>)>,
     /// When the present flush began, or when writes began to wait for one. `None` while the disk is idle.
     busy_since: Option<Time>,
+    /// Whether the present flush has taken longer than [`DISK_HANG`].
+    pub(crate) hangs: bool,
 }
 
 impl Disk {
@@ -47,6 +49,9 @@ impl Disk {
     /// All rounds up to `round` are durable. Returns who must hear of it, in order.
     pub(crate) fn done(&mut self, round: Round) -> Vec<Owed> {
         self.busy_since = None;
+        if std::mem::take(&mut self.hangs) {
+            tracing::info!("the disk answers again");
+        }
         let mut due = Vec::new();
         while self.owed.front().is_some_and(|(of, _)| *of <= round) {
             due.extend(self.owed.pop_front().into_iter().flat_map(|(_, owed)| owed));
@@ -59,8 +64,33 @@ impl Disk {
         self.busy_since.get_or_insert(now);
     }
 
+    /// Notices a flush that does not end.
+    pub(crate) fn watch(&mut self, now: Time) {
+        if !self.hangs && self.busy_since.is_some_and(|since| now.since(since) > DISK_HANG) {
+            self.hangs = true;
+            tracing::warn!("the disk has been busy with one write for {DISK_HANG:?}: check it");
+        }
+    }
+
     /// Whether the disk has been busy with one flush for longer than [`DISK_STALL`].
     pub(crate) fn is_stalled(&self, now: Time) -> bool {
         self.busy_since.is_some_and(|since| now.since(since) > DISK_STALL)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_hangs_from_the_middle_of_a_long_flush_until_its_end() {
+        let mut disk = Disk::default();
+        disk.note_busy(Time::ZERO);
+        disk.watch(Time::ZERO.after(DISK_HANG));
+        assert!(!disk.hangs);
+        disk.watch(Time::ZERO.after(2 * DISK_HANG));
+        assert!(disk.hangs);
+        disk.done(Round::ZERO);
+        assert!(!disk.hangs);
     }
 }

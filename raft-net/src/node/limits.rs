@@ -7,6 +7,8 @@ pub(super) const PING_INTERVAL: Duration = Duration::from_millis(100);
 /// If the disk needs longer than this for one flush, the node stops sending pings and appends. Its groups then
 /// elect other leaders.
 pub(super) const DISK_STALL: Duration = Duration::from_millis(500);
+/// A flush that takes longer than this is news for an operator.
+pub(super) const DISK_HANG: Duration = Duration::from_secs(2);
 /// How often to try requests again that found no leader.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// A forwarded command is sent again if the leader has not confirmed it for this long.

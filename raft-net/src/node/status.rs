@@ -58,7 +58,7 @@ impl Default for GroupStatus {
     }
 }
 
-/// The state of a node. [`Node::publish`](crate::sans_io::Node::publish) writes the first five fields, the runtime the
+/// The state of a node. [`Node::publish`](crate::sans_io::Node::publish) writes the first six fields, the runtime the
 /// others.
 #[derive(Debug, Default)]
 pub struct NodeStatus {
@@ -75,6 +75,8 @@ pub struct NodeStatus {
     pub memberships: BTreeMap<GroupId, Membership>,
     /// The nodes whose disks have no room for records, as they last said. It includes this node.
     pub full: BTreeSet<NodeId>,
+    /// Whether the disk of this node has been busy with one write for more than two seconds.
+    pub disk_hangs: bool,
     /// The nodes with a live connection to this one, without itself.
     pub live: Vec<NodeId>,
     /// The founders that have not answered yet. Empty once the cluster is formed or joined.

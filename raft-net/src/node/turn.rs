@@ -26,6 +26,7 @@ impl Node {
         }
         if now >= self.ping_at {
             self.ping_at = now.after(limits::PING_INTERVAL);
+            self.disk.watch(now);
             self.count_missing_pings(now);
             self.ping(now);
             self.compare_members(now);
@@ -98,6 +99,7 @@ impl Node {
         let mut full = self.host.full.clone();
         full.extend((self.disk_room() != DiskRoom::Enough).then_some(self.me.node));
         is_changed |= std::mem::replace(&mut status.full, full) != status.full;
+        is_changed |= std::mem::replace(&mut status.disk_hangs, self.disk.hangs) != self.disk.hangs;
         for id in std::mem::take(&mut self.host.unpublished) {
             let group = self.groups.get(&id);
             let (state, membership) = (group.map(Group::status), group.map(|group| group.core.membership()));
