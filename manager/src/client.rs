@@ -9,11 +9,12 @@
 //!
 //! A node that is still forming or joining the cluster waits for that first, within the timeout.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{DiskId, GroupId, NodeId};
+use raft_core::{DiskId, GroupId, NodeId, Term};
 use raft_net::{Consistency, NodeHandle, Outcome, Refusal, UnknownReason};
 
 use crate::machine::{MetadataView, Query};
@@ -231,17 +232,30 @@ impl ManagerClient {
         Ok(created.await?)
     }
 
-    /// Checks that no broker has said that its copy of the metadata has stopped. Call it before you add partitions or
-    /// delete old records. A broker says so within two seconds after it has connected.
+    /// Checks that no broker may have newer metadata than the managers, as after a restore from a backup. Call it with current
+    /// metadata before you add partitions or delete old records.
     ///
     /// # Errors
-    /// [`PlacementError::Stopped`]
+    /// [`PlacementError::Stopped`], [`PlacementError::Unconfirmed`]
     pub fn check_followers(&self, metadata: &Metadata) -> Result<(), PlacementError> {
         let stopped = self.handle.read_status(|status| {
             let behind = status.behind.get(&GroupId::ROOT).into_iter().flatten();
             behind.copied().find(|node| metadata.broker(*node).is_some() && status.live.contains(node))
         });
-        stopped.map_or(Ok(()), |broker| Err(PlacementError::Stopped { broker }))
+        match (stopped, metadata.last_recovery().unconfirmed.first()) {
+            (Some(broker), _) => Err(PlacementError::Stopped { broker }),
+            (None, Some(&broker)) => Err(PlacementError::Unconfirmed { broker }),
+            (None, None) => Ok(()),
+        }
+    }
+
+    /// Says that this broker has applied the recovery of this term: see [`Metadata::last_recovery`].
+    ///
+    /// # Errors
+    /// [`RequestError`]. It is safe to repeat the call.
+    pub async fn confirm_recovery(&self, term: Term) -> Result<(), RequestError<Infallible>> {
+        let command = Command::ConfirmRecovery { broker: self.handle.replica(), term };
+        self.submit(command, |response| (response == Response::ConfirmRecovery).then_some(Ok(()))).await
     }
 
     /// Adds partitions to a topic, the first with number `first`: see [`Command::AddPartitions`].

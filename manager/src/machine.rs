@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::metadata::command::{from_bytes, to_bytes};
-use crate::metadata::{Command, CommandError, Metadata, Response, Unreadable};
+use crate::metadata::{Command, CommandError, Metadata, Unreadable};
 
 /// The state machine of the managers' group. Managers run it as founders, and brokers as learners.
 pub struct MetadataMachine {
@@ -60,10 +60,16 @@ impl MetadataMachine {
         (machine, MetadataView { versions, unreadable })
     }
 
-    fn apply_command(&mut self, at: LogIndex, command: &[u8]) -> Result<Response, Unreadable> {
-        let before = self.state.changed_at();
-        let response = Arc::make_mut(&mut self.state).apply_encoded(at, command)?;
-        if self.state.changed_at() != before {
+    fn apply_entry(&mut self, id: LogId, body: &Body) -> Result<Bytes, Unreadable> {
+        let mut next = Metadata::clone(&self.state);
+        next.begin_entry(id);
+        let response = match body {
+            Body::Noop => Bytes::new(),
+            Body::Command(command) => next.apply_encoded(id.index, command)?.encode(),
+            Body::Batch(_) => return Err(Unreadable),
+        };
+        if next.changed_at() != self.state.changed_at() {
+            self.state = Arc::new(next);
             self.view.send_replace(self.state.clone());
         }
         Ok(response)
@@ -76,12 +82,7 @@ impl LogMachine for MetadataMachine {
     }
 
     fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
-        let response = match body {
-            Body::Noop => Ok(Bytes::new()),
-            Body::Command(command) => self.apply_command(id.index, command).map(|response| response.encode()),
-            Body::Batch(_) => Err(Unreadable),
-        };
-        response.map_err(|why| {
+        self.apply_entry(id, body).map_err(|why| {
             let _ = self.unreadable.set(id.index);
             CannotApply(format!("{why}; upgrade this node"))
         })
@@ -160,8 +161,8 @@ mod tests {
     use raft_core::Term;
 
     use super::*;
-    use crate::metadata::FeatureLevel;
     use crate::metadata::tests::{introduction, register};
+    use crate::metadata::{FeatureLevel, Response};
 
     fn at(index: u64) -> LogId {
         LogId::new(Term::new(1), LogIndex::new(index))

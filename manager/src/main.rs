@@ -144,15 +144,18 @@ enum LogCommand {
     },
     /// Let the metadata go on with the copy on this disk, after most of the managers' disks are lost for good.
     ///
-    /// What only the lost disks had is lost. Stop the manager first. Without --yes, the command changes nothing. Exit codes: 0
+    /// What only the lost disks had is lost. Stop the manager and one broker first. Without --yes, the command changes nothing. Exit codes: 0
     /// done or shown, 1 nothing needs this disk, 2 the directory cannot be used.
     Recover {
         #[command(flatten)]
         args: RecoverArgs,
         /// The data directory of a stopped broker, or a copy of it. The manager takes over the metadata that it lacks. Use
         /// the broker that has the newest.
-        #[arg(long, value_name = "BROKER_DIR")]
+        #[arg(long, value_name = "BROKER_DIR", required_unless_present = "no_broker")]
         metadata_of: Option<PathBuf>,
+        /// Go on without the metadata of a broker. Brokers that know more than this disk will refuse the managers.
+        #[arg(long, conflicts_with = "metadata_of")]
+        no_broker: bool,
     },
 }
 
@@ -278,7 +281,7 @@ fn main() -> ExitCode {
     let ended = match Cli::parse().command {
         Command::Serve(flags) => return serve(flags),
         Command::Log(LogCommand::Verify { data_dir, json }) => return raft_net::verify_log(&data_dir, json),
-        Command::Log(LogCommand::Recover { args, metadata_of }) => return args.run(metadata_of),
+        Command::Log(LogCommand::Recover { args, metadata_of, .. }) => return args.run(metadata_of),
         Command::Certs(command) => command.run(),
         Command::Manual(command) => return command.run(Cli::command()),
         Command::Drain(Drain { broker, undo: false, no_wait }) => drain(broker, no_wait),

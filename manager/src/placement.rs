@@ -70,6 +70,14 @@ pub enum PlacementError {
         /// All brokers, live or not.
         registered: usize,
     },
+    /// The managers were recovered, and a broker has not said yet that it follows them.
+    #[error(
+        "the managers were recovered, and broker {broker} may have newer metadata: start it, or see: manager status"
+    )]
+    Unconfirmed {
+        /// The first such broker.
+        broker: BrokerId,
+    },
     /// A broker would have more than [`MAX_REPLICAS_PER_BROKER`].
     #[error(
         "broker {broker} would hold more than {MAX_REPLICAS_PER_BROKER} partitions: use fewer, delete topics, or add brokers"

@@ -5,6 +5,7 @@ The last copy cannot elect a leader, so the groups used to stay stopped. Now an 
 
 import re
 import shutil
+import time
 
 import text
 import verify
@@ -18,6 +19,8 @@ SECONDS = 400
 TOPIC = "kept"
 PARTITIONS = 3
 LEFT, LOST = 1, (2, 3)
+# A topic whose retention becomes short, and a time in which brokers look for old records twice.
+SHORT, RETENTION_RUNS = "short", 11
 
 
 def play(stage, report):
@@ -83,23 +86,66 @@ def _lose_brokers(cluster, report):
 
 def _lose_managers(cluster, report):
     left, *lost = reversed(cluster.managers)
+    cluster.create_topic(SHORT, 1)
+    cluster.wait_led(SHORT, 1)
+    client = PythonProducer(cluster.bootstrap, SHORT, text.numbered(SHORT, 10), 1_000)
+    client.start()
+    client.finish(within=60)
+    cluster.managers[left].terminate(30)
+    cluster.create_topic("unknown-to-the-last", 1)
+    for via in map(cluster.kafka, cluster.brokers):
+        until("each broker knows it", lambda via=via: cluster.leaders("unknown-to-the-last", via), 60, ignoring=NOT_YET)
     for node in lost:
         cluster.managers[node].kill()
         shutil.rmtree(cluster.data(node))
-    cluster.managers[left].terminate(30)
-    done = _recover("manager", cluster.data(left), lost, "--yes")
+    refused = _recover("manager", cluster.data(left), lost, "--yes")
+    report.check("the command asks for the metadata of a broker", "--metadata-of" in refused.stderr, refused.stderr.strip())
+
+    # An operator goes on without one all the same, sees that the brokers refuse that, and tries again.
+    done = _recover("manager", cluster.data(left), lost, "--no-broker", "--yes")
     report.require("the metadata goes on with the copy of one manager", done.returncode == 0, done.stdout + done.stderr)
     cluster.managers[left].start()
+    until("the brokers refuse it", lambda: _advice(cluster, "no longer follows the metadata"), 60)
+    for process in (cluster.managers[left], *cluster.brokers.values()):
+        process.terminate(30)
+    done = _recover("manager", cluster.data(left), lost, "--metadata-of", cluster.data(LEFT), "--yes")
+    report.require("a second recovery takes over what the first has left out", "left that out" in done.stdout, done.stdout)
+    for process in (cluster.managers[left], cluster.brokers[LEFT], cluster.brokers[LOST[0]]):
+        process.start()
     until("it leads alone", lambda: cluster.cluster_page(left).get("leader") == left, 60, ignoring=NOT_YET)
     for node in lost:
         cluster.managers[node].start()
         _replace(cluster, report, node, ask=left)
+    report.check("a topic that only the brokers knew is there", bool(cluster.wait_led("unknown-to-the-last", 1)))
+    _wait_for_a_stopped_broker(cluster, report, LOST[-1])
     cluster.managers[left].kill()
     until("the new disks elect a leader", lambda: cluster.leading_manager(other_than=left), 60, ignoring=NOT_YET)
     cluster.create_topic("without-the-last", 1)
     cluster.managers[left].start()
     cluster.wait_ready()
     _send(cluster, report, "third")
+
+
+def _wait_for_a_stopped_broker(cluster, report, stopped):
+    """It may know more than the recovered managers. New topics once got its logs, and an old retention deleted records."""
+
+    def waits_for_it_alone():
+        said = _advice(cluster, "may have newer metadata")
+        return said if said and f"broker {stopped} " in said else None
+
+    def has_deleted():
+        return "kind=command" in cluster.dump(LEFT, SHORT, 0)
+
+    said = until("the other brokers confirm the recovery", waits_for_it_alone, 60)
+    report.check("`manager status` names the broker that has not confirmed it", bool(said), said)
+    tried = run([binary("broker"), "topic", "create", "too-early", "--bootstrap", cluster.kafka(LEFT)], within=60)
+    report.check("no topic is created without that broker", "may have newer metadata" in tried.stderr, tried.stderr.strip())
+    alter = ["topic", "alter", SHORT, "--config", "retention.ms=1000", "--bootstrap", cluster.kafka(LEFT)]
+    run([binary("broker"), *alter], within=60, check=True)
+    time.sleep(RETENTION_RUNS)
+    report.check("retention waits for it, too", not has_deleted())
+    cluster.brokers[stopped].start()
+    report.check("retention goes on when it follows", until("the records are deleted", has_deleted, 60))
 
 
 def _lose_all_managers(cluster, report):
@@ -144,7 +190,7 @@ def _restore_without_a_broker(cluster, report, backup, saved, others):
     shutil.copytree(backup, cluster.data(saved))
     held = {node: _groups(cluster, node) for node in cluster.brokers}
     sizes = {node: broker.log_size() for node, broker in cluster.brokers.items()}
-    done = _recover("manager", cluster.data(saved), others, "--moved", "--yes")
+    done = _recover("manager", cluster.data(saved), others, "--moved", "--no-broker", "--yes")
     report.require("a backup alone can be recovered, too", done.returncode == 0, done.stdout + done.stderr)
     cluster.managers[saved].start()
     for node, broker in cluster.brokers.items():

@@ -1,7 +1,7 @@
 //! Registers this broker with the managers.
 //!
 //! If they know it with another disk, it waits until an operator has replaced that. If they refuse it for any other
-//! reason, it gives up.
+//! reason, it gives up. After a recovery of the managers, it tells them that it follows them.
 
 use manager::ManagerClient;
 use manager::join::until_decided;
@@ -40,5 +40,22 @@ pub(super) async fn register(
         };
         tracing::info!(broker = %replica, %kafka, %peer, how, "join: registered");
         return Ok(());
+    }
+}
+
+/// Confirms each recovery of the managers, until the node stops. A broker that had newer metadata never applies one.
+pub(super) async fn confirm_recoveries(client: ManagerClient) {
+    let (me, mut view) = (client.handle().replica(), client.view().clone());
+    let is_awaited = |metadata: &Metadata| {
+        metadata.last_recovery().unconfirmed.contains(&me.node)
+            && metadata.broker(me.node).is_some_and(|known| known.replica == me)
+    };
+    while let Ok(metadata) = view.wait_for(is_awaited).await {
+        let term = metadata.last_recovery().term;
+        let confirm = |client: ManagerClient| async move { client.confirm_recovery(term).await };
+        if until_decided(&client, confirm).await.is_none() {
+            return;
+        }
+        tracing::info!(%term, "join: this broker follows the recovered managers");
     }
 }

@@ -37,7 +37,7 @@ pub(super) async fn run(client: ManagerClient, registry: Arc<Registry>) {
         }
         // A broker that was away sees old settings first. They could delete what a topic keeps now.
         let Ok(metadata) = client.read_current().await else { continue };
-        // So could managers that were restored from a backup. A broker that knows better refuses to follow them.
+        // So could managers that were restored from a backup. Some broker may know better.
         if client.check_followers(&metadata).is_err() {
             continue;
         }

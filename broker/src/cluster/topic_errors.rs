@@ -25,7 +25,9 @@ pub(super) fn placement_error(error: PlacementError) -> TopicError {
             requested: i64::try_from(replicas).unwrap_or(i64::MAX),
             limit: MAX_REPLICAS,
         },
-        PlacementError::Crowded { .. } | PlacementError::Stopped { .. } => TopicError::Unplaced(error),
+        PlacementError::Crowded { .. }
+        | PlacementError::Stopped { .. }
+        | PlacementError::Unconfirmed { .. } => TopicError::Unplaced(error),
         // Placement lists no broker twice.
         _ => TopicError::InvalidReplicas { requested: 0, limit: MAX_REPLICAS },
     }

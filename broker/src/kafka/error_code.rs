@@ -9,6 +9,7 @@
 
 use kafka_protocol::ResponseError;
 use manager::metadata::{AccessRefused, PlacementRefused};
+use manager::placement::PlacementError;
 
 use crate::record::BatchError;
 use crate::service::group::GroupError;
@@ -83,7 +84,7 @@ pub(crate) fn of_topic(error: &TopicError) -> ResponseError {
         | TopicError::FixedSetting { .. }
         | TopicError::BatchLimit { .. }
         | TopicError::Placement(PlacementRefused::MinInsync { .. }) => ResponseError::InvalidConfig,
-        TopicError::Unplaced(manager::placement::PlacementError::Stopped { .. }) => {
+        TopicError::Unplaced(PlacementError::Stopped { .. } | PlacementError::Unconfirmed { .. }) => {
             ResponseError::PolicyViolation
         }
         TopicError::InvalidPartitions { .. } | TopicError::Unplaced(_) | TopicError::NotMore { .. } => {

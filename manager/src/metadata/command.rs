@@ -4,7 +4,7 @@
 //! how to add one.
 
 use bytes::Bytes;
-use raft_core::{DiskId, GroupId, NodeId, ReplicaId};
+use raft_core::{DiskId, GroupId, NodeId, ReplicaId, Term};
 use raft_net::HostPort;
 use serde::{Deserialize, Serialize};
 
@@ -109,6 +109,13 @@ pub enum Command {
     },
     /// Changes users or their rights.
     ChangeAccess(AccessChange),
+    /// Says that a broker follows the managers after a recovery, so it had no newer metadata: see [`super::LastRecovery`].
+    ConfirmRecovery {
+        /// The broker and its disk.
+        broker: ReplicaId,
+        /// The term of the recovery that it has applied.
+        term: Term,
+    },
 }
 
 /// What a broker says about itself at each start.
@@ -180,6 +187,8 @@ pub enum Response {
     RaiseLevel(Result<(), RaiseLevelRefused>),
     /// The response to [`Command::ChangeAccess`].
     ChangeAccess(Result<(), AccessRefused>),
+    /// The response to [`Command::ConfirmRecovery`]. A confirmation that does not count is ignored.
+    ConfirmRecovery,
 }
 
 /// The effect of a registration.
@@ -263,6 +272,7 @@ impl Command {
             Self::SetReplicas { .. } => ("move a partition", FIRST),
             Self::RaiseLevel { .. } => ("raise the feature level", FIRST),
             Self::ChangeAccess(_) => ("change users or their rights", FeatureLevel::ACCESS),
+            Self::ConfirmRecovery { .. } => ("confirm a recovery", FeatureLevel::RECOVERY),
         }
     }
 

@@ -15,6 +15,7 @@ use super::command::{from_bytes, to_bytes};
 use super::level::FeatureLevel;
 use super::model::{Broker, Partition, Topic, TopicKind};
 use super::names::{TopicId, TopicName};
+use super::recovery::LastRecovery;
 use super::replicas::Replicas;
 use super::state::Metadata;
 
@@ -45,7 +46,8 @@ pub enum DecodeError {
     },
 }
 
-/// The state at level 1, after the level itself. From level 2 on, [`Access`] follows it.
+/// The state at level 1, after the level itself. From level 2 on, [`Access`] follows it, and from level 3 on
+/// [`LastRecovery`].
 #[derive(Serialize, Deserialize)]
 struct State {
     managers: Vec<(NodeId, FeatureLevel)>,
@@ -99,7 +101,8 @@ impl Metadata {
         };
         match self.level {
             FeatureLevel::FIRST => to_bytes(&(self.level, state)),
-            _ => to_bytes(&(self.level, state, &*self.access)),
+            FeatureLevel::ACCESS => to_bytes(&(self.level, state, &*self.access)),
+            _ => to_bytes(&(self.level, state, &*self.access, &*self.recovery)),
         }
     }
 
@@ -113,14 +116,14 @@ impl Metadata {
         if level > FeatureLevel::NEWEST {
             return Err(DecodeError::TooNew { level });
         }
-        let (state, access): (State, _) = postcard::take_from_bytes(state).map_err(|_| malformed())?;
-        let access = match level {
-            FeatureLevel::FIRST if access.is_empty() => Access::default(),
-            FeatureLevel::FIRST => return Err(malformed()),
-            // If its lists are not sorted, its own encoding is another one.
-            _ => from_bytes(access).filter(|decoded| to_bytes(decoded) == access).ok_or_else(malformed)?,
+        let (state, rest): (State, _) = postcard::take_from_bytes(state).map_err(|_| malformed())?;
+        let added = match level {
+            FeatureLevel::FIRST => rest.is_empty().then(Default::default),
+            FeatureLevel::ACCESS => from_sorted(rest).map(|access| (access, LastRecovery::default())),
+            _ => from_sorted(rest),
         };
-        let metadata = state.restore(level, access).ok_or_else(malformed)?;
+        let (access, recovery) = added.ok_or_else(malformed)?;
+        let metadata = state.restore(level, access, recovery).ok_or_else(malformed)?;
         metadata.check_invariants().map_err(|rule| DecodeError::Invalid { rule })?;
         Ok(metadata)
     }
@@ -168,7 +171,7 @@ impl StoredTopic {
 
 impl State {
     /// The state with its indexes. `None` if something is not in its place, or is listed twice.
-    fn restore(self, level: FeatureLevel, access: Access) -> Option<Metadata> {
+    fn restore(self, level: FeatureLevel, access: Access, recovery: LastRecovery) -> Option<Metadata> {
         let founders = self.founders;
         let topics = self.topics.into_iter().map(|topic| topic.restore(&founders).map(Arc::new));
         let topics = topics.collect::<Option<Vec<_>>>()?;
@@ -191,9 +194,15 @@ impl State {
             next_incarnation: self.next_incarnation,
             next_producer_id: self.next_producer_id,
             access: Arc::new(access),
+            recovery: Arc::new(recovery),
             changed_at: self.changed_at,
         })
     }
+}
+
+/// Decodes exactly one value. If its lists are not sorted, its own encoding is another one, and the result is `None`.
+fn from_sorted<'a, T: Serialize + Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
+    from_bytes(bytes).filter(|decoded| to_bytes(decoded) == bytes)
 }
 
 /// A map with these entries. `None` if they are not in ascending order, so that each state has only one encoding.

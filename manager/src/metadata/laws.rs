@@ -52,6 +52,11 @@ impl Metadata {
             rule(id.as_u64() <= MAX_BROKER_ID, "a broker's id fits Kafka's protocol")?;
             rule(!self.retired.contains(&broker.replica), "a disk that was replaced does not return")?;
         }
+        let mut unconfirmed = self.recovery.unconfirmed.iter();
+        rule(
+            unconfirmed.all(|id| self.broker(*id).is_some()),
+            "a recovery waits only for registered brokers",
+        )?;
         let brokers = self.brokers.values().map(|broker| broker.knows);
         let mut known = self.managers.values().copied().chain(brokers);
         rule(known.all(|knows| knows >= self.level), "every node knows the feature level")

@@ -18,8 +18,11 @@ impl FeatureLevel {
     /// Adds users and their rights.
     pub const ACCESS: Self = Self(2);
 
+    /// Adds the brokers that have not confirmed a recovery of the managers.
+    pub const RECOVERY: Self = Self(3);
+
     /// The highest level that this program knows.
-    pub const NEWEST: Self = Self::ACCESS;
+    pub const NEWEST: Self = Self::RECOVERY;
 
     /// The level with this number.
     pub const fn new(number: u16) -> Self {

@@ -20,6 +20,7 @@ mod laws;
 mod level;
 mod model;
 mod names;
+mod recovery;
 mod refused;
 mod replicas;
 mod settings;
@@ -37,6 +38,7 @@ pub use names::{
     BrokerId, CONSUMER_OFFSETS, MAX_RACK_BYTES, MAX_TOPIC_NAME_BYTES, PartitionId, Rack, RackError, TopicId,
     TopicName, TopicNameError,
 };
+pub use recovery::LastRecovery;
 pub use refused::{
     AccessRefused, AddPartitionsRefused, AllocateProducerIdsRefused, AlterSettingsRefused, BrokerRefused,
     CreateTopicRefused, DeleteTopicRefused, PlacementRefused, RaiseLevelRefused, RegisterBrokerRefused,

@@ -103,7 +103,7 @@ pub enum BrokerRefused {
         broker: BrokerId,
     },
     /// The broker still holds partitions.
-    #[error("broker {broker} still holds {partitions} partitions: drain it first")]
+    #[error("broker {broker} still holds {}: drain it first", crate::words::partitions(.partitions))]
     HoldsPartitions {
         /// The broker.
         broker: BrokerId,

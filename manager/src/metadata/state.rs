@@ -12,6 +12,7 @@ use super::access::Access;
 use super::level::FeatureLevel;
 use super::model::{Broker, BrokerState, Partition, Topic};
 use super::names::{BrokerId, PartitionId, TopicId, TopicName};
+use super::recovery::LastRecovery;
 use super::replicas::Replicas;
 use crate::placement::{Candidate, Load};
 use crate::racks::Racks;
@@ -38,6 +39,7 @@ pub struct Metadata {
     /// The first producer id of the next block.
     pub(super) next_producer_id: i64,
     pub(super) access: Arc<Access>,
+    pub(super) recovery: Arc<LastRecovery>,
     pub(super) changed_at: LogIndex,
 }
 
@@ -56,6 +58,7 @@ impl Default for Metadata {
             next_incarnation: 1,
             next_producer_id: 0,
             access: Arc::default(),
+            recovery: Arc::default(),
             changed_at: LogIndex::ZERO,
         }
     }

@@ -79,6 +79,10 @@ impl Metadata {
             }
             Command::RaiseLevel { to, managers } => Response::RaiseLevel(self.raise_level(at, to, &managers)),
             Command::ChangeAccess(change) => Response::ChangeAccess(self.change_access(at, change)),
+            Command::ConfirmRecovery { broker, term } => {
+                self.confirm_recovery(at, broker, term);
+                Response::ConfirmRecovery
+            }
         }
     }
 

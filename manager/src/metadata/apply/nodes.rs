@@ -93,6 +93,7 @@ impl Metadata {
         let renewed = Broker { replica, ..Broker::clone(known) };
         Arc::make_mut(&mut self.retired).insert(ReplicaId::new(broker, old));
         self.put_broker(at, renewed);
+        self.stop_waiting_for(at, broker);
         Ok(())
     }
 
@@ -122,6 +123,7 @@ impl Metadata {
         }
         Arc::make_mut(&mut self.brokers).remove(&broker);
         Arc::make_mut(&mut self.retired).insert(replica);
+        self.stop_waiting_for(at, broker);
         self.changed_at = at;
         Ok(())
     }

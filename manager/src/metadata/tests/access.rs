@@ -78,7 +78,6 @@ const VERSION_2: &str = include_str!("version-2.txt");
 
 #[test]
 fn the_commands_and_the_state_of_level_2_are_read_and_written_alike() {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let history = [
         set_credential("ann", Some(credential(7))),
         set_superuser("root", true),

@@ -54,7 +54,6 @@ const VERSION_1: &str = include_str!("version-1.txt");
 
 #[test]
 fn the_log_and_the_state_of_version_1_are_read_and_written_alike() {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let mut metadata = Metadata::default();
     let mut written = String::new();
     for (index, command) in (1..).map(LogIndex::new).zip(history()) {

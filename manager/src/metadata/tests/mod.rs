@@ -5,6 +5,7 @@ mod encoding;
 mod levels;
 mod nodes;
 mod properties;
+pub(crate) mod recovery;
 mod topics;
 
 use raft_core::{DiskId, LogIndex, NodeId, ReplicaId};
@@ -87,4 +88,8 @@ fn refuse(metadata: &Metadata, command: Command) -> Response {
     let response = apply(&mut after, command);
     assert_eq!(after, *metadata, "a refused command changed something");
     response
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

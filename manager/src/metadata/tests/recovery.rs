@@ -1,0 +1,88 @@
+//! A recovery of the managers, which brokers confirm from feature level 3 on.
+
+use raft_core::{LogId, Term};
+
+use super::*;
+
+const TERM: Term = Term::new(1_234_567);
+
+/// Brokers 1 to 3 in a cluster of this level.
+fn cluster(level: FeatureLevel) -> Metadata {
+    let manager = NodeId::new(101);
+    let mut commands = vec![Command::RegisterManager { manager, knows: level }];
+    commands
+        .extend((1..=3).map(|id| Command::RegisterBroker(Introduction { knows: level, ..introduction(id) })));
+    commands.push(Command::RaiseLevel { to: level, managers: vec![manager] });
+    apply_all(&commands)
+}
+
+/// Brokers 1 to 3, of which none has confirmed the recovery.
+pub(crate) fn recovered() -> Metadata {
+    let mut metadata = cluster(FeatureLevel::RECOVERY);
+    begin(&mut metadata, TERM.as_u64());
+    metadata
+}
+
+fn begin(metadata: &mut Metadata, term: u64) {
+    metadata.begin_entry(LogId::new(Term::new(term), metadata.changed_at().next()));
+    assert_eq!(metadata.check_invariants(), Ok(()));
+}
+
+fn confirm(id: u64, term: Term) -> Command {
+    Command::ConfirmRecovery { broker: introduction(id).replica, term }
+}
+
+fn unconfirmed(metadata: &Metadata) -> Vec<u64> {
+    metadata.last_recovery().unconfirmed.iter().map(|broker| broker.as_u64()).collect()
+}
+
+/// The managers came back with old metadata while the broker that knew more was stopped. They created a topic with the groups
+/// of a forgotten one, and its retention deleted those records.
+#[test]
+fn a_recovery_waits_until_each_broker_has_confirmed_it_or_lost_its_disk() {
+    let mut metadata = recovered();
+    assert_eq!(unconfirmed(&metadata), [1, 2, 3]);
+    let new = DiskId::new(5);
+    refuse(&metadata, confirm(1, Term::new(7)));
+    refuse(&metadata, Command::ConfirmRecovery { broker: ReplicaId::new(NodeId::new(2), new), term: TERM });
+
+    apply(&mut metadata, confirm(1, TERM));
+    refuse(&metadata, confirm(1, TERM));
+    assert_eq!(unconfirmed(&metadata), [2, 3]);
+    apply(&mut metadata, Command::ReplaceDisk { broker: NodeId::new(2), old: disk(2), new });
+    assert_eq!(unconfirmed(&metadata), [3]);
+    apply(&mut metadata, Command::DecommissionBroker { broker: NodeId::new(3) });
+    assert!(unconfirmed(&metadata).is_empty());
+
+    begin(&mut metadata, TERM.as_u64() + 999_999);
+    assert!(unconfirmed(&metadata).is_empty(), "elections are no recovery");
+    begin(&mut metadata, TERM.as_u64() + 1_000_000);
+    assert_eq!(unconfirmed(&metadata), [1, 2]);
+}
+
+#[test]
+fn producer_ids_that_a_recovery_has_forgotten_are_not_used_again() {
+    let response = apply(&mut recovered(), Command::AllocateProducerIds { broker: NodeId::new(1) });
+    assert_eq!(response, Response::AllocateProducerIds(Ok(ProducerIdBlock { first: 1_234_567_000_000 })));
+    begin(&mut recovered(), u64::MAX);
+}
+
+#[test]
+fn below_its_level_a_recovery_changes_nothing() {
+    let mut metadata = cluster(FeatureLevel::ACCESS);
+    begin(&mut metadata, TERM.as_u64());
+    assert_eq!(metadata, cluster(FeatureLevel::ACCESS));
+}
+
+/// What level 3 adds to the format: a command with its response, and the state after it. Never change this file.
+const VERSION_3: &str = include_str!("version-3.txt");
+
+#[test]
+fn the_log_and_the_state_of_level_3_are_read_and_written_alike() {
+    let (mut metadata, command) = (recovered(), confirm(2, TERM));
+    let response = apply(&mut metadata, command.clone());
+    let written = [command.encode(), response.encode(), metadata.encode()].map(|bytes| hex(&bytes));
+    assert_eq!(written.join("\n") + "\n", VERSION_3);
+    assert_eq!(Command::decode(&command.encode(), FeatureLevel::RECOVERY), Ok(command));
+    assert_eq!(Metadata::decode(&metadata.encode()), Ok(metadata));
+}
