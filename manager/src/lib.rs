@@ -62,6 +62,7 @@
 pub mod admin;
 pub mod client;
 pub mod console;
+mod cut_off;
 pub mod events;
 pub mod guard;
 pub mod http;

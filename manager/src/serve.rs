@@ -23,7 +23,7 @@ use crate::join;
 use crate::machine::{MetadataMachine, MetadataView};
 use crate::metrics;
 use crate::report::Facts;
-use crate::{restore, upgrade};
+use crate::{cut_off, restore, upgrade};
 
 /// How long a stopping manager may take to hand leadership over.
 const HANDING_OVER: Duration = Duration::from_secs(2);
@@ -216,6 +216,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
     tokio::spawn(catch_up(client.clone(), current));
     tokio::spawn(events::watch(client, facts, history));
     tokio::spawn(join::register_manager(manager.client()));
+    tokio::spawn(cut_off::run(manager.client()));
     tokio::spawn(upgrade::run(manager.client()));
     tokio::spawn(restore::run(manager.client(), restore_after, restore));
     Ok(manager)

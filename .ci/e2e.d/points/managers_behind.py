@@ -65,6 +65,13 @@ def play(stage, report):
     cluster.start()
     _all_know(cluster, report, {**topics, "voted": 1}, "all nodes continue from their snapshots")
 
+    # To the leader, this looks like a broken network between it and the brokers.
+    manager = until("a manager leads", cluster.leading_manager, 30, ignoring=NOT_YET)
+    for process in cluster.brokers.values():
+        process.kill()
+    other = until("another manager leads", lambda: cluster.leading_manager(manager), 60, ignoring=NOT_YET)
+    report.check("a manager that reaches no broker lets another one lead", other != manager)
+
 
 def _fill_the_log(admin):
     """Asks for topics whose settings need more replicas than they have."""
