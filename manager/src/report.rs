@@ -28,6 +28,8 @@ pub struct Facts {
     pub root: Option<GroupStatus>,
     /// Whether the managers' group counts the votes of another disk of this manager.
     pub has_new_disk: bool,
+    /// Whether the disk of this manager has been busy with one write for seconds.
+    pub disk_hangs: bool,
     /// The leader of each group, from the announcement with the highest term.
     pub leaders: BTreeMap<GroupId, (Term, NodeId)>,
     /// The members of each group that are behind, as its leader says.
@@ -84,6 +86,14 @@ pub enum Unhealthy {
         /// The reason.
         fault: Fault,
     },
+    /// The disk of this manager does not answer.
+    #[error(
+        "the disk of manager {id} has been busy with one write for too long: check it. The others must not fail meanwhile"
+    )]
+    DiskHangs {
+        /// This manager.
+        id: NodeId,
+    },
     /// This manager has a new disk, which has no vote yet.
     #[error(
         "this manager has a new disk and no vote. If its old disk is lost, run: manager replace {id} --http HOST:PORT, \
@@ -94,7 +104,9 @@ pub enum Unhealthy {
         id: NodeId,
     },
     /// The managers' group has removed this manager.
-    #[error("this manager was removed from the managers' group and has no vote: stop it, or add it again")]
+    #[error(
+        "this manager was removed from the managers' group and has no vote: run `manager replace` with its id"
+    )]
     Removed,
     /// This manager knows no leader of the managers' group.
     #[error("no leader is known: {connected} of {others} other managers are connected")]
@@ -215,6 +227,7 @@ impl Facts {
             cluster: node_status.cluster.map(|cluster| cluster.to_string()),
             root: node_status.groups.get(&GroupId::ROOT).copied(),
             has_new_disk: node_status.awaits_vote(manager),
+            disk_hangs: node_status.disk_hangs,
             leaders: node_status.leaders.clone(),
             behind: node_status.behind.clone(),
             live: node_status.live.iter().copied().collect(),
@@ -238,6 +251,9 @@ impl Facts {
         }
         if let Some(fault) = self.root.and_then(|status| status.fenced) {
             return Err(Unhealthy::Fenced { fault });
+        }
+        if self.disk_hangs {
+            return Err(Unhealthy::DiskHangs { id: self.manager });
         }
         if self.has_new_disk {
             return Err(Unhealthy::NewDisk { id: self.manager });

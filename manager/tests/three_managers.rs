@@ -485,7 +485,7 @@ async fn an_operator_drains_and_decommissions_a_broker() {
     let moved = Replicas::new(vec![NodeId::new(2)]).unwrap();
     within(client.set_replicas(group, 0, moved)).await.unwrap();
     let needed = asked("DELETE /v1/brokers/1").await.unwrap_err();
-    assert!(needed.contains("still needed for 1 partitions"), "{needed}");
+    assert!(needed.contains("still needed for 1 partition:"), "{needed}");
     within(client.delete_topic(TopicRef::Id(created.id))).await.unwrap();
 
     let done = asked("DELETE /v1/brokers/1").await.unwrap();

@@ -155,6 +155,7 @@ fn facts(metadata: &Metadata) -> Facts {
         cluster: None,
         root: Some(root),
         has_new_disk: false,
+        disk_hangs: false,
         leaders: partitions.map(|partition| (partition.group, leader(&partition.replicas))).collect(),
         behind: BTreeMap::new(),
         live: metadata.brokers().map(|broker| broker.id()).collect(),

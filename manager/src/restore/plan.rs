@@ -13,6 +13,7 @@ use crate::metadata::{BrokerId, BrokerState, Metadata, Partition, Replicas};
 use crate::placement::Candidate;
 use crate::restore::level::Reorder;
 use crate::restore::targets::Targets;
+use crate::words;
 
 /// How many partitions are copied to new brokers at the same time, in the whole cluster.
 pub const MOVES_AT_ONCE: usize = 256;
@@ -215,14 +216,16 @@ impl Plan {
             }
         });
         let stopped = self.stopped.iter().map(|(broker, count)| {
+            let partitions = words::partitions(count);
             format!(
-                "{count} partitions of broker {broker} cannot move, because too few of their replicas are live: restart \
+                "{partitions} of broker {broker} cannot move, because too few replicas are live: restart \
                  the brokers that are away"
             )
         });
         let stuck = self.stuck.iter().map(|(broker, count)| {
+            let partitions = words::partitions(count);
             format!(
-                "broker {broker} takes no copy of {count} partitions: make room on its disk, or look into its log"
+                "broker {broker} takes no copy of {partitions}: make room on its disk, or look into its log"
             )
         });
         homeless.chain(stopped).chain(stuck).collect()

@@ -151,6 +151,11 @@ impl<'a> Copies<'a> {
         }
     }
 
+    /// Whether it may depend on a broker that it moves away from. The metadata does not say which one that is.
+    fn may_need_others(&self) -> bool {
+        self.partition.epoch > 0 && self.in_sync().count() < self.partition.replicas.majority()
+    }
+
     /// Whether a majority of good copies remains without this one.
     fn can_spare(&self, broker: BrokerId) -> bool {
         let others = self.in_sync().filter(|id| *id != broker).count();
@@ -172,9 +177,10 @@ impl Status {
         let number = |ids: Vec<NodeId>| ids.into_iter().map(NodeId::as_u64).collect();
         let mut tallies = tallies(&partitions);
         let is_copying = partitions.iter().any(|(_, _, copies)| copies.is_copying());
+        let needs_others = partitions.iter().any(|(_, _, copies)| copies.may_need_others());
         let brokers = metadata.brokers().map(|broker| {
             let mut tally = tallies.remove(&broker.id()).unwrap_or_default();
-            tally.is_needed |= is_copying && broker.state == BrokerState::Draining;
+            tally.is_needed |= needs_others || is_copying && broker.state == BrokerState::Draining;
             broker_status(facts, broker, tally)
         });
         let brokers: Vec<BrokerStatus> = brokers.collect();

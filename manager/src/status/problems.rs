@@ -113,13 +113,25 @@ fn broker_away(facts: &Facts, broker: &BrokerStatus, is_settled: bool) -> String
 
 fn of_managers(facts: &Facts, managers_down: &[NodeId]) -> Vec<String> {
     let mut problems = Vec::new();
-    for id in facts.behind.get(&GroupId::ROOT).into_iter().flatten().filter(|id| facts.live.contains(id)) {
+    let runs = |id: &&NodeId| **id == facts.manager || facts.live.contains(id);
+    for id in facts.behind.get(&GroupId::ROOT).into_iter().flatten().filter(runs) {
         problems.push(if facts.managers.contains(*id) {
             format!("manager {id} lacks metadata: wait. If it has a new disk, run: manager replace {id}")
         } else {
-            format!("broker {id} no longer follows the metadata, so no topic is created and retention waits: its log \
-                 says why")
+            format!(
+                "broker {id} no longer follows the metadata, so no topic is created and retention waits: its \
+                 GET /healthz says what to do"
+            )
         });
+    }
+    let has_stopped = |id: &NodeId| {
+        facts.live.contains(id) && facts.behind.get(&GroupId::ROOT).is_some_and(|all| all.contains(id))
+    };
+    for id in facts.metadata.last_recovery().unconfirmed.iter().filter(|id| !has_stopped(id)) {
+        problems.push(format!(
+            "broker {id} may have newer metadata than the recovered managers, so no topic is created and retention waits: \
+             start it. If its disk is lost, replace that, or decommission the broker"
+        ));
     }
     for manager in facts.without_vote.iter().filter(|id| facts.live.contains(id)) {
         problems.push(format!("manager {manager} has no vote: run manager replace {manager}"));

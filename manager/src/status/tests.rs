@@ -3,7 +3,7 @@
 use raft_core::{GroupId, Term};
 
 use super::*;
-use crate::metadata::tests::{apply_all, create, register};
+use crate::metadata::tests::{apply_all, create, register, replicas};
 use crate::metadata::{Command, Replicas};
 
 /// Three brokers and two partitions, which broker 1 leads. All nodes are there.
@@ -252,4 +252,41 @@ fn a_full_disk_is_a_problem() {
     let problems = Status::of(&Facts { full: [2, 102].map(NodeId::new).into(), ..facts() }).problems;
     assert!(problems[0].starts_with("the disk of broker 2 is nearly full"), "{problems:?}");
     assert!(problems[1].starts_with("the disk of manager 102 is nearly full"), "{problems:?}");
+}
+
+#[test]
+fn a_broker_that_has_not_confirmed_a_recovery_is_named_once() {
+    let mut facts = facts();
+    facts.metadata = crate::metadata::tests::recovery::recovered().into();
+    facts.behind.insert(GroupId::ROOT, vec![NodeId::new(2)]);
+    let problems = Status::of(&facts).problems;
+    let beginnings: Vec<&str> = problems.iter().map(|problem| &problem[..23]).collect();
+    assert_eq!(beginnings, ["broker 2 no longer foll", "broker 1 may have newer", "broker 3 may have newer"]);
+}
+
+/// Broker 3 was draining to broker 4, when that one and broker 2 died. The status said that broker 3 may stop, although it
+/// was half of the majority.
+#[test]
+fn the_old_broker_of_a_move_may_not_stop_while_the_new_ones_are_no_majority() {
+    let mut facts = facts();
+    let moved = Command::SetReplicas { group: GroupId::new(1, 1), epoch: 0, replicas: replicas(&[1, 2, 4]) };
+    let brokers = (1..=4).map(register);
+    let commands: Vec<Command> = brokers.chain([create("lines", 7, &[&[1, 2, 3]]), moved]).collect();
+    facts.metadata = apply_all(&commands).into();
+    assert!(Status::of(&facts).brokers[2].may_stop);
+    facts.live = [1, 3, 102, 103].map(NodeId::new).into();
+    assert!(!Status::of(&facts).brokers[2].may_stop);
+}
+
+/// Its disk hung, and it called the cluster healthy. An operator stopped another manager, and the rest had no majority.
+#[test]
+fn a_manager_reports_its_own_trouble() {
+    let problems = Status::of(&Facts { disk_hangs: true, ..facts() }).problems;
+    assert!(matches!(&problems[..], [only] if only.starts_with("the disk of manager 101")), "{problems:?}");
+    let behind = [(GroupId::ROOT, vec![NodeId::new(101)])].into();
+    let problems = Status::of(&Facts { behind, ..facts() }).problems;
+    assert!(
+        matches!(&problems[..], [only] if only.starts_with("manager 101 lacks metadata")),
+        "{problems:?}"
+    );
 }

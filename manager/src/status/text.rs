@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::{PartitionStatus, Status};
 use crate::table::Table;
+use crate::words;
 
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -19,9 +20,9 @@ impl fmt::Display for Status {
         };
         writeln!(
             f,
-            "\nManagers {} ({leader}), {} partitions{moving}\n",
+            "\nManagers {} ({leader}), {}{moving}\n",
             list(&self.managers_up),
-            self.partition_count
+            words::partitions(self.partition_count)
         )?;
         let mut table = Table::new(["BROKER", "STATE", "PARTITIONS", "LEADS", "MAY STOP"]);
         for broker in &self.brokers {
