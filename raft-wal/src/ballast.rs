@@ -11,6 +11,8 @@ use crate::space::Space;
 
 /// A block of 4 KiB for each of 12,288 logs.
 const BLOCKS_BYTES: u64 = 48 << 20;
+/// A disk of this size needs its room for records.
+const SMALL_DISK: u64 = 64 << 20;
 
 /// Removes the ballast if the disk has no room to open the log. `journal_bytes` is the length of a file of the journal.
 pub(crate) fn give_up(fs: &dyn Fs, dir: &Path, journal_bytes: u64) -> Result<(), OpenError> {
@@ -41,7 +43,7 @@ pub(crate) fn keep(fs: &dyn Fs, dir: &Path, journal_bytes: u64) -> Result<(), Op
 /// The room that an opening needs. It writes the entries that only the two files of the journal have into their segments.
 /// Each of these may need a further block, however few bytes it gets. A small disk cannot spare that for so many.
 fn bytes(space: Space, journal_bytes: u64) -> u64 {
-    let blocks = BLOCKS_BYTES.min(space.total / 8);
+    let blocks = BLOCKS_BYTES.min(space.total.saturating_sub(SMALL_DISK) / 6);
     blocks.max(space.reserve() / 4) + 2 * journal_bytes
 }
 
