@@ -62,12 +62,12 @@ impl MetadataMachine {
 
     fn apply_entry(&mut self, id: LogId, body: &Body) -> Result<Bytes, Unreadable> {
         let mut next = Metadata::clone(&self.state);
-        next.begin_entry(id);
         let response = match body {
             Body::Noop => Bytes::new(),
             Body::Command(command) => next.apply_encoded(id.index, command)?.encode(),
             Body::Batch(_) => return Err(Unreadable),
         };
+        next.end_entry(id);
         if next.changed_at() != self.state.changed_at() {
             self.state = Arc::new(next);
             self.view.send_replace(self.state.clone());

@@ -107,6 +107,15 @@ fn a_second_recovery_takes_over_what_the_first_one_left_out() {
     }
 }
 
+/// That broker refuses the second recovery, too. A third one with its copy would give up what the second has rescued.
+#[test]
+fn a_broker_that_followed_the_first_recovery_does_not_undo_the_second() {
+    let fs = MemoryDisk::new();
+    write_log(&fs, (MANAGER, 1), &[1, 1, 2, 2, 2_500_000], None);
+    write_log(&fs, (BROKER, 9), &[1, 1, 1_200_000, 1_200_000], None);
+    assert!(matches!(run(&fs), Err(RecoverError::Follower(CatchUpError::Undone(_)))));
+}
+
 #[test]
 fn a_disk_with_a_snapshot_of_its_own_history_cannot_go_back() {
     let fs = MemoryDisk::new();

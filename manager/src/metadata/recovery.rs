@@ -37,8 +37,9 @@ impl Metadata {
         &self.recovery
     }
 
-    /// Notices a recovery. Call it for each committed entry, also for one without a command, before you apply that.
-    pub fn begin_entry(&mut self, id: LogId) {
+    /// Notices a recovery. Call it for each committed entry, also for one without a command, after you have applied that.
+    /// An entry that raises the level can show an old recovery. All brokers have just been there to confirm it.
+    pub fn end_entry(&mut self, id: LogId) {
         let term = id.term.as_u64();
         if self.level < FeatureLevel::RECOVERY || term.saturating_sub(self.recovery.term.as_u64()) < TERMS {
             return;

@@ -177,10 +177,15 @@ impl Status {
         let number = |ids: Vec<NodeId>| ids.into_iter().map(NodeId::as_u64).collect();
         let mut tallies = tallies(&partitions);
         let is_copying = partitions.iter().any(|(_, _, copies)| copies.is_copying());
-        let needs_others = partitions.iter().any(|(_, _, copies)| copies.may_need_others());
+        let needy =
+            || partitions.iter().map(|(_, _, copies)| copies).filter(|copies| copies.may_need_others());
+        // One without a leader has no majority to lose. But it may lack a leader only for a moment.
+        let (needs_draining, needs_any) =
+            (needy().next().is_some(), needy().any(|copies| copies.leader.is_some()));
         let brokers = metadata.brokers().map(|broker| {
             let mut tally = tallies.remove(&broker.id()).unwrap_or_default();
-            tally.is_needed |= needs_others || is_copying && broker.state == BrokerState::Draining;
+            tally.is_needed |=
+                needs_any || (is_copying || needs_draining) && broker.state == BrokerState::Draining;
             broker_status(facts, broker, tally)
         });
         let brokers: Vec<BrokerStatus> = brokers.collect();

@@ -276,6 +276,11 @@ fn the_old_broker_of_a_move_may_not_stop_while_the_new_ones_are_no_majority() {
     assert!(Status::of(&facts).brokers[2].may_stop);
     facts.live = [1, 3, 102, 103].map(NodeId::new).into();
     assert!(!Status::of(&facts).brokers[2].may_stop);
+    facts.live.remove(&NodeId::new(1));
+    assert!(
+        Status::of(&facts).brokers[2].may_stop,
+        "a partition that has stopped does not hold up all brokers"
+    );
 }
 
 /// Its disk hung, and it called the cluster healthy. An operator stopped another manager, and the rest had no majority.

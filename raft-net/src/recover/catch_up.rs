@@ -13,6 +13,8 @@ use raft_wal::{
     dump_states,
 };
 
+use super::Recovery;
+
 /// Why the other copy cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -46,6 +48,13 @@ pub enum CatchUpError {
         .0.display()
     )]
     TooLate(PathBuf),
+    /// That copy has followed a recovery which a later one has undone.
+    #[error(
+        "{} has followed a recovery that a later one has undone, so its metadata is outdated: that broker needs an empty \
+         directory. See \"A majority is lost\" in docs/operations.md",
+        .0.display()
+    )]
+    Undone(PathBuf),
     /// Its snapshot cannot be read.
     #[error("cannot read the snapshot of the other copy: {0}")]
     State(#[from] StateError),
@@ -102,6 +111,11 @@ pub(super) fn read_other(
         }
     }
     let was_left_out = last < own.last_id() && last.index >= own.before().index && !own.contains(last);
+    let has_own_recovery =
+        |common: LogId| last.term.as_u64().saturating_sub(common.term.as_u64()) >= Recovery::TERMS;
+    if was_left_out && common.is_some_and(has_own_recovery) {
+        return Err(CatchUpError::Undone(dir));
+    }
     let snapshot = wal.states(GroupId::ROOT).and_then(|mut states| states.pop());
     let can_go_back = common.map_or(start != LogId::ZERO, |common| snapshot <= Some(common));
     if was_left_out && !can_go_back {

@@ -159,8 +159,11 @@ impl Patience {
 
     /// The timeout for a change that begins now. Once the client has given up, none begins.
     pub(super) fn for_next(self) -> Result<Duration, TopicError> {
-        let has_given_up = self.begun.elapsed() > self.timeout.max(Self::AT_LEAST);
-        if has_given_up { Err(TopicError::Unknown { waited: self.timeout }) } else { Ok(self.timeout) }
+        let spent = Duration::from_secs(self.begun.elapsed().as_secs());
+        match self.timeout.max(Self::AT_LEAST).saturating_sub(spent) {
+            Duration::ZERO => Err(TopicError::Unknown { waited: self.timeout }),
+            left => Ok(left.min(self.timeout)),
+        }
     }
 }
 
@@ -172,10 +175,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn no_change_begins_after_the_client_has_given_up() {
         let (hasty, patient) = (Patience::new(0), Patience::new(30_000));
-        tokio::time::advance(Patience::AT_LEAST).await;
+        tokio::time::advance(Duration::from_secs(4)).await;
         assert!(hasty.for_next().is_ok());
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert!(hasty.for_next().is_err() && patient.for_next().is_ok());
+        assert!(hasty.for_next().is_err());
+        assert_eq!(patient.for_next().ok(), Some(Duration::from_secs(25)));
         tokio::time::advance(Duration::from_secs(25)).await;
         assert!(patient.for_next().is_err());
     }

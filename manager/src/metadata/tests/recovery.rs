@@ -19,12 +19,12 @@ fn cluster(level: FeatureLevel) -> Metadata {
 /// Brokers 1 to 3, of which none has confirmed the recovery.
 pub(crate) fn recovered() -> Metadata {
     let mut metadata = cluster(FeatureLevel::RECOVERY);
-    begin(&mut metadata, TERM.as_u64());
+    apply_noop(&mut metadata, TERM.as_u64());
     metadata
 }
 
-fn begin(metadata: &mut Metadata, term: u64) {
-    metadata.begin_entry(LogId::new(Term::new(term), metadata.changed_at().next()));
+fn apply_noop(metadata: &mut Metadata, term: u64) {
+    metadata.end_entry(LogId::new(Term::new(term), metadata.changed_at().next()));
     assert_eq!(metadata.check_invariants(), Ok(()));
 }
 
@@ -54,9 +54,9 @@ fn a_recovery_waits_until_each_broker_has_confirmed_it_or_lost_its_disk() {
     apply(&mut metadata, Command::DecommissionBroker { broker: NodeId::new(3) });
     assert!(unconfirmed(&metadata).is_empty());
 
-    begin(&mut metadata, TERM.as_u64() + 999_999);
+    apply_noop(&mut metadata, TERM.as_u64() + 999_999);
     assert!(unconfirmed(&metadata).is_empty(), "elections are no recovery");
-    begin(&mut metadata, TERM.as_u64() + 1_000_000);
+    apply_noop(&mut metadata, TERM.as_u64() + 1_000_000);
     assert_eq!(unconfirmed(&metadata), [1, 2]);
 }
 
@@ -64,13 +64,13 @@ fn a_recovery_waits_until_each_broker_has_confirmed_it_or_lost_its_disk() {
 fn producer_ids_that_a_recovery_has_forgotten_are_not_used_again() {
     let response = apply(&mut recovered(), Command::AllocateProducerIds { broker: NodeId::new(1) });
     assert_eq!(response, Response::AllocateProducerIds(Ok(ProducerIdBlock { first: 1_234_567_000_000 })));
-    begin(&mut recovered(), u64::MAX);
+    apply_noop(&mut recovered(), u64::MAX);
 }
 
 #[test]
 fn below_its_level_a_recovery_changes_nothing() {
     let mut metadata = cluster(FeatureLevel::ACCESS);
-    begin(&mut metadata, TERM.as_u64());
+    apply_noop(&mut metadata, TERM.as_u64());
     assert_eq!(metadata, cluster(FeatureLevel::ACCESS));
 }
 
