@@ -8,7 +8,7 @@ use std::time::Duration;
 use by_hand::{GROUP, Net};
 use raft_core::{NodeId, RoleKind, Term};
 use raft_net::NodeStatus;
-use raft_net::sans_io::{Frame, FrameBody};
+use raft_net::sans_io::{Frame, FrameBody, Output};
 
 /// The published status of each node.
 #[derive(Default)]
@@ -69,6 +69,23 @@ fn a_leader_that_has_restarted_leads_nothing_until_it_says_so() {
     net.boot(leader);
     net.connect_all();
     assert_eq!(seen.leader(&mut net, follower), None);
+}
+
+/// A broker led more partitions than its queue had room for. A few had no leader for others, until their next election.
+#[test]
+fn an_announcement_without_room_in_the_queue_is_sent_again() {
+    let mut net = Net::new();
+    let (leader, to, now) = (net.leader(), NodeId::new(net.follower()), net.now);
+    let node = net.node(leader);
+    node.announcement_dropped(to, GROUP);
+    let mut announced_with = |room| {
+        node.send_capacity(to, room, 1 << 20);
+        node.pump(now);
+        let is_it =
+            |output: &Output| matches!(output, Output::Send(Frame { content: FrameBody::Leads { .. }, .. }));
+        std::iter::from_fn(|| node.poll_output()).filter(is_it).count()
+    };
+    assert_eq!([0, 10, 10].map(&mut announced_with), [0, 1, 0]);
 }
 
 /// An operator undid a recovery, which had raised the term. Other nodes ignored the real leader until they restarted.

@@ -123,7 +123,7 @@ impl Host {
 
     /// Takes the next group to announce to a peer, if there is room for a frame.
     pub(crate) fn next_announcement(&mut self, to: NodeId) -> Option<GroupId> {
-        self.peers.get_mut(&to).filter(|peer| peer.room().0 > 0)?.announcements.pop_first()
+        self.peers.get_mut(&to).filter(|peer| matches!(peer.room(), (1.., 1..)))?.announcements.pop_first()
     }
 
     /// Takes the next group that a peer is asked about, if there is room for a frame.

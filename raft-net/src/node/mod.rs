@@ -291,6 +291,13 @@ impl Node {
         }
     }
 
+    /// The queue to `node` had no room for a frame that says who leads `group`. Nothing else would repeat it.
+    pub fn announcement_dropped(&mut self, node: NodeId, group: GroupId) {
+        if let Some(peer) = self.host.peers.get_mut(&node) {
+            peer.announcements.insert(group);
+        }
+    }
+
     /// Lets a group take a snapshot of what it has applied, however short its log is. [`GroupStatus::snapshot`] shows
     /// when it is there.
     pub fn take_snapshot(&mut self, group: GroupId) {

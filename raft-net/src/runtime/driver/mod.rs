@@ -17,7 +17,7 @@ use tracing::Instrument;
 use crate::address::HostPort;
 use crate::counters::count;
 use crate::formation::{Formation, Trouble};
-use crate::frame::Frame;
+use crate::frame::{Frame, FrameBody};
 use crate::load::Load;
 use crate::machine::LogMachine;
 use crate::node::{LogReadDone, Node, NodeStatus, OpenGroupError, Output, StateWorkDone};
@@ -414,8 +414,14 @@ impl Driver {
         if self.cuts.loses_outgoing(&frame) {
             return;
         }
+        let (to, group) = (frame.to, frame.group);
+        let is_announcement =
+            matches!(frame.content, FrameBody::Leads { .. } | FrameBody::LeadsNoMore { .. });
         if !self.connections.send(frame) {
             count(&self.shared.counters.dropped_frames);
+            if is_announcement {
+                self.node.announcement_dropped(to, group);
+            }
         }
     }
 
