@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use raft_core::GroupId;
+use raft_core::{GroupId, NodeId};
+use raft_net::NodeHandle;
 use tokio::time::MissedTickBehavior;
 
 use crate::client::ManagerClient;
@@ -59,7 +60,7 @@ pub(crate) async fn run(client: ManagerClient) {
                 tracing::warn!(
                     "this manager leads and reaches no broker, so it offers its place to another one"
                 );
-                handle.hand_over(HANDING_OVER).await;
+                let _ = handle.transfer_leadership(GroupId::ROOT, successor(handle), HANDING_OVER).await;
             }
         }
     };
@@ -67,6 +68,16 @@ pub(crate) async fn run(client: ManagerClient) {
         () = rounds => {}
         () = handle.ended() => {}
     }
+}
+
+/// The next manager that is there, in the order of the ids. Otherwise two that are cut off could take turns without end.
+fn successor(handle: &NodeHandle) -> Option<NodeId> {
+    let members = handle.membership(GroupId::ROOT)?;
+    let voters = members.voters().voters().iter().map(|voter| voter.node);
+    handle.read_status(|status| {
+        let is_fit = |node: &NodeId| status.live.contains(node) && !status.is_behind(GroupId::ROOT, *node);
+        voters.filter(is_fit).min_by_key(|node| (*node < handle.id(), *node))
+    })
 }
 
 #[cfg(test)]
