@@ -144,7 +144,7 @@ enum LogCommand {
     },
     /// Let the metadata go on with the copy on this disk, after most of the managers' disks are lost for good.
     ///
-    /// What only the lost disks had is lost. Stop the manager and one broker first. Without --yes, the command changes nothing. Exit codes: 0
+    /// What only the lost disks had is lost. Stop the manager and one broker first. Without --yes, no group changes. Exit codes: 0
     /// done or shown, 1 nothing needs this disk, 2 the directory cannot be used.
     Recover {
         #[command(flatten)]

@@ -117,6 +117,14 @@ fn a_broker_that_followed_the_first_recovery_does_not_undo_the_second() {
 }
 
 #[test]
+fn another_manager_does_not_pass_for_a_broker() {
+    let fs = MemoryDisk::new();
+    write_log(&fs, (MANAGER, 1), &[1], None);
+    write_log(&fs, (BROKER, 2), &[1, 1], None);
+    assert!(matches!(run(&fs), Err(RecoverError::Follower(CatchUpError::OtherCluster(_)))));
+}
+
+#[test]
 fn a_disk_with_a_snapshot_of_its_own_history_cannot_go_back() {
     let fs = MemoryDisk::new();
     write_log(&fs, (MANAGER, 1), &[1, 1, 1_000_001, 1_000_001], Some(3));

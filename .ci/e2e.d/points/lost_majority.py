@@ -91,10 +91,12 @@ def _lose_managers(cluster, report):
     client = PythonProducer(cluster.bootstrap, SHORT, text.numbered(SHORT, 10), 1_000)
     client.start()
     client.finish(within=60)
-    cluster.managers[left].terminate(30)
+    stale = LOST[0]
+    for process in (cluster.managers[left], cluster.brokers[stale]):
+        process.terminate(30)
     cluster.create_topic("unknown-to-the-last", 1)
-    for via in map(cluster.kafka, cluster.brokers):
-        until("each broker knows it", lambda via=via: cluster.leaders("unknown-to-the-last", via), 60, ignoring=NOT_YET)
+    for via in map(cluster.kafka, set(cluster.brokers) - {stale}):
+        until("each broker that runs knows it", lambda via=via: cluster.leaders("unknown-to-the-last", via), 60, ignoring=NOT_YET)
     for node in lost:
         cluster.managers[node].kill()
         shutil.rmtree(cluster.data(node))
@@ -105,12 +107,17 @@ def _lose_managers(cluster, report):
     done = _recover("manager", cluster.data(left), lost, "--no-broker", "--yes")
     report.require("the metadata goes on with the copy of one manager", done.returncode == 0, done.stdout + done.stderr)
     cluster.managers[left].start()
-    until("the brokers refuse it", lambda: _advice(cluster, "no longer follows the metadata"), 60)
+    cluster.brokers[stale].start()
+    until("two brokers refuse it", lambda: _advice(cluster, "no longer follows the metadata"), 60)
+    until("the third one follows", lambda: "follows the recovered managers" in cluster.brokers[stale].log_since(), 60)
     for process in (cluster.managers[left], *cluster.brokers.values()):
         process.terminate(30)
     done = _recover("manager", cluster.data(left), lost, "--metadata-of", cluster.data(LEFT), "--yes")
     report.require("a second recovery takes over what the first has left out", "left that out" in done.stdout, done.stdout)
-    for process in (cluster.managers[left], cluster.brokers[LEFT], cluster.brokers[LOST[0]]):
+    # Its metadata is outdated now. An empty disk was once the only way out, and its partitions were lost with it.
+    for copy in (cluster.data(stale) / "groups").glob("0000000000000000.*"):
+        shutil.rmtree(copy)
+    for process in (cluster.managers[left], cluster.brokers[LEFT], cluster.brokers[stale]):
         process.start()
     until("it leads alone", lambda: cluster.cluster_page(left).get("leader") == left, 60, ignoring=NOT_YET)
     for node in lost:

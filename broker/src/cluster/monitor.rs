@@ -46,9 +46,9 @@ enum Unhealthy {
     )]
     FewManagers { connected: usize, all: usize },
     #[error(
-        "this broker does not follow the managers any more: {0}. If `manager log recover` was used, they lack metadata \
-         that this broker has: keep its disk, and repeat that command with --metadata-of. Otherwise restart this broker. If \
-         that does not help, replace its disk"
+        "this broker does not follow the managers any more: {0}. If `manager log recover` was used, keep its disk, and \
+         see \"A majority is lost\" in docs/operations.md. Otherwise restart this broker. If that does not help, replace its \
+         disk"
     )]
     Fenced(Fault),
     #[error(

@@ -161,6 +161,7 @@ impl Metadata {
     pub(super) fn is_allocated(&self, group: GroupId) -> bool {
         (1..self.next_group).contains(&group.number())
             && (1..self.next_incarnation).contains(&group.incarnation())
+            && !self.recovery.skipped.iter().any(|skipped| skipped.contains(&group.number()))
     }
 
     /// The brokers that take new partitions, with their loads, for placement. `live` lists the nodes that are up.

@@ -157,7 +157,10 @@ impl Restorer {
     async fn begin(&mut self, metadata: &Metadata, moves: Vec<Move>) {
         let said = self.ask(memory::replicas_of(metadata, &moves)).await;
         for next in moves {
-            if !self.memory.may_begin(&next, &said) {
+            // A broker whose metadata has stopped would never hear of the move.
+            let has_stopped =
+                self.client.handle().read_status(|status| status.is_behind(GroupId::ROOT, next.to));
+            if has_stopped || !self.memory.may_begin(&next, &said) {
                 continue;
             }
             let Move { group, epoch, from, to, ref replicas } = next;

@@ -130,7 +130,7 @@ fn of_managers(facts: &Facts, managers_down: &[NodeId]) -> Vec<String> {
     for id in facts.metadata.last_recovery().unconfirmed.iter().filter(|id| !has_stopped(id)) {
         problems.push(format!(
             "broker {id} may have newer metadata than the recovered managers, so no topic is created and retention waits: \
-             start it. If its disk is lost, replace that, or decommission the broker"
+             start it. If its disk is lost, replace that, or drain and decommission the broker"
         ));
     }
     for manager in facts.without_vote.iter().filter(|id| facts.live.contains(id)) {

@@ -9,11 +9,12 @@ use std::sync::Arc;
 
 use raft_core::{GroupId, LogId, Membership, TermRuns};
 use raft_wal::{
-    Batch, CrcState, Entry, Fs, Identity, IdentityError, InspectError, StateError, StoredState, Wal, dump,
-    dump_states,
+    Batch, CrcState, Entry, Fs, GroupState, Identity, IdentityError, InspectError, StateError, StoredState,
+    Wal, dump, dump_states,
 };
 
 use super::Recovery;
+use super::copy::{latest_membership, member_on};
 
 /// Why the other copy cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -50,8 +51,8 @@ pub enum CatchUpError {
     TooLate(PathBuf),
     /// That copy has followed a recovery which a later one has undone.
     #[error(
-        "{} has followed a recovery that a later one has undone, so its metadata is outdated: that broker needs an empty \
-         directory. See \"A majority is lost\" in docs/operations.md",
+        "{} has followed a recovery that a later one has undone, so its metadata is outdated. See \
+         \"A majority is lost\" in docs/operations.md",
         .0.display()
     )]
     Undone(PathBuf),
@@ -75,15 +76,18 @@ pub(super) struct OtherCopy {
     _lock: Box<dyn Send + Sync>,
 }
 
-/// Reads the copy in `other`. `own` are the terms of the log on this disk. Changes neither log.
+/// Reads the copy in `other`. `root` is that on this disk. Changes neither log.
 pub(super) fn read_other(
     fs: &Arc<dyn Fs>,
     wal: &Wal,
-    own: &TermRuns,
+    root: &GroupState,
     other: &Path,
 ) -> Result<OtherCopy, CatchUpError> {
-    let is_same = Identity::load(&**fs, other)?.is_some_and(|found| found.cluster == wal.identity().cluster);
-    if !is_same {
+    let (own, members) = (&root.runs, latest_membership(root));
+    // A member can have entries that are not committed.
+    let only_follows =
+        |it: Identity| it.cluster == wal.identity().cluster && member_on(&members, it.disk).is_none();
+    if !Identity::load(&**fs, other)?.is_some_and(only_follows) {
         return Err(CatchUpError::OtherCluster(other.to_path_buf()));
     }
     let dir = other.to_path_buf();

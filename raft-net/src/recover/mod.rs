@@ -140,7 +140,7 @@ pub fn recover(fs: &Arc<dyn Fs>, dir: &Path, recovery: &Recovery) -> Result<Reco
     let result = snapshot_after_end(&wal, &mut states).and_then(|snapshot| {
         let root = states.iter().find(|state| state.group == GroupId::ROOT);
         let other = root.zip(recovery.follower.as_deref());
-        let other = other.map(|(root, other)| read_other(fs, &wal, &root.runs, other)).transpose()?;
+        let other = other.map(|(root, other)| read_other(fs, &wal, root, other)).transpose()?;
         let recovered = choose(&states, wal.identity().disk, recovery, other.as_ref())?;
         if recovery.yes && !recovered.groups.is_empty() {
             if let Some(snapshot) = snapshot.filter(|_| recovered.groups.contains(&GroupId::ROOT)) {

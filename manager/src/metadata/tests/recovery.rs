@@ -1,6 +1,6 @@
 //! A recovery of the managers, which brokers confirm from feature level 3 on.
 
-use raft_core::{LogId, Term};
+use raft_core::{GroupId, LogId, Term};
 
 use super::*;
 
@@ -58,6 +58,18 @@ fn a_recovery_waits_until_each_broker_has_confirmed_it_or_lost_its_disk() {
     assert!(unconfirmed(&metadata).is_empty(), "elections are no recovery");
     apply_noop(&mut metadata, TERM.as_u64() + 1_000_000);
     assert_eq!(unconfirmed(&metadata), [1, 2]);
+}
+
+/// Only brokers that had joined later knew a topic, so the managers could not wait for them. The next topic got its groups.
+#[test]
+fn groups_that_a_recovery_has_forgotten_are_neither_used_again_nor_deleted() {
+    let (forgotten, mut metadata) = (GroupId::new(1, 1), recovered());
+    apply(&mut metadata, create("new", 7, &[&[1]]));
+    let new = metadata.topic("new").unwrap().partitions[0].group;
+    assert_eq!(new, GroupId::new(4_753_073, 1));
+    apply_noop(&mut metadata, 3_000_000);
+    apply(&mut metadata, delete("new"));
+    assert!(metadata.is_deleted(new) && !metadata.is_deleted(forgotten));
 }
 
 #[test]
