@@ -58,11 +58,13 @@ fn decode<T: Decodable + Encodable + PartialEq + Debug>(request: &Request) -> Re
     let decoded: T = CheckedBody::of(request)?.decode()?;
     let mut again = BytesMut::new();
     decoded.encode(&mut again, request.version).expect("a decoded request can be encoded");
-    // The crate cannot encode unknown tagged fields whose numbers have 32 bits. Brokers never encode requests.
-    if let Ok(again) = T::decode(&mut again.freeze(), request.version) {
-        // A quota can be NaN, which does not equal itself.
-        if again != decoded {
-            assert_eq!(format!("{again:?}"), format!("{decoded:?}"));
+    let again = T::decode(&mut again.freeze(), request.version).ok();
+    if again.as_ref() != Some(&decoded) {
+        // A quota can be NaN, which does not equal itself. So compare the texts.
+        let text = format!("{:?}", Some(decoded));
+        // The crate cannot encode unknown tagged fields whose numbers have 32 bits. Brokers never encode requests.
+        if !text.contains("unknown_tagged_fields: {-") {
+            assert_eq!(format!("{again:?}"), text);
         }
     }
     Ok(())
