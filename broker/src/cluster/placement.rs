@@ -37,6 +37,9 @@ pub(super) async fn move_partition(
     let absent = || TopicError::Absent { name: topic.to_owned() };
     let number = PartitionId::from_kafka(partition).ok_or_else(absent)?;
     let known = metadata.topic(topic).and_then(|topic| topic.partition(number)).ok_or_else(absent)?;
+    if known.replicas == replicas {
+        return Ok(());
+    }
     // A broker that was away when the topic was created has no log yet. After the first move it would begin one without a
     // vote, and wait for an entry that gives it one. No leader would write that, because the broker is a member already.
     let staying = known.replicas.as_slice().iter().copied().filter(|broker| replicas.contains(*broker));

@@ -46,6 +46,8 @@ pub(crate) struct FakeBroker {
     commits: Commits,
     pub(crate) creates_topics: bool,
     pub(crate) is_cut_off: bool,
+    /// Whether the first look at an id finds no topic, as if its creation arrived a moment later.
+    pub(crate) is_behind: bool,
     /// How often a topic was looked up by its name.
     pub(crate) lookups: AtomicUsize,
     /// `None` if the managers cannot be reached.
@@ -96,6 +98,7 @@ impl FakeBroker {
             commits,
             creates_topics: false,
             is_cut_off: false,
+            is_behind: false,
             lookups: AtomicUsize::new(0),
             next_producer: Mutex::new(Some(1000)),
             settings: Mutex::new(TopicSettings::new([Setting::RetentionMs(Some(5000))]).expect("valid")),
@@ -343,6 +346,10 @@ impl Catalog for FakeBroker {
         let topics = self.topics();
         let wanted = topics.values().filter(|info| topic.is_none_or(|name| *info.name == *name));
         wanted.map(|info| info.partitions.len()).sum()
+    }
+
+    fn topic_name(&self, id: TopicId) -> Option<Arc<str>> {
+        self.topic_by_id(id).filter(|_| !self.is_behind).map(|topic| topic.name.clone())
     }
 
     fn topic_by_id(&self, id: TopicId) -> Option<Arc<TopicInfo>> {

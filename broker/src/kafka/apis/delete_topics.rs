@@ -62,13 +62,17 @@ enum Requested {
 
 impl Requested {
     /// Checks whether the client may delete the topic. As in Kafka, it hears whether there is a topic with this id: no one
-    /// can guess an id.
+    /// can guess an id. One that this broker does not know yet is refused here, because the managers may know it.
     fn check<B: Catalog>(&self, backend: &B, rights: &Rights<'_>) -> Result<(), TopicError> {
         let name = match self {
-            Self::Name(name) | Self::Both(name, _) => Some(name.as_str().into()),
-            Self::Id(id) => backend.topic_name(TopicId::new(*id)),
+            _ if rights.are_unlimited() => return Ok(()),
+            Self::Name(name) | Self::Both(name, _) => name.as_str().into(),
+            Self::Id(id) => {
+                let id = TopicId::new(*id);
+                backend.topic_name(id).ok_or(TopicError::AbsentId { id })?
+            }
         };
-        name.map_or(Ok(()), |name| Ok(rights.topic(Operation::Delete, &name)?))
+        Ok(rights.topic(Operation::Delete, &name)?)
     }
 
     fn reference(&self) -> Result<TopicRef, TopicError> {

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Buf;
+use kafka_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use kafka_protocol::messages::fetch_request::FetchTopic;
 use kafka_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -265,21 +267,39 @@ async fn who_may_write_to_a_topic_may_have_an_idempotent_producer() {
     assert!(has_code(&found, 0), "{found}");
 }
 
-#[tokio::test]
-async fn a_fetch_that_names_a_topic_by_its_id_needs_the_right_for_it() {
-    let broker = FakeBroker::with_lines(Commits::AtOnce);
-    restrict(&broker, &[(Operation::Describe, Resource::Topic(Pattern::Any))]).await;
-    let id = broker.topic("lines").expect("it is there").id.as_uuid();
-    let edge = Edge::new(broker, SERVED, Limits::default());
-    let request = kafka_protocol::messages::fetch_request::FetchTopic::default()
-        .with_topic_id(id)
-        .with_partitions(vec![Default::default()]);
-    let request = FetchRequest::default().with_topics(vec![request]);
+/// The answer to a request of ann.
+async fn ask_as_ann<R>(broker: &Arc<FakeBroker>, key: ApiKey, version: i16, request: R) -> String
+where
+    R: kafka_protocol::protocol::Request + Default + PartialEq + std::fmt::Debug + 'static,
+    R::Response: std::fmt::Debug,
+{
+    let edge = Edge::new(broker.clone(), SERVED, Limits::default());
     let mut body = bytes::BytesMut::new();
-    kafka_protocol::protocol::Encodable::encode(&request, &mut body, 13).expect("encodes");
-    let sample = Sample::new(served(ApiKey::Fetch), |_| FetchRequest::default());
-    let (mut request, session) = (sample.request(13, &body), session(Some(ann())));
+    request.encode(&mut body, version).expect("encodes");
+    let sample = Sample::new(served(key), |_| R::default());
+    let (mut request, session) = (sample.request(version, &body), session(Some(ann())));
     let mut reply = apis::answer(Call::new(&edge, &session, &mut request)).await.expect("an answer").reply;
-    let found = sample.show(reply.copy_to_bytes(reply.remaining()), 13);
-    assert!(has_code(&found, TOPIC), "{found}");
+    sample.show(reply.copy_to_bytes(reply.remaining()), version)
+}
+
+/// A broker that did not know an id yet checked no right. Then it caught up, and deleted the topic.
+#[tokio::test]
+async fn a_request_that_names_a_topic_by_its_id_needs_the_right_for_it() {
+    const UNKNOWN_ID: i16 = 100;
+    for (is_behind, code) in [(false, TOPIC), (true, UNKNOWN_ID)] {
+        let mut broker = FakeBroker::new(Commits::AtOnce);
+        broker.is_behind = is_behind;
+        let id = broker.add_topic("lines", 1).id.as_uuid();
+        let broker = Arc::new(broker);
+        restrict(&broker, &[(Operation::Describe, Resource::Topic(Pattern::Any))]).await;
+
+        let topic = FetchTopic::default().with_topic_id(id).with_partitions(vec![Default::default()]);
+        let found =
+            ask_as_ann(&broker, ApiKey::Fetch, 13, FetchRequest::default().with_topics(vec![topic])).await;
+        assert!(has_code(&found, code), "{found}");
+        let request =
+            DeleteTopicsRequest::default().with_topics(vec![DeleteTopicState::default().with_topic_id(id)]);
+        let found = ask_as_ann(&broker, ApiKey::DeleteTopics, 6, request).await;
+        assert!(has_code(&found, code) && broker.topic("lines").is_some(), "{found}");
+    }
 }

@@ -36,8 +36,7 @@ use crate::kafka::wire::{Api, Field, Shape};
 use crate::kafka::{error_code, gather};
 use crate::record::{DEFAULT_MAX_BATCH_BYTES, Offset};
 use crate::service::{
-    BrokerAddress, Catalog, Denied, PartitionError, PartitionRead, PartitionView, Partitions, ReadLimit,
-    TopicKey,
+    BrokerAddress, Catalog, PartitionError, PartitionRead, PartitionView, Partitions, ReadLimit, TopicKey,
 };
 
 pub(super) const API: Api = Api {
@@ -165,13 +164,14 @@ fn requested_topic(topic: &FetchTopic, version: i16) -> RequestedTopic {
 }
 
 /// Checks whether the client may read a topic. As in Kafka, it hears whether there is a topic with this id: no one can guess
-/// an id.
-fn check<B: Catalog>(backend: &B, rights: &Rights<'_>, topic: TopicKey<'_>) -> Result<(), Denied> {
+/// an id. One that this broker does not know yet is refused here, because it may know it a moment later.
+fn check<B: Catalog>(backend: &B, rights: &Rights<'_>, topic: TopicKey<'_>) -> Result<(), PartitionError> {
     match topic {
         _ if rights.are_unlimited() => Ok(()),
-        TopicKey::Name(name) => rights.topic(Operation::Read, name),
+        TopicKey::Name(name) => Ok(rights.topic(Operation::Read, name)?),
         TopicKey::Id(id) => {
-            backend.topic_name(id).map_or(Ok(()), |name| rights.topic(Operation::Read, &name))
+            let name = backend.topic_name(id).ok_or(PartitionError::AbsentId)?;
+            Ok(rights.topic(Operation::Read, &name)?)
         }
     }
 }
@@ -245,11 +245,10 @@ impl<P: PartitionRead> Fetching<P> {
             // Older batches can be larger than the topic accepts now.
             let largest = backend.batch_rules(name.key()).max_bytes.max(DEFAULT_MAX_BATCH_BYTES);
             let allowed = check(backend, rights, name.key());
-            topic.partitions.iter().map(move |partition| (name.clone(), allowed, largest, partition))
+            topic.partitions.iter().map(move |partition| (name.clone(), allowed.clone(), largest, partition))
         });
         let slots = partitions.map(|(topic, allowed, largest_batch, partition)| {
-            let found = allowed.map_err(PartitionError::from);
-            let found = found.and_then(|()| backend.partition(topic.key(), partition.partition));
+            let found = allowed.and_then(|()| backend.partition(topic.key(), partition.partition));
             let open = found.map(|partition| {
                 let watch = partition.watch();
                 Open { partition, watch, seen: false }
