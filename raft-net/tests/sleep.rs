@@ -107,6 +107,15 @@ fn a_leader_that_is_cut_off_is_replaced_and_follows_when_it_returns() {
     assert_eq!(net.leader(), successor);
 }
 
+/// Only its pings got through. The followers slept on, however many commands they sent to it.
+#[test]
+fn a_command_wakes_a_follower_whose_leader_does_not_answer() {
+    let mut net = asleep();
+    net.loses = |frame| frame.from == NodeId::new(1) && !is_ping(frame);
+    net.submit(2, "one");
+    successor(&mut net, seconds(5));
+}
+
 /// The kernel of the others has noticed nothing when the new process connects.
 #[test]
 fn a_leader_that_restarts_faster_than_its_pings_are_missed_is_noticed() {

@@ -269,6 +269,14 @@ impl Raft {
         follower.is_asleep && follower.leader() == Some(from) && is_known && m.round <= follower.round
     }
 
+    /// Call this when the host sends a proposal to the leader. A sleeping follower expects heartbeats again, so it notices a
+    /// leader that does not answer.
+    pub fn proposal_forwarded(&mut self, now: Time) {
+        if matches!(&self.role, Role::Follower(follower) if follower.is_asleep) {
+            self.wake_follower(now);
+        }
+    }
+
     /// Expects heartbeats again. The leader counts as heard now, because its node was alive until now.
     pub(super) fn wake_follower(&mut self, now: Time) {
         let campaign_at = self.timer.follower_deadline(now, &self.options);

@@ -43,7 +43,7 @@ impl Node {
             self.change_answered(now, ticket, id, answer);
         } else if self.host.peers.contains_key(&leader) {
             pending.stage = Stage::Sent(leader, term);
-            self.host.send(id, leader, FrameBody::Change { request, change });
+            self.forward(now, id, leader, FrameBody::Change { request, change });
         }
     }
 

@@ -53,13 +53,22 @@ impl Node {
                 Taken::NotLeader | Taken::Overloaded => return,
             }
         } else if self.host.peers.contains_key(&leader) {
-            self.host.send(id, leader, FrameBody::Submit { request, command });
+            self.forward(now, id, leader, FrameBody::Submit { request, command });
         } else {
             return;
         }
         // The command has ended already if the group was fenced while it was appended.
         if let Some(pending) = self.host.requests.command_mut(ticket) {
             pending.holder = Some(Holder { leader, term, confirmed: now });
+        }
+    }
+
+    /// Sends a request to the leader. This replica wakes, too, in case that one lives and does not answer.
+    pub(super) fn forward(&mut self, now: Time, id: GroupId, leader: NodeId, request: FrameBody) {
+        self.host.send(id, leader, request);
+        if let Some(group) = self.groups.get_mut(&id).filter(|group| group.core.is_asleep()) {
+            group.core.proposal_forwarded(now);
+            self.ready.insert(id);
         }
     }
 

@@ -291,7 +291,8 @@ impl NodeHandle {
         }
     }
 
-    /// Removes a group and its log from this node. Durable on return.
+    /// Removes a group and its log from this node. Durable on return, unless the node is stopping: then the next start
+    /// finds the log again. Do not remove the root group: stop the node instead.
     ///
     /// Call it only after the deletion of exactly this group is committed, or after [`Self::remove_voter`] of this node: a
     /// majority of removed replicas loses the group.

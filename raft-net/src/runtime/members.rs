@@ -16,7 +16,8 @@ impl NodeHandle {
     ///
     /// Any member of the group takes the call. The new node must have a connection to it and to the leader, and must have
     /// opened the group with an empty [`GroupSpec::genesis`](crate::GroupSpec::genesis); for the root group, that is so
-    /// once it has joined the cluster. If `node` and `replaces` are the same, its new disk replaces the old one. Make
+    /// once it has joined the cluster. If `node` and `replaces` are the same, its new disk replaces the old one, and a
+    /// node that had no vote gets one. Make
     /// that call on another node: until then the new disk gets no entries, so its requests time out.
     ///
     /// The other nodes admit a node that is no founder only with
