@@ -70,7 +70,7 @@
 //!     the log when you like, up to [`Raft::compaction_limit`], and report it with [`Raft::compacted`].
 //! 11. **Let groups sleep, if you want.** If you report every node with [`Raft::node_liveness`], idle groups cost
 //!     nothing. You must then also report each node that falls silent or restarts, and deliver each
-//!     [`Effect::Withdraw`].
+//!     [`Effect::Withdraw`]. If you forward proposals to the leader, call [`Raft::wake`] on both replicas.
 //!
 //! # What the host gets
 //!

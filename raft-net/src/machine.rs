@@ -131,7 +131,8 @@ pub trait LogMachine: Send + 'static {
     }
 
     /// Replaces the whole state by one that a [`snapshot`](Self::snapshot) has written, here or on another replica. The
-    /// next entry to apply is the one after that. Runs on a thread that may block; the machine is not used meanwhile.
+    /// next entry to apply is the one after that, so forget those that were [`appended`](Self::appended) and not applied.
+    /// Runs on a thread that may block; the machine is not used meanwhile.
     ///
     /// # Errors
     /// [`CannotApply`], if this program cannot read the state. The node fences this replica then, as in

@@ -4,7 +4,7 @@ mod by_hand;
 
 use std::time::Duration;
 
-use by_hand::{GROUP, Net, Tape};
+use by_hand::{GROUP, Net, Tape, UNHEARD_OF};
 use bytes::Bytes;
 use raft_core::{Configuration, GroupId, Learner, MembershipChange, Message, NodeId, RoleKind};
 use raft_net::GroupSpec;
@@ -114,6 +114,20 @@ fn a_command_wakes_a_follower_whose_leader_does_not_answer() {
     net.loses = |frame| frame.from == NodeId::new(1) && !is_ping(frame);
     net.submit(2, "one");
     successor(&mut net, seconds(5));
+}
+
+/// The followers woke, the leader slept on, and they elected another one.
+#[test]
+fn a_command_that_the_leader_refuses_causes_no_election() {
+    let mut net = asleep();
+    let term = |net: &mut Net| net.node(1).core(GROUP).unwrap().hard_state().term;
+    let before = term(&mut net);
+    net.loses = |frame| matches!(frame.content, FrameBody::Raft { message: Message::PreVote(_), .. } if frame.to.as_u64() == 1);
+    net.submit(2, UNHEARD_OF);
+    net.submit(3, UNHEARD_OF);
+    net.run(seconds(5));
+    assert_eq!(term(&mut net), before);
+    fall_asleep(&mut net);
 }
 
 /// The kernel of the others has noticed nothing when the new process connects.

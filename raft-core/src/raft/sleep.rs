@@ -269,11 +269,12 @@ impl Raft {
         follower.is_asleep && follower.leader() == Some(from) && is_known && m.round <= follower.round
     }
 
-    /// Call this when the host sends a proposal to the leader. A sleeping follower expects heartbeats again, so it notices a
-    /// leader that does not answer.
-    pub fn proposal_forwarded(&mut self, now: Time) {
-        if matches!(&self.role, Role::Follower(follower) if follower.is_asleep) {
-            self.wake_follower(now);
+    /// Wakes this replica. If the host forwards requests to the leader, call this on both. The follower then notices a leader
+    /// that does not answer, and the leader sends heartbeats although it may refuse the request.
+    pub fn wake(&mut self, now: Time) {
+        match &self.role {
+            Role::Follower(follower) if follower.is_asleep => self.wake_follower(now),
+            _ => self.wake_leader(),
         }
     }
 

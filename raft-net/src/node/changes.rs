@@ -76,6 +76,7 @@ impl Node {
         change: MembershipChange,
     ) {
         let answer = self.begin_membership(now, id, change);
+        self.wake(now, id);
         self.host.send(id, from, FrameBody::ChangeReply { request, answer });
     }
 

@@ -66,8 +66,12 @@ impl Node {
     /// Sends a request to the leader. This replica wakes, too, in case that one lives and does not answer.
     pub(super) fn forward(&mut self, now: Time, id: GroupId, leader: NodeId, request: FrameBody) {
         self.host.send(id, leader, request);
-        if let Some(group) = self.groups.get_mut(&id).filter(|group| group.core.is_asleep()) {
-            group.core.proposal_forwarded(now);
+        self.wake(now, id);
+    }
+
+    pub(super) fn wake(&mut self, now: Time, id: GroupId) {
+        if let Some(group) = self.groups.get_mut(&id) {
+            group.core.wake(now);
             self.ready.insert(id);
         }
     }
@@ -132,6 +136,7 @@ impl Node {
         } else {
             self.append_command(now, id, request, command)
         };
+        self.wake(now, id);
         self.host.send(id, from, FrameBody::SubmitReply { request, taken });
     }
 
