@@ -418,3 +418,25 @@ fn a_whole_log_needs_no_intact_snapshot() {
     start_again(&mut net, 1);
     assert_eq!(net.read(1), "one ");
 }
+
+/// Other groups kept the queue to the follower more than half full, and the leader dropped each part of the snapshot. The
+/// simulator found it.
+#[test]
+fn a_snapshot_gets_through_a_busy_queue() {
+    let mut net = Net::new();
+    net.leader();
+    net.kill(3);
+    net.run(Duration::from_secs(30));
+    compacted(&mut net, &[1, 2]);
+    net.boot(3);
+    net.open(3);
+    net.loses = |frame| matches!(frame.content, FrameBody::StateRequest { .. });
+    net.connect_all();
+    net.run(A_MOMENT);
+    for bytes in [32 << 20, 8 << 20] {
+        net.node(1).send_capacity(NodeId::new(3), 1_000, bytes);
+    }
+    net.loses = |_| false;
+    net.run(Duration::from_secs(1));
+    assert!(net.log_start(3) > 0);
+}

@@ -196,10 +196,14 @@ impl Group {
                 if piece == StatePiece::Missing {
                     self.offer_another(to, last);
                 }
-                let reply = FrameBody::StateReply { last, offset, piece };
-                // Without room in the queue, the other node asks again.
-                if host.peers.get(&to).is_some_and(|peer| peer.has_much_room()) {
-                    host.send(self.id, to, reply);
+                let bytes = match &piece {
+                    StatePiece::Next(content) | StatePiece::Last(content) => content.len(),
+                    _ => 0,
+                };
+                // Without room in the queue, the other node asks again. Other groups may keep it half full for long.
+                let fits = |(frames, room): (usize, usize)| frames > 0 && room >= bytes;
+                if host.peers.get(&to).is_some_and(|peer| peer.has_much_room() || fits(peer.room())) {
+                    host.send(self.id, to, FrameBody::StateReply { last, offset, piece });
                 }
             }
             (kind, _) => unreachable!("{kind:?} has another result"),
