@@ -11,7 +11,7 @@ use manager::metadata::access::{Access, AccessChange};
 use manager::metadata::{Metadata, SettingChange, Topic, TopicKind, TopicRef};
 use manager::{ManagerClient, PartitionId, TopicId, TopicName};
 use raft_core::{GroupId, NodeId};
-use raft_net::{Consistency, NodeHandle, Queue};
+use raft_net::{Consistency, GroupStatus, NodeHandle, Queue};
 use raft_wal::{Fs, RealFs};
 use tokio::time::{Instant, sleep};
 
@@ -96,7 +96,8 @@ impl ClusterBackend {
         // Without the managers, this broker serves what it knows.
         while self.client.with_timeout(CATCH_UP).read_current().await.is_err() {
             // Clients may have to log in since this broker was stopped. Then it must not let strangers in.
-            if !self.has_strangers || self.metadata().access().is_on() {
+            let knows_rules = self.handle().status(GroupId::ROOT).is_some_and(|root| is_complete(&root));
+            if !self.has_strangers || knows_rules && self.metadata().access().is_on() {
                 break;
             }
             sleep(PAUSE).await;
@@ -378,6 +379,11 @@ impl Security for ClusterBackend {
         self.metadata().access().clone()
     }
 
+    async fn catch_up(&self, timeout: Duration) -> Result<(), SecurityError> {
+        let current = self.client.with_timeout(timeout).read_current().await;
+        current.map(drop).map_err(|_| SecurityError::NoManagers)
+    }
+
     async fn change_access(&self, change: AccessChange, timeout: Duration) -> Result<(), SecurityError> {
         self.client.with_timeout(timeout).change_access(change).await.map_err(|error| match error {
             RequestError::Refused(refused) => refused.into(),
@@ -391,5 +397,27 @@ impl Security for ClusterBackend {
 impl ProducerIds for ClusterBackend {
     async fn allocate_producer_id(&self) -> Result<ProducerIdentity, ProducerIdError> {
         self.producer_ids.next(&self.client).await
+    }
+}
+
+/// Whether a copy of the metadata has all that it had before the start.
+fn is_complete(root: &GroupStatus) -> bool {
+    !root.in_doubt && root.applied >= root.commit
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::LogIndex;
+
+    use super::*;
+
+    /// Damage had cost a broker the last rule, which denied a right. It served clients by the rules before that.
+    #[test]
+    fn damaged_or_half_applied_metadata_is_not_complete() {
+        let whole =
+            GroupStatus { applied: LogIndex::new(9), commit: LogIndex::new(9), ..GroupStatus::default() };
+        assert!(is_complete(&whole));
+        assert!(!is_complete(&GroupStatus { in_doubt: true, ..whole }));
+        assert!(!is_complete(&GroupStatus { applied: LogIndex::new(8), ..whole }));
     }
 }

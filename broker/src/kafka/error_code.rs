@@ -114,6 +114,7 @@ pub(crate) fn of_producer_id(error: &ProducerIdError) -> ResponseError {
 /// The error number for users or rights that were not changed.
 pub(crate) fn of_security(error: &SecurityError) -> ResponseError {
     match error {
+        SecurityError::Denied(denied) => of_denied(*denied),
         SecurityError::Refused(AccessRefused::NoCredential { .. }) => ResponseError::ResourceNotFound,
         SecurityError::Refused(AccessRefused::BadCredential) => ResponseError::UnacceptableCredential,
         SecurityError::Refused(_) => ResponseError::PolicyViolation,

@@ -56,6 +56,8 @@ pub(crate) struct FakeBroker {
     settings: Mutex<TopicSettings>,
     /// Only for users and their rights.
     metadata: Mutex<Metadata>,
+    /// A change that is committed, and that this broker knows only once it catches up.
+    pub(super) unseen: Mutex<Option<AccessChange>>,
     pub(super) groups: OnceLock<FakeGroups>,
 }
 
@@ -99,6 +101,7 @@ impl FakeBroker {
             creates_topics: false,
             is_cut_off: false,
             is_behind: false,
+            unseen: Mutex::default(),
             lookups: AtomicUsize::new(0),
             next_producer: Mutex::new(Some(1000)),
             settings: Mutex::new(TopicSettings::new([Setting::RetentionMs(Some(5000))]).expect("valid")),
@@ -572,6 +575,14 @@ impl ProducerIds for FakeBroker {
 impl Security for FakeBroker {
     fn access(&self) -> Arc<Access> {
         lock(&self.metadata).access().clone()
+    }
+
+    async fn catch_up(&self, timeout: Duration) -> Result<(), SecurityError> {
+        let unseen = lock(&self.unseen).take();
+        match unseen {
+            Some(change) => self.change_access(change, timeout).await,
+            None => Ok(()),
+        }
     }
 
     async fn change_access(&self, change: AccessChange, _timeout: Duration) -> Result<(), SecurityError> {

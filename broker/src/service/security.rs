@@ -10,6 +10,9 @@ use manager::metadata::access::{Access, AccessChange};
 /// Why users or their rights were not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecurityError {
+    /// The user lacks the right. Nothing has changed.
+    #[error(transparent)]
+    Denied(#[from] Denied),
     /// The managers refuse it. Nothing has changed.
     #[error(transparent)]
     Refused(#[from] AccessRefused),
@@ -45,6 +48,12 @@ pub enum Denied {
 pub trait Security: Send + Sync + 'static {
     /// Users and rules, as this broker knows them. A broker that is cut off may lack the last changes.
     fn access(&self) -> Arc<Access>;
+
+    /// Returns once [`access`](Self::access) has all changes that were committed before this call.
+    ///
+    /// # Errors
+    /// [`SecurityError::NoManagers`]
+    fn catch_up(&self, timeout: Duration) -> impl Future<Output = Result<(), SecurityError>> + Send;
 
     /// Changes users or their rights. Returns once that is committed, and this broker knows it.
     ///

@@ -40,12 +40,12 @@ const ENTITY: &[Field] = &[Field::new("entity type", Shape::Text), Field::new("e
 
 pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: AlterClientQuotasRequest = call.decode().await?;
-    let allowed = call.rights().cluster(Operation::Alter);
+    let allowed = call.may_change_access().await;
     let changes: Vec<Result<Vec<QuotaChange>, ClientQuotaError>> =
         request.entries.iter().map(changes).collect();
     let valid: Vec<QuotaChange> = changes.iter().flatten().flatten().cloned().collect();
-    let changed = match allowed {
-        Err(denied) => Err((error_code::of_denied(denied), denied.to_string())),
+    let changed = match &allowed {
+        Err(why) => Err((error_code::of_security(why), why.to_string())),
         Ok(()) if request.validate_only => Ok(()),
         Ok(()) => {
             change(call.backend(), valid).await.map_err(|it| (error_code::of_security(&it), it.to_string()))

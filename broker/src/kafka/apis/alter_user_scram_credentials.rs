@@ -22,7 +22,7 @@ use crate::kafka::answer_budget::Answer;
 use crate::kafka::rights::Need;
 use crate::kafka::wire::{Api, Field, Shape, text};
 use crate::kafka::{error_code, gather};
-use crate::service::{Denied, Security, SecurityError};
+use crate::service::{Security, SecurityError};
 use manager::login::scram::{SaltedPassword, mechanism_in_kafka};
 
 pub(super) const API: Api = Api {
@@ -46,8 +46,6 @@ const UPSERTION: &[Field] = &[
 /// Why a user keeps its passwords.
 #[derive(Clone, Debug, thiserror::Error)]
 enum Refused {
-    #[error(transparent)]
-    Denied(#[from] Denied),
     #[error("only a superuser may change the password of a superuser")]
     Superuser,
     #[error("it is a superuser: end that first, with `manager superuser NAME --undo`")]
@@ -69,7 +67,7 @@ type Changes = BTreeMap<Mechanism, Option<ScramCredential>>;
 
 pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: AlterUserScramCredentialsRequest = call.decode().await?;
-    let allowed = call.rights().cluster(Operation::Alter);
+    let allowed = &call.may_change_access().await;
     // Otherwise others could log in as a superuser, also those who change a password before logins are asked for.
     let (access, session) = (call.backend().access(), call.session);
     let is_superuser =
@@ -87,7 +85,7 @@ pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer,
     let (users, backend): (Vec<_>, _) = (users.into_iter().collect(), call.backend());
     let results = gather::each(&users, CHANGED_AT_ONCE, |(name, changes)| async move {
         let changes = match allowed {
-            Err(denied) => Err(denied.into()),
+            Err(why) => Err(why.clone().into()),
             Ok(()) if is_above(name) => Err(Refused::Superuser),
             Ok(()) => changes.clone(),
         };
@@ -154,7 +152,6 @@ fn result(name: &str, outcome: Result<(), Refused>) -> AlterUserScramCredentials
 
 fn code(refused: &Refused) -> ResponseError {
     match refused {
-        Refused::Denied(denied) => error_code::of_denied(*denied),
         Refused::Superuser => ResponseError::ClusterAuthorizationFailed,
         Refused::Name(_) | Refused::Credential(_) => ResponseError::UnacceptableCredential,
         Refused::LastPassword => ResponseError::PolicyViolation,

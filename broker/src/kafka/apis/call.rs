@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable};
-use manager::metadata::access::{Access, QuotaKind};
+use manager::metadata::access::{Access, Operation, QuotaKind};
 use tokio::time::Instant;
 
 use crate::kafka::answer_budget::{Answer, Reserved};
@@ -14,7 +14,7 @@ use crate::kafka::rights::Rights;
 use crate::kafka::session::Session;
 use crate::kafka::throttle::ClientQuota;
 use crate::kafka::wire::{CheckedBody, EncodeError, Malformed, Reply, Request, Response, encode};
-use crate::service::{Security, TopicError};
+use crate::service::{Denied, Security, SecurityError, TopicError};
 
 /// A request to answer.
 #[derive(Debug)]
@@ -64,6 +64,22 @@ impl<'a, B: Security> Call<'a, B> {
         let quotas = access.has_quotas().then(|| access.clone());
         let rights = Rights::new(access, request.api, session, &edge.audit);
         Self { edge, session, request, rights, quotas, elements: Reserved::default() }
+    }
+
+    /// Checks whether the client may change users, rules or quotas. Such a change lasts, so this broker catches up first.
+    pub(super) async fn may_change_access(&mut self) -> Result<(), SecurityError> {
+        self.rights.cluster(Operation::Alter)?;
+        let Edge { backend, audit, .. } = self.edge;
+        backend.catch_up(ADMIN_TIMEOUT).await?;
+        self.rights = Rights::new(backend.access(), self.request.api, self.session, audit);
+        Ok(self.rights.cluster(Operation::Alter)?)
+    }
+
+    /// Checks whether the client may see users, rules or quotas. This broker catches up if the managers answer soon.
+    pub(super) async fn may_see_access(&mut self) -> Result<(), Denied> {
+        self.rights.cluster(Operation::Describe)?;
+        let _ = self.edge.backend.catch_up(Duration::from_secs(1)).await;
+        Ok(())
     }
 }
 

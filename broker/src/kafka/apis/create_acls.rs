@@ -35,11 +35,11 @@ const CREATION: &[Field] = &[
 
 pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: CreateAclsRequest = call.decode().await?;
-    let allowed = call.rights().cluster(Operation::Alter);
+    let allowed = call.may_change_access().await;
     let rules: Vec<Result<Rule, AclError>> = request.creations.iter().map(rule).collect();
     let valid: Vec<Rule> = rules.iter().flatten().cloned().collect();
-    let added = match allowed {
-        Err(denied) => Err((error_code::of_denied(denied), denied.to_string())),
+    let added = match &allowed {
+        Err(why) => Err((error_code::of_security(why), why.to_string())),
         Ok(()) => {
             add(call.backend(), valid).await.map_err(|it| (error_code::of_security(&it), it.to_string()))
         }

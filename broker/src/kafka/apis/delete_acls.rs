@@ -32,8 +32,8 @@ const MAX_FILTERS: usize = 1000;
 
 pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: DeleteAclsRequest = call.decode().await?;
-    let mut refused = match call.rights().cluster(Operation::Alter) {
-        Err(denied) => Some((error_code::of_denied(denied), denied.to_string())),
+    let mut refused = match call.may_change_access().await {
+        Err(why) => Some((error_code::of_security(&why), why.to_string())),
         Ok(()) if request.filters.len() > MAX_FILTERS => {
             Some((ResponseError::InvalidRequest, format!("too many filters: use up to {MAX_FILTERS}")))
         }

@@ -36,7 +36,7 @@ pub(super) const FILTER: &[Field] = &[
 
 pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: DescribeAclsRequest = call.decode().await?;
-    if let Err(denied) = call.rights().cluster(Operation::Describe) {
+    if let Err(denied) = call.may_see_access().await {
         let response = DescribeAclsResponse::default()
             .with_error_code(error_code::of_denied(denied).code())
             .with_error_message(Some(text(denied)));

@@ -36,7 +36,7 @@ pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer,
             .with_error_message(Some(text(why)))
             .with_entries(None)
     };
-    if let Err(denied) = call.rights().cluster(Operation::Describe) {
+    if let Err(denied) = call.may_see_access().await {
         return call.answer(&refused(error_code::of_denied(denied), denied.to_string()));
     }
     if request.components.len() > 2 {

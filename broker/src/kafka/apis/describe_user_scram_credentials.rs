@@ -28,7 +28,7 @@ pub(super) const API: Api = Api {
 
 pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: DescribeUserScramCredentialsRequest = call.decode().await?;
-    if let Err(denied) = call.rights().cluster(Operation::Describe) {
+    if let Err(denied) = call.may_see_access().await {
         let refused = error_code::of_denied(denied);
         return call.answer(
             &DescribeUserScramCredentialsResponse::default()

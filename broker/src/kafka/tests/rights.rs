@@ -6,6 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Buf;
+use kafka_protocol::messages::alter_user_scram_credentials_request::{
+    AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
+};
+use kafka_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 use kafka_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use kafka_protocol::messages::fetch_request::FetchTopic;
 use kafka_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
@@ -302,4 +306,48 @@ async fn a_request_that_names_a_topic_by_its_id_needs_the_right_for_it() {
         let found = ask_as_ann(&broker, ApiKey::DeleteTopics, 6, request).await;
         assert!(has_code(&found, code) && broker.topic("lines").is_some(), "{found}");
     }
+}
+
+/// A broker that may be behind: ann may alter the cluster, and it has not heard of `unseen`.
+async fn behind(unseen: AccessChange) -> Arc<FakeBroker> {
+    let broker = FakeBroker::with_lines(Commits::AtOnce);
+    restrict(&broker, &[(Operation::Alter, Resource::Cluster)]).await;
+    *broker.unseen.lock().expect("no panic") = Some(unseen);
+    broker
+}
+
+/// The broker did not know yet that bob is a superuser. It let ann choose his password, and she logged in as him.
+#[tokio::test]
+async fn a_broker_catches_up_before_it_changes_a_password() {
+    let bob = UserName::new("bob").expect("a name");
+    let broker = behind(AccessChange::Superuser { user: bob, is_superuser: true }).await;
+    let password = ScramCredentialUpsertion::default()
+        .with_name(text("bob"))
+        .with_mechanism(1)
+        .with_iterations(4096)
+        .with_salt(vec![1; 16].into())
+        .with_salted_password(vec![2; 32].into());
+    let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![password]);
+    let found = ask_as_ann(&broker, ApiKey::AlterUserScramCredentials, 0, request).await;
+    assert!(has_code(&found, CLUSTER), "{found}");
+}
+
+/// The broker did not know a new rule yet. It reported success, and the rule stayed.
+#[tokio::test]
+async fn a_broker_catches_up_before_it_removes_rules() {
+    let (resource, operation) = (Resource::Topic(Pattern::Any), Operation::Read);
+    let new = Rule { who: Who::User(ann()), resource, operation, from: None, effect: Effect::Allow };
+    let broker = behind(AccessChange::Rules { add: vec![new], remove: Vec::new() }).await;
+    let any = crate::kafka::acl::ANY;
+    let all = DeleteAclsFilter::default()
+        .with_resource_type_filter(any)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(any)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(any)
+        .with_permission_type(any);
+    ask_as_ann(&broker, ApiKey::DeleteAcls, 3, DeleteAclsRequest::default().with_filters(vec![all])).await;
+    broker.catch_up(std::time::Duration::ZERO).await.expect("it is in memory");
+    assert_eq!(broker.access().rules().count(), 0);
 }
