@@ -140,6 +140,9 @@ enum LogAction {
         /// Go on with this copy although other ATMs have one, too
         #[arg(long, value_name = "GROUP")]
         group: Option<GroupId>,
+        /// Only the logs of the lost ATMs are damaged. They keep their disks
+        #[arg(long)]
+        keep_disks: bool,
         /// Do it
         #[arg(long)]
         yes: bool,
@@ -153,9 +156,10 @@ fn main() -> ExitCode {
         Some(Action::Log(LogAction::Verify { data_dir })) => {
             return raft_net::verify_log(&data_dir, flags.json);
         }
-        Some(Action::Log(LogAction::Recover { data_dir, lost, group, yes })) => {
+        Some(Action::Log(LogAction::Recover { data_dir, lost, group, keep_disks, yes })) => {
             let (lost, groups) = (lost.into_iter().map(NodeId::new).collect(), group.into_iter().collect());
-            let recovery = Recovery { lost, groups, moved: flags.moved, yes, follower: None };
+            let recovery =
+                Recovery { lost, groups, keeps_disks: keep_disks, moved: flags.moved, yes, follower: None };
             let then = "Start this ATM. Then start each lost one with an empty data directory, and type here: replace N";
             return raft_net::recover_log(&data_dir, &recovery, then);
         }

@@ -23,6 +23,9 @@ pub struct RecoverArgs {
     /// Recover only these groups. You must name those of which another disk has a copy, too.
     #[arg(long, value_name = "GROUP,...", value_delimiter = ',')]
     pub group: Vec<GroupId>,
+    /// Only the logs of the named groups are damaged on the lost nodes. Their disks stay in the cluster.
+    #[arg(long, requires = "group")]
+    pub keep_disks: bool,
     /// Accept a data directory that was copied or restored.
     #[arg(long)]
     pub moved: bool,
@@ -34,9 +37,9 @@ pub struct RecoverArgs {
 impl RecoverArgs {
     /// Runs the command. `follower` is the directory of a stopped broker whose metadata may be newer.
     pub fn run(self, follower: Option<PathBuf>) -> ExitCode {
-        let Self { data_dir, lost, group, moved, yes } = self;
+        let Self { data_dir, lost, group, keep_disks, moved, yes } = self;
         let (lost, groups) = (lost.into_iter().collect(), group.into_iter().collect());
-        let recovery = Recovery { lost, groups, follower, moved, yes };
+        let recovery = Recovery { lost, groups, follower, keeps_disks: keep_disks, moved, yes };
         recover_log(&data_dir, &recovery, THEN)
     }
 }

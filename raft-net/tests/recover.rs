@@ -118,6 +118,35 @@ fn disks_that_were_given_up_end_their_nodes_when_they_return() {
     }
 }
 
+/// Two replicas had lost their logs after a crash, so they voted for no one. The only way out gave up their whole disks, with
+/// the last copies of other groups.
+#[test]
+fn a_group_goes_on_without_two_damaged_logs_and_their_disks_stay() {
+    let mut net = Net::new();
+    let ticket = net.submit(1, "kept");
+    net.run(Duration::from_secs(1));
+    net.done(1, ticket);
+    for id in [2, 3] {
+        net.kill_twice(id);
+        std::fs::remove_dir_all(net.dir.path().join(id.to_string()).join("groups")).unwrap();
+    }
+    net.kill(1);
+    restart(&mut net, &[1, 2, 3]);
+    assert!((1..=3).all(|id| !leads(&mut net, id)));
+
+    net.kill(1);
+    run(&net, 1, &[2, 3], Recovery { keeps_disks: true, ..yes() }).unwrap();
+    restart(&mut net, &[1]);
+    for id in [2, 3] {
+        let learner = Learner { replica: net.replica(id), replaces: None };
+        net.change(1, MembershipChange::AddLearner(learner));
+        net.run(Duration::from_secs(1));
+        assert_eq!(net.read(id), "kept");
+        assert!(net.node(id).older_copy().is_none());
+    }
+    assert_eq!(net.voters(1), Some(vec![1, 2, 3]));
+}
+
 #[test]
 fn only_a_group_without_a_majority_is_changed() {
     let mut net = Net::new();

@@ -47,6 +47,9 @@ pub struct Recovery {
     /// The directory of a stopped node that follows the root group without a vote, such as a broker. It may have newer
     /// entries of that group than this disk. All of them are committed, and this disk takes them over.
     pub follower: Option<PathBuf>,
+    /// Whether only the logs of these groups are lost on those nodes, and their disks go on with other groups. Both logs must
+    /// be in doubt: sound ones could elect a second leader.
+    pub keeps_disks: bool,
     /// Whether the directory may be a copy of the one that the node used last.
     pub moved: bool,
     /// Whether to write. Otherwise the log only says what it holds.
@@ -241,7 +244,7 @@ fn write(
         batch.repaired(state.group); // No other disk can give back what this one has lost.
     }
     // This is durable first. If the process dies, the command finds the groups again as long as they have no majority.
-    lost.into_iter().for_each(|disk| wal.note_peer(disk, LOST));
+    lost.into_iter().filter(|_| !recovery.keeps_disks).for_each(|disk| wal.note_peer(disk, LOST));
     wal.mark();
     flush(wal, &**fs)?;
 

@@ -99,6 +99,20 @@ impl Display for Page<'_> {
             1 => "1 group goes".to_owned(),
             count => format!("{count} groups go"),
         };
+        let (then, others) = match recovery.keeps_disks {
+            true => (
+                "Start this node. A manager or ATM that has lost its log then needs its vote again: use `replace`",
+                format!(
+                    "The copies on {lost} are replaced. They must be damaged: sound ones could elect a second leader."
+                ),
+            ),
+            false => (
+                *then,
+                format!(
+                    "The disks of {lost} can never return. If one of them can still be read, start it instead."
+                ),
+            ),
+        };
         if recovery.yes {
             return writeln!(f, "\n{count} on with this copy alone. {then}");
         }
@@ -107,7 +121,7 @@ impl Display for Page<'_> {
             "\nWith --yes, {count} on with this copy alone:\n\
              - Entries that only the lost disks had are gone, also acknowledged ones.\n\
              - Entries may appear that were never acknowledged.\n\
-             - The disks of {lost} can never return. If one of them can still be read, start it instead.\n\
+             - {others}\n\
              No group has changed yet."
         )
     }
