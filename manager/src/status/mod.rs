@@ -156,10 +156,20 @@ impl<'a> Copies<'a> {
         self.partition.epoch > 0 && self.in_sync().count() < self.partition.replicas.majority()
     }
 
-    /// Whether a majority of good copies remains without this one.
-    fn can_spare(&self, broker: BrokerId) -> bool {
-        let others = self.in_sync().filter(|id| *id != broker).count();
-        others >= self.partition.replicas.majority()
+    /// Whether the good copies are a majority without those on these brokers.
+    fn is_majority_without(&self, is_out: impl Fn(&BrokerId) -> bool) -> bool {
+        self.in_sync().filter(|id| !is_out(id)).count() >= self.partition.replicas.majority()
+    }
+
+    /// Whether it would take records, if only the disks of these brokers were not full.
+    fn lacks_room(&self, full: &BTreeSet<BrokerId>) -> bool {
+        self.is_majority_without(|_| false) && !self.is_majority_without(|id| full.contains(id))
+    }
+
+    /// Whether a majority of good copies remains without this one. If one with room is there now, it must remain, too.
+    fn can_spare(&self, broker: BrokerId, full: &BTreeSet<BrokerId>) -> bool {
+        let counts_room = !full.is_empty() && !self.lacks_room(full);
+        self.is_majority_without(|id| *id == broker || counts_room && full.contains(id))
     }
 }
 
@@ -175,7 +185,7 @@ impl Status {
         let (up, down): (Vec<NodeId>, Vec<NodeId>) =
             facts.managers.ids().partition(|id| *id == facts.manager || facts.live.contains(id));
         let number = |ids: Vec<NodeId>| ids.into_iter().map(NodeId::as_u64).collect();
-        let mut tallies = tallies(&partitions);
+        let mut tallies = tallies(&partitions, &facts.full);
         let is_copying = partitions.iter().any(|(_, _, copies)| copies.is_copying());
         let needy =
             || partitions.iter().map(|(_, _, copies)| copies).filter(|copies| copies.may_need_others());
@@ -222,14 +232,14 @@ struct Tally {
     is_needed: bool,
 }
 
-fn tallies(partitions: &[(&Topic, u32, Copies<'_>)]) -> BTreeMap<BrokerId, Tally> {
+fn tallies(partitions: &[(&Topic, u32, Copies<'_>)], full: &BTreeSet<BrokerId>) -> BTreeMap<BrokerId, Tally> {
     let mut tallies: BTreeMap<BrokerId, Tally> = BTreeMap::new();
     for (_, _, copies) in partitions {
         let replicas = &copies.partition.replicas;
         for broker in replicas.as_slice() {
             let tally = tallies.entry(*broker).or_default();
             tally.partitions += 1;
-            tally.is_needed |= !copies.can_spare(*broker);
+            tally.is_needed |= !copies.can_spare(*broker, full);
         }
         if let Some(leader) = copies.leader {
             let tally = tallies.entry(leader).or_default();

@@ -25,6 +25,13 @@ pub(super) fn problems(
         return problems;
     }
     problems.extend(without_leader(facts, partitions));
+    match partitions.iter().filter(|(_, _, copies)| copies.lacks_room(&facts.full)).count() {
+        0 => {}
+        count => problems.push(format!(
+            "{} no majority with room on its disks, so no records are taken",
+            partitions_have(count)
+        )),
+    }
     problems.extend(facts.full.iter().map(|node| disk_full(facts, *node)));
     let away = brokers.iter().filter(|broker| broker.state == "away");
     let is_settled = partitions.iter().all(|(_, _, copies)| copies.leader.is_some() && !copies.is_copying());
@@ -71,7 +78,8 @@ fn without_leader(facts: &Facts, partitions: &[(&Topic, u32, Copies<'_>)]) -> Ve
         0 => {}
         count => problems.push(format!(
             "{} no leader: wait. If that lasts, see the logs of the brokers in: manager partitions --problems. If most \
-             of their disks were replaced, recover only these partitions: see --group in broker log recover --help",
+             of their disks were replaced, or most of their logs are damaged, recover only these partitions: see \
+             --group and --keep-disks in broker log recover --help",
             partitions_have(count)
         )),
     }

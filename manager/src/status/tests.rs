@@ -295,3 +295,15 @@ fn a_manager_reports_its_own_trouble() {
         "{problems:?}"
     );
 }
+
+/// The disk of broker 3 was nearly full, and the status let broker 1 stop. Then no partition took records.
+#[test]
+fn a_full_disk_is_no_part_of_the_majority_that_remains() {
+    let status = |full: &[u64]| {
+        Status::of(&Facts { full: full.iter().copied().map(NodeId::new).collect(), ..facts() })
+    };
+    let may_stop = |full| status(full).brokers.iter().map(|broker| broker.may_stop).collect::<Vec<_>>();
+    assert_eq!(may_stop(&[3]), [false, false, true]);
+    assert_eq!(may_stop(&[2, 3]), [true; 3], "they take no records as it is");
+    assert!(status(&[2, 3]).problems[0].starts_with("2 partitions have no majority with room"));
+}
