@@ -54,18 +54,17 @@ impl Sample {
     }
 }
 
-fn decode<T: Decodable + Encodable + PartialEq + Debug>(request: &Request) -> Result<(), Malformed> {
+fn decode<T: Decodable + Encodable + Debug>(request: &Request) -> Result<(), Malformed> {
     let decoded: T = CheckedBody::of(request)?.decode()?;
-    let mut again = BytesMut::new();
-    decoded.encode(&mut again, request.version).expect("a decoded request can be encoded");
-    let again = T::decode(&mut again.freeze(), request.version).ok();
-    if again.as_ref() != Some(&decoded) {
-        // A quota can be NaN, which does not equal itself. So compare the texts.
-        let text = format!("{:?}", Some(decoded));
-        // The crate cannot encode unknown tagged fields whose numbers have 32 bits. Brokers never encode requests.
-        if !text.contains("unknown_tagged_fields: {-") {
-            assert_eq!(format!("{again:?}"), text);
-        }
+    // Texts are compared, because a quota can be NaN, which does not equal itself.
+    let text = format!("{decoded:?}");
+    // The crate encodes unknown tagged fields wrongly if their numbers have 32 bits. Brokers never encode requests.
+    if !text.contains("unknown_tagged_fields: {-") {
+        let mut again = BytesMut::new();
+        decoded.encode(&mut again, request.version).expect("a decoded request can be encoded");
+        let again =
+            T::decode(&mut again.freeze(), request.version).expect("an encoded request can be decoded");
+        assert_eq!(format!("{again:?}"), text);
     }
     Ok(())
 }
