@@ -434,7 +434,7 @@ fn a_snapshot_gets_through_a_busy_queue() {
     net.connect_all();
     net.run(A_MOMENT);
     for bytes in [32 << 20, 8 << 20] {
-        net.node(1).send_capacity(NodeId::new(3), 1_000, bytes);
+        net.node(1).send_capacity(NodeId::new(3), 0, bytes);
     }
     net.loses = |_| false;
     net.run(Duration::from_secs(1));

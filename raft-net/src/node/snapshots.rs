@@ -201,8 +201,7 @@ impl Group {
                     _ => 0,
                 };
                 // Without room in the queue, the other node asks again. Other groups may keep it half full for long.
-                let fits = |(frames, room): (usize, usize)| frames > 0 && room >= bytes;
-                if host.peers.get(&to).is_some_and(|peer| peer.has_much_room() || fits(peer.room())) {
+                if host.peers.get(&to).is_some_and(|peer| peer.has_much_room() || peer.room().1 >= bytes) {
                     host.send(self.id, to, FrameBody::StateReply { last, offset, piece });
                 }
             }
