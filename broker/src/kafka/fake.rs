@@ -58,6 +58,8 @@ pub(crate) struct FakeBroker {
     metadata: Mutex<Metadata>,
     /// A change that is committed, and that this broker knows only once it catches up.
     pub(super) unseen: Mutex<Option<AccessChange>>,
+    /// A change that another client makes just before the next one of this broker.
+    pub(super) meanwhile: Mutex<Option<AccessChange>>,
     pub(super) groups: OnceLock<FakeGroups>,
 }
 
@@ -102,6 +104,7 @@ impl FakeBroker {
             is_cut_off: false,
             is_behind: false,
             unseen: Mutex::default(),
+            meanwhile: Mutex::default(),
             lookups: AtomicUsize::new(0),
             next_producer: Mutex::new(Some(1000)),
             settings: Mutex::new(TopicSettings::new([Setting::RetentionMs(Some(5000))]).expect("valid")),
@@ -587,6 +590,10 @@ impl Security for FakeBroker {
 
     async fn change_access(&self, change: AccessChange, _timeout: Duration) -> Result<(), SecurityError> {
         let mut metadata = lock(&self.metadata);
+        if let Some(other) = lock(&self.meanwhile).take() {
+            let at = metadata.changed_at().next();
+            metadata.apply(at, Command::ChangeAccess(other));
+        }
         let at = metadata.changed_at().next();
         match metadata.apply(at, Command::ChangeAccess(change)) {
             Response::ChangeAccess(answer) => answer.map_err(SecurityError::Refused),

@@ -69,10 +69,14 @@ pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer,
     let request: AlterUserScramCredentialsRequest = call.decode().await?;
     let allowed = &call.may_change_access().await;
     // Otherwise others could log in as a superuser, also those who change a password before logins are asked for.
-    let (access, session) = (call.backend().access(), call.session);
-    let is_superuser =
-        session.is_node() || session.user().is_some_and(|user| access.is_superuser(user.as_str()));
-    let is_above = |name: &str| access.is_superuser(name) && !is_superuser;
+    // A request can take many seconds, so each change asks anew.
+    let (backend, session) = (call.backend(), call.session);
+    let is_above = |name: &str| {
+        let access = backend.access();
+        let is_superuser =
+            session.is_node() || session.user().is_some_and(|user| access.is_superuser(user.as_str()));
+        access.is_superuser(name) && !is_superuser
+    };
     let mut users: BTreeMap<&str, Result<Changes, Refused>> = BTreeMap::new();
     let deletions = request.deletions.iter().map(|it| (it.name.as_str(), deletion(it)));
     let upsertions = request.upsertions.iter().map(|it| (it.name.as_str(), upsertion(it)));
@@ -82,7 +86,7 @@ pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer,
             *changes = Err(refused);
         }
     }
-    let (users, backend): (Vec<_>, _) = (users.into_iter().collect(), call.backend());
+    let users: Vec<_> = users.into_iter().collect();
     let results = gather::each(&users, CHANGED_AT_ONCE, |(name, changes)| async move {
         let changes = match allowed {
             Err(why) => Err(why.clone().into()),

@@ -327,9 +327,17 @@ async fn a_broker_catches_up_before_it_changes_a_password() {
         .with_iterations(4096)
         .with_salt(vec![1; 16].into())
         .with_salted_password(vec![2; 32].into());
-    let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![password]);
+    let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![password.clone()]);
     let found = ask_as_ann(&broker, ApiKey::AlterUserScramCredentials, 0, request).await;
     assert!(has_code(&found, CLUSTER), "{found}");
+
+    // The same happened if he became a superuser while a long request of hers was running.
+    let user = UserName::new("carl").expect("a name");
+    *broker.meanwhile.lock().expect("no panic") = Some(AccessChange::Superuser { user, is_superuser: true });
+    let passwords = ["amy", "carl"].map(|name| password.clone().with_name(text(name)));
+    let request = AlterUserScramCredentialsRequest::default().with_upsertions(passwords.into());
+    let found = ask_as_ann(&broker, ApiKey::AlterUserScramCredentials, 0, request).await;
+    assert!(has_code(&found, 0) && has_code(&found, CLUSTER), "{found}");
 }
 
 /// The broker did not know a new rule yet. It reported success, and the rule stayed.
