@@ -269,3 +269,22 @@ fn each_node_shows_whose_disk_is_full_until_it_has_room_again() {
         }
     }
 }
+
+/// A full broker led a partition of a new topic. It had offered its places a moment before, so that one took no records for a
+/// minute.
+#[test]
+fn a_node_that_begins_to_lead_on_a_full_disk_hands_over_soon() {
+    let mut net = Net::new();
+    let (leader, full) = (net.leader(), net.follower());
+    let report = |net: &mut Net| {
+        let now = net.now;
+        net.node(full).disk_space(now, Space { free: 6 << 20, total: 1000 << 20 });
+    };
+    report(&mut net);
+    net.transfer(leader, Some(full));
+    net.run(Duration::from_secs(3));
+    assert_eq!(net.leader(), full);
+    report(&mut net);
+    net.run(Duration::from_secs(1));
+    assert_ne!(net.leader(), full);
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::Time;
+use raft_core::{NodeId, Time};
 use raft_wal::{DiskRoom, Maintenance, ReadError, Round, Space};
 
 use crate::frame::{FrameBody, StatePiece};
@@ -14,6 +14,8 @@ use crate::outcome::Outcome;
 
 /// How often leaders on a disk without room offer their place.
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(60);
+/// How often they offer it to a replica that has room.
+const TO_ROOM_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Node {
     /// All requests of this round and of all earlier rounds have succeeded.
@@ -39,8 +41,8 @@ impl Node {
     /// The room on the disk. Report it before each [`disk_done`](Self::disk_done), and once a second. Without a report,
     /// the node takes everything.
     ///
-    /// A leader without room offers its place to another replica, once a minute. It leads until one accepts, so
-    /// there is a leader to commit deletions even if all disks are full.
+    /// A leader without room offers its place every two seconds to a replica with room, and once a minute to any. It leads until
+    /// one accepts, so there is a leader to commit deletions even if all disks are full.
     pub fn disk_space(&mut self, now: Time, space: Space) {
         let was_enough = self.disk_room() == DiskRoom::Enough;
         self.space = Some(space);
@@ -53,7 +55,14 @@ impl Node {
                 "the disk is nearly full: {free} MiB are free. This node takes no records until {reserve} MiB are"
             );
         }
-        if is_enough || now < self.hand_over_at {
+        if is_enough {
+            return;
+        }
+        if now >= self.offer_to_room_at {
+            self.offer_to_room_at = now.after(TO_ROOM_INTERVAL);
+            self.hand_over_to_room(now);
+        }
+        if now < self.hand_over_at {
             return;
         }
         self.hand_over_at = now.after(HAND_OVER_INTERVAL);
@@ -63,6 +72,22 @@ impl Node {
             }
             // It may have a log that it can give back.
             self.ready.insert(*id);
+        }
+    }
+
+    /// This node can win elections although its disk is full, and it leads some of the groups that are new.
+    fn hand_over_to_room(&mut self, now: Time) {
+        for id in self.host.led.clone() {
+            let Some(group) = self.groups.get_mut(&id) else { continue };
+            let host = &self.host;
+            let is_fit = |node: &NodeId| {
+                host.peers.contains_key(node) && !host.full.contains(node) && !group.behind.contains(node)
+            };
+            let successor = group.others().find(is_fit);
+            if successor.is_some() && group.core.transfer_leadership(now, successor).is_ok() {
+                group.drain(&mut self.host, now, Vec::new());
+                self.ready.insert(id);
+            }
         }
     }
 

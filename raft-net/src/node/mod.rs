@@ -172,6 +172,8 @@ pub struct Node {
     space: Option<Space>,
     /// When leaders without room offer their place next.
     hand_over_at: Time,
+    /// When they next offer it to replicas with room.
+    offer_to_room_at: Time,
     older_copy: Option<OlderCopy>,
     questions: progress::Questions,
 }
@@ -212,6 +214,7 @@ impl Node {
             is_stopping: false,
             space: None,
             hand_over_at: Time::ZERO,
+            offer_to_room_at: Time::ZERO,
             older_copy: None,
             questions: progress::Questions::default(),
             options,
