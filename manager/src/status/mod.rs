@@ -97,6 +97,8 @@ pub(crate) struct Copies<'a> {
     missing: Vec<BrokerId>,
     /// How many brokers of the partition are connected.
     live: usize,
+    /// How many of those have room on their disks.
+    with_room: usize,
 }
 
 impl<'a> Copies<'a> {
@@ -108,15 +110,16 @@ impl<'a> Copies<'a> {
         let has_stopped =
             |node: NodeId| facts.behind.get(&GroupId::ROOT).is_some_and(|all| all.contains(&node));
         let is_stuck = leader.is_some_and(|node| !partition.replicas.contains(node) && has_stopped(node));
-        let (mut missing, mut live) = (Vec::new(), 0);
+        let (mut missing, mut live, mut with_room) = (Vec::new(), 0, 0);
         for broker in partition.replicas.as_slice() {
             let is_there = there.contains(broker);
             live += usize::from(is_there);
+            with_room += usize::from(is_there && !facts.full.contains(broker));
             if !is_there || is_stuck || behind.contains(broker) {
                 missing.push(*broker);
             }
         }
-        Self { partition, leader, missing, live }
+        Self { partition, leader, missing, live, with_room }
     }
 
     fn in_sync(&self) -> impl Iterator<Item = BrokerId> {
@@ -161,14 +164,15 @@ impl<'a> Copies<'a> {
         self.in_sync().filter(|id| !is_out(id)).count() >= self.partition.replicas.majority()
     }
 
-    /// Whether it would take records, if only the disks of these brokers were not full.
-    fn lacks_room(&self, full: &BTreeSet<BrokerId>) -> bool {
-        self.is_majority_without(|_| false) && !self.is_majority_without(|id| full.contains(id))
+    /// Whether it takes no records, because too many of the brokers that are there have full disks.
+    fn lacks_room(&self) -> bool {
+        let majority = self.partition.replicas.majority();
+        self.live >= majority && self.with_room < majority
     }
 
     /// Whether a majority of good copies remains without this one. If one with room is there now, it must remain, too.
     fn can_spare(&self, broker: BrokerId, full: &BTreeSet<BrokerId>) -> bool {
-        let counts_room = !full.is_empty() && !self.lacks_room(full);
+        let counts_room = !full.is_empty() && !self.lacks_room();
         self.is_majority_without(|id| *id == broker || counts_room && full.contains(id))
     }
 }

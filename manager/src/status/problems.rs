@@ -25,10 +25,10 @@ pub(super) fn problems(
         return problems;
     }
     problems.extend(without_leader(facts, partitions));
-    match partitions.iter().filter(|(_, _, copies)| copies.lacks_room(&facts.full)).count() {
+    match partitions.iter().filter(|(_, _, copies)| copies.lacks_room()).count() {
         0 => {}
         count => problems.push(format!(
-            "{} no majority with room on its disks, so no records are taken",
+            "{} no majority with room on disk, so no records are taken",
             partitions_have(count)
         )),
     }

@@ -307,3 +307,13 @@ fn a_full_disk_is_no_part_of_the_majority_that_remains() {
     assert_eq!(may_stop(&[2, 3]), [true; 3], "they take no records as it is");
     assert!(status(&[2, 3]).problems[0].starts_with("2 partitions have no majority with room"));
 }
+
+/// One broker was away, and one was full and behind. No record was taken, and the status said to wait.
+#[test]
+fn partitions_without_a_majority_with_room_are_counted() {
+    let mut facts = facts();
+    facts.live.remove(&NodeId::new(2));
+    facts.full.insert(NodeId::new(3));
+    facts.behind.insert(GroupId::new(1, 1), vec![NodeId::new(3)]);
+    assert!(Status::of(&facts).problems[0].starts_with("2 partitions have no majority with room"));
+}
