@@ -88,8 +88,11 @@ impl Journal {
     ) -> Result<Self, OpenError> {
         let marks = marks + 1;
         let head = Head { disk, number: next, marks, is_clean: false };
-        write_checkpoint(fs, dir, &head, table)?;
         let paths = [0, 1].map(|file| layout::journal_path(dir, file));
+        // A killed process may not have synced the first round of the disk. A checkpoint with its groups beside a blank
+        // journal would look like damage.
+        execute(fs, DiskRequest::SyncData { path: paths[0].clone() })?;
+        write_checkpoint(fs, dir, &head, table)?;
         let mut sizes = [0; 2];
         for (size, path) in sizes.iter_mut().zip(&paths) {
             *size = fs.len(path).map_err(OpenError::io("measure", path))?;
