@@ -30,7 +30,7 @@ SERVERS = ("--bin broker -- dev", "--bin atm -- 1", "--bin atm -- 2", "--bin atm
 # These take minutes, and a step of .ci/run runs each of them.
 STEPS = {
     "cargo test --workspace": "cargo test --workspace",
-    "cargo run --release --bin sim -- swarm --seeds 0..1000": "sim: seeds 0..1000 on one core",
+    "cargo run --release --bin sim -- swarm --seeds 0..1000": "sim: seeds 0..1000, ",
     "cargo run --release --bin sim -- swarm --seeds 0..1000 --mutant m06": "sim: m06, ",
     "cargo run --release --bin sim -- check": "model checker",
     "cargo run --release --bin sim -- mutants --quick": "mutants whose median",
