@@ -85,7 +85,6 @@ pub mod status;
 pub mod table;
 pub mod trust;
 pub mod upgrade;
-mod words;
 
 pub use client::ManagerClient;
 pub use machine::{MetadataMachine, MetadataView};

@@ -45,8 +45,9 @@ impl fmt::Display for Table {
 }
 
 /// A number with its noun, such as "1 replica" or "3 replicas".
-pub fn count(number: i32, noun: &str) -> String {
-    if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
+pub fn count(number: impl std::fmt::Display, noun: &str) -> String {
+    let number = number.to_string();
+    format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
 }
 
 #[cfg(test)]

@@ -143,7 +143,7 @@ fn create(name: &str, topic: CreatableTopic, at: &Bootstrap, out: &mut impl Writ
             out,
             "created topic {name}: {} of {}",
             count(partitions, "partition"),
-            count(replicas.into(), "replica")
+            count(replicas, "replica")
         )?;
     }
     Ok(())

@@ -12,7 +12,7 @@ use raft_net::Progress;
 use crate::client::{ManagerClient, ReadError, RequestError};
 use crate::metadata::{BrokerId, BrokerRefused, BrokerState, Partition};
 use crate::restore::ask;
-use crate::words;
+use crate::table;
 
 pub(super) async fn drain(State(client): State<ManagerClient>, Path(id): Path<u64>) -> Response {
     let done = client.set_broker_state(NodeId::new(id), BrokerState::Draining).await;
@@ -36,7 +36,7 @@ pub(super) async fn decommission(State(client): State<ManagerClient>, Path(id): 
     match needed_by(&client, NodeId::new(id)).await {
         Ok(0) => {}
         Ok(partitions) => {
-            let partitions = words::partitions(partitions);
+            let partitions = table::count(partitions, "partition");
             let why =
                 format!("broker {id} is still needed for {partitions}: run `manager drain {id}` first\n");
             return (StatusCode::CONFLICT, why).into_response();

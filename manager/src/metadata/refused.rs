@@ -103,7 +103,7 @@ pub enum BrokerRefused {
         broker: BrokerId,
     },
     /// The broker still holds partitions.
-    #[error("broker {broker} still holds {}: drain it first", crate::words::partitions(.partitions))]
+    #[error("broker {broker} still holds {}: drain it first", crate::table::count(.partitions, "partition"))]
     HoldsPartitions {
         /// The broker.
         broker: BrokerId,

@@ -13,7 +13,7 @@ use crate::metadata::{BrokerId, BrokerState, Metadata, Partition, Replicas};
 use crate::placement::Candidate;
 use crate::restore::level::Reorder;
 use crate::restore::targets::Targets;
-use crate::words;
+use crate::table;
 
 /// How many partitions are copied to new brokers at the same time, in the whole cluster.
 pub const MOVES_AT_ONCE: usize = 256;
@@ -216,14 +216,14 @@ impl Plan {
             }
         });
         let stopped = self.stopped.iter().map(|(broker, count)| {
-            let partitions = words::partitions(count);
+            let partitions = table::count(count, "partition");
             format!(
                 "{partitions} of broker {broker} cannot move, because too few replicas are live: restart \
                  the brokers that are away"
             )
         });
         let stuck = self.stuck.iter().map(|(broker, count)| {
-            let partitions = words::partitions(count);
+            let partitions = table::count(count, "partition");
             format!(
                 "broker {broker} takes no copy of {partitions}: make room on its disk, or look into its log"
             )

@@ -3,8 +3,7 @@
 use std::fmt;
 
 use super::{PartitionStatus, Status};
-use crate::table::Table;
-use crate::words;
+use crate::table::{self, Table};
 
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -22,7 +21,7 @@ impl fmt::Display for Status {
             f,
             "\nManagers {} ({leader}), {}{moving}\n",
             list(&self.managers_up),
-            words::partitions(self.partition_count)
+            table::count(self.partition_count, "partition")
         )?;
         let mut table = Table::new(["BROKER", "STATE", "PARTITIONS", "LEADS", "MAY STOP"]);
         for broker in &self.brokers {

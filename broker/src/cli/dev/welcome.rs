@@ -43,7 +43,7 @@ pub(super) fn text(config: &DevConfig, is_kept: bool) -> String {
          Topics are created on first use, with {} partitions of {}. Ctrl-C stops everything.\n",
         config.data.display(),
         config.default_partitions,
-        count(config.default_replicas().into(), "replica"),
+        count(config.default_replicas(), "replica"),
     );
     let (brokers, replicas) = (ports.brokers.len(), usize::from(config.default_replicas()));
     if brokers < replicas {
