@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Steps for .ci/run and .ci/long. The script continues after a step that fails.
+# Steps for .ci/run, .ci/sim and .ci/long. The script continues after a step that fails.
 #
 # step NAME COMMAND...      runs a command and counts it as one passed or failed test.
 # counted NAME COMMAND...   runs tests and adds up their results: cargo's lines "test result: ok. N passed; M failed", or a
@@ -93,21 +93,6 @@ one_core() { # COMMAND...: runs it on the first core that this process may use
     taskset -c "${cores%%[-,]*}" "$@"
 }
 
-# The simulator must find the bug and print its seed.
-mutant_is_found() { # MUTANT SEEDS
-    local status=0
-    timeout 600 "$target/release/sim" swarm --seeds "$2" --mutant "$1" >"$logs/mutant" 2>&1 || status=$?
-    tail -n 40 "$logs/mutant"
-    if [ "$status" -ne 1 ]; then
-        printf '%s: exit status %d, but expected 1: a law is broken\n' "$1" "$status"
-        return 1
-    fi
-    grep -qiE '\bseed\b[^0-9]{0,9}[0-9]+' "$logs/mutant" || {
-        printf '%s: no seed was printed\n' "$1"
-        return 1
-    }
-}
-
 # raft-core must build alone: without std, with each feature, and with the oldest compiler that it supports.
 core_alone() {
     local oldest
@@ -125,11 +110,4 @@ examples() {
     for name in three_replicas replace_a_replica kv seats; do
         "$target/debug/examples/$name" || return
     done
-}
-
-# Two runs of a seed must end with the same hash.
-seed_repeats() { # SEED
-    "$target/release/sim" run --seed "$1" >"$logs/first" 2>&1 && "$target/release/sim" run --seed "$1" >"$logs/second" 2>&1 &&
-        tail -n 1 "$logs/first" && tail -n 1 "$logs/second" &&
-        [ "$(tail -n 1 "$logs/first")" = "$(tail -n 1 "$logs/second")" ]
 }

@@ -143,7 +143,7 @@ class Section:
         """Types one command and checks its output."""
         name = command.partition("\n")[0].partition("  #")[0].strip()
         if name in STEPS:
-            steps = (repository() / ".ci/run").read_text(encoding="utf-8")
+            steps = "".join((repository() / ".ci" / script).read_text(encoding="utf-8") for script in ("run", "sim"))
             return self.report.check(f"{name}: .ci/run has a step for it", f' "{STEPS[name]}' in steps, STEPS[name])
         begin = time.monotonic()
         try:
