@@ -16,6 +16,8 @@ mod password;
 mod produce;
 mod quota;
 mod serve;
+#[cfg(test)]
+mod tests;
 mod topic;
 mod user;
 mod verify;

@@ -581,6 +581,9 @@ impl Security for FakeBroker {
     }
 
     async fn catch_up(&self, timeout: Duration) -> Result<(), SecurityError> {
+        if self.is_cut_off {
+            return Err(SecurityError::NoManagers);
+        }
         let unseen = lock(&self.unseen).take();
         match unseen {
             Some(change) => self.change_access(change, timeout).await,

@@ -1,0 +1,42 @@
+//! Commands that talk to the Kafka port of a broker in memory.
+
+use std::sync::Arc;
+
+use clap::Parser;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use super::{BrokerCli, Command, quota, user};
+use crate::kafka::fake::{Commits, FakeBroker};
+use crate::kafka::{Limits, Listeners, Port};
+
+/// Runs a command that must fail, and returns its error.
+async fn complaint(broker: &Arc<FakeBroker>, line: &str) -> String {
+    let inside = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let line = format!("broker {line} --bootstrap {}", inside.local_addr().expect("bound"));
+    let listeners = Listeners { inside, outside: None, certificates: None };
+    let (_stop, stopping) = watch::channel(false);
+    tokio::spawn(Port::new(Limits::default(), broker.clone(), None).serve(listeners, stopping));
+    let ended = tokio::task::spawn_blocking(move || match BrokerCli::parse_from(line.split(' ')).command {
+        Command::User(command) => user::run(command, &mut Vec::new()),
+        Command::Quota(command) => quota::run(command, &mut Vec::new()),
+        other => panic!("{other:?}"),
+    });
+    ended.await.expect("no panic").expect_err("it fails").to_string()
+}
+
+/// The broker had not heard of the user. An operator read "there is no user", and the user could still log in elsewhere.
+#[tokio::test]
+async fn a_broker_that_is_cut_off_does_not_say_that_a_user_or_a_quota_is_absent() {
+    let connected = FakeBroker::with_lines(Commits::AtOnce);
+    let mut cut_off = FakeBroker::with_lines(Commits::AtOnce);
+    Arc::get_mut(&mut cut_off).expect("not shared yet").is_cut_off = true;
+    for (line, absent) in
+        [("user delete ann --yes", "there is no user"), ("quota remove ann", "no such quota")]
+    {
+        let said = complaint(&connected, line).await;
+        assert!(said.contains(absent), "{said}");
+        let said = complaint(&cut_off, line).await;
+        assert!(said.contains("the managers cannot be reached"), "{said}");
+    }
+}
