@@ -56,7 +56,7 @@ impl Preview {
             away: &away,
             moving,
             stuck,
-            avoided: &BTreeSet::new(),
+            avoided: &facts.full,
             postponed: none,
             keep_leader: none,
             led,
@@ -66,6 +66,10 @@ impl Preview {
         let (replicas, leaders) = named(metadata, &plan);
         let mut preview = Self { replicas, leaders, copying: moving.len(), reasons: plan.advice(&away) };
         preview.reasons.extend(waits_for(&away, restore_after));
+        let full = facts.full.iter().filter(|id| metadata.broker(**id).is_some());
+        preview
+            .reasons
+            .extend(full.map(|id| format!("the disk of broker {id} is nearly full: it gets no copies")));
         preview.explain(metadata, &away, moving);
         preview
     }
@@ -180,6 +184,17 @@ mod tests {
     fn a_new_broker_gets_copies() {
         let text = preview(4, &[], &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 2, 3]]);
         assert!(text.starts_with("lines/") && text.contains("to broker 4\n"), "{text}");
+    }
+
+    /// The preview listed moves that the leading manager would never begin.
+    #[test]
+    fn a_full_broker_gets_none() {
+        let mut commands: Vec<_> = (1..=4).map(register).collect();
+        commands.push(create("lines", 7, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 2, 3]]));
+        let (metadata, restore) = (Arc::new(apply_all(&commands)), Some(RestoreReport::default()));
+        let text =
+            Preview::of(&Facts { metadata, restore, full: [NodeId::new(4)].into(), ..facts() }).to_string();
+        assert_eq!(text, "Nothing moves now.\n- the disk of broker 4 is nearly full: it gets no copies\n");
     }
 
     #[test]
