@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use raft_core::{GroupId, NodeId};
 use raft_net::NodeHandle;
-use tokio::time::MissedTickBehavior;
 
 use crate::client::ManagerClient;
+use crate::rounds;
 
 /// How often to look.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -43,30 +43,21 @@ impl Patience {
     }
 }
 
-/// Watches the connections to the brokers until the node stops.
+/// Watches the connections to the brokers as long as it is polled.
 pub(crate) async fn run(client: ManagerClient) {
     let handle = client.handle();
-    let rounds = async {
-        let mut patience = Patience::NEW;
-        let mut ticks = tokio::time::interval(INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
-            let metadata = client.view().current();
-            let leads = handle.status(GroupId::ROOT).is_some_and(|status| status.serving);
-            let reaches_one =
-                handle.read_status(|status| status.live.iter().any(|id| metadata.broker(*id).is_some()));
-            if patience.ends(leads, metadata.brokers().len() > 0 && !reaches_one) {
-                tracing::warn!(
-                    "this manager leads and reaches no broker, so it offers its place to another one"
-                );
-                let _ = handle.transfer_leadership(GroupId::ROOT, successor(handle), HANDING_OVER).await;
-            }
+    let mut patience = Patience::NEW;
+    let mut ticks = rounds::every(INTERVAL);
+    loop {
+        ticks.tick().await;
+        let metadata = client.view().current();
+        let leads = handle.status(GroupId::ROOT).is_some_and(|status| status.serving);
+        let reaches_one =
+            handle.read_status(|status| status.live.iter().any(|id| metadata.broker(*id).is_some()));
+        if patience.ends(leads, metadata.brokers().len() > 0 && !reaches_one) {
+            tracing::warn!("this manager leads and reaches no broker, so it offers its place to another one");
+            let _ = handle.transfer_leadership(GroupId::ROOT, successor(handle), HANDING_OVER).await;
         }
-    };
-    tokio::select! {
-        () = rounds => {}
-        () = handle.ended() => {}
     }
 }
 

@@ -80,6 +80,7 @@ pub mod ready;
 pub mod recover;
 pub mod report;
 pub mod restore;
+pub mod rounds;
 pub mod serve;
 pub mod status;
 pub mod table;

@@ -216,10 +216,18 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
     tokio::spawn(catch_up(client.clone(), current));
     tokio::spawn(events::watch(client, facts, history));
     tokio::spawn(join::register_manager(manager.client()));
-    tokio::spawn(cut_off::run(manager.client()));
-    tokio::spawn(upgrade::run(manager.client()));
-    tokio::spawn(restore::run(manager.client(), restore_after, restore));
+    tokio::spawn(look_after(manager.client(), restore_after, restore));
     Ok(manager)
+}
+
+/// Looks after the cluster until the node stops.
+async fn look_after(client: ManagerClient, restore_after: Duration, latest: restore::Latest) {
+    tokio::select! {
+        () = cut_off::run(client.clone()) => {}
+        () = upgrade::run(client.clone()) => {}
+        () = restore::run(client.clone(), restore_after, latest) => {}
+        () = client.handle().ended() => {}
+    }
 }
 
 /// Notes when this manager has the newest metadata for the first time.

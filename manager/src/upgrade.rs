@@ -5,10 +5,10 @@
 use std::time::Duration;
 
 use raft_core::{GroupId, NodeId};
-use tokio::time::MissedTickBehavior;
 
 use crate::client::ManagerClient;
 use crate::metadata::{FeatureLevel, Metadata};
+use crate::rounds;
 
 /// How often to look.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -21,22 +21,15 @@ pub fn next_level(metadata: &Metadata, managers: &[NodeId]) -> Option<FeatureLev
     (known > metadata.level()).then_some(known)
 }
 
-/// Looks after the level until the node stops. Only the leading manager raises it.
+/// Looks after the level as long as it is polled. Only the leading manager raises it.
 pub(crate) async fn run(client: ManagerClient) {
-    let handle = client.handle().clone();
-    let rounds = async {
-        let mut ticks = tokio::time::interval(INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
-            if handle.status(GroupId::ROOT).is_some_and(|status| status.serving) {
-                raise(&client).await;
-            }
+    let handle = client.handle();
+    let mut ticks = rounds::every(INTERVAL);
+    loop {
+        ticks.tick().await;
+        if handle.status(GroupId::ROOT).is_some_and(|status| status.serving) {
+            raise(&client).await;
         }
-    };
-    tokio::select! {
-        () = rounds => {}
-        () = handle.ended() => {}
     }
 }
 

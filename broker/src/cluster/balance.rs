@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use manager::ManagerClient;
 use manager::metadata::{BrokerState, Metadata};
+use manager::rounds;
 use raft_core::{GroupId, NodeId};
 use raft_net::{NodeHandle, NodeStatus, Outcome, Progress};
-use tokio::time::MissedTickBehavior;
 
 /// How often to look.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -32,8 +32,7 @@ type Successors = (Vec<NodeId>, bool);
 
 /// Looks and hands over until the node stops.
 pub(super) async fn run(client: ManagerClient) {
-    let mut ticks = tokio::time::interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = rounds::every(INTERVAL);
     let mut found = BTreeMap::new();
     loop {
         ticks.tick().await;

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use manager::ManagerClient;
 use manager::metadata::Metadata;
+use manager::rounds;
 use raft_core::{Configuration, GroupId, Learner, Membership, MembershipChange, NodeId, ReplicaId};
 use raft_net::{NodeHandle, Outcome};
 use tokio::task::JoinSet;
-use tokio::time::MissedTickBehavior;
 
 /// How often to compare the members with the metadata.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -22,8 +22,7 @@ const AT_ONCE: usize = 64;
 
 /// Compares and changes until the node stops.
 pub(super) async fn run(client: ManagerClient) {
-    let mut ticks = tokio::time::interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = rounds::every(INTERVAL);
     loop {
         ticks.tick().await;
         if due(&client.view().current(), client.handle()).is_empty() {

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use manager::ManagerClient;
 use manager::metadata::{Metadata, TopicKind};
+use manager::rounds;
 use raft_core::GroupId;
 use raft_net::Outcome;
 use tokio::task::JoinSet;
-use tokio::time::MissedTickBehavior;
 
 use super::catalog;
 use super::registry::Registry;
@@ -28,8 +28,7 @@ const AT_ONCE: usize = 64;
 
 /// Deletes old records until the node stops.
 pub(super) async fn run(client: ManagerClient, registry: Arc<Registry>) {
-    let mut ticks = tokio::time::interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = rounds::every(INTERVAL);
     loop {
         ticks.tick().await;
         if due(&client.view().current(), &registry).is_empty() {

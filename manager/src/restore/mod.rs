@@ -19,13 +19,14 @@ use std::time::Duration;
 
 use raft_core::{GroupId, ReplicaId};
 use serde::Serialize;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 use self::level::Reorder;
 use self::memory::{Answers, Leader, Memory};
 use self::plan::{Move, Plan};
 use crate::client::ManagerClient;
 use crate::metadata::{BrokerId, Metadata, Replicas};
+use crate::rounds;
 
 /// How long a broker is away before its replicas move, unless the manager is told otherwise.
 pub const DEFAULT_RESTORE_AFTER: Duration = Duration::from_secs(300);
@@ -63,29 +64,21 @@ pub struct NextMove {
 /// The latest report. `None` while this manager knows no leader.
 pub(crate) type Latest = Arc<RwLock<Option<RestoreReport>>>;
 
-/// Looks after the replicas until the node stops.
+/// Looks after the replicas as long as it is polled.
 pub(crate) async fn run(client: ManagerClient, restore_after: Duration, latest: Latest) {
-    let handle = client.handle().clone();
-    let rounds = async {
-        let mut restorer = Restorer::new(client, restore_after);
-        let mut ticks = tokio::time::interval(INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
-            let report = restorer.round().await;
-            let mut shown = latest.write().unwrap_or_else(PoisonError::into_inner);
-            let had_advice = shown.iter().any(|report| !report.advice.is_empty());
-            // The numbers in it change while partitions move. One line at the beginning is enough.
-            let first = report.iter().find_map(|report| report.advice.first());
-            if let Some(first) = first.filter(|_| !had_advice) {
-                tracing::warn!("restore: {first}");
-            }
-            *shown = report;
+    let mut restorer = Restorer::new(client, restore_after);
+    let mut ticks = rounds::every(INTERVAL);
+    loop {
+        ticks.tick().await;
+        let report = restorer.round().await;
+        let mut shown = latest.write().unwrap_or_else(PoisonError::into_inner);
+        let had_advice = shown.iter().any(|report| !report.advice.is_empty());
+        // The numbers in it change while partitions move. One line at the beginning is enough.
+        let first = report.iter().find_map(|report| report.advice.first());
+        if let Some(first) = first.filter(|_| !had_advice) {
+            tracing::warn!("restore: {first}");
         }
-    };
-    tokio::select! {
-        () = rounds => {}
-        () = handle.ended() => {}
+        *shown = report;
     }
 }
 
