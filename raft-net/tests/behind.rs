@@ -114,8 +114,6 @@ fn all_nodes_know_who_is_behind_until_that_one_has_caught_up() {
     assert_eq!(seen.behind(&mut net, 2), [0_u64; 0]);
 
     net.kill(3);
-    net.run(Duration::from_secs(3));
-    assert_eq!(seen.behind(&mut net, 2), [0_u64; 0], "it lacks nothing yet");
     net.submit(1, "two ");
     net.run(Duration::from_secs(3));
     assert_eq!(seen.behind(&mut net, 2), [3]);
@@ -142,4 +140,19 @@ fn all_nodes_know_who_is_behind_until_that_one_has_caught_up() {
     for id in 1..=3 {
         assert_eq!(seen.behind(&mut net, id), [0_u64; 0], "as node {id} knows it");
     }
+}
+
+/// The other brokers could not connect to one broker, but the managers could. They called idle partitions complete, and let an
+/// operator stop a second broker.
+#[test]
+fn a_member_that_only_the_leader_cannot_reach_is_behind_in_an_idle_group() {
+    let (mut net, mut seen) = (Net::new(), Seen::default());
+    net.submit(1, "one ");
+    net.run(Duration::from_secs(3));
+    net.loses = |frame| [frame.from, frame.to].iter().all(|node| node.as_u64() != 2);
+    net.run(Duration::from_secs(3));
+    assert_eq!(seen.behind(&mut net, 2), [3]);
+    net.loses = |_| false;
+    net.run(Duration::from_millis(300));
+    assert_eq!(seen.behind(&mut net, 2), [0_u64; 0]);
 }

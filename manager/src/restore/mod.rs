@@ -140,7 +140,9 @@ impl Restorer {
     /// that has a vote and lacks entries does not move.
     async fn resume(&mut self, metadata: &Metadata) {
         let handle = self.client.handle();
-        let behind = handle.read_status(|status| preview::copying(metadata, &status.behind));
+        let behind = handle.read_status(|status| {
+            preview::copying(metadata, &status.behind, |broker| status.live.contains(broker))
+        });
         let said = handle.ask_replicas(behind.into_iter().collect(), ANSWER_TIME).await;
         let copies = said.into_iter().filter(|(_, progress)| !progress.votes);
         self.memory.resume(copies.map(|(replica, _)| replica));

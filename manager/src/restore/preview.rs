@@ -47,7 +47,7 @@ impl Preview {
         let restore_after = Duration::from_secs(restore.after_seconds);
         let away = restore.away.iter().map(|(id, time)| (NodeId::new(*id), Duration::from_secs(*time)));
         let away: BTreeMap<BrokerId, Duration> = away.collect();
-        let moving = &copying(&facts.metadata, &facts.behind);
+        let moving = &copying(&facts.metadata, &facts.behind, |broker| !away.contains_key(broker));
         let leaders = facts.leaders.iter().filter(|(_, (_, node))| facts.live.contains(node));
         let led = &leaders.map(|(group, _)| *group).collect();
         let (none, stuck) = (&BTreeSet::new(), &BTreeMap::new());
@@ -124,14 +124,18 @@ fn named(metadata: &Metadata, plan: &Plan) -> (Vec<PlannedMove>, Vec<PlannedMove
     (replicas.collect(), leaders.collect())
 }
 
-/// The partitions that have moved, with a broker that lacks entries or a vote. The leading manager knows more.
+/// The partitions that have moved, with a broker that is there and lacks entries or a vote. The leading manager knows more.
 pub(super) fn copying(
     metadata: &Metadata,
     behind: &BTreeMap<GroupId, Vec<NodeId>>,
+    is_there: impl Fn(&BrokerId) -> bool,
 ) -> BTreeMap<GroupId, BrokerId> {
     let behind = behind.iter().filter_map(|(group, behind)| {
         let partition = metadata.partition(*group).filter(|partition| partition.epoch > 0)?;
-        Some((*group, *behind.iter().find(|broker| partition.replicas.contains(**broker))?))
+        Some((
+            *group,
+            *behind.iter().find(|broker| partition.replicas.contains(**broker) && is_there(broker))?,
+        ))
     });
     behind.collect()
 }

@@ -50,8 +50,8 @@ pub(super) fn problems(
     let behind = partitions.iter().filter(|(_, _, copies)| copies.leader.is_some() && copies.is_copying());
     match behind.count() {
         0 => {}
-        count => problems.push(format!("{} not all copies yet: wait. If that lasts, see the logs of the brokers that are not in sync in: manager \
-             partitions --problems", partitions_have(count))),
+        count => problems.push(format!("{} not all copies yet: wait. If that lasts, check the logs and the network of the brokers that are not in sync \
+             in: manager partitions --problems", partitions_have(count))),
     }
     problems
 }
@@ -77,9 +77,10 @@ fn without_leader(facts: &Facts, partitions: &[(&Topic, u32, Copies<'_>)]) -> Ve
     match leaderless.count() {
         0 => {}
         count => problems.push(format!(
-            "{} no leader: wait. If that lasts, see the logs of the brokers in: manager partitions --problems. If most \
-             of their disks were replaced, or most of their logs are damaged, recover only these partitions: see \
-             --group and --keep-disks in broker log recover --help",
+            "{} no leader: wait. If that lasts, check the logs of the brokers in `manager partitions --problems`, and \
+             whether they reach each other. If most of their disks were replaced, or most of their logs are damaged, \
+             recover only these partitions: see --group and --keep-disks in broker log recover --help. If no copy is \
+             left, delete the topic",
             partitions_have(count)
         )),
     }

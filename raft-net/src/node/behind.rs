@@ -3,17 +3,17 @@
 //! Only the leader knows, but others need it: to tell which copies are complete, and who may lead next. So a leader compares
 //! its members every [`COMPARE_INTERVAL`], and tells all nodes when the answer changes. A member is behind if it lacks an
 //! entry that was committed before the last comparison, or if it has no vote yet. So one that is only a moment late is not.
-//! Those that are behind are compared with every ping.
+//! Those that are behind are compared with every ping, while they live.
 //!
 //! The leader cannot see that a member with all new entries is of no use: it is fenced, or it lacks old entries that readers
 //! need. Such a member says so at each comparison, and counts as behind. So does a node that only follows the root group, if
 //! its copy is fenced.
 //!
-//! A member that is away may be missing in the answer. Each node sees itself who is away.
+//! A member that the leader does not hear is behind, too, even if it lacks nothing yet. Other nodes may still reach it.
 
 use std::time::Duration;
 
-use raft_core::{GroupId, LogIndex, MAX_LEARNERS, MAX_VOTERS, NodeId, ReplicaId, Term, Time};
+use raft_core::{GroupId, Liveness, LogIndex, MAX_LEARNERS, MAX_VOTERS, NodeId, ReplicaId, Term, Time};
 
 use crate::node::Node;
 use crate::node::group::Group;
@@ -45,6 +45,7 @@ impl Group {
         let is_behind = |replica: &ReplicaId| {
             let has_new_disk = host.peers.get(&replica.node).is_some_and(|peer| peer.replica != *replica);
             has_new_disk
+                || host.liveness(replica.node) == Liveness::Silent
                 || !membership.is_voter(*replica)
                 || lacks(replica.node)
                 || self.unfit.contains_key(&replica.node)
@@ -65,7 +66,12 @@ impl Node {
     pub(super) fn compare_members(&mut self, now: Time) {
         let led: Vec<GroupId> = if now < self.compare_at {
             // A member should not count as behind for longer than necessary.
-            self.host.behind.keys().copied().filter(|id| self.host.led.contains(id)).collect()
+            let host = &self.host;
+            let may_change =
+                |nodes: &[NodeId]| nodes.iter().any(|node| host.liveness(*node) != Liveness::Silent);
+            let changing =
+                host.behind.iter().filter(|(id, nodes)| may_change(nodes) && host.led.contains(id));
+            changing.map(|(id, _)| *id).collect()
         } else {
             self.compare_at = now.after(COMPARE_INTERVAL);
             self.report_unfit();

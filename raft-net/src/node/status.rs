@@ -67,9 +67,8 @@ pub struct NodeStatus {
     /// The leader of each group, here or elsewhere, with its term: the highest that this node has heard of. A leader that
     /// has lost its majority says so, and is no longer listed. Nor is one that has restarted.
     pub leaders: BTreeMap<GroupId, (Term, NodeId)>,
-    /// The members of each group that lack committed entries or have no vote yet, as its leader says. Groups without any are
-    /// not listed. A member that is away may be behind without being listed. The root group also lists a few nodes that only
-    /// follow it, if their copies are fenced.
+    /// The members of each group that lack committed entries, have no vote yet, or are silent, as its leader says. Groups
+    /// without any are not listed. The root group also lists a few nodes that only follow it, if their copies are fenced.
     pub behind: BTreeMap<GroupId, Vec<NodeId>>,
     /// The latest membership in the log of each group on this node, committed or not.
     pub memberships: BTreeMap<GroupId, Membership>,
