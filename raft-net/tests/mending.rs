@@ -467,3 +467,30 @@ fn a_node_that_only_follows_the_root_group_is_mended_by_the_leader() {
     let root = &status.groups[&GroupId::ROOT];
     assert!(root.fenced.is_none() && !root.in_doubt && root.applied.as_u64() >= 3, "{root:?}");
 }
+
+/// Two logs had lost their ends, and an operator let the third go on. That had a hole, and stopped for good, although the other
+/// two had these entries.
+#[test]
+fn a_recovered_replica_mends_its_log_from_the_disks_that_were_kept() {
+    let (mut net, content) = net();
+    net.kill(1);
+    for id in [2, 3] {
+        net.kill_twice(id);
+        std::fs::remove_file(segments(&net, id).last().unwrap()).unwrap();
+    }
+    flip(&segments(&net, 1)[1], 2000);
+    let fs: Arc<dyn Fs> = Arc::new(RealFs::new());
+    let lost = [2, 3].map(NodeId::new).into();
+    let recovery = Recovery { lost, keeps_disks: true, yes: true, ..Recovery::default() };
+    recover(&fs, &net.dir.path().join("1"), &recovery).unwrap();
+    for id in 1..=3 {
+        net.boot(id);
+        net.open_with(id, None);
+    }
+    net.run(Duration::from_secs(1));
+    net.connect_all();
+    net.run(Duration::from_secs(5));
+    assert!(!is_damaged(&mut net, 1));
+    assert_eq!(net.leader(), 1);
+    assert_eq!(net.read(1), content);
+}

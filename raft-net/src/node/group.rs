@@ -56,6 +56,8 @@ pub(crate) struct Group {
     is_in_doubt: bool,
     /// `Some` while the log has a hole.
     pub(crate) mending: Option<Mending>,
+    /// The nodes that were members until a recovery, and have kept their disks. They can still fill a hole.
+    pub(crate) former: Vec<NodeId>,
     pub(crate) snapshots: Snapshots,
     /// What the other members have said of themselves, and when.
     pub(crate) progress: BTreeMap<NodeId, (Time, Progress)>,
@@ -94,6 +96,7 @@ impl Group {
             give_up_at: None,
             is_in_doubt,
             mending: None,
+            former: Vec::new(),
             snapshots,
             progress: BTreeMap::new(),
             unfit: BTreeMap::new(),

@@ -3,7 +3,7 @@
 //! The log says which entries are missing ([`Wal::missing`]). Some of them may still be readable in the damaged file.
 //! The replica asks the other members for the rest, one after the other and a piece at a time. Entries of the same term
 //! at the same index are the same (Raft §5.3), so any replica that has them will do. Meanwhile this replica acknowledges
-//! and votes, but it does not lead.
+//! and votes, but it does not lead. If a recovery has left it alone, it asks the former members that have kept their disks.
 //!
 //! Entries that a state includes are not needed, except by readers of the log. So if this replica has such a state, its
 //! log starts after that. If another one has, because it has dropped the entries, this replica gets that state instead.
@@ -78,16 +78,17 @@ impl Group {
             return self.read_for_mending(host, wal, None, missing);
         }
         let has_others = self.others().next().is_some();
-        if !has_others && self.core.membership().is_member(self.core.me()) {
+        if !has_others && self.former.is_empty() && self.core.membership().is_member(self.core.me()) {
             tracing::error!(group = %self.id, "the log is damaged, and no other replica has its entries");
             self.mending = None;
             self.core.fence(Fault::UnreadableLog);
             return self.drain(host, now, Vec::new());
         }
         // The log of a new member, or of a node that only follows the root group, may name no members.
-        let leader = self.core.soft_state().leader.filter(|_| !has_others);
+        let leader = self.core.soft_state().leader;
+        let instead = leader.into_iter().chain(self.former.iter().copied()).filter(|_| !has_others);
         let mut connected: Vec<NodeId> =
-            self.others().chain(leader).filter(|node| host.peers.contains_key(node)).collect();
+            self.others().chain(instead).filter(|node| host.peers.contains_key(node)).collect();
         connected.sort_unstable();
         let next = connected.iter().find(|node| Some(**node) > mending.asked).or(connected.first());
         if let Some(to) = next.copied() {
@@ -133,11 +134,13 @@ impl Group {
         terms: &TermRuns,
         entries: Vec<Entry>,
     ) {
+        // The state of a former member may include entries that the recovery has given up.
+        let is_former = self.former.contains(&from) && self.others().all(|node| node != from);
         let Some(mending) = self.mending.as_mut().filter(|mending| mending.asked == Some(from)) else {
             return;
         };
         let Some(missing) = wal.missing(self.id) else { return };
-        if terms.is_empty() && terms.before().index > missing.before().index {
+        if terms.is_empty() && terms.before().index > missing.before().index && !is_former {
             return self.use_state_instead(from, terms.before(), missing.before().index);
         }
         let is_next =

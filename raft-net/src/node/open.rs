@@ -1,15 +1,19 @@
 //! Opening and removing the groups of a node.
 
 use bytes::Bytes;
-use raft_core::{Configuration, GroupId, LogId, LogIndex, Membership, Raft, ReplicaId, Restored, Time};
-use raft_wal::{GroupState, LogReader, SubmitError};
+use raft_core::{
+    Configuration, GroupId, LogId, LogIndex, Membership, NodeId, Raft, ReplicaId, Restored, Time,
+};
+use raft_wal::{GroupState, LogReader, SubmitError, Wal};
 
 use crate::machine::LogMachine;
 use crate::node::Node;
 use crate::node::disk::Owed;
 use crate::node::group::Group;
 use crate::node::output::Ticket;
+use crate::older_copy::LOST;
 use crate::outcome::Outcome;
+use crate::recover::Recovery;
 
 /// A group to open on this node.
 pub struct GroupSpec {
@@ -95,6 +99,8 @@ impl Node {
         let is_in_doubt = self.wal.doubt(id).is_some();
         let newest_state = self.recovered.get(&id).and_then(newest_state);
         let mut group = Group::new((id, self.opened), core, spec.machine, is_in_doubt, newest_state);
+        group.former = self.recovered.get(&id).map_or(Vec::new(), |state| former_members(state, &self.wal));
+        group.former.retain(|node| *node != self.me.node);
         group.watch_members(&mut self.host, now);
         group.drain(&mut self.host, now, Vec::new());
         self.recovered.remove(&id);
@@ -176,6 +182,18 @@ fn restored(state: &GroupState, me: ReplicaId) -> Restored {
         doubt: state.doubt,
         committed,
     }
+}
+
+/// If the latest membership is that of a [recovery](crate::Recovery): the members before it whose disks are not given up.
+fn former_members(state: &GroupState, wal: &Wal) -> Vec<NodeId> {
+    let Some(((index, _), earlier)) = state.memberships.split_last() else { return Vec::new() };
+    let term = |index| state.runs.term_at(index).unwrap_or_default().as_u64();
+    if term(*index).saturating_sub(term(index.prev())) < Recovery::TERMS {
+        return Vec::new();
+    }
+    let before = earlier.last().map_or_else(|| membership_at_start(state), |(_, before)| before.clone());
+    let kept = before.replicas().filter(|replica| wal.peer_marks(replica.disk) != Some(LOST));
+    kept.map(|replica| replica.node).collect()
 }
 
 /// The last entry of the newest state on disk.

@@ -101,7 +101,7 @@ impl Display for Page<'_> {
         };
         let (then, others) = match recovery.keeps_disks {
             true => (
-                "Start this node. A manager or ATM that has lost its log then needs its vote again: use `replace`",
+                "Start this node, while the others run. Brokers get their votes back by themselves, managers and ATMs with `replace`",
                 format!(
                     "The copies on {lost} are replaced. They must be damaged: sound ones could elect a second leader."
                 ),
