@@ -177,18 +177,21 @@ fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
         })
         .collect();
     let lag: i64 = partitions.iter().filter_map(|partition| partition.lag).sum();
+    let is_complete = partitions.iter().all(|partition| partition.end.is_some());
     if at.json {
         let members = group.members.iter().map(|member| {
             json!({"member": member.member_id.as_str(), "instance": member.group_instance_id.as_deref(),
                    "client": member.client_id.as_str(), "host": member.client_host.as_str()})
         });
         let shown = json!({"group": name, "state": group.group_state.as_str(), "protocol": group.protocol_data.as_str(),
-                           "lag": lag, "members": members.collect::<Vec<_>>(), "partitions": partitions});
+                           "lag": lag, "complete": is_complete, "members": members.collect::<Vec<_>>(),
+                           "partitions": partitions});
         writeln!(out, "{shown}")?;
         return Ok(());
     }
     let members = count(i32::try_from(group.members.len()).unwrap_or(i32::MAX), "member");
-    writeln!(out, "{name}: {}, {members}, lag {lag}", group.group_state.as_str())?;
+    let or_more = if is_complete { "" } else { " or more" };
+    writeln!(out, "{name}: {}, {members}, lag {lag}{or_more}", group.group_state.as_str())?;
     let mut table = Table::new(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"]);
     let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     for Progress { topic, partition, committed, end, lag, member } in partitions {
