@@ -117,6 +117,7 @@ pub(crate) fn of_security(error: &SecurityError) -> ResponseError {
         SecurityError::Denied(denied) => of_denied(*denied),
         SecurityError::Refused(AccessRefused::NoCredential { .. }) => ResponseError::ResourceNotFound,
         SecurityError::Refused(AccessRefused::BadCredential) => ResponseError::UnacceptableCredential,
+        SecurityError::Refused(AccessRefused::Superuser) => ResponseError::ClusterAuthorizationFailed,
         SecurityError::Refused(_) => ResponseError::PolicyViolation,
         SecurityError::TooNew(_) => ResponseError::UnsupportedVersion,
         SecurityError::NoManagers => ResponseError::NotController,

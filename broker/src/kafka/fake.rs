@@ -115,7 +115,7 @@ impl FakeBroker {
 
     /// The metadata of a cluster that can have users.
     fn metadata() -> Metadata {
-        let (mut metadata, manager, knows) = (Metadata::default(), broker(101), FeatureLevel::ACCESS);
+        let (mut metadata, manager, knows) = (Metadata::default(), broker(101), FeatureLevel::NEWEST);
         metadata.apply(LogIndex::new(1), Command::RegisterManager { manager, knows });
         metadata.apply(LogIndex::new(2), Command::RaiseLevel { to: knows, managers: vec![manager] });
         metadata

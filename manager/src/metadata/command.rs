@@ -271,6 +271,9 @@ impl Command {
             Self::AlterSettings { .. } => ("change settings", FIRST),
             Self::SetReplicas { .. } => ("move a partition", FIRST),
             Self::RaiseLevel { .. } => ("raise the feature level", FIRST),
+            Self::ChangeAccess(AccessChange::OrdinaryPassword { .. }) => {
+                ("change a password", FeatureLevel::ORDINARY_PASSWORD)
+            }
             Self::ChangeAccess(_) => ("change users or their rights", FeatureLevel::ACCESS),
             Self::ConfirmRecovery { .. } => ("confirm a recovery", FeatureLevel::RECOVERY),
         }

@@ -21,8 +21,11 @@ impl FeatureLevel {
     /// Adds the brokers that have not confirmed a recovery of the managers.
     pub const RECOVERY: Self = Self(3);
 
+    /// Adds the change of a password that spares superusers.
+    pub const ORDINARY_PASSWORD: Self = Self(4);
+
     /// The highest level that this program knows.
-    pub const NEWEST: Self = Self::RECOVERY;
+    pub const NEWEST: Self = Self::ORDINARY_PASSWORD;
 
     /// The level with this number.
     pub const fn new(number: u16) -> Self {

@@ -344,8 +344,8 @@ pub enum AccessRefused {
     /// The credential does not fit its mechanism.
     #[error("the password was encoded wrongly: use another client")]
     BadCredential,
-    /// There are as many users as possible.
-    #[error("there are {MAX_USERS} users already")]
+    /// There are as many passwords and superusers as possible.
+    #[error("there would be more than {MAX_USERS} passwords and superusers: delete some users")]
     TooManyUsers,
     /// There are as many rules as possible.
     #[error("there would be more than {MAX_RULES} rules: use prefixes and '*'")]
@@ -356,4 +356,7 @@ pub enum AccessRefused {
     /// There are as many quotas as possible.
     #[error("there would be more than {MAX_QUOTAS} quotas: use defaults")]
     TooManyQuotas,
+    /// The user is a superuser, and the one who asks is none.
+    #[error("only a superuser may change the password of a superuser")]
+    Superuser,
 }

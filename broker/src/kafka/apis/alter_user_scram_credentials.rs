@@ -13,6 +13,7 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
 use kafka_protocol::messages::alter_user_scram_credentials_response::{
     AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
 };
+use manager::metadata::AccessRefused;
 use manager::metadata::access::{
     AccessChange, CredentialError, Mechanism, Operation, ScramCredential, UserName, UserNameError,
 };
@@ -20,6 +21,7 @@ use manager::metadata::access::{
 use super::call::{ADMIN_TIMEOUT, CHANGED_AT_ONCE, Call, CallError};
 use crate::kafka::answer_budget::Answer;
 use crate::kafka::rights::Need;
+use crate::kafka::session::Session;
 use crate::kafka::wire::{Api, Field, Shape, text};
 use crate::kafka::{error_code, gather};
 use crate::service::{Security, SecurityError};
@@ -46,8 +48,6 @@ const UPSERTION: &[Field] = &[
 /// Why a user keeps its passwords.
 #[derive(Clone, Debug, thiserror::Error)]
 enum Refused {
-    #[error("only a superuser may change the password of a superuser")]
-    Superuser,
     #[error("it is a superuser: end that first, with `manager superuser NAME --undo`")]
     LastPassword,
     #[error(transparent)]
@@ -68,15 +68,7 @@ type Changes = BTreeMap<Mechanism, Option<ScramCredential>>;
 pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: AlterUserScramCredentialsRequest = call.decode().await?;
     let allowed = &call.may_change_access().await;
-    // Otherwise others could log in as a superuser, also those who change a password before logins are asked for.
-    // A request can take many seconds, so each change asks anew.
     let (backend, session) = (call.backend(), call.session);
-    let is_above = |name: &str| {
-        let access = backend.access();
-        let is_superuser =
-            session.is_node() || session.user().is_some_and(|user| access.is_superuser(user.as_str()));
-        access.is_superuser(name) && !is_superuser
-    };
     let mut users: BTreeMap<&str, Result<Changes, Refused>> = BTreeMap::new();
     let deletions = request.deletions.iter().map(|it| (it.name.as_str(), deletion(it)));
     let upsertions = request.upsertions.iter().map(|it| (it.name.as_str(), upsertion(it)));
@@ -90,10 +82,9 @@ pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer,
     let results = gather::each(&users, CHANGED_AT_ONCE, |(name, changes)| async move {
         let changes = match allowed {
             Err(why) => Err(why.clone().into()),
-            Ok(()) if is_above(name) => Err(Refused::Superuser),
             Ok(()) => changes.clone(),
         };
-        result(name, change(backend, name, changes).await)
+        result(name, change(backend, session, name, changes).await)
     });
     let results = results.await;
     call.answer(&AlterUserScramCredentialsResponse::default().with_results(results))
@@ -125,13 +116,20 @@ fn add(changes: &mut Result<Changes, Refused>, change: Result<Change, Refused>) 
 
 async fn change<B: Security>(
     backend: &B,
+    session: &Session,
     name: &str,
     changes: Result<Changes, Refused>,
 ) -> Result<(), Refused> {
     let changes = changes?;
     let user = UserName::new(name)?;
-    // The managers keep the last superuser, and this keeps its password.
     let access = backend.access();
+    // Otherwise others could log in as a superuser, also those who change a password before logins are asked for.
+    let is_by_superuser =
+        session.is_node() || session.user().is_some_and(|user| access.is_superuser(user.as_str()));
+    if access.is_superuser(name) && !is_by_superuser {
+        return Err(SecurityError::from(AccessRefused::Superuser).into());
+    }
+    // The managers keep the last superuser, and this keeps its password.
     let stays = |mechanism| match changes.get(&mechanism) {
         Some(new) => new.is_some(),
         None => access.credential(&user, mechanism).is_some(),
@@ -140,6 +138,17 @@ async fn change<B: Security>(
         return Err(Refused::LastPassword);
     }
     for (mechanism, credential) in changes {
+        if !is_by_superuser {
+            // The user may have become a superuser meanwhile, so the managers check again.
+            let (user, credential) = (user.clone(), credential.clone());
+            let change = AccessChange::OrdinaryPassword { user, mechanism, credential };
+            match backend.change_access(change, ADMIN_TIMEOUT).await {
+                Ok(()) => continue,
+                // Until an upgrade has ended, only this broker checks.
+                Err(SecurityError::TooNew(_)) => {}
+                Err(why) => return Err(why.into()),
+            }
+        }
         let change = AccessChange::Password { user: user.clone(), mechanism, credential };
         backend.change_access(change, ADMIN_TIMEOUT).await?;
     }
@@ -156,7 +165,6 @@ fn result(name: &str, outcome: Result<(), Refused>) -> AlterUserScramCredentials
 
 fn code(refused: &Refused) -> ResponseError {
     match refused {
-        Refused::Superuser => ResponseError::ClusterAuthorizationFailed,
         Refused::Name(_) | Refused::Credential(_) => ResponseError::UnacceptableCredential,
         Refused::LastPassword => ResponseError::PolicyViolation,
         Refused::Mechanism => ResponseError::UnsupportedSaslMechanism,

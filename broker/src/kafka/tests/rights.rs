@@ -338,6 +338,14 @@ async fn a_broker_catches_up_before_it_changes_a_password() {
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(passwords.into());
     let found = ask_as_ann(&broker, ApiKey::AlterUserScramCredentials, 0, request).await;
     assert!(has_code(&found, 0) && has_code(&found, CLUSTER), "{found}");
+
+    // And if he became one between the broker's check and the commit.
+    let user = UserName::new("dave").expect("a name");
+    *broker.meanwhile.lock().expect("no panic") = Some(AccessChange::Superuser { user, is_superuser: true });
+    let request =
+        AlterUserScramCredentialsRequest::default().with_upsertions(vec![password.with_name(text("dave"))]);
+    let found = ask_as_ann(&broker, ApiKey::AlterUserScramCredentials, 0, request).await;
+    assert!(has_code(&found, CLUSTER), "{found}");
 }
 
 /// The broker did not know a new rule yet. It reported success, and the rule stayed.

@@ -65,6 +65,15 @@ pub enum AccessChange {
     Required(bool),
     /// Adds, changes and removes quotas, in this order. To remove one that does not exist is no error.
     Quotas(Vec<QuotaChange>),
+    /// Like [`Self::Password`], but refused if the user is a superuser when the change is applied.
+    OrdinaryPassword {
+        /// The user.
+        user: UserName,
+        /// How the password is checked.
+        mechanism: Mechanism,
+        /// What it is checked with. `None` takes the password away.
+        credential: Option<ScramCredential>,
+    },
 }
 
 impl Access {

@@ -48,6 +48,12 @@ impl Access {
                     return Err(AccessRefused::NoCredential { user, mechanism });
                 }
             }
+            AccessChange::OrdinaryPassword { user, .. } if self.superusers.contains(&user) => {
+                return Err(AccessRefused::Superuser);
+            }
+            AccessChange::OrdinaryPassword { user, mechanism, credential } => {
+                self.change(AccessChange::Password { user, mechanism, credential })?;
+            }
             AccessChange::Superuser { user, is_superuser: true } => drop(self.superusers.insert(user)),
             AccessChange::Superuser { user, is_superuser: false } => drop(self.superusers.remove(&user)),
             AccessChange::Rules { add, remove } => {

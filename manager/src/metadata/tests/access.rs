@@ -59,7 +59,11 @@ fn quotas(changes: Vec<QuotaChange>) -> Command {
 
 /// A cluster whose one manager knows this level.
 fn second() -> Metadata {
-    let (manager, level) = (NodeId::new(101), FeatureLevel::ACCESS);
+    at_level(FeatureLevel::ACCESS)
+}
+
+fn at_level(level: FeatureLevel) -> Metadata {
+    let manager = NodeId::new(101);
     apply_all(&[
         Command::RegisterManager { manager, knows: level },
         Command::RaiseLevel { to: level, managers: vec![manager] },
@@ -107,6 +111,28 @@ fn the_commands_and_the_state_of_level_2_are_read_and_written_alike() {
     written += &format!("{}\n", hex(&metadata.encode()));
     assert_eq!(written, VERSION_2);
     assert_eq!(Metadata::decode(&metadata.encode()), Ok(metadata));
+}
+
+/// What level 4 adds to the format: a command that is accepted and one that is refused, each with its response. Never change
+/// this file.
+const VERSION_4: &str = include_str!("version-4.txt");
+
+/// A broker checked, the user became a superuser, and then the broker's change gave him the password of an administrator.
+#[test]
+fn an_ordinary_password_is_refused_for_a_superuser() {
+    let (mut metadata, mut written) = (at_level(FeatureLevel::ORDINARY_PASSWORD), String::new());
+    apply(&mut metadata, set_superuser("root", true));
+    for (name, answer) in [("ann", Ok(())), ("root", Err(AccessRefused::Superuser))] {
+        let (mechanism, credential) = (Mechanism::ScramSha256, Some(credential(7)));
+        let command =
+            Command::ChangeAccess(AccessChange::OrdinaryPassword { user: user(name), mechanism, credential });
+        let response = apply(&mut metadata, command.clone());
+        assert_eq!(metadata.access().credential(&user(name), mechanism).is_some(), answer.is_ok());
+        assert_eq!(response, Response::ChangeAccess(answer));
+        assert!(Command::decode(&command.encode(), FeatureLevel::RECOVERY).is_err());
+        written += &format!("{} {}\n", hex(&command.encode()), hex(&response.encode()));
+    }
+    assert_eq!(written, VERSION_4);
 }
 
 #[test]
