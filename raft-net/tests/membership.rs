@@ -321,30 +321,47 @@ fn an_offer_of_a_snapshot_that_does_not_exist_changes_nothing() {
     assert_eq!(net.read(2), "one ");
 }
 
-/// Seed 127676900 of the simulator. A leader sent an entry to the new disk of a voter before it was committed. That node
-/// restarted, took the entry for committed, and applied it. A later leader replaced it.
-#[test]
-fn the_new_disk_of_a_voter_gets_committed_entries_only() {
-    // The leader has never heard of the old disk, so it sends its log from the first entry.
+/// Node 3 begins its log late and without the first voters. Then the leader appends an entry that it cannot commit.
+fn with_late_third(has_new_disk: bool) -> Net {
     let mut net = Net::new();
+    let wipe = |net: &Net, id: u64| std::fs::remove_dir_all(net.dir.path().join(id.to_string())).unwrap();
     for id in 1..=3 {
         net.kill(id);
-        std::fs::remove_dir_all(net.dir.path().join(id.to_string())).unwrap();
+        wipe(&net, id);
         net.boot(id);
     }
     let genesis = Configuration::new([1, 2, 3].map(|id| net.replica(id))).unwrap();
     net.kill(3);
-    std::fs::remove_dir_all(net.dir.path().join("3")).unwrap();
+    if has_new_disk {
+        wipe(&net, 3);
+    }
     for id in [1, 2] {
         net.open_with(id, Some(genesis.clone()));
     }
     net.connect_all();
     net.run(Duration::from_secs(1));
-    net.loses = |frame| frame.group == GROUP && frame.to == NodeId::new(2);
+    net.loses = |frame| frame.group == GROUP && frame.from != NodeId::new(1);
     net.submit(1, "never committed ");
     boot_blank(&mut net, 3);
     net.run(Duration::from_millis(200));
+    net
+}
+
+/// Seed 127676900 of the simulator. A leader sent an entry to the new disk of a voter before it was committed. That node
+/// restarted, took the entry for committed, and applied it.
+#[test]
+fn the_new_disk_of_a_voter_gets_committed_entries_only() {
+    let mut net = with_late_third(true);
+    let committed = net.node(1).core(GROUP).unwrap().commit();
+    assert_eq!(net.node(3).core(GROUP).unwrap().log().last_index(), committed);
+}
+
+/// The same happened to a first voter that did not know it was one.
+#[test]
+fn a_replica_that_is_in_no_membership_of_its_log_does_not_take_that_for_committed() {
+    let mut net = with_late_third(false);
     let committed = net.node(1).core(GROUP).unwrap().commit();
     restart(&mut net, &[3]);
-    assert_eq!(net.node(3).core(GROUP).unwrap().commit(), committed);
+    let third = net.node(3).core(GROUP).unwrap();
+    assert!(third.log().last_index() > committed && third.commit() <= committed);
 }

@@ -55,17 +55,15 @@ fn change(
         rate.map_or_else(|| op.clone().with_remove(true), |rate| op.clone().with_value(rate.as_u64() as f64))
     };
     let changes: Vec<_> = changes.map(change).collect();
-    let is_absent = changes.iter().all(|change| change.remove) && !list(&mut client)?.iter().any(is_same);
+    if changes.iter().all(|change| change.remove) && !list(&mut client)?.iter().any(is_same) {
+        return Err(Failure::new("there is no such quota").hint("`broker quota list` shows all quotas"));
+    }
     let parts = parts(&entity).into_iter().map(to_wire);
     let parts = parts.map(|(kind, name)| EntityData::default().with_entity_type(kind).with_entity_name(name));
     let entry = EntryData::default().with_entity(parts.collect()).with_ops(changes);
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
     for result in client.call(&request, VERSION)?.entries {
         check("cannot change the quota", result.error_code, result.error_message.as_deref())?;
-    }
-    // Only now is that certain. A broker that is cut off lacks new quotas, and refuses the change.
-    if is_absent {
-        return Err(Failure::new("there is no such quota").hint("`broker quota list` shows all quotas"));
     }
     let mut quotas = list(&mut client)?;
     quotas.retain(is_same);

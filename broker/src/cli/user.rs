@@ -2,13 +2,12 @@
 
 use std::io::{IsTerminal, Write};
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName as WireName;
 use kafka_protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use kafka_protocol::protocol::StrBytes;
-use manager::login::scram::{mechanism_in_kafka, number_in_kafka};
+use manager::login::scram::mechanism_in_kafka;
 use manager::metadata::access::{Mechanism, UserName};
 use manager::table::Table;
 use serde_json::json;
@@ -60,10 +59,11 @@ fn delete(name: &UserName, yes: bool, at: &Bootstrap, out: &mut impl Write) -> R
         return Err(Failure::new("nothing was deleted"));
     }
     let mut client = connect(at)?;
-    let mut mechanisms = mechanisms(name, &mut client)?;
+    let mechanisms = mechanisms(name, &mut client)?;
     if mechanisms.is_empty() {
-        // A broker that is cut off lacks new users. Only the managers can say that there is none.
-        mechanisms = Mechanism::ALL.map(number_in_kafka).to_vec();
+        return Err(
+            Failure::new(format!("there is no user '{name}'")).hint("`broker user list` shows all users")
+        );
     }
     let deletion =
         |mechanism| ScramCredentialDeletion::default().with_name(wire(name)).with_mechanism(mechanism);
@@ -131,10 +131,5 @@ fn alter(
     let Some(result) = response.results.first() else {
         return Err(Failure::new("the broker's response does not mention the user"));
     };
-    if result.error_code == ResponseError::ResourceNotFound.code() {
-        return Err(
-            Failure::new(format!("there is no user '{name}'")).hint("`broker user list` shows all users")
-        );
-    }
     check(&format!("cannot change user '{name}'"), result.error_code, result.error_message.as_deref())
 }

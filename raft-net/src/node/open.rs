@@ -169,10 +169,12 @@ pub(crate) fn membership_at_start(state: &GroupState) -> Membership {
 fn restored(state: &GroupState, me: ReplicaId) -> Restored {
     let is_member = |membership: &Membership| membership.is_member(me);
     let mut later = state.memberships.iter().map(|(_, membership)| membership);
-    // A replica that never was a member has received committed entries only. It must not give them up, not even for a
-    // leader that was restored from an older copy.
-    let never_voted =
-        state.genesis.voters().is_empty() && !is_member(&membership_at_start(state)) && !later.any(is_member);
+    // A node that only follows the root group has received committed entries only. It must not give them up, not even for a
+    // leader that was restored from an older copy. In another group, a first voter may have begun its log without `genesis`.
+    let never_voted = state.group == GroupId::ROOT
+        && state.genesis.voters().is_empty()
+        && !is_member(&membership_at_start(state))
+        && !later.any(is_member);
     let committed =
         if never_voted { state.runs.last_index() } else { newest_state(state).unwrap_or_default() };
     Restored {

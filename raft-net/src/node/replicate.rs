@@ -75,8 +75,8 @@ impl Group {
         find: impl FnOnce(&TermRuns, u64) -> Option<Vec<Entry>>,
     ) -> Option<u64> {
         let (mut entries, mut bytes) = (Vec::new(), 0);
-        // The core takes a node with a new disk for the voter that it was. That disk is no member, so after a restart it takes
-        // all of its entries for committed.
+        // The core takes a node with a new disk for the voter that it was. That disk is no member, so after a restart it may
+        // take all of its entries for committed.
         let votes = host.peers.get(&to).is_some_and(|peer| self.core.membership().is_voter(peer.replica));
         let commit = self.core.commit();
         let request = self.core.poll_append(to, |range, max_bytes| {
