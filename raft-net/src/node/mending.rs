@@ -134,13 +134,11 @@ impl Group {
         terms: &TermRuns,
         entries: Vec<Entry>,
     ) {
-        // The state of a former member may include entries that the recovery has given up.
-        let is_former = self.former.contains(&from) && self.others().all(|node| node != from);
         let Some(mending) = self.mending.as_mut().filter(|mending| mending.asked == Some(from)) else {
             return;
         };
         let Some(missing) = wal.missing(self.id) else { return };
-        if terms.is_empty() && terms.before().index > missing.before().index && !is_former {
+        if terms.is_empty() && terms.before().index > missing.before().index {
             return self.use_state_instead(from, terms.before(), missing.before().index);
         }
         let is_next =
