@@ -55,8 +55,11 @@ fn change(
         rate.map_or_else(|| op.clone().with_remove(true), |rate| op.clone().with_value(rate.as_u64() as f64))
     };
     let changes: Vec<_> = changes.map(change).collect();
-    if changes.iter().all(|change| change.remove) && !list(&mut client)?.iter().any(is_same) {
-        return Err(Failure::new("there is no such quota").hint("`broker quota list` shows all quotas"));
+    if changes.iter().all(|change| change.remove) {
+        catch_up("cannot change the quota", &mut client)?;
+        if !list(&mut client)?.iter().any(is_same) {
+            return Err(Failure::new("there is no such quota").hint("`broker quota list` shows all quotas"));
+        }
     }
     let parts = parts(&entity).into_iter().map(to_wire);
     let parts = parts.map(|(kind, name)| EntityData::default().with_entity_type(kind).with_entity_name(name));
@@ -72,6 +75,18 @@ fn change(
         return Ok(());
     }
     print(&quotas, at, out)
+}
+
+/// Returns once the broker knows all users and quotas. One that is cut off lacks the newest, and fails with `what`.
+///
+/// Kafka has no request for that. But a broker catches up before it checks a change, and this one changes nothing.
+pub(super) fn catch_up(what: &str, client: &mut Client) -> Result<(), Failure> {
+    let anyone =
+        EntityData::default().with_entity_type(StrBytes::from_static_str(USER)).with_entity_name(None);
+    let entry = EntryData::default().with_entity(vec![anyone]);
+    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]).with_validate_only(true);
+    let results = client.call(&request, VERSION)?.entries;
+    results.iter().try_for_each(|result| check(what, result.error_code, result.error_message.as_deref()))
 }
 
 fn list(client: &mut Client) -> Result<Vec<Quota>, Failure> {

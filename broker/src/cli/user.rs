@@ -16,6 +16,7 @@ use super::args::{Bootstrap, UserCommand};
 use super::connect::{check, connect};
 use super::failure::Failure;
 use super::password::{self, Password};
+use super::quota::catch_up;
 use super::topic::confirmed;
 use crate::client::Client;
 use crate::client::login::Credentials;
@@ -59,6 +60,7 @@ fn delete(name: &UserName, yes: bool, at: &Bootstrap, out: &mut impl Write) -> R
         return Err(Failure::new("nothing was deleted"));
     }
     let mut client = connect(at)?;
+    catch_up(&format!("cannot change user '{name}'"), &mut client)?;
     let mechanisms = mechanisms(name, &mut client)?;
     if mechanisms.is_empty() {
         return Err(
