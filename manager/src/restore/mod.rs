@@ -143,7 +143,7 @@ impl Restorer {
         let behind = handle.read_status(|status| {
             preview::copying(metadata, &status.behind, |broker| status.live.contains(broker))
         });
-        let said = handle.ask_replicas(behind.into_iter().collect(), ANSWER_TIME).await;
+        let said = handle.ask_replicas(behind, ANSWER_TIME).await;
         let copies = said.into_iter().filter(|(_, progress)| !progress.votes);
         self.memory.resume(copies.map(|(replica, _)| replica));
     }

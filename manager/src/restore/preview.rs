@@ -47,7 +47,8 @@ impl Preview {
         let restore_after = Duration::from_secs(restore.after_seconds);
         let away = restore.away.iter().map(|(id, time)| (NodeId::new(*id), Duration::from_secs(*time)));
         let away: BTreeMap<BrokerId, Duration> = away.collect();
-        let moving = &copying(&facts.metadata, &facts.behind, |broker| !away.contains_key(broker));
+        let moving = copying(metadata, &facts.behind, |broker| !away.contains_key(broker));
+        let moving = &moving.into_iter().collect();
         let leaders = facts.leaders.iter().filter(|(_, (_, node))| facts.live.contains(node));
         let led = &leaders.map(|(group, _)| *group).collect();
         let (none, stuck) = (&BTreeSet::new(), &BTreeMap::new());
@@ -124,20 +125,21 @@ fn named(metadata: &Metadata, plan: &Plan) -> (Vec<PlannedMove>, Vec<PlannedMove
     (replicas.collect(), leaders.collect())
 }
 
-/// The partitions that have moved, with a broker that is there and lacks entries or a vote. The leading manager knows more.
+/// The partitions that have moved, with each broker that is there and lacks entries or a vote. The leading manager knows more.
 pub(super) fn copying(
     metadata: &Metadata,
     behind: &BTreeMap<GroupId, Vec<NodeId>>,
     is_there: impl Fn(&BrokerId) -> bool,
-) -> BTreeMap<GroupId, BrokerId> {
-    let behind = behind.iter().filter_map(|(group, behind)| {
-        let partition = metadata.partition(*group).filter(|partition| partition.epoch > 0)?;
-        Some((
-            *group,
-            *behind.iter().find(|broker| partition.replicas.contains(**broker) && is_there(broker))?,
-        ))
-    });
-    behind.collect()
+) -> Vec<(GroupId, BrokerId)> {
+    let mut copying = Vec::new();
+    for (group, brokers) in behind {
+        let Some(partition) = metadata.partition(*group).filter(|partition| partition.epoch > 0) else {
+            continue;
+        };
+        let late = brokers.iter().filter(|broker| partition.replicas.contains(**broker) && is_there(broker));
+        copying.extend(late.map(|broker| (*group, *broker)));
+    }
+    copying
 }
 
 /// The partitions of a broker that is away stay until it is lost.

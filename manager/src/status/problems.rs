@@ -125,7 +125,7 @@ fn of_managers(facts: &Facts, managers_down: &[NodeId]) -> Vec<String> {
     let runs = |id: &&NodeId| **id == facts.manager || facts.live.contains(id);
     for id in facts.behind.get(&GroupId::ROOT).into_iter().flatten().filter(runs) {
         problems.push(if facts.managers.contains(*id) {
-            format!("manager {id} lacks metadata: wait. If it has a new disk, run: manager replace {id}")
+            format!("manager {id} lacks metadata: wait, and check its network. If it has a new disk, run: manager replace {id}")
         } else {
             format!(
                 "broker {id} no longer follows the metadata, so no topic is created and retention waits: its \
