@@ -283,6 +283,22 @@ async fn only_founders_may_connect_where_learners_are_not_admitted() {
     stop_all(vec![learner, node]).await;
 }
 
+/// A broker was replaced on another machine while its old process was still connected. The others dropped that connection,
+/// still counted it as open, and never called again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_calls_the_new_address_of_a_peer_that_is_still_connected() {
+    let cluster = Cluster::new(1);
+    let (manager, caller, old) = (cluster.start(1).await, cluster.start(11).await, cluster.start(12).await);
+    let elsewhere = raft_net::NodeConfig { id: id(12), ..cluster.config(13) };
+    caller.add_peer(id(12), old.address().try_into().unwrap()).await;
+    until("is connected", &caller, |node| node.read_status(|status| status.live.contains(&id(12)))).await;
+
+    let new = run(elsewhere).await.unwrap();
+    caller.add_peer(id(12), new.address().try_into().unwrap()).await;
+    until("is called", &new, |node| node.read_status(|status| status.live.contains(&id(11)))).await;
+    stop_all(vec![old, new, caller, manager]).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_of_learners_replicates_over_the_same_port_and_survives_its_leader() {
     let cluster = Cluster::new(1);

@@ -341,7 +341,8 @@ impl NodeHandle {
         let _ = self.inbox.send(Request::Pause { time }).await;
     }
 
-    /// Tells the node where another one listens, until it stops. The two then stay connected.
+    /// Tells the node where another one listens, until it stops. The two then stay connected. Another address for
+    /// the same node ends the connection to the former one.
     ///
     /// Every node finds the founders by itself, but no others. So for two nodes that are no founders and share a group, call
     /// this on both, after each start. Only the one with the lower id connects.

@@ -12,6 +12,8 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use raft_core::{NodeId, ReplicaId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::Instrument;
@@ -62,6 +64,25 @@ impl<T> Drop for AbortOnDrop<T> {
     }
 }
 
+/// Tells the node's task that a connection has ended, also if its own task is aborted because the peer has a new address.
+struct DownOnDrop {
+    serial: u64,
+    node: NodeId,
+    events: mpsc::Sender<Event>,
+}
+
+impl Drop for DownOnDrop {
+    fn drop(&mut self) {
+        let down = Event::Down { serial: self.serial, node: self.node };
+        if let (Err(TrySendError::Full(down)), Ok(runtime)) =
+            (self.events.try_send(down), Handle::try_current())
+        {
+            let events = self.events.clone();
+            runtime.spawn(async move { drop(events.send(down).await) });
+        }
+    }
+}
+
 /// Runs a connection after its handshake, until it closes.
 pub(crate) async fn run(stream: Stream, peer: ReplicaId, address: SocketAddr, shared: &Arc<Shared>) {
     match stream {
@@ -81,6 +102,7 @@ where
     if shared.events.send(Event::Up { serial, peer, outbox }).await.is_err() {
         return;
     }
+    let _down = DownOnDrop { serial, node, events: shared.events.clone() };
     count(&shared.counters.connections);
     tracing::info!(%peer, %address, "connected");
     let mut writer =
@@ -100,7 +122,6 @@ where
         }
         _ => tracing::info!(%peer, %address, reason = %end, "disconnected"),
     }
-    let _ = shared.events.send(Event::Down { serial, node }).await;
 }
 
 async fn read_frames(mut read: impl AsyncRead + Unpin, serial: u64, peer: NodeId, shared: &Shared) -> End {
