@@ -70,7 +70,7 @@ fn due(metadata: &Metadata, handle: &NodeHandle) -> Vec<(GroupId, MembershipChan
 ///
 /// A new replica takes the place of one that is to go, so that the group never has fewer live replicas than before. Those that
 /// are not live go first. All new replicas that are live get their copies at the same time: one whose disk is full does not
-/// keep the others waiting.
+/// keep the others waiting. One that is not live becomes a learner last, so that all nodes hear that it is behind.
 pub fn next_change(
     present: &Membership,
     wanted: &Configuration,
@@ -99,7 +99,9 @@ pub fn next_change(
     if missing().next().is_none() {
         return leaving.first().copied().map(MembershipChange::RemoveVoter);
     }
-    let new = next?;
+    // After a recovery the group has one voter, and those that it lacks are lost disks.
+    let is_recovered = present.voters().voters().len() == 1 && leaving.is_empty();
+    let new = next.or_else(|| missing().find(|voter| !learns(*voter) && !is_recovered))?;
     // A broker's new disk replaces its old one. The disk of another broker may do so only if that broker leaves.
     let is_free = |voter: &ReplicaId| {
         wanted.voter_on(voter.node).is_none()
@@ -157,6 +159,18 @@ mod tests {
         let stuck = alone.with_learner(stuck).expect("a learner");
         assert_eq!(next(&stuck, &[]), None);
         assert_eq!(next(&stuck, &[3]), Some(MembershipChange::RemoveLearner(replica((2, 1)))));
+    }
+
+    /// No leader could reach the new broker, but the managers could. It was in no membership, so they took it for in sync.
+    #[test]
+    fn a_new_replica_that_the_leader_cannot_reach_becomes_a_learner() {
+        let present = Membership::from(voters(&[(1, 1), (2, 1), (3, 1)]));
+        let next = |present: &Membership| {
+            next_change(present, &voters(&[(1, 1), (2, 1), (4, 1)]), |node| node != NodeId::new(4))
+        };
+        assert_eq!(next(&present), add((4, 1), Some((3, 1))));
+        let learner = Learner { replica: replica((4, 1)), replaces: Some(replica((3, 1))) };
+        assert_eq!(next(&present.with_learner(learner).expect("a learner")), None);
     }
 
     /// Broker 2 has a new disk, which is full. Broker 4, in the place of broker 3, waited for it for good.
