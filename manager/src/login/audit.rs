@@ -45,6 +45,14 @@ impl Audit {
         }
     }
 
+    /// Logs that a client that is no superuser has tried to change the password of one.
+    pub fn denied_password(&self, user: Option<&UserName>, peer: SocketAddr, superuser: &str) {
+        if let Some(LeftOut { same, others }) = self.count((user, superuser)) {
+            let user = user.map(tracing::field::display);
+            tracing::warn!(target: "audit", user, %peer, password_of = superuser, left_out = same, others, "denied");
+        }
+    }
+
     /// Logs that a client could not log in.
     pub fn no_login(&self, peer: SocketAddr, why: LoginError) {
         if let Some(LeftOut { same, others }) = self.count((peer.ip(), why.to_string())) {

@@ -152,7 +152,8 @@ fn of_managers(facts: &Facts, managers_down: &[NodeId]) -> Vec<String> {
             either(managers_down)
         ));
     } else {
-        let away = |id| format!("manager {id} is away: start it. The others must not fail meanwhile");
+        let away =
+            |id| format!("manager {id} is away: start or reconnect it. The others must not fail meanwhile");
         problems.extend(managers_down.iter().map(away));
     }
     problems

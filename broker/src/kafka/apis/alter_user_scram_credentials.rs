@@ -68,7 +68,7 @@ type Changes = BTreeMap<Mechanism, Option<ScramCredential>>;
 pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: AlterUserScramCredentialsRequest = call.decode().await?;
     let allowed = &call.may_change_access().await;
-    let (backend, session) = (call.backend(), call.session);
+    let (backend, session, audit) = (call.backend(), call.session, &call.edge.audit);
     let mut users: BTreeMap<&str, Result<Changes, Refused>> = BTreeMap::new();
     let deletions = request.deletions.iter().map(|it| (it.name.as_str(), deletion(it)));
     let upsertions = request.upsertions.iter().map(|it| (it.name.as_str(), upsertion(it)));
@@ -84,7 +84,11 @@ pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer,
             Err(why) => Err(why.clone().into()),
             Ok(()) => changes.clone(),
         };
-        result(name, change(backend, session, name, changes).await)
+        let outcome = change(backend, session, name, changes).await;
+        if let Err(Refused::Security(SecurityError::Refused(AccessRefused::Superuser))) = outcome {
+            audit.denied_password(session.user(), session.peer, name);
+        }
+        result(name, outcome)
     });
     let results = results.await;
     call.answer(&AlterUserScramCredentialsResponse::default().with_results(results))
