@@ -422,6 +422,28 @@ fn a_broker_removes_a_partition_that_has_moved_away_and_can_get_it_back() {
     assert!(texts(&read_all(&at, "lines", 0, 2)) == [large.as_str(), "two"]);
 }
 
+/// A leader could not reach the new broker of a partition. The managers could, and took it for in sync.
+#[test]
+fn a_leader_says_that_a_new_broker_is_behind_although_it_cannot_reach_it() {
+    let mut cluster = Cluster::start();
+    assert_eq!(create_topic(&cluster.kafka(1), "lines", 1, 1), 0);
+    let old = leader(&cluster.kafka(1), "lines", 0);
+    cluster.stop_broker(old % 3 + 1);
+    let brokers = [old, old % 3 + 1].map(|id| NodeId::new(id as u64));
+    cluster.on_broker(old, async |broker| {
+        broker
+            .backend()
+            .move_partition("lines", 0, brokers.to_vec(), DEADLINE)
+            .await
+            .expect("the move begins");
+    });
+    let manager = cluster.manager();
+    let group = manager.view().current().topic("lines").expect("it is there").partitions[0].group;
+    until("the managers know it", || {
+        manager.handle().read_status(|status| status.is_behind(group, brokers[1])).then_some(())
+    });
+}
+
 /// Waits until a broker votes in the first partition of a topic.
 fn wait_for_vote(cluster: &Cluster, id: i32, topic: &str) {
     cluster.on_broker(id, async |broker| {

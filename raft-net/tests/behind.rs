@@ -156,3 +156,15 @@ fn a_member_that_only_the_leader_cannot_reach_is_behind_in_an_idle_group() {
     net.run(Duration::from_millis(300));
     assert_eq!(seen.behind(&mut net, 2), [0_u64; 0]);
 }
+
+/// No leader could reach a new broker, so none made it a member. The managers reached it, and took it for in sync.
+#[test]
+fn a_node_that_is_expected_is_behind_until_it_is_a_member() {
+    let (mut net, mut seen) = (Net::new(), Seen::default());
+    net.node(1).expect_members([(GROUP, vec![NodeId::new(3), NodeId::new(4)])].into());
+    net.run(Duration::from_secs(2));
+    assert_eq!(seen.behind(&mut net, 2), [4]);
+    net.node(1).expect_members(BTreeMap::new());
+    net.run(Duration::from_secs(2));
+    assert_eq!(seen.behind(&mut net, 2), [0_u64; 0]);
+}

@@ -4,13 +4,14 @@
 //! replaces or removes one replica after another. So a broker that got a new disk receives the logs of its partitions
 //! again.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use manager::ManagerClient;
 use manager::metadata::Metadata;
 use manager::rounds;
 use raft_core::{Configuration, GroupId, Learner, Membership, MembershipChange, NodeId, ReplicaId};
-use raft_net::{NodeHandle, Outcome};
+use raft_net::{NodeHandle, NodeStatus, Outcome};
 use tokio::task::JoinSet;
 
 /// How often to compare the members with the metadata.
@@ -25,7 +26,10 @@ pub(super) async fn run(client: ManagerClient) {
     let mut ticks = rounds::every(INTERVAL);
     loop {
         ticks.tick().await;
-        if due(&client.view().current(), client.handle()).is_empty() {
+        let metadata = client.view().current();
+        let expected = client.handle().read_status(|status| expected(&metadata, status));
+        client.handle().expect_members(expected).await;
+        if due(&metadata, client.handle()).is_empty() {
             continue;
         }
         // A broker that was away sees old metadata first. It could put back a disk that was replaced.
@@ -45,6 +49,19 @@ pub(super) async fn run(client: ManagerClient) {
         }
         while changes.join_next().await.is_some() {}
     }
+}
+
+/// The brokers that should hold a partition which this one leads, and are no members. One that the leader cannot reach does not
+/// become one. The managers may reach it, and must not take it for in sync.
+fn expected(metadata: &Metadata, status: &NodeStatus) -> BTreeMap<GroupId, Vec<NodeId>> {
+    let lacking = |group: &GroupId| {
+        let (present, partition) = (status.memberships.get(group)?, metadata.partition(*group)?);
+        let is_member = |broker: &NodeId| present.replicas().any(|member| member.node == *broker);
+        let brokers: Vec<NodeId> =
+            partition.replicas.as_slice().iter().copied().filter(|id| !is_member(id)).collect();
+        (!brokers.is_empty()).then_some((*group, brokers))
+    };
+    status.groups.iter().filter(|(_, group)| group.serving).filter_map(|(id, _)| lacking(id)).collect()
 }
 
 /// The partitions that this broker leads and whose members differ from the metadata, each with its next change.
@@ -70,7 +87,7 @@ fn due(metadata: &Metadata, handle: &NodeHandle) -> Vec<(GroupId, MembershipChan
 ///
 /// A new replica takes the place of one that is to go, so that the group never has fewer live replicas than before. Those that
 /// are not live go first. All new replicas that are live get their copies at the same time: one whose disk is full does not
-/// keep the others waiting. One that is not live becomes a learner last, so that all nodes hear that it is behind.
+/// keep the others waiting.
 pub fn next_change(
     present: &Membership,
     wanted: &Configuration,
@@ -99,9 +116,7 @@ pub fn next_change(
     if missing().next().is_none() {
         return leaving.first().copied().map(MembershipChange::RemoveVoter);
     }
-    // After a recovery the group has one voter, and those that it lacks are lost disks.
-    let is_recovered = present.voters().voters().len() == 1 && leaving.is_empty();
-    let new = next.or_else(|| missing().find(|voter| !learns(*voter) && !is_recovered))?;
+    let new = next?;
     // A broker's new disk replaces its old one. The disk of another broker may do so only if that broker leaves.
     let is_free = |voter: &ReplicaId| {
         wanted.voter_on(voter.node).is_none()
@@ -159,18 +174,6 @@ mod tests {
         let stuck = alone.with_learner(stuck).expect("a learner");
         assert_eq!(next(&stuck, &[]), None);
         assert_eq!(next(&stuck, &[3]), Some(MembershipChange::RemoveLearner(replica((2, 1)))));
-    }
-
-    /// No leader could reach the new broker, but the managers could. It was in no membership, so they took it for in sync.
-    #[test]
-    fn a_new_replica_that_the_leader_cannot_reach_becomes_a_learner() {
-        let present = Membership::from(voters(&[(1, 1), (2, 1), (3, 1)]));
-        let next = |present: &Membership| {
-            next_change(present, &voters(&[(1, 1), (2, 1), (4, 1)]), |node| node != NodeId::new(4))
-        };
-        assert_eq!(next(&present), add((4, 1), Some((3, 1))));
-        let learner = Learner { replica: replica((4, 1)), replaces: Some(replica((3, 1))) };
-        assert_eq!(next(&present.with_learner(learner).expect("a learner")), None);
     }
 
     /// Broker 2 has a new disk, which is full. Broker 4, in the place of broker 3, waited for it for good.

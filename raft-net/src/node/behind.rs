@@ -10,7 +10,9 @@
 //! its copy is fenced.
 //!
 //! A member that the leader does not hear is behind, too, even if it lacks nothing yet. Other nodes may still reach it.
+//! So is a node that is no member, if the application [expects](Node::expect_members) it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::{GroupId, Liveness, LogIndex, MAX_LEARNERS, MAX_VOTERS, NodeId, ReplicaId, Term, Time};
@@ -54,7 +56,8 @@ impl Group {
         let is_other = |node: &NodeId| membership.replicas().all(|replica| replica.node != *node);
         let followers = self.unfit.keys().copied().filter(|node| self.id == GroupId::ROOT && is_other(node));
         let members = others.filter(is_behind).map(|replica| replica.node);
-        let behind: Vec<NodeId> = members.chain(followers).take(MAX_BEHIND).collect();
+        let expected = host.expected.get(&self.id).into_iter().flatten().copied().filter(is_other);
+        let behind: Vec<NodeId> = members.chain(followers).chain(expected).take(MAX_BEHIND).collect();
         let is_new = behind != self.behind;
         self.behind = behind;
         is_new
@@ -62,6 +65,12 @@ impl Group {
 }
 
 impl Node {
+    /// Names the nodes that should become members of groups. While this node leads such a group, it lists them as
+    /// [behind](crate::NodeStatus::behind) until they are members. Replaces the names of an earlier call.
+    pub fn expect_members(&mut self, expected: BTreeMap<GroupId, Vec<NodeId>>) {
+        self.host.expected = expected;
+    }
+
     /// Compares the members of all groups that this node leads, if it is time.
     pub(super) fn compare_members(&mut self, now: Time) {
         let led: Vec<GroupId> = if now < self.compare_at {

@@ -44,6 +44,8 @@ pub(crate) struct Host {
     pub(crate) leaders: BTreeMap<GroupId, (Term, NodeId)>,
     /// The members that are behind, as that leader says. Groups without any are not listed.
     pub(crate) behind: BTreeMap<GroupId, Vec<NodeId>>,
+    /// The nodes that should hold each group, and may not be members yet.
+    pub(crate) expected: BTreeMap<GroupId, Vec<NodeId>>,
     /// Groups that have changed since the status was last published.
     pub(crate) unpublished: BTreeSet<GroupId>,
     /// Whether a member has said how far it is since the status was last published.
@@ -68,6 +70,7 @@ impl Host {
             states: StateWorks::default(),
             leaders: BTreeMap::new(),
             behind: BTreeMap::new(),
+            expected: BTreeMap::new(),
             unpublished: BTreeSet::new(),
             has_heard_progress: false,
             counters: Arc::default(),

@@ -1,5 +1,6 @@
 //! The embedding API: a handle to a running node.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, RwLock};
@@ -341,13 +342,19 @@ impl NodeHandle {
         let _ = self.inbox.send(Request::Pause { time }).await;
     }
 
-    /// Tells the node where another one listens, until it stops. The two then stay connected. Another address for
-    /// the same node ends the connection to the former one.
+    /// Tells the node where another one listens, until it stops. The two then stay connected. With another address
+    /// for the same node, it no longer calls the former one.
     ///
     /// Every node finds the founders by itself, but no others. So for two nodes that are no founders and share a group, call
     /// this on both, after each start. Only the one with the lower id connects.
     pub async fn add_peer(&self, node: NodeId, address: HostPort) {
         let _ = self.inbox.send(Request::AddPeer { node, address }).await;
+    }
+
+    /// Names the nodes that should become members of groups. While this node leads such a group, it lists them as
+    /// [behind](crate::NodeStatus::behind) until they are members. Replaces the names of an earlier call.
+    pub async fn expect_members(&self, members: BTreeMap<GroupId, Vec<NodeId>>) {
+        let _ = self.inbox.send(Request::Expect { members }).await;
     }
 
     /// Stops the node as soon as its pending writes are on disk. Its directory and its port are free on return.

@@ -1,5 +1,6 @@
 //! The queue of requests from handles to the node's task.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -36,6 +37,7 @@ pub(crate) enum Request {
     Pause { time: Duration },
     Cut { node: NodeId, cut: Option<Cut> },
     AddPeer { node: NodeId, address: HostPort },
+    Expect { members: BTreeMap<GroupId, Vec<NodeId>> },
     Stop { answer: oneshot::Sender<()> },
 }
 

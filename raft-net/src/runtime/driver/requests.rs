@@ -87,6 +87,7 @@ impl Driver {
             Request::Pause { time } => self.pause = time,
             Request::Cut { node, cut } => self.cut(node, cut),
             Request::AddPeer { node, address } => self.add_peer(node, address),
+            Request::Expect { members } => self.node.expect_members(members),
             Request::Stop { answer } => self.stop(Some(answer)),
         }
     }
@@ -122,7 +123,8 @@ impl Driver {
             | Request::Load { .. }
             | Request::Pause { .. }
             | Request::Cut { .. }
-            | Request::AddPeer { .. } => {}
+            | Request::AddPeer { .. }
+            | Request::Expect { .. } => {}
         }
     }
 
