@@ -4,13 +4,14 @@ mod support;
 
 use std::sync::Arc;
 
+use broker::cluster::{Broker, BrokerConfig};
 use broker::record::CheckedBatch;
 use broker::service::{Partitions, Placement};
 use kafka_protocol::messages::FindCoordinatorRequest;
 use manager::admin::replace::{ReplaceError, Replaced};
-use manager::metadata::{Command, Replicas, Response};
+use manager::metadata::{Command, RegisterBrokerRefused, Replicas, Response};
 use raft_core::{GroupId, LogId, LogIndex, NodeId};
-use raft_net::Outcome;
+use raft_net::{Cut, Outcome};
 use raft_wal::{RealFs, Wal};
 use support::{
     Cluster, DEADLINE, INVALID_REPLICATION_FACTOR, LEADER_NOT_AVAILABLE, OFFSET_OUT_OF_RANGE,
@@ -457,6 +458,46 @@ fn wait_for_vote(cluster: &Cluster, id: i32, topic: &str) {
             let changed = tokio::time::timeout(DEADLINE, changes.changed()).await;
             assert!(changed.is_ok_and(|open| open.is_ok()), "broker {id} votes in the end");
         }
+    });
+}
+
+/// A broker that only the managers could not reach was replaced. The other brokers kept their connections to the old process,
+/// and refused the new one. When that restarted, the old one took its place at the managers, too.
+#[test]
+fn the_process_of_a_replaced_disk_gives_way_and_ends() {
+    let cluster = Cluster::start();
+    let (managers, id, any) = (cluster.manager(), NodeId::new(1), ([127, 0, 0, 1], 0).into());
+    let data = cluster.dir().join("elsewhere");
+    let elsewhere = BrokerConfig { listen: any, kafka: any, data, ..cluster.broker_config(1) };
+    cluster.on_broker(1, async |old| {
+        let cut = async |cut| {
+            for manager in 101..=103 {
+                old.handle().cut(NodeId::new(manager), cut).await;
+            }
+        };
+        let story = async {
+            cut(Some(Cut::Both)).await;
+            let new = Broker::start(elsewhere).await.expect("the broker starts");
+            let mut changes = managers.handle().changes();
+            while !matches!(
+                manager::admin::replace::replace(&managers, id).await,
+                Ok(Replaced { old: Some(_), .. })
+            ) {
+                changes.changed().await.expect("the manager runs");
+            }
+            let mut changes = new.handle().changes();
+            while !new
+                .handle()
+                .read_status(|status| [2, 3].iter().all(|id| status.live.contains(&NodeId::new(*id))))
+            {
+                changes.changed().await.expect("the broker runs");
+            }
+            new.stop().await;
+            cut(None).await;
+            old.refused().await
+        };
+        let refused = tokio::time::timeout(DEADLINE, story).await.expect("the old process is refused");
+        assert!(matches!(refused, RegisterBrokerRefused::Retired { .. }), "{refused}");
     });
 }
 

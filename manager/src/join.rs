@@ -52,3 +52,16 @@ pub(crate) async fn register_manager(client: ManagerClient) {
         tracing::error!(%refused, "join: this manager is too old");
     }
 }
+
+/// Tells the node which disks the brokers have, until it stops. The process of a disk that was replaced may still run, and must
+/// not keep its successor out.
+pub async fn prefer_registered_disks(client: ManagerClient) {
+    let mut view = client.view().clone();
+    loop {
+        let disks = view.current().brokers().map(|broker| broker.replica).collect();
+        client.handle().prefer_disks(disks).await;
+        if view.changed().await.is_err() {
+            return;
+        }
+    }
+}

@@ -216,6 +216,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
     tokio::spawn(catch_up(client.clone(), current));
     tokio::spawn(events::watch(client, facts, history));
     tokio::spawn(join::register_manager(manager.client()));
+    tokio::spawn(join::prefer_registered_disks(manager.client()));
     tokio::spawn(look_after(manager.client(), restore_after, restore));
     Ok(manager)
 }

@@ -108,6 +108,7 @@ impl Broker {
             tokio::spawn(retention::run(client.clone(), registry)),
             tokio::spawn(members::run(client.clone())),
             tokio::spawn(balance::run(client.clone())),
+            tokio::spawn(manager::join::prefer_registered_disks(client.clone())),
             tokio::spawn(join::confirm_recoveries(client.clone())),
             tokio::spawn(join(client.clone(), introduction, refused_sender)),
         ];

@@ -7,7 +7,7 @@ use manager::ManagerClient;
 use manager::join::until_decided;
 use manager::metadata::{Introduction, Metadata, RegisterBrokerRefused, Registration};
 
-/// Registers the broker. Returns when it is registered and its own metadata shows it, or when the node stops.
+/// Registers the broker, and again if the metadata later has another disk for it. Returns when the node stops.
 ///
 /// # Errors
 /// When the managers refuse the broker. Another try would be refused too.
@@ -39,7 +39,12 @@ pub(super) async fn register(
             Some(Err(reason)) => return Err(reason),
         };
         tracing::info!(broker = %replica, %kafka, %peer, how, "join: registered");
-        return Ok(());
+        let is_replaced = |metadata: &Metadata| {
+            metadata.broker(replica.node).is_some_and(|known| known.replica != *replica)
+        };
+        if client.view().clone().wait_for(is_replaced).await.is_err() {
+            return Ok(());
+        }
     }
 }
 

@@ -164,9 +164,19 @@ impl Cluster {
     /// Runs a stopped broker, and calls `work` with it at once. [`Cluster::start_broker`] waits until it serves clients,
     /// which it does not do without managers.
     pub fn on_starting_broker(&self, id: i32, work: impl AsyncFnOnce(&Broker)) {
+        let config = self.broker_config(id);
+        self.runtime.block_on(async {
+            let broker = Broker::start(config).await.expect("the broker starts");
+            work(&broker).await;
+            broker.stop().await;
+        });
+    }
+
+    /// The configuration of the broker with this id.
+    pub fn broker_config(&self, id: i32) -> BrokerConfig {
         let (local, ports) = (|port| ([127, 0, 0, 1], port).into(), &self.config.ports);
         let position = id as usize - 1;
-        let config = BrokerConfig {
+        BrokerConfig {
             id: NodeId::new(id as u64),
             listen: local(ports.brokers[position].peer),
             kafka: local(ports.brokers[position].kafka),
@@ -189,12 +199,7 @@ impl Cluster {
             tokens: None,
             raft: raft_core::Options::default(),
             wal: raft_wal::Options::default(),
-        };
-        self.runtime.block_on(async {
-            let broker = Broker::start(config).await.expect("the broker starts");
-            work(&broker).await;
-            broker.stop().await;
-        });
+        }
     }
 
     /// Ids of the running brokers.

@@ -17,6 +17,8 @@ pub struct Policy {
     pub connected: BTreeMap<NodeId, DiskId>,
     /// The disks that vote in the root group.
     pub voters: BTreeMap<NodeId, DiskId>,
+    /// The disks that the application knows as the right ones of other nodes.
+    pub preferred: BTreeMap<NodeId, DiskId>,
     /// The most marks that this node has heard of each disk.
     pub remembered: BTreeMap<DiskId, u64>,
 }
@@ -64,10 +66,10 @@ pub fn admit(mine: &Hello, theirs: &Hello, policy: &Policy) -> Result<Admitted, 
             }
         }
         Purpose::Connect => {
-            // A voter replaces the connection of another process with its id.
-            let is_voter = policy.voters.get(&node) == Some(&peer.disk);
+            // The right disk replaces the connection of another process with its id.
+            let is_right = policy.voters.get(&node).or(policy.preferred.get(&node)) == Some(&peer.disk);
             let connected = policy.connected.get(&node).copied();
-            if let Some(connected) = connected.filter(|disk| *disk != peer.disk && !is_voter) {
+            if let Some(connected) = connected.filter(|disk| *disk != peer.disk && !is_right) {
                 return Err(RefusalReason::OtherDisk { node, connected, theirs: peer.disk });
             }
             if let Some(hello) = [mine, theirs].into_iter().find(|hello| !is_formed(hello, policy)) {

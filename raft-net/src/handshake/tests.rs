@@ -163,6 +163,7 @@ fn policy() -> Policy {
         admit_learners: false,
         connected: BTreeMap::new(),
         voters: BTreeMap::new(),
+        preferred: BTreeMap::new(),
         remembered: BTreeMap::new(),
     }
 }

@@ -351,6 +351,13 @@ impl NodeHandle {
         let _ = self.inbox.send(Request::AddPeer { node, address }).await;
     }
 
+    /// Names the right disks of nodes that do not vote in the root group. Replaces the names of an earlier call.
+    ///
+    /// Of two processes with one id, a node keeps the one that connected first. A process with the right disk takes its place.
+    pub async fn prefer_disks(&self, replicas: Vec<ReplicaId>) {
+        let _ = self.inbox.send(Request::Prefer { replicas }).await;
+    }
+
     /// Names the nodes that should become members of groups. While this node leads such a group, it lists them as
     /// [behind](crate::NodeStatus::behind) until they are members. Replaces the names of an earlier call.
     pub async fn expect_members(&self, members: BTreeMap<GroupId, Vec<NodeId>>) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft_core::{GroupId, LogId, MembershipChange, NodeId, Time};
+use raft_core::{GroupId, LogId, MembershipChange, NodeId, ReplicaId, Time};
 use raft_wal::LogReader;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
@@ -38,6 +38,7 @@ pub(crate) enum Request {
     Cut { node: NodeId, cut: Option<Cut> },
     AddPeer { node: NodeId, address: HostPort },
     Expect { members: BTreeMap<GroupId, Vec<NodeId>> },
+    Prefer { replicas: Vec<ReplicaId> },
     Stop { answer: oneshot::Sender<()> },
 }
 

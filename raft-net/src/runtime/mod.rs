@@ -263,6 +263,13 @@ fn introduce(
     };
     let admit_learners = config.admit_learners;
     let (connected, voters) = (BTreeMap::new(), BTreeMap::new());
-    let policy = Policy { founders, admit_learners, connected, voters, remembered: wal.peers().collect() };
+    let policy = Policy {
+        founders,
+        admit_learners,
+        connected,
+        voters,
+        remembered: wal.peers().collect(),
+        ..Policy::default()
+    };
     Ok((me, policy, formation))
 }

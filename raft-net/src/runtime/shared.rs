@@ -182,6 +182,10 @@ impl Shared {
         self.write(|standing| standing.policy.voters = voters);
     }
 
+    pub(crate) fn prefer(&self, disks: BTreeMap<NodeId, DiskId>) {
+        self.write(|standing| standing.policy.preferred = disks);
+    }
+
     /// Call it before a peer can hear of these marks.
     pub(crate) fn set_marks(&self, marks: u64) {
         self.marks.store(marks, Ordering::SeqCst);

@@ -88,6 +88,10 @@ impl Driver {
             Request::Cut { node, cut } => self.cut(node, cut),
             Request::AddPeer { node, address } => self.add_peer(node, address),
             Request::Expect { members } => self.node.expect_members(members),
+            Request::Prefer { replicas } => {
+                self.shared
+                    .prefer(replicas.into_iter().map(|replica| (replica.node, replica.disk)).collect());
+            }
             Request::Stop { answer } => self.stop(Some(answer)),
         }
     }
@@ -124,7 +128,8 @@ impl Driver {
             | Request::Pause { .. }
             | Request::Cut { .. }
             | Request::AddPeer { .. }
-            | Request::Expect { .. } => {}
+            | Request::Expect { .. }
+            | Request::Prefer { .. } => {}
         }
     }
 
