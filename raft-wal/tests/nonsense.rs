@@ -80,6 +80,14 @@ fn a_log_that_starts_after_no_known_state_is_refused() {
     edited::checkpoint(&[84, 0, 2, 0x40, 4]);
 }
 
+/// The checkpoint had the highest possible number, and that of the next round overflowed.
+#[test]
+fn a_checkpoint_with_the_last_number_is_refused() {
+    edited::checkpoint(&[
+        255, 255, 255, 255, 255, 82, 254, 255, 255, 255, 255, 255, 255, 255, 255, 255, 133, 177,
+    ]);
+}
+
 /// An old entry became a membership that did not decode. Reads returned it, and a follower could not take it.
 #[test]
 fn an_entry_that_only_claims_to_be_a_membership_is_damaged() {

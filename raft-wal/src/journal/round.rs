@@ -151,10 +151,12 @@ impl Round {
             return None;
         }
         let flags = u16_at(header, 6);
+        // No disk counts that far, and counting on could overflow.
+        let count = |at| Some(u64_at(header, at)).filter(|count| *count < 10_u64.pow(18));
         let head = Head {
             disk: DiskId::new(u128_at(header, 24)),
-            number: u64_at(header, 8),
-            marks: u64_at(header, 16),
+            number: count(8)?,
+            marks: count(16)?,
             is_clean: flags & CLEAN != 0,
         };
         let len = |at| usize::try_from(u64_at(header, at)).ok().filter(|len| *len < 1 << 40);
