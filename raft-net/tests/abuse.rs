@@ -211,10 +211,25 @@ async fn a_newer_connection_from_a_node_replaces_the_older_one() {
     let mut first = peer(&cluster, 1);
     until("is connected", &node, |node| node.live() == [id(77)]).await;
     let mut second = peer(&cluster, 1);
-    read_to_end(&mut first);
     second.write_all(&frame(1, PING)).unwrap();
+    read_to_end(&mut first);
+    until("has a second connection", &node, |node| node.counts().connections == 2).await;
     assert_eq!(node.live(), [id(77)]);
-    assert_eq!(node.counts().connections, 2);
+    node.stop().await;
+}
+
+/// A broker advertised the address of another one. All others called it there twice a second, and each of these calls replaced
+/// their good connection.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_that_wanted_another_node_keeps_its_connection() {
+    let (cluster, node) = single().await;
+    let mut good = peer(&cluster, 1);
+    until("is connected", &node, |node| node.live() == [id(77)]).await;
+    good.write_all(&frame(1, PING)).unwrap();
+    let mut mistaken = peer(&cluster, 1);
+    mistaken.shutdown(std::net::Shutdown::Write).unwrap();
+    read_to_end(&mut mistaken);
+    assert_eq!(node.counts().connections, 1);
     node.stop().await;
 }
 

@@ -28,7 +28,7 @@ use crate::runtime::stream::Stream;
 
 /// A connection on which nothing has arrived for this long is closed, and the groups suspect the peer. Live nodes ping
 /// every 100 ms.
-const SILENCE: Duration = Duration::from_secs(1);
+pub(crate) const SILENCE: Duration = Duration::from_secs(1);
 /// The longest time from the first to the last byte of a frame, and between two writes that make progress.
 const FRAME_TIME: Duration = Duration::from_secs(10);
 /// The most pieces in one vectored write.

@@ -20,6 +20,7 @@ use crate::places::{Place, Places};
 use crate::runtime::greet;
 use crate::runtime::link;
 use crate::runtime::shared::Shared;
+use crate::runtime::stream::Stream;
 
 /// The most accepted connections at a time, inclusive, with or without a complete handshake.
 pub(crate) const MAX_CONNECTIONS: usize = 1024;
@@ -68,9 +69,17 @@ async fn serve(shared: &Arc<Shared>, stream: TcpStream, from: SocketAddr, strang
     // A caller that forms the cluster has its answer. This node counts a founder as heard only when it calls it itself.
     let answered = greet::answer(shared, stream, from).await;
     drop(stranger);
-    if let Some((stream, Admitted { peer, purpose: Purpose::Connect })) = answered {
+    let Some((stream, Admitted { peer, purpose: Purpose::Connect })) = answered else { return };
+    if !shared.is_live(peer.node) || is_meant(&stream).await {
         link::run(stream, peer, from, shared).await;
     }
+}
+
+/// Whether the caller goes on after the handshake. One that wanted another node hangs up, and must not replace the connection
+/// that it has to this one. With certificates, it has done so before the handshake.
+async fn is_meant(stream: &Stream) -> bool {
+    let Stream::Plain(tcp) = stream else { return true };
+    matches!(tokio::time::timeout(link::SILENCE, tcp.peek(&mut [0])).await, Ok(Ok(1..)))
 }
 
 /// Refuses a caller without waiting for its handshake.
