@@ -224,8 +224,8 @@ pub enum OpenError {
     },
     /// A file operation failed.
     #[error(
-        "could not {doing} {}: {source}. If the disk is full, make room. If it is failing, replace it, and \
-         the node joins again as a new voter",
+        "could not {doing} {}: {source}. If the disk is full, make room. If it is failing, start the node with an empty \
+         one, and give it its votes with `replace`",
         .path.display()
     )]
     Io {
@@ -238,8 +238,8 @@ pub enum OpenError {
     },
     /// The identity file cannot be used.
     #[error(
-        "cannot use {}: {reason}. Restore the file if you have it. Otherwise remove the whole directory, and the node \
-         joins again as a new voter",
+        "cannot use {}: {reason}. Restore the file if you have it. Otherwise remove the whole directory, start the \
+         node, and give it its votes with `replace`",
         .path.display()
     )]
     Identity {
@@ -251,8 +251,8 @@ pub enum OpenError {
     /// The checkpoint or the journal cannot be used.
     #[error(
         "cannot use {}: {reason}. Without it, this disk does not know which votes it gave or how long its logs were. \
-         Do not take it from a backup: an older one loses entries. Remove the whole directory, and the node joins \
-         again as a new voter",
+         Do not take it from a backup: an older one loses entries. Remove the whole directory, start the node, \
+         and give it its votes with `replace`",
         .path.display()
     )]
     Journal {
@@ -265,7 +265,8 @@ pub enum OpenError {
     #[error(
         "{} is a copy: its LOCK is not the file that was last in use. An older copy lacks entries \
          and votes, so starting it can lose acknowledged data. If this is the newest copy and the original will never \
-         run again, start once with --moved. Otherwise remove the directory, and the node joins again as a new voter",
+         run again, start once with --moved. Otherwise remove the directory, start the node, and give it its votes \
+         with `replace`",
         .dir.display()
     )]
     Copied {

@@ -37,8 +37,9 @@ pub(super) async fn decommission(State(client): State<ManagerClient>, Path(id): 
         Ok(0) => {}
         Ok(partitions) => {
             let partitions = table::count(partitions, "partition");
-            let why =
-                format!("broker {id} is still needed for {partitions}: run `manager drain {id}` first\n");
+            let why = format!(
+                "broker {id} is still needed for {partitions}: run `manager drain {id}` first, and wait for it\n"
+            );
             return (StatusCode::CONFLICT, why).into_response();
         }
         Err(why) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),

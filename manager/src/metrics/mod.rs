@@ -1,6 +1,6 @@
 //! `GET /metrics`, for Prometheus: what every node measures, and what the leading manager knows of the cluster.
 //!
-//! A page has at most 300 lines, however many topics, partitions and clients there are. Its labels are words of ours and
+//! A page has about 300 lines, however many topics, partitions and clients there are. Its labels are words of ours and
 //! name no topic, client or address. So anyone who reaches the port may read it, also by a host name with a dot, which
 //! [`crate::guard`] refuses elsewhere. Only requests that a foreign web page sends are refused here, too.
 //!
