@@ -383,6 +383,7 @@ impl TopicAdmin for FakeBroker {
             return Err(TopicError::Exists { name: topic.name.to_string() });
         }
         let (partitions, replicas) = (topic.partitions.unwrap_or(1), topic.replicas.unwrap_or(2));
+        check_partitions(partitions)?;
         if replicas > 2 {
             return Err(TopicError::TooFewBrokers { replicas: replicas.into(), registered: 2 });
         }
@@ -401,6 +402,7 @@ impl TopicAdmin for FakeBroker {
         _timeout: Duration,
     ) -> Result<(), TopicError> {
         let topic = self.topic(name.as_str()).ok_or(TopicError::Absent { name: name.to_string() })?;
+        check_partitions(partitions)?;
         if partitions as usize <= topic.partitions.len() {
             return Err(TopicError::NotMore { partitions: topic.partitions.len() });
         }
@@ -572,6 +574,16 @@ impl ProducerIds for FakeBroker {
         let id = next.as_mut().ok_or(ProducerIdError::NoManagers)?;
         *id += 1;
         Ok(ProducerIdentity { id: *id, epoch: 0 })
+    }
+}
+
+/// A real broker has the same bound. Without it, a fuzzer's request takes all memory here.
+fn check_partitions(partitions: u32) -> Result<(), TopicError> {
+    let limit = manager::metadata::MAX_PARTITIONS_PER_TOPIC as u32;
+    if partitions > limit {
+        Err(TopicError::InvalidPartitions { requested: partitions.into(), limit })
+    } else {
+        Ok(())
     }
 }
 
