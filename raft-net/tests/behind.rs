@@ -164,7 +164,13 @@ fn a_node_that_is_expected_is_behind_until_it_is_a_member() {
     net.node(1).expect_members([(GROUP, vec![NodeId::new(3), NodeId::new(4)])].into());
     net.run(Duration::from_secs(2));
     assert_eq!(seen.behind(&mut net, 2), [4]);
-    net.node(1).expect_members(BTreeMap::new());
+    net.node(2).expect_members([(GROUP, vec![NodeId::new(4)])].into());
+    net.transfer(1, Some(2));
+    while net.node(2).core(GROUP).unwrap().soft_state().role != RoleKind::Leader {
+        net.run(Duration::from_millis(5));
+    }
+    assert!(seen.behind(&mut net, 2).contains(&4), "a new leader says so at once");
+    net.node(2).expect_members(BTreeMap::new());
     net.run(Duration::from_secs(2));
     assert_eq!(seen.behind(&mut net, 2), [0_u64; 0]);
 }

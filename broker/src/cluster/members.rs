@@ -23,13 +23,25 @@ const AT_ONCE: usize = 64;
 
 /// Compares and changes until the node stops.
 pub(super) async fn run(client: ManagerClient) {
+    tokio::join!(expect(&client), change(&client));
+}
+
+/// Tells the node which members its partitions lack. It may lead any of them next.
+async fn expect(client: &ManagerClient) {
     let mut ticks = rounds::every(INTERVAL);
     loop {
         ticks.tick().await;
         let metadata = client.view().current();
         let expected = client.handle().read_status(|status| expected(&metadata, status));
         client.handle().expect_members(expected).await;
-        if due(&metadata, client.handle()).is_empty() {
+    }
+}
+
+async fn change(client: &ManagerClient) {
+    let mut ticks = rounds::every(INTERVAL);
+    loop {
+        ticks.tick().await;
+        if due(&client.view().current(), client.handle()).is_empty() {
             continue;
         }
         // A broker that was away sees old metadata first. It could put back a disk that was replaced.
@@ -51,17 +63,17 @@ pub(super) async fn run(client: ManagerClient) {
     }
 }
 
-/// The brokers that should hold a partition which this one leads, and are no members. One that the leader cannot reach does not
-/// become one. The managers may reach it, and must not take it for in sync.
+/// The brokers that should hold a partition together with this one, and are no members. One that the leader cannot reach does
+/// not become one. The managers may reach it, and must not take it for in sync.
 fn expected(metadata: &Metadata, status: &NodeStatus) -> BTreeMap<GroupId, Vec<NodeId>> {
-    let lacking = |group: &GroupId| {
-        let (present, partition) = (status.memberships.get(group)?, metadata.partition(*group)?);
+    let lacking = |(group, present): (&GroupId, &Membership)| {
+        let partition = metadata.partition(*group)?;
         let is_member = |broker: &NodeId| present.replicas().any(|member| member.node == *broker);
         let brokers: Vec<NodeId> =
             partition.replicas.as_slice().iter().copied().filter(|id| !is_member(id)).collect();
         (!brokers.is_empty()).then_some((*group, brokers))
     };
-    status.groups.iter().filter(|(_, group)| group.serving).filter_map(|(id, _)| lacking(id)).collect()
+    status.memberships.iter().filter_map(lacking).collect()
 }
 
 /// The partitions that this broker leads and whose members differ from the metadata, each with its next change.

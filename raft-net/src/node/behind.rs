@@ -30,12 +30,19 @@ const MAX_BEHIND: usize = MAX_VOTERS + MAX_LEARNERS;
 
 impl Group {
     /// This replica leads now. Until the others have answered it, they count as behind, unless the group is new.
-    pub(super) fn begin_comparing(&mut self) {
+    pub(super) fn begin_comparing(&mut self, host: &Host) {
         self.compared = self.core.commit();
         if self.compared > LogIndex::ZERO {
             let others = self.core.membership().replicas().filter(|replica| *replica != self.core.me());
-            self.behind = others.map(|replica| replica.node).collect();
+            self.behind =
+                others.map(|replica| replica.node).chain(self.expected(host)).take(MAX_BEHIND).collect();
         }
+    }
+
+    /// The nodes that should be members, and are none.
+    fn expected(&self, host: &Host) -> impl Iterator<Item = NodeId> {
+        let is_other = |node: &NodeId| self.core.membership().replicas().all(|replica| replica.node != *node);
+        host.expected.get(&self.id).into_iter().flatten().copied().filter(is_other)
     }
 
     /// Compares the members, if this replica leads. Returns whether others are behind now than before.
@@ -56,8 +63,8 @@ impl Group {
         let is_other = |node: &NodeId| membership.replicas().all(|replica| replica.node != *node);
         let followers = self.unfit.keys().copied().filter(|node| self.id == GroupId::ROOT && is_other(node));
         let members = others.filter(is_behind).map(|replica| replica.node);
-        let expected = host.expected.get(&self.id).into_iter().flatten().copied().filter(is_other);
-        let behind: Vec<NodeId> = members.chain(followers).chain(expected).take(MAX_BEHIND).collect();
+        let behind: Vec<NodeId> =
+            members.chain(followers).chain(self.expected(host)).take(MAX_BEHIND).collect();
         let is_new = behind != self.behind;
         self.behind = behind;
         is_new

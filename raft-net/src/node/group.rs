@@ -261,7 +261,7 @@ impl Group {
         }
         if role == RoleKind::Leader {
             count(&host.counters.elections_won);
-            self.begin_comparing();
+            self.begin_comparing(host);
             host.heard_behind(self.id, term, host.id, self.behind.clone());
             host.leads(self.id);
         } else {
