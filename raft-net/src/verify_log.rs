@@ -1,6 +1,6 @@
 //! The command `log verify` of every program with a data directory.
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -30,10 +30,8 @@ pub fn verify_log(data_dir: &Path, json: bool) -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    if json {
-        println!("{}", serde_json::json!(found));
-    } else {
-        println!("{found}");
-    }
+    let text = if json { serde_json::json!(found).to_string() } else { found.to_string() };
+    // The reader of a pipe may have gone. The exit code still says what was found.
+    let _ = writeln!(io::stdout(), "{text}");
     ExitCode::from(u8::from(!found.is_sound()))
 }

@@ -1,6 +1,7 @@
 //! The command `log recover` of every program with a data directory.
 
 use std::fmt::{self, Display, Write};
+use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ pub fn recover_log(data_dir: &Path, recovery: &Recovery, then: &str) -> ExitCode
     let fs: Arc<dyn Fs> = Arc::new(RealFs::new());
     match recover(&fs, data_dir, recovery) {
         Ok(recovered) => {
-            print!("{}", Page { recovered: &recovered, recovery, then });
+            // The reader of a pipe may have gone. The exit code still says what was done.
+            let _ = write!(io::stdout(), "{}", Page { recovered: &recovered, recovery, then });
             ExitCode::from(u8::from(recovered.groups.is_empty()))
         }
         Err(error) => {
