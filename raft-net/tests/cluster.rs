@@ -299,6 +299,19 @@ async fn a_node_calls_the_new_address_of_a_peer_that_is_still_connected() {
     stop_all(vec![old, new, caller, manager]).await;
 }
 
+/// The name of a broker led to a new machine, but those who call it stayed connected to the old one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_calls_again_when_the_disk_of_its_peer_is_replaced() {
+    let cluster = Cluster::new(1);
+    let (manager, caller, old) = (cluster.start(1).await, cluster.start(11).await, cluster.start(12).await);
+    caller.prefer_disks(vec![old.replica()]).await;
+    caller.add_peer(id(12), old.address().try_into().unwrap()).await;
+    until("has two connections", &caller, |node| node.counts().connections == 2).await;
+    caller.prefer_disks(vec![ReplicaId::new(id(12), raft_core::DiskId::new(7))]).await;
+    until("has called again", &caller, |node| node.counts().connections == 3).await;
+    stop_all(vec![old, caller, manager]).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_of_learners_replicates_over_the_same_port_and_survives_its_leader() {
     let cluster = Cluster::new(1);

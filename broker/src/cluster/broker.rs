@@ -169,7 +169,7 @@ impl Broker {
         }
     }
 
-    /// Waits until the managers refuse this broker, which normally never happens.
+    /// Waits until the managers refuse this broker: at its start, or when it hears that its disk was replaced.
     pub async fn refused(&self) -> RegisterBrokerRefused {
         let mut refused = self.refused.clone();
         if let Ok(reason) = refused.wait_for(Option::is_some).await

@@ -138,7 +138,7 @@ fn partitions_without_a_majority_are_counted_together_in_any_order_of_their_brok
 fn a_lost_majority_of_the_managers_is_shown_with_what_recovers_it() {
     let mut facts = facts();
     facts.live.remove(&NodeId::new(103));
-    assert!(Status::of(&facts).problems[0].starts_with("manager 103 is away: start it."));
+    assert!(Status::of(&facts).problems[0].starts_with("manager 103 is away: start or reconnect it."));
     facts.live.remove(&NodeId::new(102));
     let problems = Status::of(&facts).problems.join("\n");
     assert!(

@@ -176,14 +176,30 @@ impl Shared {
         });
     }
 
-    /// These replicas vote in the root group now.
-    pub(crate) fn set_voters(&self, voters: &Configuration) {
-        let voters = voters.voters().iter().map(|voter| (voter.node, voter.disk)).collect();
-        self.write(|standing| standing.policy.voters = voters);
+    /// These replicas vote in the root group now. Returns the nodes that are connected with the disk that voted before.
+    pub(crate) fn set_voters(&self, voters: &Configuration) -> Vec<NodeId> {
+        self.set_disks(|policy| &mut policy.voters, voters.voters())
     }
 
-    pub(crate) fn prefer(&self, disks: BTreeMap<NodeId, DiskId>) {
-        self.write(|standing| standing.policy.preferred = disks);
+    /// These are the right disks of other nodes now. Returns those that are connected with the disk that was right before.
+    pub(crate) fn prefer(&self, replicas: &[ReplicaId]) -> Vec<NodeId> {
+        self.set_disks(|policy| &mut policy.preferred, replicas)
+    }
+
+    fn set_disks(
+        &self,
+        list: fn(&mut Policy) -> &mut BTreeMap<NodeId, DiskId>,
+        new: &[ReplicaId],
+    ) -> Vec<NodeId> {
+        let policy = &mut self.standing.write().unwrap_or_else(PoisonError::into_inner).policy;
+        let old = std::mem::replace(list(policy), new.iter().map(|new| (new.node, new.disk)).collect());
+        let is_replaced = |new: &&ReplicaId| {
+            policy
+                .connected
+                .get(&new.node)
+                .is_some_and(|disk| *disk != new.disk && old.get(&new.node) == Some(disk))
+        };
+        new.iter().filter(is_replaced).map(|new| new.node).collect()
     }
 
     /// Call it before a peer can hear of these marks.
