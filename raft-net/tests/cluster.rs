@@ -299,17 +299,31 @@ async fn a_node_calls_the_new_address_of_a_peer_that_is_still_connected() {
     stop_all(vec![old, new, caller, manager]).await;
 }
 
-/// The name of a broker led to a new machine, but those who call it stayed connected to the old one.
+/// The name of a broker led to a new machine, some time after its disk was replaced. Those who call it stayed connected to the
+/// old process.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_calls_again_when_the_disk_of_its_peer_is_replaced() {
+async fn a_node_finds_the_right_disk_of_a_peer_behind_the_same_address() {
     let cluster = Cluster::new(1);
     let (manager, caller, old) = (cluster.start(1).await, cluster.start(11).await, cluster.start(12).await);
-    caller.prefer_disks(vec![old.replica()]).await;
-    caller.add_peer(id(12), old.address().try_into().unwrap()).await;
-    until("has two connections", &caller, |node| node.counts().connections == 2).await;
-    caller.prefer_disks(vec![ReplicaId::new(id(12), raft_core::DiskId::new(7))]).await;
-    until("has called again", &caller, |node| node.counts().connections == 3).await;
-    stop_all(vec![old, caller, manager]).await;
+    let is_connected = |to| move |node: &NodeHandle| node.live().contains(&id(to));
+    until("has joined", &old, is_connected(1)).await;
+    let new = run(raft_net::NodeConfig { id: id(12), ..cluster.config(13) }).await.unwrap();
+
+    let name = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    caller.prefer_disks(vec![new.replica()]).await;
+    caller.add_peer(id(12), name.local_addr().unwrap().try_into().unwrap()).await;
+    let (leads_to, target) = tokio::sync::watch::channel(old.address());
+    tokio::spawn(async move {
+        while let Ok((mut from, _)) = name.accept().await {
+            let address = *target.borrow();
+            let Ok(mut to) = tokio::net::TcpStream::connect(address).await else { continue };
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut from, &mut to).await });
+        }
+    });
+    until("is called", &old, is_connected(11)).await;
+    leads_to.send_replace(new.address());
+    until("is called instead", &new, is_connected(11)).await;
+    stop_all(vec![old, new, caller, manager]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

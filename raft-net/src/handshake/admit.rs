@@ -23,6 +23,13 @@ pub struct Policy {
     pub remembered: BTreeMap<DiskId, u64>,
 }
 
+impl Policy {
+    /// The disk that a node should have, if this one knows it.
+    pub(crate) fn right_disk(&self, node: NodeId) -> Option<DiskId> {
+        self.voters.get(&node).or(self.preferred.get(&node)).copied()
+    }
+}
+
 /// A peer that may talk to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Admitted {
@@ -67,7 +74,7 @@ pub fn admit(mine: &Hello, theirs: &Hello, policy: &Policy) -> Result<Admitted, 
         }
         Purpose::Connect => {
             // The right disk replaces the connection of another process with its id.
-            let is_right = policy.voters.get(&node).or(policy.preferred.get(&node)) == Some(&peer.disk);
+            let is_right = policy.right_disk(node) == Some(peer.disk);
             let connected = policy.connected.get(&node).copied();
             if let Some(connected) = connected.filter(|disk| *disk != peer.disk && !is_right) {
                 return Err(RefusalReason::OtherDisk { node, connected, theirs: peer.disk });

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raft_core::NodeId;
+use raft_core::{DiskId, NodeId};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -28,6 +28,8 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// After a connection that lived this long, the pause starts again at [`BACKOFF_MIN`].
 const GOOD: Duration = Duration::from_secs(1);
+/// How often a node that is connected to the wrong disk of a peer looks for the right one.
+const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Whether this node calls `peer`, and not the other way round. A learner calls founders, which may not know its
 /// address. Among founders, and among learners, the node with the lower id calls.
@@ -92,7 +94,10 @@ impl Caller {
                     Ok((stream, hello)) => {
                         self.last_error.clear();
                         if let Ok(address) = stream.tcp().peer_addr() {
-                            link::run(stream, hello.replica, address, &self.shared).await;
+                            tokio::select! {
+                                () = link::run(stream, hello.replica, address, &self.shared) => {}
+                                () = self.right_disk_answers(hello.replica.disk) => {}
+                            }
                         }
                     }
                     Err(error) => self.note(&error),
@@ -100,6 +105,21 @@ impl Caller {
                 pause = if began.elapsed() > GOOD { BACKOFF_MIN } else { (pause * 2).min(BACKOFF_MAX) };
             }
             tokio::time::sleep(jittered(pause)).await;
+        }
+    }
+
+    /// Returns when this node is connected to the wrong disk, and the same address leads to the right one. That happens if
+    /// a host name moves to a new machine while the old process still runs.
+    async fn right_disk_answers(&self, connected: DiskId) {
+        loop {
+            tokio::time::sleep(LOOK_AGAIN).await;
+            let Some(right) = self.shared.right_disk(self.peer).filter(|right| *right != connected) else {
+                continue;
+            };
+            let answer = call(&self.shared, &self.address, self.peer, Purpose::Form).await;
+            if answer.is_ok_and(|(_, hello)| hello.replica.disk == right) {
+                return tracing::info!(peer = %self.peer, "disconnected: its address leads to the right disk now");
+            }
         }
     }
 

@@ -354,7 +354,7 @@ impl NodeHandle {
     /// Names the right disks of nodes that do not vote in the root group. Replaces the names of an earlier call.
     ///
     /// Of two processes with one id, a node keeps the one that connected first. A process with the right disk takes its place.
-    /// If a node gets another disk, the connection to its former one closes.
+    /// A node that is connected to another disk asks its address once a second whether the right one answers there.
     pub async fn prefer_disks(&self, replicas: Vec<ReplicaId>) {
         let _ = self.inbox.send(Request::Prefer { replicas }).await;
     }

@@ -176,30 +176,20 @@ impl Shared {
         });
     }
 
-    /// These replicas vote in the root group now. Returns the nodes that are connected with the disk that voted before.
-    pub(crate) fn set_voters(&self, voters: &Configuration) -> Vec<NodeId> {
-        self.set_disks(|policy| &mut policy.voters, voters.voters())
+    /// These replicas vote in the root group now.
+    pub(crate) fn set_voters(&self, voters: &Configuration) {
+        let voters = voters.voters().iter().map(|voter| (voter.node, voter.disk)).collect();
+        self.write(|standing| standing.policy.voters = voters);
     }
 
-    /// These are the right disks of other nodes now. Returns those that are connected with the disk that was right before.
-    pub(crate) fn prefer(&self, replicas: &[ReplicaId]) -> Vec<NodeId> {
-        self.set_disks(|policy| &mut policy.preferred, replicas)
+    /// These are the right disks of other nodes now.
+    pub(crate) fn prefer(&self, replicas: &[ReplicaId]) {
+        let disks = replicas.iter().map(|replica| (replica.node, replica.disk)).collect();
+        self.write(|standing| standing.policy.preferred = disks);
     }
 
-    fn set_disks(
-        &self,
-        list: fn(&mut Policy) -> &mut BTreeMap<NodeId, DiskId>,
-        new: &[ReplicaId],
-    ) -> Vec<NodeId> {
-        let policy = &mut self.standing.write().unwrap_or_else(PoisonError::into_inner).policy;
-        let old = std::mem::replace(list(policy), new.iter().map(|new| (new.node, new.disk)).collect());
-        let is_replaced = |new: &&ReplicaId| {
-            policy
-                .connected
-                .get(&new.node)
-                .is_some_and(|disk| *disk != new.disk && old.get(&new.node) == Some(disk))
-        };
-        new.iter().filter(is_replaced).map(|new| new.node).collect()
+    pub(crate) fn right_disk(&self, node: NodeId) -> Option<DiskId> {
+        self.read(|standing| standing.policy.right_disk(node))
     }
 
     /// Call it before a peer can hear of these marks.

@@ -338,15 +338,6 @@ impl Driver {
         self.node.connected(self.now(), peer);
     }
 
-    /// Closes the connections to disks that are replaced: the same address may lead to the new one now.
-    fn close_replaced(&mut self, nodes: Vec<NodeId>) {
-        for node in nodes {
-            if let Some(serial) = self.connections.serial(node) {
-                self.disconnected(serial, node);
-            }
-        }
-    }
-
     /// Loses messages to and from a node from now on.
     fn cut(&mut self, node: NodeId, cut: Option<Cut>) {
         self.cuts.set(node, cut);
@@ -444,15 +435,13 @@ impl Driver {
             status.waiting_for = waiting_for;
             is_changed = true;
         }
-        let mut replaced = Vec::new();
         if let Some(root) = status.memberships.get(&GroupId::ROOT)
             && *root.voters() != self.voters
         {
             self.voters = root.voters().clone();
-            replaced = self.shared.set_voters(&self.voters);
+            self.shared.set_voters(&self.voters);
         }
         drop(status);
-        self.close_replaced(replaced);
         if is_changed {
             self.changes.send_modify(|count| *count += 1);
         }

@@ -88,7 +88,7 @@ impl Driver {
             Request::Cut { node, cut } => self.cut(node, cut),
             Request::AddPeer { node, address } => self.add_peer(node, address),
             Request::Expect { members } => self.node.expect_members(members),
-            Request::Prefer { replicas } => self.close_replaced(self.shared.prefer(&replicas)),
+            Request::Prefer { replicas } => self.shared.prefer(&replicas),
             Request::Stop { answer } => self.stop(Some(answer)),
         }
     }
