@@ -14,7 +14,7 @@ use bytes::Bytes;
 use raft_core::{DiskId, GroupId, LogId, LogIndex, Membership, Term};
 
 use crate::entry::EntryKind;
-use crate::error::{InspectError, Unusable};
+use crate::error::{InspectError, JournalError, Unusable};
 use crate::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN, Seed};
 use crate::fs::Fs;
 use crate::identity::Identity;
@@ -22,10 +22,12 @@ use crate::index::SegmentFile;
 use crate::journal::{Data, Folded, Redone};
 use crate::layout;
 use crate::membership;
+use crate::options::{JOURNAL_BYTES_MIN, Options};
 use crate::row::{Row, Segment};
 use crate::scan;
 use crate::state::StoredState;
 use crate::table::Table;
+use crate::wal::journal_bytes;
 use crate::window::Window;
 
 /// The size of one read, in bytes.
@@ -227,6 +229,7 @@ pub(crate) fn read_rows<'a>(
     dir: &Path,
     disk: DiskId,
 ) -> Result<(Table, Redone<'a>), InspectError> {
+    let has_groups = fs.list(&dir.join(layout::GROUPS)).is_ok_and(|names| !names.is_empty());
     let mut folded = Folded::read(fs, dir, Some(disk), &[0, 1], Data::Bytes, None);
     for _ in 0..TRIES {
         if folded.is_ok() {
@@ -235,8 +238,24 @@ pub(crate) fn read_rows<'a>(
         folded = Folded::read(fs, dir, Some(disk), &[0, 1], Data::Bytes, None);
     }
     let refuse = |Unusable { path, reason }| InspectError::Journal { path, reason };
-    let Folded { table, data, .. } = folded.map_err(refuse)?;
+    let Folded { table, data, is_unused, .. } = folded.map_err(refuse)?;
+    let has_cluster = || matches!(Identity::load(fs, dir), Ok(Some(Identity { cluster: Some(_), .. })));
+    let zeroed = (is_unused && has_groups && has_cluster()).then_some(0);
+    if let Some(file) = zeroed.or_else(|| cut_short(fs, dir)) {
+        let path = layout::journal_path(dir, file).to_path_buf();
+        return Err(InspectError::Journal { path, reason: JournalError::Damaged });
+    }
     Ok((table, Redone::new(fs, dir, data)))
+}
+
+/// A file of the journal that has lost its end. The options of the owner are not known here, and a large round makes a file
+/// grow. So the other file proves it only if it has the default length.
+fn cut_short(fs: &dyn Fs, dir: &Path) -> Option<usize> {
+    let len = |file| fs.len(&layout::journal_path(dir, file)).ok();
+    let lens = [len(0)?, len(1)?];
+    let default = journal_bytes(fs, dir, &Options::default()).ok();
+    let least = default.filter(|default| lens.contains(default)).unwrap_or(JOURNAL_BYTES_MIN);
+    lens.iter().position(|len| *len < least)
 }
 
 /// Reads the log of a group in the log directory `dir`, durable or not. Returns its entries in order.

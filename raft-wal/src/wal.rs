@@ -10,6 +10,8 @@ mod open;
 mod scrub;
 mod submit;
 
+pub(crate) use open::journal_bytes;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -237,10 +237,28 @@ fn a_journal_that_was_zeroed_cut_short_or_exchanged_is_refused() {
             }
             drop(wal);
             harm(&fs);
+            assert!(!is_sound(&fs), "{what}: an operator would trust this copy");
             let refused = open(&fs, small()).err();
             assert!(matches!(refused, Some(raft_wal::OpenError::Journal { .. })), "{what}: {refused:?}");
             // It once advised to restore the file. An older journal opens, and lacks acknowledged entries.
             assert!(refused.is_some_and(|error| error.to_string().contains("Do not take it from a backup")));
         }
+    }
+}
+
+fn is_sound(fs: &MemoryDisk) -> bool {
+    let fs: std::sync::Arc<dyn Fs> = std::sync::Arc::new(fs.fork());
+    raft_wal::verify(&fs, Path::new(DIR), |_| {}).unwrap().is_sound()
+}
+
+/// The copy of a directory was interrupted. `log verify` called it sound, and a recovery took too little metadata from it.
+#[test]
+fn a_journal_of_the_default_length_that_has_lost_its_end_is_not_sound() {
+    for file in 0..2 {
+        let fs = MemoryDisk::new();
+        drop(open(&fs, Options::default()).unwrap());
+        assert!(is_sound(&fs));
+        fs.tamper(&journal(file), |bytes| bytes.truncate(200 << 10));
+        assert!(!is_sound(&fs));
     }
 }

@@ -256,7 +256,7 @@ fn identify(
 }
 
 /// The length of a new file of the journal.
-fn journal_bytes(fs: &dyn Fs, dir: &Path, options: &Options) -> Result<u64, OpenError> {
+pub(crate) fn journal_bytes(fs: &dyn Fs, dir: &Path, options: &Options) -> Result<u64, OpenError> {
     let space = fs.space(dir).map_err(OpenError::io("measure", dir))?;
     let share = space.map_or(u64::MAX, |space| (space.total / 16).max(JOURNAL_BYTES_MIN));
     Ok(options.journal_bytes.min(share))
