@@ -569,3 +569,31 @@ async fn empty_managers_that_old_brokers_call_ask_for_the_backup() {
     learner.stop().await;
     cluster.stop().await;
 }
+
+/// After a recovery the feature level rose, and the metadata forgot the managers without a vote. `replace` did not know them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_manager_that_the_metadata_does_not_list_gets_its_vote_again() {
+    let mut cluster = Cluster::start().await;
+    let ids = [101, 102, 103].map(NodeId::new);
+    for id in ids {
+        cluster.stop_manager(id).await;
+        std::fs::remove_dir_all(cluster.dir.path().join(format!("m{id}"))).unwrap();
+    }
+    // These nodes do not register.
+    let mut clients = Vec::new();
+    for id in ids {
+        let (machine, view) = MetadataMachine::new();
+        clients.push(ManagerClient::new(
+            cluster.start_node(id, ClusterRole::Founder, Box::new(machine)).await,
+            view,
+        ));
+    }
+    let first = clients[0].handle();
+    until(first, |handle| handle.status(GroupId::ROOT)?.leader).await;
+    first.remove_voter(GroupId::ROOT, ids[2], DEADLINE).await.unwrap();
+    let replaced = manager::admin::replace::replace(&clients[0], ids[2]).await.unwrap();
+    assert_eq!(replaced.new, clients[2].handle().replica().disk);
+    for client in clients {
+        within(client.handle().stop()).await;
+    }
+}

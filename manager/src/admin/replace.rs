@@ -81,7 +81,7 @@ pub async fn replace(client: &ManagerClient, node: NodeId) -> Result<Replaced, R
         (Some(voter), _) => (Role::Manager, voter.disk),
         (None, Some(broker)) => (Role::Broker, broker.replica.disk),
         // The managers' group has gone on without this one, so no disk of it has a vote.
-        (None, None) if metadata.manager_knows(node).is_some() => (Role::Manager, DiskId::new(0)),
+        (None, None) if handle.is_founder(node) => (Role::Manager, DiskId::new(0)),
         (None, None) => return Err(ReplaceError::Unknown(node)),
     };
     let new = connected(handle, node).await.ok_or(ReplaceError::NotConnected(node))?.disk;

@@ -56,6 +56,7 @@ pub struct NodeHandle {
     pub(crate) changes: watch::Receiver<u64>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) foreign: Arc<Foreign>,
+    pub(crate) founders: Arc<[NodeId]>,
     pub(crate) found: Arc<[FoundLog]>,
     /// Carries no value. It closes when the node has ended.
     pub(crate) ended: watch::Receiver<()>,

@@ -158,6 +158,7 @@ async fn set_up(
     let on_disk =
         recovered.iter().find(|state| state.group == GroupId::ROOT).map(|state| state.genesis.clone());
     let (me, policy, formation) = introduce(&config, &mut wal, on_disk.as_ref())?;
+    let founders = config.founders.ids().collect();
     let (events, event_queue) = mpsc::channel(EVENTS);
     let (boot, seed) = Uuid::new_v4().as_u64_pair();
     let options = NodeOptions { id: config.id, boot, seed, raft: config.raft, limits: Limits::default() };
@@ -213,6 +214,7 @@ async fn set_up(
         changes,
         counters,
         foreign,
+        founders,
         found,
         ended,
     };

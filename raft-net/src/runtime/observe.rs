@@ -57,6 +57,11 @@ impl NodeHandle {
         self.look(move |me, _| me.peer(node)).await?
     }
 
+    /// Whether a node is among the [founders](crate::NodeConfig::founders), with or without a vote.
+    pub fn is_founder(&self, node: NodeId) -> bool {
+        self.founders.contains(&node)
+    }
+
     /// The founders that have not answered yet. Empty once the cluster is formed or joined.
     pub fn waiting_for(&self) -> Vec<NodeId> {
         self.read_status(|status| status.waiting_for.clone())
