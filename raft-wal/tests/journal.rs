@@ -262,3 +262,15 @@ fn a_journal_of_the_default_length_that_has_lost_its_end_is_not_sound() {
         assert!(!is_sound(&fs));
     }
 }
+
+/// Garbage had no round in it, so it looked like a journal without new ones. The node forgot acknowledged entries.
+#[test]
+fn a_journal_full_of_garbage_is_refused() {
+    for file in 0..2 {
+        let fs = MemoryDisk::new();
+        drop(open(&fs, Options::default()).unwrap());
+        fs.tamper(&journal(file), |bytes| bytes.fill(0xff));
+        assert!(!is_sound(&fs));
+        assert!(matches!(open(&fs, Options::default()), Err(raft_wal::OpenError::Journal { .. })));
+    }
+}

@@ -49,7 +49,13 @@ impl Source<'_> {
         self.bytes.chunks(round::BLOCK).all(|block| *block == [0; round::BLOCK][..block.len()])
     }
 
-    /// Refuses a file that has taken the place of this one. It would look like a journal without new rounds.
+    /// Whether other bytes than zeros fill the whole file, and it is too long for a single torn round.
+    fn is_overwritten(&self) -> bool {
+        let is_written = |block: &[u8]| block.iter().any(|byte| *byte != 0);
+        self.bytes.len() >= 1 << 20 && self.bytes.chunks(round::BLOCK).all(is_written)
+    }
+
+    /// Refuses a file that has taken the place of this one, or garbage. It would look like a journal without new rounds.
     fn check_origin(&self) -> Result<(), JournalError> {
         let first_as = |home| round::all(&self.bytes, home, 0).next();
         match (first_as(self.home), self.disk) {
@@ -59,6 +65,7 @@ impl Source<'_> {
             (None, _) if (0..2).any(|file| first_as(Home::Journal(file)).is_some()) => {
                 Err(JournalError::Damaged)
             }
+            (None, _) if self.is_overwritten() => Err(JournalError::Damaged),
             _ => Ok(()),
         }
     }
