@@ -189,7 +189,7 @@ fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
         writeln!(out, "{shown}")?;
         return Ok(());
     }
-    let members = count(i32::try_from(group.members.len()).unwrap_or(i32::MAX), "member");
+    let members = count(group.members.len(), "member");
     let or_more = if is_complete { "" } else { " or more" };
     writeln!(out, "{name}: {}, {members}, lag {lag}{or_more}", group.group_state.as_str())?;
     let mut table = Table::new(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"]);
