@@ -49,7 +49,7 @@ impl Source<'_> {
         self.bytes.chunks(round::BLOCK).all(|block| *block == [0; round::BLOCK][..block.len()])
     }
 
-    /// Whether other bytes than zeros fill the whole file, and it is too long for a single torn round.
+    /// Whether other bytes than zeros fill the whole file. One torn round can fill a small file, so that does not count.
     fn is_overwritten(&self) -> bool {
         let is_written = |block: &[u8]| block.iter().any(|byte| *byte != 0);
         self.bytes.len() >= 1 << 20 && self.bytes.chunks(round::BLOCK).all(is_written)
