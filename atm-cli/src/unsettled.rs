@@ -64,11 +64,17 @@ impl Unsettled {
         for file in fs::read_dir(&dir)? {
             let file = file?;
             let ticket = file.file_name().to_str().and_then(|name| name.parse::<Ticket>().ok());
-            // A file that is half written belongs to an operation that was never sent.
+            // A file that is half written belongs to an operation that was never sent. But damage looks the same.
             let kept = serde_json::from_slice::<Kept>(&fs::read(file.path())?).ok();
             match ticket.zip(kept) {
                 Some((ticket, kept)) => drop(open.insert(ticket, kept)),
-                None => fs::remove_file(file.path())?,
+                None => {
+                    tracing::warn!(
+                        file = %file.path().display(),
+                        "this operation cannot be read, so it cannot be retried. Check the balance before you repeat it"
+                    );
+                    fs::remove_file(file.path())?;
+                }
             }
         }
         let next = open.last_key_value().map_or(Ticket::new(1), |(last, _)| last.next());
