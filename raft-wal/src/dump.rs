@@ -19,7 +19,7 @@ use crate::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN, Seed};
 use crate::fs::Fs;
 use crate::identity::Identity;
 use crate::index::SegmentFile;
-use crate::journal::{Data, Folded, Redone};
+use crate::journal::{Folded, Redone};
 use crate::layout;
 use crate::membership;
 use crate::options::{JOURNAL_BYTES_MIN, Options};
@@ -79,6 +79,7 @@ impl DumpedEntry {
 pub struct Dump<'a> {
     fs: Redone<'a>,
     start: LogId,
+    durable: LogId,
     /// The segments that are left, beginning with the present one.
     segments: VecDeque<(SegmentFile, Segment)>,
     /// The next record, and its entry.
@@ -99,6 +100,12 @@ impl Dump<'_> {
     /// The entry before the first one; [`LogId::ZERO`] if the log has its beginning.
     pub fn start(&self) -> LogId {
         self.start
+    }
+
+    /// The last entry that the disk remembers as durable. If the entries end before it, the log has lost its end. For a
+    /// log in doubt, this is [`GroupState::doubt`](crate::GroupState::doubt).
+    pub fn durable(&self) -> LogId {
+        self.durable
     }
 
     fn next_segment(&mut self) {
@@ -230,12 +237,12 @@ pub(crate) fn read_rows<'a>(
     disk: DiskId,
 ) -> Result<(Table, Redone<'a>), InspectError> {
     let has_groups = fs.list(&dir.join(layout::GROUPS)).is_ok_and(|names| !names.is_empty());
-    let mut folded = Folded::read(fs, dir, Some(disk), &[0, 1], Data::Bytes, None);
+    let mut folded = Folded::of_disk(fs, dir, disk);
     for _ in 0..TRIES {
         if folded.is_ok() {
             break;
         }
-        folded = Folded::read(fs, dir, Some(disk), &[0, 1], Data::Bytes, None);
+        folded = Folded::of_disk(fs, dir, disk);
     }
     let refuse = |Unusable { path, reason }| InspectError::Journal { path, reason };
     let Folded { table, data, is_unused, .. } = folded.map_err(refuse)?;
@@ -270,6 +277,7 @@ pub fn dump<'a>(fs: &'a dyn Fs, dir: &Path, group: GroupId) -> Result<Dump<'a>, 
     let row = row_of(table, dir, group)?;
     let group_dir = layout::group_dir(&dir.join(layout::GROUPS), group, row.life);
     let start = row.log.entries.before();
+    let durable = row.log.entries.last_id().max(row.doubt.unwrap_or(LogId::ZERO));
     let segments = row.log.segments.into_iter().map(|segment| {
         let path = layout::segment_path(&group_dir, segment.number);
         (SegmentFile { path, seed: Seed::new(disk, group, row.life, segment.number) }, segment)
@@ -277,6 +285,7 @@ pub fn dump<'a>(fs: &'a dyn Fs, dir: &Path, group: GroupId) -> Result<Dump<'a>, 
     let mut dump = Dump {
         fs,
         start,
+        durable,
         segments: segments.collect(),
         offset: 0,
         index: LogIndex::ZERO,

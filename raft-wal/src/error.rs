@@ -198,6 +198,14 @@ pub enum JournalError {
         /// The disk in this file.
         found: DiskId,
     },
+    /// The newest rounds are gone, although they were durable. They may have had votes and acknowledged entries.
+    #[error("its newest rounds are lost: it ends at round {found}, but round {expected} was durable")]
+    EndsEarly {
+        /// A round that was durable.
+        expected: u64,
+        /// The last round that can be read.
+        found: u64,
+    },
     /// The directory holds durable entries of a group that the file does not know. So the file is an older copy.
     #[error("the file is an older copy: it does not know group {group}, whose log is here")]
     Forgets {
@@ -251,8 +259,8 @@ pub enum OpenError {
     /// The checkpoint or the journal cannot be used.
     #[error(
         "cannot use {}: {reason}. Without it, this disk does not know which votes it gave or how long its logs were. \
-         Do not take it from a backup: an older one loses entries. Remove the whole directory, start the node, \
-         and give it its votes with `replace`",
+         Do not take it from a backup: an older one loses entries. Move the whole directory away, start the node, \
+         and give it its votes with `replace`. Keep the old directory if it has the only copy of a log",
         .path.display()
     )]
     Journal {

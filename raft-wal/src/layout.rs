@@ -5,6 +5,7 @@
 //! DIR/identity                            disk and cluster
 //! DIR/checkpoint                          term, vote and more of every group
 //! DIR/journal/0, DIR/journal/1            changes since the checkpoint
+//! DIR/last-round                          how far the journal was durable
 //! DIR/ballast                             to be removed when the disk is full
 //! DIR/groups/<group, 16 hex>.<life>/<segment number, 20 digits>.seg
 //! DIR/groups/<group, 16 hex>.<life>/<last entry, 20 digits>.state
@@ -24,6 +25,7 @@ pub(crate) const IDENTITY_NEW: &str = "identity.new";
 pub(crate) const CHECKPOINT: &str = "checkpoint";
 pub(crate) const CHECKPOINT_NEW: &str = "checkpoint.new";
 pub(crate) const JOURNAL: &str = "journal";
+pub(crate) const LAST_ROUND: &str = "last-round";
 pub(crate) const BALLAST: &str = "ballast";
 pub(crate) const GROUPS: &str = "groups";
 

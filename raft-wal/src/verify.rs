@@ -155,7 +155,11 @@ fn damage_of_rows(error: InspectError) -> Result<DamagedFile, InspectError> {
         InspectError::Identity { path, reason: IdentityError::Damaged }
         | InspectError::Journal {
             path,
-            reason: JournalError::Missing | JournalError::Damaged | JournalError::OtherDisk { .. },
+            reason:
+                JournalError::Missing
+                | JournalError::Damaged
+                | JournalError::EndsEarly { .. }
+                | JournalError::OtherDisk { .. },
         } => {
             let reason = match &error {
                 InspectError::Journal { reason, .. } => reason.to_string(),

@@ -280,7 +280,8 @@ fn a_group_whose_creation_was_interrupted_does_not_exist_and_can_be_created_agai
         create(&mut wal);
         // The row of the group is written last, and is missing here. So nothing calls the group durable.
         let requests = wal.flush().unwrap().requests;
-        requests[..requests.len() - 2].iter().for_each(|request| fs.execute(request).unwrap());
+        let before_row = requests.iter().take_while(|request| !request.path().ends_with("journal/0"));
+        before_row.for_each(|request| fs.execute(request).unwrap());
         drop(wal);
         fs.tamper(&segments(&fs)[0], |bytes| bytes.truncate(len));
         let (mut wal, states) = open(&fs, small()).unwrap();

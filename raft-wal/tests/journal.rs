@@ -8,8 +8,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::{Configuration, LogIndex};
 use raft_wal::memory_disk::{MemoryDisk, Survival};
-use raft_wal::{Batch, DumpedEntry, Entry, Fs, Options, Wal, dump, verify};
-use support::{DIR, Rng, command, complete, flush_all, group, group_dir, open, read_all, run, settle, small};
+use raft_wal::{Batch, DumpedEntry, Entry, Fs, OpenError, Options, Wal, dump, verify};
+use support::{
+    DIR, Rng, close, command, complete, flush_all, group, group_dir, open, read_all, run, settle, small,
+};
 
 fn entries(range: std::ops::RangeInclusive<u64>) -> Vec<Entry> {
     range.map(|index| command(1, index, vec![index as u8; 100])).collect()
@@ -84,8 +86,8 @@ fn the_journal_brings_no_deleted_file_back() {
     assert!(fs.files(&group_dir(2)).is_empty());
 }
 
-/// The last round looks like a torn write then, so an acknowledged entry would be dropped. But a killed process leaves
-/// only a short write, and the end of this one is there.
+/// The last round looks like a torn write then, so an acknowledged entry would be dropped. But `last-round` shows that
+/// it was durable.
 #[test]
 fn damage_in_the_last_round_is_no_torn_write_while_the_machine_runs_on() {
     let (fs, wal) = written(3);
@@ -239,7 +241,7 @@ fn a_journal_that_was_zeroed_cut_short_or_exchanged_is_refused() {
             harm(&fs);
             assert!(!is_sound(&fs), "{what}: an operator would trust this copy");
             let refused = open(&fs, small()).err();
-            assert!(matches!(refused, Some(raft_wal::OpenError::Journal { .. })), "{what}: {refused:?}");
+            assert!(matches!(refused, Some(OpenError::Journal { .. })), "{what}: {refused:?}");
             // It once advised to restore the file. An older journal opens, and lacks acknowledged entries.
             assert!(refused.is_some_and(|error| error.to_string().contains("Do not take it from a backup")));
         }
@@ -271,6 +273,91 @@ fn a_journal_full_of_garbage_is_refused() {
         drop(open(&fs, Options::default()).unwrap());
         fs.tamper(&journal(file), |bytes| bytes.fill(0xff));
         assert!(!is_sound(&fs));
-        assert!(matches!(open(&fs, Options::default()), Err(raft_wal::OpenError::Journal { .. })));
+        assert!(matches!(open(&fs, Options::default()), Err(OpenError::Journal { .. })));
     }
+}
+
+type Loss = fn(&mut Vec<u8>, usize);
+
+/// Ways to lose the bytes of a file from an offset on.
+const LOSSES: [(&str, Loss); 3] = [
+    ("cut", |bytes, from| bytes.truncate(from)),
+    ("zeros", |bytes, from| bytes[from..].fill(0)),
+    ("garbage", |bytes, from| bytes[from..].fill(0xff)),
+];
+
+/// The length of a round with one small entry.
+const ROUND: usize = 8192;
+
+fn roomy() -> Options {
+    Options { journal_bytes: 256 << 10, ..small() }
+}
+
+/// Ten rounds in the first file of a journal. An earlier process has created the group.
+fn ten_rounds() -> (MemoryDisk, Wal) {
+    let fs = MemoryDisk::new();
+    let (mut wal, _) = open(&fs, roomy()).unwrap();
+    run(&mut wal, &fs, |batch| batch.create(group(1), &Configuration::none(), Bytes::new()));
+    drop(wal);
+    let (mut wal, _) = open(&fs, roomy()).unwrap();
+    entries(1..=10).into_iter().for_each(|entry| run(&mut wal, &fs, |batch| batch.append(group(1), entry)));
+    (fs, wal)
+}
+
+fn assert_refused_without_rounds_from(fs: &MemoryDisk, first: usize) {
+    for (what, lose) in LOSSES {
+        let fs = fs.fork();
+        (0..2).for_each(|file| fs.tamper(&journal(file), |bytes| lose(bytes, first * ROUND)));
+        assert!(!is_sound(&fs), "{what} from round {first} on");
+        let refused = open(&fs, roomy()).err();
+        assert!(
+            matches!(refused, Some(OpenError::Journal { .. })),
+            "{what} from round {first} on: {refused:?}"
+        );
+    }
+}
+
+/// A killed broker lost the ends of both files of its journal. It started as if it had never written these rounds, and
+/// elected a leader with a replica that was behind. Acknowledged records were gone.
+#[test]
+fn a_journal_that_has_lost_its_newest_rounds_is_refused() {
+    let (fs, wal) = ten_rounds();
+    drop(wal);
+    (0..10).for_each(|first| assert_refused_without_rounds_from(&fs, first));
+}
+
+#[test]
+fn a_power_cut_does_not_hide_the_loss_of_a_whole_file_of_the_journal() {
+    let (fs, wal) = ten_rounds();
+    drop(wal);
+    cut_power(&fs);
+    assert_refused_without_rounds_from(&fs, 0);
+}
+
+#[test]
+fn a_power_cut_after_a_clean_exit_hides_no_loss_in_the_journal() {
+    let (fs, wal) = ten_rounds();
+    close(wal, &fs);
+    cut_power(&fs);
+    (0..=10).for_each(|first| assert_refused_without_rounds_from(&fs, first));
+}
+
+#[test]
+fn the_loss_of_the_number_of_the_last_round_costs_nothing() {
+    let (fs, wal) = ten_rounds();
+    drop(wal);
+    let file = Path::new(DIR).join("last-round");
+    let assert_whole = |fs: &MemoryDisk| {
+        assert!(is_sound(fs));
+        assert_eq!(read_all(&open(fs, roomy()).unwrap().0, group(1)), entries(1..=10));
+    };
+    for from in 0..12 {
+        for (_, lose) in LOSSES {
+            let fs = fs.fork();
+            fs.tamper(&file, |bytes| lose(bytes, from));
+            assert_whole(&fs);
+        }
+    }
+    fs.lose(&file);
+    assert_whole(&fs);
 }

@@ -111,7 +111,7 @@ fn a_dump_works_while_the_owner_runs_and_omits_truncated_entries() {
     let mut batch = wal.batch();
     batch.append(group(1), command(2, 5, "five"));
     wal.submit(batch).unwrap();
-    for request in &wal.flush().unwrap().requests {
+    for request in wal.flush().unwrap().requests.iter().take_while(|request| request.name() != "sync-data") {
         if let DiskRequest::Write { path, offset, data } = request {
             let data = vec![data.concat()[..58].to_vec().into()];
             fs.execute(&DiskRequest::Write { path: path.clone(), offset: *offset, data }).unwrap();
@@ -134,7 +134,7 @@ fn a_dump_works_while_the_owner_runs_and_omits_truncated_entries() {
 }
 
 #[test]
-fn small_writes_of_all_groups_are_one_write_and_one_fdatasync() {
+fn small_writes_of_all_groups_are_one_round_and_one_fdatasync() {
     let fs = MemoryDisk::new();
     let (mut wal, _) = support::open(&fs, Options::default()).unwrap();
     let payload = Bytes::from(vec![1; 1000]);
@@ -153,8 +153,9 @@ fn small_writes_of_all_groups_are_one_write_and_one_fdatasync() {
     let flush = wal.flush().unwrap();
     assert!(wal.flush().is_none(), "one flush is in flight at a time");
     let names: Vec<&str> = flush.requests.iter().map(DiskRequest::name).collect();
-    assert_eq!(names, ["write", "sync-data"]);
+    assert_eq!(names, ["write", "sync-data", "write"]);
     assert!(flush.requests[0].path().ends_with("journal/0"));
+    assert!(flush.requests[2].path().ends_with("last-round"));
     let DiskRequest::Write { data, .. } = &flush.requests[0] else { panic!() };
     let is_payload = |piece: &&Bytes| piece.as_ptr() == payload.as_ptr();
     assert!(
@@ -165,15 +166,16 @@ fn small_writes_of_all_groups_are_one_write_and_one_fdatasync() {
 }
 
 #[test]
-fn a_thousand_new_groups_cost_one_write_and_one_fdatasync() {
+fn a_thousand_new_groups_cost_one_round_and_one_fdatasync() {
     let fs = MemoryDisk::new();
     let (mut wal, _) = support::open(&fs, Options::default()).unwrap();
+    create(&mut wal, &fs, group(0)); // The first round of a file costs one more.
     let mut batch = wal.batch();
     (1..=1000).for_each(|number| batch.create(group(number), &Configuration::none(), Bytes::new()));
     wal.submit(batch).unwrap();
     let flush = wal.flush().unwrap();
     let names: Vec<&str> = flush.requests.iter().map(DiskRequest::name).collect();
-    assert_eq!(names, ["write", "sync-data"]);
+    assert_eq!(names, ["write", "sync-data", "write"]);
     assert!(flush.requests[0].path().ends_with("journal/0"));
 }
 
@@ -189,7 +191,7 @@ fn a_segment_that_is_too_large_for_the_journal_is_durable_before_its_row() {
     wal.submit(batch).unwrap();
     let names: Vec<&str> = wal.flush().unwrap().requests.iter().map(DiskRequest::name).collect();
     let create = ["create-dir", "create"];
-    let row = ["write", "sync-data"];
+    let row = ["write", "sync-data", "write", "sync-data"]; // The journal, then `last-round`.
     let wanted = [&create[..], &create, &["write"; 2], &["sync-data"; 2], &["sync-dir"; 3], &row].concat();
     assert_eq!(names, wanted);
 }
@@ -209,8 +211,9 @@ fn a_round_of_many_groups_is_written_by_several_flushes_and_reported_with_the_la
     let round = wal.submit(batch).unwrap();
     let mut flushes = 0;
     while let Some(flush) = wal.flush() {
-        let syncs = flush.requests.iter().filter(|request| request.name() == "sync-data").count();
-        assert!(syncs <= 65, "{syncs} syncs in one flush");
+        let syncs = flush.requests.iter().filter(|request| request.name() == "sync-data");
+        let syncs = syncs.filter(|request| request.path().extension().is_some()).count();
+        assert!(syncs <= 64, "one flush syncs {syncs} segments");
         flushes += 1;
         assert_eq!(flush.round == round, flushes == 3);
         complete(&mut wal, &fs, flush);

@@ -468,6 +468,9 @@ fn older_rows_that_do_not_know_a_group_are_refused() {
     for (file, old) in files.iter().zip(old) {
         fs.tamper(file, |bytes| *bytes = old);
     }
+    let refused = open(&fs, small()).err();
+    assert!(matches!(refused, Some(OpenError::Journal { reason: JournalError::EndsEarly { .. }, .. })));
+    fs.lose(&Path::new(DIR).join("last-round"));
     match open(&fs, small()) {
         Err(OpenError::Journal { reason: JournalError::Forgets { group: unknown }, .. }) => {
             assert_eq!(unknown, group(1))
@@ -526,7 +529,7 @@ fn marks_count_openings_and_rounds_of_marks_over_the_life_of_the_disk() {
     assert_eq!(wal.marks(), 1);
     wal.mark();
     let marks = wal.flush().unwrap();
-    assert_eq!(marks.requests.len(), 2, "one write and one fdatasync for all groups");
+    assert_eq!(marks.requests.len(), 3, "one round for all groups, its fdatasync, and its number");
     assert_eq!(wal.marks(), 1, "not durable yet");
     complete(&mut wal, &fs, marks);
     assert_eq!(wal.marks(), 2);
@@ -549,14 +552,14 @@ fn marks_count_openings_and_rounds_of_marks_over_the_life_of_the_disk() {
 }
 
 #[test]
-fn a_thousand_votes_cost_one_write_and_one_fdatasync() {
+fn a_thousand_votes_cost_one_round_and_one_fdatasync() {
     let fs = MemoryDisk::new();
     let (mut wal, _) = open(&fs, Options::default()).unwrap();
     let groups = || (1..=1000).map(group);
     run(&mut wal, &fs, |batch| groups().for_each(|group| batch.create(group, &voters(), Bytes::new())));
     let votes = flush_of(&mut wal, |batch| groups().for_each(|group| batch.hard_state(group, vote(1, 1))));
     let names: Vec<&str> = votes.requests.iter().map(DiskRequest::name).collect();
-    assert_eq!(names, ["write", "sync-data"]);
+    assert_eq!(names, ["write", "sync-data", "write"]);
 }
 
 #[test]

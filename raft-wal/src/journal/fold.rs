@@ -1,7 +1,8 @@
 //! Reads the checkpoint and the rounds after it, and applies their changes.
 //!
 //! A round is written only when the one before it is durable. So an intact header shows that all rounds with lower
-//! numbers were durable, even if they cannot be read any more. A last round that is incomplete was a torn write.
+//! numbers were durable, even if they cannot be read any more. A last round that is incomplete was a torn write, unless
+//! [`LastRound`] names it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,6 +12,7 @@ use raft_core::DiskId;
 
 use crate::error::{JournalError, Unusable};
 use crate::fs::Fs;
+use crate::journal::last_round::LastRound;
 use crate::journal::redo::{self, SegmentData};
 use crate::journal::round::{self, Home, Round, VERSION};
 use crate::layout;
@@ -81,15 +83,22 @@ pub(crate) enum Data {
 }
 
 impl Folded {
+    /// Reads all rounds of a disk, with their data. Its owner may run.
+    pub(crate) fn of_disk(fs: &dyn Fs, dir: &Path, disk: DiskId) -> Result<Self, Unusable> {
+        // This comes first, because the owner writes it last.
+        let durable = LastRound::read(fs, dir, disk)?;
+        Self::read(fs, dir, Some(disk), &[0, 1], Data::Bytes, durable)
+    }
+
     /// Reads the checkpoint, and the rounds after it that are in these files of the journal. If `disk` is `None`, it
-    /// accepts those of any disk. `boot` is the present boot id, if no process uses the directory.
+    /// accepts those of any disk. The rounds up to `durable` must be there.
     pub(crate) fn read(
         fs: &dyn Fs,
         dir: &Path,
         disk: Option<DiskId>,
         files: &[usize],
         data: Data,
-        boot: Option<u128>,
+        durable: u64,
     ) -> Result<Self, Unusable> {
         let refuse = |home| {
             let path = match home {
@@ -130,10 +139,8 @@ impl Folded {
             let later = in_sequence(&file.bytes, file.home).filter(|round| round.head.number > after);
             rounds.extend(later.map(|round| (round.head.number, (round, file))));
         }
-        // While the machine runs on, the page cache keeps every write. A killed process can leave only a short last one.
-        let is_killed = boot.is_some() && boot == folded.table.boot;
         while let Some((round, file)) = rounds.remove(&(folded.number + 1)) {
-            let is_durable = round.head.number < last || (is_killed && round.has_end(&file.bytes, file.home));
+            let is_durable = round.head.number < last || round.head.number <= durable;
             if !folded.apply(&round, file, is_durable).map_err(refuse(file.home))? {
                 break;
             }
@@ -144,6 +151,10 @@ impl Folded {
                 return Err(refuse(file.home)(JournalError::Damaged));
             }
             folded.next = folded.next.max(newest + 1);
+        }
+        if folded.number < durable {
+            let reason = JournalError::EndsEarly { expected: durable, found: folded.number };
+            return Err(Unusable { path: dir.join(layout::JOURNAL), reason });
         }
         // A later round was begun.
         folded.is_clean &= folded.next == folded.number + 1;

@@ -22,12 +22,14 @@ use crate::recovery::execute;
 use crate::table::Table;
 
 mod fold;
+mod last_round;
 mod redo;
 mod round;
 
 pub(crate) use fold::{Data, Folded};
 pub(crate) use redo::{Redone, redo};
 
+use last_round::LastRound;
 use round::{Head, Home};
 
 /// The size of the writes that fill a new file with zeros, in bytes.
@@ -39,6 +41,7 @@ pub(crate) struct Journal {
     disk: DiskId,
     paths: [Arc<Path>; 2],
     sizes: [u64; 2],
+    last_round: LastRound,
     /// The file that is being written, and the place of the next round.
     file: usize,
     offset: u64,
@@ -93,6 +96,7 @@ impl Journal {
         // journal would look like damage.
         execute(fs, DiskRequest::SyncData { path: paths[0].clone() })?;
         write_checkpoint(fs, dir, &head, table)?;
+        let last_round = LastRound::create(fs, dir, disk, next)?;
         let mut sizes = [0; 2];
         for (size, path) in sizes.iter_mut().zip(&paths) {
             *size = fs.len(path).map_err(OpenError::io("measure", path))?;
@@ -102,6 +106,7 @@ impl Journal {
             disk,
             paths,
             sizes,
+            last_round,
             file: 0,
             offset: 0,
             is_other_free: true,
@@ -154,7 +159,7 @@ impl Journal {
         has_changes: bool,
         counts: bool,
         is_clean: bool,
-    ) -> [DiskRequest; 2] {
+    ) -> Vec<DiskRequest> {
         self.marks += u64::from(counts);
         self.number += 1;
         if has_changes {
@@ -170,7 +175,16 @@ impl Journal {
         self.offset += len;
         // A round that is larger than the file makes it grow.
         self.sizes[self.file] = self.sizes[self.file].max(self.offset);
-        [DiskRequest::Write { path: path.clone(), offset, data }, DiskRequest::SyncData { path }]
+        let mut requests = vec![
+            DiskRequest::Write { path: path.clone(), offset, data },
+            DiskRequest::SyncData { path },
+            self.last_round.write(self.number),
+        ];
+        // So the loss of a whole file shows even after a power cut, and any loss after a clean exit.
+        if offset == 0 || is_clean {
+            requests.push(self.last_round.sync());
+        }
+        requests
     }
 
     /// All rounds are durable.
@@ -203,7 +217,7 @@ impl Journal {
 /// Adds the rounds of a full file to the checkpoint. Before that, it makes their data durable in the segments, which must
 /// have it.
 pub(crate) fn fold_file(fs: &dyn Fs, dir: &Path, disk: DiskId, file: usize) -> Result<(), OpenError> {
-    let folded = Folded::read(fs, dir, Some(disk), &[file], Data::Places, None).map_err(OpenError::from)?;
+    let folded = Folded::read(fs, dir, Some(disk), &[file], Data::Places, 0).map_err(OpenError::from)?;
     if folded.next > folded.number + 1 {
         let path = layout::journal_path(dir, file).to_path_buf();
         return Err(OpenError::Journal { path, reason: JournalError::Damaged });

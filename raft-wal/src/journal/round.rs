@@ -175,12 +175,6 @@ impl Round {
         })
     }
 
-    /// Whether the header of the second copy is intact. It is written last.
-    pub(crate) fn has_end(&self, file: &[u8], home: Home) -> bool {
-        let second = self.start + copy_len(self.changes_len + self.data_len);
-        Self::decode(file, home, second).is_some_and(|second| second.head == self.head)
-    }
-
     /// The changes. `None` if their CRC is wrong.
     pub(crate) fn changes(&self, file: &[u8]) -> Option<Vec<u8>> {
         let changes = content(file, self.copy, 0, self.changes_len)?;

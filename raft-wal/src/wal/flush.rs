@@ -242,7 +242,7 @@ impl Requests {
         self.dirs.insert(self.dirs.len() - 1, DiskRequest::SyncDir { path: dir });
     }
 
-    fn in_order(self, journal: Option<[DiskRequest; 2]>) -> Vec<DiskRequest> {
+    fn in_order(self, journal: Option<Vec<DiskRequest>>) -> Vec<DiskRequest> {
         let Self { creates, writes, mut syncs, mut dirs, .. } = self;
         let mut all = if creates.is_empty() { writes } else { [creates, writes].concat() };
         all.append(&mut syncs);
@@ -366,7 +366,7 @@ impl Wal {
         data: Vec<Bytes>,
         is_last: bool,
         max_changes: usize,
-    ) -> Option<[DiskRequest; 2]> {
+    ) -> Option<Vec<DiskRequest>> {
         // After a clean exit, any write must take back the word that it was one.
         let has_changes = !changes.is_empty() || std::mem::take(&mut self.is_closed);
         if !std::mem::take(&mut self.is_mark_due) {

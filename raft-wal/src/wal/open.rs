@@ -42,7 +42,7 @@ impl Wal {
         let groups_dir = layout::path(dir, layout::GROUPS);
         let names = list_groups(&*fs, dir, &groups_dir)?;
         let boot = fs.boot().map_err(OpenError::io("find the boot id of", dir))?;
-        let (identity, folded) = identify(&*fs, dir, &options, names.is_empty(), boot)?;
+        let (identity, folded) = identify(&*fs, dir, &options, names.is_empty())?;
         let is_new = folded.is_none();
         let is_unused = folded.as_ref().is_some_and(|folded| folded.is_unused);
         let (mut table, next, marks, is_clean, data) = match folded {
@@ -227,17 +227,16 @@ fn identify(
     dir: &Path,
     options: &Options,
     has_no_groups: bool,
-    boot: Option<u128>,
 ) -> Result<(Identity, Option<Folded>), OpenError> {
     let refuse = |reason| OpenError::Identity { path: dir.join(layout::IDENTITY), reason };
     if let Some(identity) = Identity::load(fs, dir).map_err(refuse)? {
-        let folded = Folded::read(fs, dir, Some(identity.disk), &[0, 1], Data::Bytes, boot)?;
+        let folded = Folded::of_disk(fs, dir, identity.disk)?;
         check_journal_lengths(fs, dir, options)?;
         return Ok((identity, Some(folded)));
     }
     // If an earlier process died while it formatted the directory, there may be a checkpoint, but none of a group.
     let has_no_rows = |files: &[usize]| {
-        Folded::read(fs, dir, None, files, Data::Bytes, None).map(|folded| folded.table.groups.is_empty())
+        Folded::read(fs, dir, None, files, Data::Bytes, 0).map(|folded| folded.table.groups.is_empty())
     };
     let is_new = match has_no_rows(&[0, 1]) {
         Err(Unusable { reason: JournalError::Missing, .. }) => match has_no_rows(&[]) {

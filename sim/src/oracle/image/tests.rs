@@ -50,7 +50,7 @@ fn an_image_knows_what_is_synced_and_nothing_else() {
     }
     wal.submit(batch).unwrap();
     let requests = wal.flush().unwrap().requests;
-    let last = requests.len() - 1;
+    let last = requests.iter().rposition(|request| request.path().ends_with("journal/0")).unwrap();
     for request in &requests[..last] {
         disk.execute(request).unwrap();
         refreshed(&mut image, &disk);
