@@ -1,6 +1,6 @@
 //! `log recover` on disks that the test writes itself: the metadata of a broker, and crashes of the command.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raft_core::{Configuration, DiskId, GroupId, LogId, LogIndex, NodeId, ReplicaId, Term};
@@ -197,14 +197,36 @@ fn a_damaged_copy_of_the_metadata_is_refused() {
     let fs = MemoryDisk::new();
     write_log(&fs, (MANAGER, 1), &[1], None);
     write_log(&fs, (BROKER, 9), &[1, 1, 1, 1, 1], None);
-    drop(open(&fs, BROKER, 9)); // Its segment has all bytes now.
-    let segment =
-        fs.files(Path::new(BROKER)).into_iter().find(|path| path.extension().is_some_and(|e| e == "seg"));
-    fs.tamper(&segment.unwrap(), |bytes| {
+    fs.tamper(&settled_segment(&fs), |bytes| {
         let at = bytes.windows(3).position(|window| window == b"3@1").unwrap();
         bytes[at - 30..at].fill(0); // With its header.
     });
     assert!(matches!(run(&fs), Err(RecoverError::Follower(CatchUpError::Damaged(_)))));
+}
+
+/// The managers took the first entries of a broker's log for all of it, and went on with old metadata.
+#[test]
+fn a_copy_of_the_metadata_that_has_lost_its_end_is_refused() {
+    for was_opened_since in [false, true] {
+        let fs = MemoryDisk::new();
+        write_log(&fs, (MANAGER, 1), &[1], None);
+        write_log(&fs, (BROKER, 9), &[1, 1, 1, 1, 1], None);
+        fs.tamper(&settled_segment(&fs), |bytes| bytes.truncate(bytes.len() - 70));
+        if was_opened_since {
+            drop(open(&fs, BROKER, 9));
+        }
+        let refused = run(&fs);
+        let Err(RecoverError::Follower(CatchUpError::EndsEarly { last, .. })) = refused else {
+            panic!("{refused:?}")
+        };
+        assert_eq!(last, entry(1, 3));
+    }
+}
+
+/// The segment of the broker, once it has all bytes.
+fn settled_segment(fs: &MemoryDisk) -> PathBuf {
+    drop(open(fs, BROKER, 9));
+    fs.files(Path::new(BROKER)).into_iter().find(|path| path.extension().is_some_and(|e| e == "seg")).unwrap()
 }
 
 struct Rng(u64);

@@ -43,6 +43,14 @@ pub enum CatchUpError {
     /// An entry is damaged.
     #[error("entry {0} of the other copy is damaged: use another broker")]
     Damaged(LogId),
+    /// That log has lost its end, or is in doubt. So it may lack changes that its owner has acted on.
+    #[error("{} may have lost metadata after entry {last}: use another broker", .dir.display())]
+    EndsEarly {
+        /// The directory.
+        dir: PathBuf,
+        /// The last entry that is left.
+        last: LogId,
+    },
     /// An earlier recovery has left out entries of that copy, and this disk has taken a snapshot since.
     #[error(
         "an earlier recovery has left out metadata of {}, and this disk cannot go back any more: restore a backup instead",
@@ -97,7 +105,7 @@ pub(super) fn read_other(
         Err(why) => return Err(CatchUpError::Lock { dir, why }),
     };
     let log = dump(&**fs, other, GroupId::ROOT)?;
-    let (start, mut last) = (log.start(), log.start());
+    let (start, mut last, durable) = (log.start(), log.start(), log.durable());
     let mut common = Some(start).filter(|start| own.contains(*start));
     let mut entries: Vec<Entry> = Vec::new();
     for entry in log {
@@ -113,6 +121,9 @@ pub(super) fn read_other(
         } else {
             entries.push(Entry { id, kind: entry.kind, payload: entry.payload.into() });
         }
+    }
+    if last < durable {
+        return Err(CatchUpError::EndsEarly { dir, last });
     }
     let was_left_out = last < own.last_id() && last.index >= own.before().index && !own.contains(last);
     let has_own_recovery =
