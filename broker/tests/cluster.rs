@@ -9,7 +9,8 @@ use broker::record::CheckedBatch;
 use broker::service::{Partitions, Placement};
 use kafka_protocol::messages::FindCoordinatorRequest;
 use manager::admin::replace::{ReplaceError, Replaced};
-use manager::metadata::{Command, RegisterBrokerRefused, Replicas, Response};
+use manager::metadata::{Command, RegisterBrokerRefused, Replicas, Response, TopicKind, TopicSettings};
+use manager::{TopicId, TopicName};
 use raft_core::{GroupId, LogId, LogIndex, NodeId};
 use raft_net::{Cut, Outcome};
 use raft_wal::{RealFs, Wal};
@@ -443,6 +444,29 @@ fn a_leader_says_that_a_new_broker_is_behind_although_it_cannot_reach_it() {
     until("the managers know it", || {
         manager.handle().read_status(|status| status.is_behind(group, brokers[1])).then_some(())
     });
+}
+
+/// Broker 3 was away when the topic was created. The partition moved away from it and back, before any member had changed. It
+/// then began without a vote, and no entry ever gave it one. So the partition stopped with any other broker.
+#[test]
+fn a_first_voter_that_was_away_keeps_its_vote_after_a_move_that_changed_no_member() {
+    let mut cluster = Cluster::start();
+    cluster.stop_broker(3);
+    let brokers = |ids: [u64; 3]| ids.map(NodeId::new).to_vec();
+    cluster.on_broker(1, async |broker| {
+        let (name, id) = (TopicName::new("lines").expect("a name"), TopicId::random());
+        let kind = TopicKind::Records(TopicSettings::default());
+        let partitions = vec![Replicas::new(brokers([1, 2, 3])).expect("three brokers")];
+        let command = Command::CreateTopic { name, id, kind, partitions }.encode();
+        assert!(matches!(broker.handle().submit(GroupId::ROOT, command, DEADLINE).await, Outcome::Done(_)));
+        let backend = broker.backend();
+        backend.move_partition("lines", 0, brokers([2, 1, 3]), DEADLINE).await.expect("the move begins");
+    });
+    cluster.start_broker(3);
+    until("broker 3 knows the topic", || {
+        (metadata(&cluster.kafka(3), Some(&["lines"]), false).topics[0].partitions.len() == 1).then_some(())
+    });
+    wait_for_vote(&cluster, 3, "lines");
 }
 
 /// Waits until a broker votes in the first partition of a topic.

@@ -361,7 +361,9 @@ async fn a_group_of_learners_replicates_over_the_same_port_and_survives_its_lead
     for broker in brokers {
         broker.stop().await;
     }
-    manager.stop().await;
+    let again = run(cluster.config(11)).await.unwrap();
+    assert_eq!((again.found_on_disk().len(), again.removed_from_disk()), (0, &[group][..]));
+    stop_all(vec![again, manager]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -194,6 +194,11 @@ impl Wal {
         self.peers.by_age()
     }
 
+    /// The groups that were removed from this disk and have not returned, sorted.
+    pub fn removed_groups(&self) -> impl Iterator<Item = GroupId> + '_ {
+        self.removed.keys().copied()
+    }
+
     /// An empty batch, which reuses the memory of an earlier one.
     pub fn batch(&mut self) -> Batch {
         Batch { operations: std::mem::take(&mut self.spare_operations) }

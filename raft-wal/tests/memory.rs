@@ -488,7 +488,9 @@ fn a_group_that_returns_to_a_disk_keeps_its_vote_and_knows_its_last_entry() {
     let (mut wal, states) = open(&fs, small()).unwrap();
     assert_eq!(states.len(), 1);
     assert!(fs.list(&group_dir(1)).is_err());
+    assert!(wal.removed_groups().eq([group(1)]));
     run(&mut wal, &fs, |batch| batch.create(group(1), &voters(), Bytes::new()));
+    assert_eq!(wal.removed_groups().count(), 0);
     assert_eq!((wal.hard_state(group(1)), wal.doubt(group(1))), (Some(vote(3, 2)), Some(id(3, 20))));
     drop(wal);
     let (_, states) = open(&fs, small()).unwrap();

@@ -7,7 +7,6 @@ use manager::ManagerClient;
 use manager::PartitionId;
 use manager::client::RequestError;
 use manager::metadata::{Metadata, Partition, Replicas, ReplicasError, SetReplicasRefused, Topic};
-use manager::restore::settled;
 use raft_core::NodeId;
 
 use super::balance::is_draining;
@@ -39,15 +38,6 @@ pub(super) async fn move_partition(
     let known = metadata.topic(topic).and_then(|topic| topic.partition(number)).ok_or_else(absent)?;
     if known.replicas == replicas {
         return Ok(());
-    }
-    // A broker that was away when the topic was created has no log yet. After the first move it would begin one without a
-    // vote, and wait for an entry that gives it one. No leader would write that, because the broker is a member already.
-    let staying = known.replicas.as_slice().iter().copied().filter(|broker| replicas.contains(*broker));
-    if known.epoch == 0
-        && let Ok(staying) = Replicas::new(staying.collect())
-        && settled(&client, std::iter::once((known.group, &staying))).await.is_empty()
-    {
-        return Err(TopicError::NotSettled { partition });
     }
     match client.set_replicas(known.group, known.epoch, replicas).await {
         Ok(_) => {

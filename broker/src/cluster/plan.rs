@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use manager::metadata::{CONSUMER_OFFSETS, Metadata};
+use manager::metadata::{CONSUMER_OFFSETS, Metadata, Partition};
 use raft_core::{Configuration, GroupId, ReplicaId};
 
 /// The logs to remove and to open.
@@ -33,21 +33,26 @@ impl PartitionLog {
 
 impl Plan {
     /// Compares the metadata with the logs on this disk: those that it `found` at its start, open or not, and those that
-    /// are `open`, sorted.
+    /// are `open`, sorted. A log that was `removed` from this disk returns without a vote.
     pub(super) fn new(
         metadata: &Metadata,
         me: ReplicaId,
         found: &BTreeSet<GroupId>,
+        removed: &BTreeSet<GroupId>,
         open: &[GroupId],
     ) -> Self {
         let is_open = |group: &GroupId| open.binary_search(group).is_ok();
         let on_disk = open.iter().chain(found.iter().filter(|group| !is_open(group)));
         let remove = on_disk.copied().filter(|group| metadata.is_deleted(*group)).collect();
         let missing = metadata.partitions_on(me).filter(|(.., partition)| !is_open(&partition.group));
+        let new_voters = |partition: &Partition| match removed.contains(&partition.group) {
+            true => Configuration::none(),
+            false => metadata.voters_of_new_log(partition, me),
+        };
         let open = missing.map(|(topic, number, partition)| PartitionLog {
             group: partition.group,
             label: format!("{} {number}", topic.name),
-            voters: (!found.contains(&partition.group)).then(|| metadata.voters_of_new_log(partition, me)),
+            voters: (!found.contains(&partition.group)).then(|| new_voters(partition)),
         });
         Self { remove, open: open.collect() }
     }
@@ -110,8 +115,9 @@ pub(super) mod tests {
         metadata.topic("lines").expect("the topic")
     }
 
-    fn voters(metadata: &Metadata, on: u64, found: &[GroupId]) -> Vec<Option<Vec<u64>>> {
-        let plan = Plan::new(metadata, broker(on), &found.iter().copied().collect(), &[]);
+    fn voters(metadata: &Metadata, on: u64, found: &[GroupId], removed: &[GroupId]) -> Vec<Option<Vec<u64>>> {
+        let [found, removed] = [found, removed].map(|groups| groups.iter().copied().collect());
+        let plan = Plan::new(metadata, broker(on), &found, &removed, &[]);
         let ids = |voters: Configuration| voters.voters().iter().map(|voter| voter.node.as_u64()).collect();
         plan.open.into_iter().map(|log| log.voters.map(ids)).collect()
     }
@@ -120,18 +126,19 @@ pub(super) mod tests {
     /// could then vote for broker 1, which was replaced, too. Both together were a majority of the first voters, and
     /// elected a second leader.
     #[test]
-    fn only_the_log_of_a_new_group_begins_with_voters() {
+    fn only_a_first_voter_that_never_had_the_log_begins_with_voters() {
         let mut metadata = cluster();
         let group = lines(&metadata).partitions[0].group;
-        assert_eq!(voters(&metadata, 3, &[]), [Some(vec![1, 2, 3])]);
-        assert_eq!(voters(&metadata, 3, &[group]), [None], "its log is there");
-        assert!(voters(&metadata, 4, &[]).is_empty());
+        assert_eq!(voters(&metadata, 3, &[], &[]), [Some(vec![1, 2, 3])]);
+        assert_eq!(voters(&metadata, 3, &[group], &[]), [None], "its log is there");
+        assert!(voters(&metadata, 4, &[], &[]).is_empty());
 
         apply(&mut metadata, Command::SetReplicas { group, epoch: 0, replicas: replicas(&[2, 4]) });
-        assert!(voters(&metadata, 3, &[]).is_empty());
-        assert_eq!(voters(&metadata, 4, &[]), [Some(vec![])], "the leader makes it a voter later");
+        assert!(voters(&metadata, 3, &[], &[]).is_empty());
+        assert_eq!(voters(&metadata, 4, &[], &[]), [Some(vec![])], "the leader makes it a voter later");
         apply(&mut metadata, Command::SetReplicas { group, epoch: 1, replicas: replicas(&[1, 2, 3]) });
-        assert_eq!(voters(&metadata, 3, &[]), [Some(vec![])]);
+        assert_eq!(voters(&metadata, 3, &[], &[group]), [Some(vec![])]);
+        assert_eq!(voters(&metadata, 3, &[], &[]), [Some(vec![1, 2, 3])], "it was away all the time");
     }
 
     #[test]
@@ -140,14 +147,14 @@ pub(super) mod tests {
         let group = lines(&metadata).partitions[0].group;
         let unknown = GroupId::new(9, 9);
         let (found, open) = (BTreeSet::from([group, unknown]), [group, unknown]);
-        assert!(Plan::new(&metadata, broker(1), &found, &open).is_empty());
+        assert!(Plan::new(&metadata, broker(1), &found, &BTreeSet::new(), &open).is_empty());
         // Its partition moves away, but the metadata does not tell whether the new broker has it yet.
         apply(&mut metadata, Command::SetReplicas { group, epoch: 0, replicas: replicas(&[4]) });
-        assert!(Plan::new(&metadata, broker(1), &found, &open).is_empty());
+        assert!(Plan::new(&metadata, broker(1), &found, &BTreeSet::new(), &open).is_empty());
         let topic = TopicRef::Id(lines(&metadata).id);
         apply(&mut metadata, Command::DeleteTopic { topic });
         for (found, open) in [(&found, &open[..]), (&found, &[]), (&BTreeSet::new(), &open)] {
-            assert_eq!(Plan::new(&metadata, broker(1), found, open).remove, [group]);
+            assert_eq!(Plan::new(&metadata, broker(1), found, &BTreeSet::new(), open).remove, [group]);
         }
     }
 }

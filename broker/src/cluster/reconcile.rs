@@ -62,6 +62,8 @@ pub(super) struct Reconciler {
     found: BTreeSet<GroupId>,
     /// Those of them that have gone on alone.
     recovered: BTreeSet<GroupId>,
+    /// The groups that were removed from this disk at any time.
+    removed: BTreeSet<GroupId>,
     segments: SegmentSizes,
     /// The earliest time for the next question about partitions that move away.
     ask_at: Instant,
@@ -84,6 +86,7 @@ impl Reconciler {
         let on_disk = client.handle().found_on_disk().iter();
         let found = on_disk.clone().map(|log| log.group).collect();
         let recovered = on_disk.filter(|log| log.is_alone).map(|log| log.group).collect();
+        let removed = client.handle().removed_from_disk().iter().copied().collect();
         Self {
             me,
             client,
@@ -93,6 +96,7 @@ impl Reconciler {
             peers: BTreeMap::new(),
             found,
             recovered,
+            removed,
             segments: SegmentSizes::default(),
             ask_at: Instant::now(),
         }
@@ -144,7 +148,7 @@ impl Reconciler {
     }
 
     fn plan(&self, metadata: &Metadata) -> Plan {
-        Plan::new(metadata, self.me, &self.found, &self.registry.groups())
+        Plan::new(metadata, self.me, &self.found, &self.removed, &self.registry.groups())
     }
 
     async fn connect(&mut self, metadata: &Metadata) {
@@ -223,6 +227,7 @@ impl Reconciler {
         self.registry.remove(group);
         self.found.remove(&group);
         self.recovered.remove(&group);
+        self.removed.insert(group);
     }
 
     async fn open(&self, partitions: Vec<PartitionLog>) -> Round {

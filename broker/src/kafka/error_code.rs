@@ -93,7 +93,6 @@ pub(crate) fn of_topic(error: &TopicError) -> ResponseError {
         TopicError::Placement(_)
         | TopicError::InvalidReplicas { .. }
         | TopicError::RepeatedBroker { .. }
-        | TopicError::NotSettled { .. }
         | TopicError::TooFewBrokers { .. }
         | TopicError::TooFewLive { .. } => ResponseError::InvalidReplicationFactor,
         TopicError::Unsupported { .. } => ResponseError::InvalidRequest,

@@ -85,12 +85,6 @@ pub enum TopicError {
         /// The name.
         name: String,
     },
-    /// A broker that keeps the partition has not begun its copy.
-    #[error("a broker of partition {partition} has no copy yet: start all its brokers, and try again")]
-    NotSettled {
-        /// The partition.
-        partition: i32,
-    },
     /// A setting is unknown, or has an invalid value.
     #[error(transparent)]
     Setting(#[from] SettingError),

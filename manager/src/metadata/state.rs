@@ -145,12 +145,11 @@ impl Metadata {
 
     /// The voters with which a replica begins the log of a partition that it has never held.
     ///
-    /// These are the first voters if the replica is one of them, and the partition has never moved. Perhaps it was away when
-    /// the topic was created, and the others need its vote. Any other replica begins without a vote, and the leader makes it
-    /// a voter.
+    /// These are the first voters if the replica is one of them. Perhaps it was away when the topic was created, and the
+    /// others need its vote. To them, it is a member that has received nothing yet, even if the partition has moved since.
+    /// Any other replica begins without a vote, and the leader makes it a voter.
     pub fn voters_of_new_log(&self, partition: &Partition, replica: ReplicaId) -> Configuration {
-        let is_founder = partition.epoch == 0 && partition.genesis.is_voter(replica);
-        if is_founder { partition.genesis.clone() } else { Configuration::none() }
+        if partition.genesis.is_voter(replica) { partition.genesis.clone() } else { Configuration::none() }
     }
 
     /// Whether a committed command deleted this group. A group that was created and belongs to no topic is deleted.

@@ -170,8 +170,7 @@ impl Restorer {
 
     /// Lets another broker lead partitions. Their leaders hand them over.
     ///
-    /// All replicas must say that they have a vote. Otherwise one may still create its log, and would take itself for a
-    /// later member, because the epoch is no longer 0. It would wait for an entry that adds it, and never vote.
+    /// All replicas must say that they have a vote, because any of them may be the new leader.
     async fn reorder(&mut self, orders: Vec<Reorder>) {
         let settled = settled(&self.client, orders.iter().map(|order| (order.group, &order.replicas))).await;
         for Reorder { group, epoch, replicas } in orders {
@@ -228,7 +227,7 @@ pub(crate) async fn ask(client: &ManagerClient, replicas: Vec<(GroupId, BrokerId
 }
 
 /// Those of the groups whose replicas all say that they have a vote. One that does not answer in time has none.
-pub async fn settled<'a>(
+async fn settled<'a>(
     client: &ManagerClient,
     groups: impl Iterator<Item = (GroupId, &'a Replicas)> + Clone,
 ) -> BTreeSet<GroupId> {

@@ -58,6 +58,7 @@ pub struct NodeHandle {
     pub(crate) foreign: Arc<Foreign>,
     pub(crate) founders: Arc<[NodeId]>,
     pub(crate) found: Arc<[FoundLog]>,
+    pub(crate) removed: Arc<[GroupId]>,
     /// Carries no value. It closes when the node has ended.
     pub(crate) ended: watch::Receiver<()>,
 }
@@ -246,6 +247,11 @@ impl NodeHandle {
     /// again.
     pub fn found_on_disk(&self) -> &[FoundLog] {
         &self.found
+    }
+
+    /// The groups that had been removed from the disk when this node started, sorted.
+    pub fn removed_from_disk(&self) -> &[GroupId] {
+        &self.removed
     }
 
     /// The disks of other nodes that an operator has given up with [`recover_log`](crate::recover_log) on this disk. Empty if

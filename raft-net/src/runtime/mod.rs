@@ -169,6 +169,7 @@ async fn set_up(
         is_alone: is_alone_since_recovery(state, mine),
     };
     let found = groups.map(found).collect();
+    let removed = wal.removed_groups().collect();
     let node = Node::new(options, wal, recovered);
     let counters = node.counters();
     let shared = Arc::new(Shared::new(
@@ -216,6 +217,7 @@ async fn set_up(
         foreign,
         founders,
         found,
+        removed,
         ended,
     };
     Ok((handle, run.instrument(span)))

@@ -261,7 +261,11 @@ fn a_partition_moves_and_remembers_its_first_voters() {
     assert_eq!(refuse(&metadata, set(0, &[1, 2])), Response::SetReplicas(Err(stale)));
     assert_eq!(apply(&mut metadata, set(1, &[1, 2])), Response::SetReplicas(Ok(2)));
     let back = &metadata.topic("a").unwrap().partitions[0];
-    assert!(metadata.voters_of_new_log(back, replica(1)).voters().is_empty(), "it is as before, but not new");
+    assert_eq!(
+        metadata.voters_of_new_log(back, replica(1)),
+        back.genesis,
+        "its log may name no other voters"
+    );
 
     let why = PlacementRefused::UnknownBroker { broker: NodeId::new(4) };
     assert_eq!(
