@@ -446,27 +446,46 @@ fn a_leader_says_that_a_new_broker_is_behind_although_it_cannot_reach_it() {
     });
 }
 
+/// Creates the topic `lines` on the `first` brokers and moves it, all while broker 3 is away.
+fn moved_without_broker_3(first: &[u64], next: &[u64]) -> Cluster {
+    let mut cluster = Cluster::start();
+    cluster.stop_broker(3);
+    let brokers = |ids: &[u64]| ids.iter().copied().map(NodeId::new).collect();
+    cluster.on_broker(1, async |broker| {
+        let (name, id) = (TopicName::new("lines").expect("a name"), TopicId::random());
+        let kind = TopicKind::Records(TopicSettings::default());
+        let partitions = vec![Replicas::new(brokers(first)).expect("different brokers")];
+        let command = Command::CreateTopic { name, id, kind, partitions }.encode();
+        assert!(matches!(broker.handle().submit(GroupId::ROOT, command, DEADLINE).await, Outcome::Done(_)));
+        broker.backend().move_partition("lines", 0, brokers(next), DEADLINE).await.expect("the move begins");
+    });
+    cluster.start_broker(3);
+    cluster
+}
+
 /// Broker 3 was away when the topic was created. The partition moved away from it and back, before any member had changed. It
 /// then began without a vote, and no entry ever gave it one. So the partition stopped with any other broker.
 #[test]
 fn a_first_voter_that_was_away_keeps_its_vote_after_a_move_that_changed_no_member() {
-    let mut cluster = Cluster::start();
-    cluster.stop_broker(3);
-    let brokers = |ids: [u64; 3]| ids.map(NodeId::new).to_vec();
-    cluster.on_broker(1, async |broker| {
-        let (name, id) = (TopicName::new("lines").expect("a name"), TopicId::random());
-        let kind = TopicKind::Records(TopicSettings::default());
-        let partitions = vec![Replicas::new(brokers([1, 2, 3])).expect("three brokers")];
-        let command = Command::CreateTopic { name, id, kind, partitions }.encode();
-        assert!(matches!(broker.handle().submit(GroupId::ROOT, command, DEADLINE).await, Outcome::Done(_)));
-        let backend = broker.backend();
-        backend.move_partition("lines", 0, brokers([2, 1, 3]), DEADLINE).await.expect("the move begins");
-    });
-    cluster.start_broker(3);
+    let cluster = moved_without_broker_3(&[1, 2, 3], &[2, 1, 3]);
     until("broker 3 knows the topic", || {
         (metadata(&cluster.kafka(3), Some(&["lines"]), false).topics[0].partitions.len() == 1).then_some(())
     });
     wait_for_vote(&cluster, 3, "lines");
+}
+
+/// An operator moved a partition away from a broker that had never begun its log. The move needed that vote. The broker
+/// returned, saw that the partition was no longer its own, and left it without a leader for good.
+#[test]
+fn a_first_voter_that_was_away_helps_to_move_the_partition_away_from_itself() {
+    let cluster = moved_without_broker_3(&[3, 1], &[1, 2]);
+    led_topic(&cluster.kafka(2), "lines");
+    wait_for_vote(&cluster, 2, "lines");
+    until("broker 3 has removed its log", || {
+        let mut is_gone = false;
+        cluster.on_broker(3, async |broker| is_gone = broker.registry().groups().is_empty());
+        is_gone.then_some(())
+    });
 }
 
 /// Waits until a broker votes in the first partition of a topic.

@@ -14,6 +14,24 @@ pub(super) struct Plan {
     pub(super) open: Vec<PartitionLog>,
 }
 
+/// What a disk knows about its logs.
+#[derive(Debug, Default)]
+pub(super) struct Disk {
+    /// The groups that were here at the start, without those that were removed since.
+    pub(super) found: BTreeSet<GroupId>,
+    /// The groups that were removed at any time.
+    pub(super) removed: BTreeSet<GroupId>,
+    /// Whether an operator has given up other disks on this one. It may be a backup then, and have forgotten groups.
+    pub(super) is_recovered: bool,
+}
+
+impl Disk {
+    /// Whether a replica here would begin from nothing: it has given no vote, and has never been moved away.
+    fn is_new_to(&self, Partition { group, epoch, .. }: &Partition) -> bool {
+        !self.found.contains(group) && !self.removed.contains(group) && (*epoch == 0 || !self.is_recovered)
+    }
+}
+
 /// A partition to open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PartitionLog {
@@ -32,27 +50,25 @@ impl PartitionLog {
 }
 
 impl Plan {
-    /// Compares the metadata with the logs on this disk: those that it `found` at its start, open or not, and those that
-    /// are `open`, sorted. A log that was `removed` from this disk returns without a vote.
-    pub(super) fn new(
-        metadata: &Metadata,
-        me: ReplicaId,
-        found: &BTreeSet<GroupId>,
-        removed: &BTreeSet<GroupId>,
-        open: &[GroupId],
-    ) -> Self {
+    /// Compares the metadata with the logs on this disk, and with those that are `open`, sorted.
+    pub(super) fn new(metadata: &Metadata, me: ReplicaId, disk: &Disk, open: &[GroupId]) -> Self {
         let is_open = |group: &GroupId| open.binary_search(group).is_ok();
-        let on_disk = open.iter().chain(found.iter().filter(|group| !is_open(group)));
+        let on_disk = open.iter().chain(disk.found.iter().filter(|group| !is_open(group)));
         let remove = on_disk.copied().filter(|group| metadata.is_deleted(*group)).collect();
-        let missing = metadata.partitions_on(me).filter(|(.., partition)| !is_open(&partition.group));
-        let new_voters = |partition: &Partition| match removed.contains(&partition.group) {
-            true => Configuration::none(),
-            false => metadata.voters_of_new_log(partition, me),
+        // A first voter begins its log even if the partition has moved away, because the move may need its vote.
+        let is_wanted =
+            |partition: &Partition| partition.replicas.contains(me.node) || disk.is_new_to(partition);
+        let missing = metadata
+            .partitions_for(me)
+            .filter(|(.., partition)| !is_open(&partition.group) && is_wanted(partition));
+        let new_voters = |partition: &Partition| match disk.is_new_to(partition) {
+            true => metadata.voters_of_new_log(partition, me),
+            false => Configuration::none(),
         };
         let open = missing.map(|(topic, number, partition)| PartitionLog {
             group: partition.group,
             label: format!("{} {number}", topic.name),
-            voters: (!found.contains(&partition.group)).then(|| new_voters(partition)),
+            voters: (!disk.found.contains(&partition.group)).then(|| new_voters(partition)),
         });
         Self { remove, open: open.collect() }
     }
@@ -115,9 +131,8 @@ pub(super) mod tests {
         metadata.topic("lines").expect("the topic")
     }
 
-    fn voters(metadata: &Metadata, on: u64, found: &[GroupId], removed: &[GroupId]) -> Vec<Option<Vec<u64>>> {
-        let [found, removed] = [found, removed].map(|groups| groups.iter().copied().collect());
-        let plan = Plan::new(metadata, broker(on), &found, &removed, &[]);
+    fn voters(metadata: &Metadata, on: u64, disk: &Disk) -> Vec<Option<Vec<u64>>> {
+        let plan = Plan::new(metadata, broker(on), disk, &[]);
         let ids = |voters: Configuration| voters.voters().iter().map(|voter| voter.node.as_u64()).collect();
         plan.open.into_iter().map(|log| log.voters.map(ids)).collect()
     }
@@ -129,16 +144,25 @@ pub(super) mod tests {
     fn only_a_first_voter_that_never_had_the_log_begins_with_voters() {
         let mut metadata = cluster();
         let group = lines(&metadata).partitions[0].group;
-        assert_eq!(voters(&metadata, 3, &[], &[]), [Some(vec![1, 2, 3])]);
-        assert_eq!(voters(&metadata, 3, &[group], &[]), [None], "its log is there");
-        assert!(voters(&metadata, 4, &[], &[]).is_empty());
+        let new = Disk::default();
+        let found = Disk { found: [group].into(), ..Disk::default() };
+        let removed = Disk { removed: [group].into(), ..Disk::default() };
+        let backup = Disk { is_recovered: true, ..Disk::default() };
+        assert_eq!(voters(&metadata, 3, &new), [Some(vec![1, 2, 3])]);
+        assert_eq!(voters(&metadata, 3, &backup), [Some(vec![1, 2, 3])]);
+        assert_eq!(voters(&metadata, 3, &found), [None], "its log is there");
+        assert!(voters(&metadata, 4, &new).is_empty());
 
         apply(&mut metadata, Command::SetReplicas { group, epoch: 0, replicas: replicas(&[2, 4]) });
-        assert!(voters(&metadata, 3, &[], &[]).is_empty());
-        assert_eq!(voters(&metadata, 4, &[], &[]), [Some(vec![])], "the leader makes it a voter later");
+        assert!(voters(&metadata, 3, &removed).is_empty());
+        assert!(voters(&metadata, 3, &found).is_empty());
+        assert!(voters(&metadata, 3, &backup).is_empty());
+        assert_eq!(voters(&metadata, 3, &new), [Some(vec![1, 2, 3])], "the move may need its vote");
+        assert_eq!(voters(&metadata, 4, &new), [Some(vec![])], "the leader makes it a voter later");
         apply(&mut metadata, Command::SetReplicas { group, epoch: 1, replicas: replicas(&[1, 2, 3]) });
-        assert_eq!(voters(&metadata, 3, &[], &[group]), [Some(vec![])]);
-        assert_eq!(voters(&metadata, 3, &[], &[]), [Some(vec![1, 2, 3])], "it was away all the time");
+        assert_eq!(voters(&metadata, 3, &removed), [Some(vec![])]);
+        assert_eq!(voters(&metadata, 3, &backup), [Some(vec![])]);
+        assert_eq!(voters(&metadata, 3, &new), [Some(vec![1, 2, 3])], "it was away all the time");
     }
 
     #[test]
@@ -146,15 +170,15 @@ pub(super) mod tests {
         let mut metadata = cluster();
         let group = lines(&metadata).partitions[0].group;
         let unknown = GroupId::new(9, 9);
-        let (found, open) = (BTreeSet::from([group, unknown]), [group, unknown]);
-        assert!(Plan::new(&metadata, broker(1), &found, &BTreeSet::new(), &open).is_empty());
+        let (found, open) = (Disk { found: [group, unknown].into(), ..Disk::default() }, [group, unknown]);
+        assert!(Plan::new(&metadata, broker(1), &found, &open).is_empty());
         // Its partition moves away, but the metadata does not tell whether the new broker has it yet.
         apply(&mut metadata, Command::SetReplicas { group, epoch: 0, replicas: replicas(&[4]) });
-        assert!(Plan::new(&metadata, broker(1), &found, &BTreeSet::new(), &open).is_empty());
+        assert!(Plan::new(&metadata, broker(1), &found, &open).is_empty());
         let topic = TopicRef::Id(lines(&metadata).id);
         apply(&mut metadata, Command::DeleteTopic { topic });
-        for (found, open) in [(&found, &open[..]), (&found, &[]), (&BTreeSet::new(), &open)] {
-            assert_eq!(Plan::new(&metadata, broker(1), found, &BTreeSet::new(), open).remove, [group]);
+        for (found, open) in [(&found, &open[..]), (&found, &[]), (&Disk::default(), &open)] {
+            assert_eq!(Plan::new(&metadata, broker(1), found, open).remove, [group]);
         }
     }
 }

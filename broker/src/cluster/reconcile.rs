@@ -27,7 +27,7 @@ use tokio::time::Instant;
 
 use super::coordinator::CoordinatorPartition;
 use super::moved;
-use super::plan::{PartitionLog, Plan};
+use super::plan::{Disk, PartitionLog, Plan};
 use super::recovered;
 use super::registry::{Hosted, Registry};
 use super::segments::SegmentSizes;
@@ -58,12 +58,9 @@ pub(super) struct Reconciler {
     registry: Arc<Registry>,
     groups: Settings,
     peers: BTreeMap<NodeId, HostPort>,
-    /// The groups that were on this disk at the start, without those that were removed since.
-    found: BTreeSet<GroupId>,
-    /// Those of them that have gone on alone.
+    disk: Disk,
+    /// The groups on it that have gone on alone.
     recovered: BTreeSet<GroupId>,
-    /// The groups that were removed from this disk at any time.
-    removed: BTreeSet<GroupId>,
     segments: SegmentSizes,
     /// The earliest time for the next question about partitions that move away.
     ask_at: Instant,
@@ -94,9 +91,8 @@ impl Reconciler {
             registry,
             groups,
             peers: BTreeMap::new(),
-            found,
+            disk: Disk { found, removed, is_recovered: false },
             recovered,
-            removed,
             segments: SegmentSizes::default(),
             ask_at: Instant::now(),
         }
@@ -106,6 +102,7 @@ impl Reconciler {
     pub(super) async fn run(mut self) {
         let found = self.client.handle().found_on_disk().iter().filter(|log| !log.is_alone);
         self.open(found.map(found_log).collect()).await;
+        self.disk.is_recovered = !self.client.handle().lost_disks().await.is_empty();
         loop {
             let metadata = self.view.current();
             let retry = match self.round(&metadata).await {
@@ -148,7 +145,7 @@ impl Reconciler {
     }
 
     fn plan(&self, metadata: &Metadata) -> Plan {
-        Plan::new(metadata, self.me, &self.found, &self.removed, &self.registry.groups())
+        Plan::new(metadata, self.me, &self.disk, &self.registry.groups())
     }
 
     async fn connect(&mut self, metadata: &Metadata) {
@@ -225,9 +222,9 @@ impl Reconciler {
     /// If the partition returns, it begins with a new log.
     fn forget(&mut self, group: GroupId) {
         self.registry.remove(group);
-        self.found.remove(&group);
+        self.disk.found.remove(&group);
         self.recovered.remove(&group);
-        self.removed.insert(group);
+        self.disk.removed.insert(group);
     }
 
     async fn open(&self, partitions: Vec<PartitionLog>) -> Round {

@@ -128,11 +128,21 @@ impl Metadata {
         &self,
         replica: ReplicaId,
     ) -> impl Iterator<Item = (&Arc<Topic>, PartitionId, &Partition)> {
+        self.partitions_for(replica).filter(move |(.., partition)| partition.replicas.contains(replica.node))
+    }
+
+    /// Like [`Self::partitions_on`], but also with the partitions that began on this disk and have moved away.
+    pub fn partitions_for(
+        &self,
+        replica: ReplicaId,
+    ) -> impl Iterator<Item = (&Arc<Topic>, PartitionId, &Partition)> {
         let is_current = self.broker(replica.node).is_some_and(|broker| broker.replica == replica);
         let topics = self.topics.values().filter(move |_| is_current);
-        topics
-            .flat_map(|topic| topic.numbered().map(move |(id, partition)| (topic, id, partition)))
-            .filter(move |(_, _, partition)| partition.replicas.contains(replica.node))
+        let all =
+            topics.flat_map(|topic| topic.numbered().map(move |(id, partition)| (topic, id, partition)));
+        all.filter(move |(.., partition)| {
+            partition.replicas.contains(replica.node) || partition.genesis.is_voter(replica)
+        })
     }
 
     /// The voters that a group on these brokers should have: each broker with the disk that it has now.

@@ -78,9 +78,9 @@ fn without_leader(facts: &Facts, partitions: &[(&Topic, u32, Copies<'_>)]) -> Ve
         0 => {}
         count => problems.push(format!(
             "{} no leader: wait. If that lasts, check the logs of the brokers in `manager partitions --problems`, and \
-             whether they reach each other. If most of their disks were replaced, or most of their logs are damaged, \
-             recover only these partitions: see --group and --keep-disks in broker log recover --help. If no copy is \
-             left, delete the topic",
+             whether they reach each other. A partition that is moving also needs its former brokers. If most of their \
+             disks were replaced, or most of their logs are damaged, recover only these partitions: see --group and \
+             --keep-disks in broker log recover --help. If no copy is left, delete the topic",
             partitions_have(count)
         )),
     }
