@@ -148,7 +148,7 @@ pub enum UnknownReason {
     /// The leader that took the request was replaced, and the next one may or may not have it.
     #[error("unknown outcome: the leader changed")]
     LeaderChanged,
-    /// The replica on this node was fenced before it had the answer.
+    /// The replica on this node was fenced, or its group was removed, before it had the answer.
     #[error(
         "unknown outcome: the replica of group {0} on this node has stopped, and the node's log says why"
     )]

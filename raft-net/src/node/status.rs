@@ -35,6 +35,9 @@ pub struct GroupStatus {
     pub fenced: Option<Fault>,
     /// Whether the group has removed this replica, perhaps while it was away. It has no vote and does not campaign. Its
     /// data stays on the disk until the group is removed from this node.
+    ///
+    /// Do not remove the log because of this alone: a replica that is added again also passes its earlier removal while it
+    /// catches up. [`NodeHandle::remove_replica`](crate::NodeHandle::remove_replica) checks for that.
     pub removed: bool,
 }
 

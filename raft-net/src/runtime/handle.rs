@@ -249,7 +249,10 @@ impl NodeHandle {
         &self.found
     }
 
-    /// The groups that had been removed from the disk when this node started, sorted.
+    /// The groups that had been removed from the disk when this node started, and had not returned. Sorted.
+    ///
+    /// The disk has never held a group that is neither here nor in [`Self::found_on_disk`]. So it has given no vote there,
+    /// and may begin that log as one of its first voters, however late. This does not hold for a restored backup.
     pub fn removed_from_disk(&self) -> &[GroupId] {
         &self.removed
     }
@@ -270,8 +273,8 @@ impl NodeHandle {
     /// Call it on each of these nodes, with the same `genesis` and the same `state`: it tells no other node. To agree on
     /// `genesis`, let one node make it from [`Self::peers`], and submit it to the root group.
     ///
-    /// After a restart, call it again, with the same `genesis` or `None`. A node that joins the group later passes
-    /// `Some(Configuration::none())`, and then needs [`Self::add_voter`].
+    /// After a restart, call it again, with `None` or the `genesis` that this disk was given first. A node that joins the
+    /// group later, or with a new disk, passes `Some(Configuration::none())`, and then needs [`Self::add_voter`].
     ///
     /// # Errors
     /// See [`OpenGroupError`]. Nothing has changed then.
