@@ -148,3 +148,11 @@ fn output_that_does_not_fit_is_an_error() {
         assert!(String::from_utf8_lossy(&run.stderr).contains("cannot print"), "{words:?}");
     }
 }
+
+/// A voter lost the end of its log. An append that was still on its way then made it one of two voters. The simulator had counted
+/// the working disks before that, and demanded a leader.
+#[test]
+fn no_progress_is_demanded_of_a_membership_that_arrives_too_late_for_its_disks() {
+    let (code, out) = sim(&["run", "--tier", "core", "--seed", "922910190"]);
+    assert_eq!(code, Some(0), "{out}");
+}

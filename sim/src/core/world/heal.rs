@@ -62,13 +62,20 @@ impl World {
             return Ok(None);
         }
         self.marks.hit(Mark::ProgressDemanded);
-        let backlog = self.backlog(|_| true);
+        match self.expect_progress(60 * timeout + self.backlog(|_| true)) {
+            // An append that was still on its way has brought a membership for which too few disks work.
+            Err(breach) if matches!(breach.law, Law::V1 | Law::V5) && !self.is_hopeful() => self.make_peace(),
+            checked => checked.map(|()| Some(timeout)),
+        }
+    }
+
+    /// Demands a new commit, and that all members agree.
+    fn expect_progress(&mut self, to_agree: Micros) -> Checked {
         if self.knobs.quiet > 0 {
-            self.expect_agreement(60 * timeout + backlog)?;
+            self.expect_agreement(to_agree)?;
         }
         self.expect_commit()?;
-        self.expect_agreement(60 * timeout + backlog)?;
-        Ok(Some(timeout))
+        self.expect_agreement(to_agree)
     }
 
     /// The longest election timeout on the slowest clock.
