@@ -281,6 +281,20 @@ pub enum OpenError {
         /// The log directory.
         dir: PathBuf,
     },
+    /// The disk could not read the end of a log that has no other copy. Nothing was given up, because the error may pass.
+    #[error(
+        "group {group} has no other copy, and the disk could not read {} at byte {offset}. Check the disk, and start \
+         again. If the error stays, replace that file by a copy of what can be read, as ddrescue makes it",
+        .file.display()
+    )]
+    OnlyCopy {
+        /// The group.
+        group: GroupId,
+        /// The file.
+        file: PathBuf,
+        /// The byte at which the record begins.
+        offset: u64,
+    },
     /// Another version of this program wrote a log. Nothing was changed.
     #[error(
         "group {group}: {} at byte {offset}: {damage}. Start the version of this program that wrote the file",

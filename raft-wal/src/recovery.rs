@@ -5,7 +5,8 @@
 //!
 //! But if the group's row, or a later record, says that an unreadable record was durable, then it may have been
 //! acknowledged. Recovery ends the log before it as well, but puts it **in doubt**, and keeps the damaged files until a
-//! leader has repaired the log. A read error of the disk always means damage.
+//! leader has repaired the log. A read error of the disk means damage, unless the log has no other copy: then it stops
+//! the opening.
 //!
 //! Example: records 1 to 9 are intact, and record 10 is not. If nothing says that record 10 was durable, its write was
 //! torn, and the log ends after record 9. If record 12 says that record 10 was durable, the log ends after record 9
@@ -209,12 +210,7 @@ pub(crate) fn read(files: &Files<'_>, row: &Row, last_end: LastEnd) -> Result<Re
     let names = files.names()?;
     let Extent { mut log, end, bad } = read_log(files, &names, row)?;
     let numbers = &names.segments;
-    if let Some(Bad { segment, offset, damage: damage @ (Damage::Unknown { .. } | Damage::Version { .. }) }) =
-        &bad
-    {
-        let (group, file) = (files.group, files.segment(*segment).path.to_path_buf());
-        return Err(OpenError::OtherVersion { group, file, offset: *offset, damage: damage.clone() });
-    }
+    bad.iter().try_for_each(|bad| refuse_to_judge(files, row, bad))?;
 
     let mark = row.log.mark;
     let (last, last_link) = (log.entries.last_id(), log.mark.link);
@@ -298,6 +294,20 @@ pub(crate) fn read(files: &Files<'_>, row: &Row, last_end: LastEnd) -> Result<Re
     };
     row.log = log;
     Ok(Reading { group: files.group, row, end, damage, unsynced, damaged, unused, unused_states })
+}
+
+/// Fails if the bytes of a bad end may be sound, and nothing would bring them back.
+fn refuse_to_judge(files: &Files<'_>, row: &Row, bad: &Bad) -> Result<(), OpenError> {
+    let (group, file, offset) = (files.group, files.segment(bad.segment).path.to_path_buf(), bad.offset);
+    match &bad.damage {
+        damage @ (Damage::Unknown { .. } | Damage::Version { .. }) => {
+            Err(OpenError::OtherVersion { group, file, offset, damage: damage.clone() })
+        }
+        Damage::Unreadable { .. } if row.is_only_voter(files.disk) => {
+            Err(OpenError::OnlyCopy { group, file, offset })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Records in the row that entries after `last` may be lost, and how far they went.

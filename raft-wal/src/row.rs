@@ -142,6 +142,18 @@ pub(crate) struct Row {
     pub(crate) log: LogPart,
 }
 
+impl Row {
+    /// Whether this disk commits entries alone, by the latest membership.
+    pub(crate) fn is_only_voter(&self, disk: DiskId) -> bool {
+        let of_log = self.log.memberships.last().map(|(_, membership)| membership);
+        let latest = of_log.or(self.states.last().map(|state| &state.membership)).cloned();
+        let latest = latest.or(self.genesis.as_ref().map(|genesis| genesis.configuration.clone().into()));
+        latest.is_some_and(|it: Membership| {
+            !it.voters().voters().is_empty() && it.is_quorum(|voter| voter.disk == disk)
+        })
+    }
+}
+
 /// A change of the facts that a disk keeps about its groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Change {

@@ -343,6 +343,22 @@ fn a_read_error_is_damage_and_never_a_torn_write() {
     assert_eq!(kept, bytes, "a file that could not be read is kept");
 }
 
+/// One read failed at a start. The only replica of a partition was in doubt from then on, and the recovery that ended the doubt
+/// dropped records that the disk could read again.
+#[test]
+fn a_read_error_that_passes_costs_the_only_copy_no_entry() {
+    let (fs, mut wal) = written(3);
+    let alone = Configuration::new([ReplicaId::new(NodeId::new(1), wal.identity().disk)]).unwrap();
+    append(&mut wal, &fs, &[Entry::of_membership(id(1, 4), &alone.into())]);
+    drop(wal);
+    settle(&fs);
+    let failing = Arc::new(Failing(fs.clone(), segments(&fs).pop().unwrap(), 5));
+    let refused = Wal::open(failing, Path::new(DIR), small()).err();
+    assert!(matches!(refused, Some(OpenError::OnlyCopy { .. })), "{refused:?}");
+    let (wal, states) = open(&fs, small()).unwrap();
+    assert_eq!((states[0].doubt, read_all(&wal, group(1)).len()), (None, 4));
+}
+
 #[test]
 fn a_directory_that_lost_its_identity_is_not_taken_for_a_new_one() {
     let (fs, mut wal) = written(1);

@@ -31,7 +31,7 @@ impl Wal {
     /// sync: such data looks recovered, and is lost at the next power cut (KAFKA-10101).
     ///
     /// # Errors
-    /// See [`OpenError`]. Damage to a log is no error: the log ends before it, and is in doubt if acknowledged entries
+    /// See [`OpenError`]. Damage to a log is rarely an error: the log ends before it, and is in doubt if acknowledged entries
     /// may be lost (see [`GroupState::doubt`]).
     pub fn open(fs: Arc<dyn Fs>, dir: &Path, options: Options) -> Result<(Wal, Vec<GroupState>), OpenError> {
         options.validate()?;
