@@ -284,7 +284,8 @@ pub enum OpenError {
     /// The disk could not read the end of a log that has no other copy. Nothing was given up, because the error may pass.
     #[error(
         "group {group} has no other copy, and the disk could not read {} at byte {offset}. Check the disk, and start \
-         again. If the error stays, replace that file by a copy of what can be read, as ddrescue makes it",
+         again. If the error stays, replace that file by a copy of what can be read, as ddrescue makes it. Then start and \
+         stop the node, and let the group go on without that end: see `log recover --help`",
         .file.display()
     )]
     OnlyCopy {
