@@ -2,6 +2,7 @@
 
 mod support;
 
+use std::fs;
 use std::io::{BufRead, BufReader};
 use std::time::Instant;
 
@@ -228,6 +229,22 @@ fn exec_reports_that_no_atm_runs() {
     until("the ATM takes commands", || atms.status(1));
     atms.kill(1);
     assert_eq!(atms.exec(1, "status").code, 1, "only the socket of the killed ATM is left");
+}
+
+/// It used to remove the file without a word. A person could then repeat a deposit that the bank had already made.
+#[test]
+fn an_atm_warns_of_an_unsettled_operation_that_it_cannot_read() {
+    let mut atms = Atms::prepare();
+    atms.spawn(1);
+    until("the ATM takes commands", || atms.status(1));
+    atms.kill(1);
+    fs::write(atms.data(1).join("unsettled/7"), "damaged").unwrap();
+
+    atms.spawn(1);
+    until("the ATM takes commands", || atms.status(1));
+    let log = fs::read_to_string(atms.log(1)).unwrap();
+    let warning = log.lines().find(|line| line.contains("unsettled/7"));
+    assert!(warning.is_some_and(|line| line.contains("Check the balance")), "{log}");
 }
 
 #[test]

@@ -225,11 +225,13 @@ impl Atms {
         format!("127.0.0.1:{}", self.ports[id - 1])
     }
 
-    fn data(&self, id: usize) -> PathBuf {
+    /// The data directory of an ATM.
+    pub(crate) fn data(&self, id: usize) -> PathBuf {
         self.dir.path().join(format!("atm-{id}"))
     }
 
-    fn log(&self, id: usize) -> PathBuf {
+    /// The file with the standard error of an ATM.
+    pub(crate) fn log(&self, id: usize) -> PathBuf {
         self.dir.path().join(format!("atm-{id}.log"))
     }
 
