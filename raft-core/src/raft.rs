@@ -119,8 +119,9 @@ impl Raft {
     /// starts at zero, the one with which the group was founded. In a new group, the first replica of that list
     /// campaigns at once.
     ///
-    /// A replica that joins later passes [`Membership::none`], and learns the members from the log. It must take no
-    /// snapshot at an index where [`Raft::membership_at`] has no voters: a follower that installs it would know none.
+    /// A replica that joins later passes [`Membership::none`], and learns the members from the log. If you can, take no
+    /// snapshot at an index where [`Raft::membership_at`] has no voters. A follower that installs one keeps the membership
+    /// that it began with, so one that joined later knows no voters until it gets the entry that names them.
     ///
     /// `seed` must differ between replicas, or they campaign at the same time. It must also differ each time a replica
     /// starts, or it may take a late answer to its earlier life for a new one.

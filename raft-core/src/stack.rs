@@ -22,6 +22,11 @@ impl MembershipStack {
         Self { base, base_index: before, entries: Vec::new() }
     }
 
+    /// The membership in force at the start of the log.
+    pub(crate) fn base(&self) -> &Membership {
+        &self.base
+    }
+
     pub(crate) fn latest(&self) -> &Membership {
         self.entries.last().map_or(&self.base, |(_, membership)| membership)
     }

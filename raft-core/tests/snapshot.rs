@@ -4,7 +4,7 @@ mod cluster;
 
 use cluster::{Cluster, adds, id, index, log_of, ms, node, replica, term, voters};
 use raft_core::{
-    AppendOutcome, AppendReply, AppendRequest, Content, Fault, HardState, LogChange, LogId, LogIndex,
+    AppendOutcome, AppendReply, AppendRequest, Content, Effect, Fault, HardState, LogChange, LogId, LogIndex,
     Membership, Message, OfferError, Options, Raft, Restored, Snapshot, SnapshotOffer, TermRuns, Time,
 };
 
@@ -65,10 +65,10 @@ fn follower(terms: &[u64], committed: u64) -> Raft {
 }
 
 /// The effects, after finishing all writes.
-fn persist(raft: &mut Raft) -> Vec<raft_core::Effect> {
+fn persist(raft: &mut Raft) -> Vec<Effect> {
     let mut all = vec![];
     while let Some(effect) = raft.poll_effect() {
-        if let raft_core::Effect::Persist(write) = &effect {
+        if let Effect::Persist(write) = &effect {
             raft.persisted(Time::ZERO, write.token);
         }
         all.push(effect);
@@ -77,9 +77,9 @@ fn persist(raft: &mut Raft) -> Vec<raft_core::Effect> {
     all
 }
 
-fn replies(effects: &[raft_core::Effect]) -> Vec<AppendOutcome> {
-    let reply = |effect: &raft_core::Effect| match effect {
-        raft_core::Effect::Send { message: Message::AppendReply(reply), .. } => Some(reply.outcome),
+fn replies(effects: &[Effect]) -> Vec<AppendOutcome> {
+    let reply = |effect: &Effect| match effect {
+        Effect::Send { message: Message::AppendReply(reply), .. } => Some(reply.outcome),
         _ => None,
     };
     effects.iter().filter_map(reply).collect()
@@ -223,9 +223,26 @@ fn an_installed_snapshot_takes_the_place_of_a_log_that_differs_and_of_its_member
     assert_eq!((raft.commit(), raft.durable()), (index(4), index(4)));
     assert!(!raft.membership().is_joint(), "the membership of the snapshot is in force");
     assert_eq!(raft.membership_index(), index(4));
-    let restarts = |e: &raft_core::Effect| matches!(e, raft_core::Effect::Persist(p) if p.log == LogChange::Restart { after: id(4, 3) });
+    let restarts =
+        |e: &Effect| matches!(e, Effect::Persist(p) if p.log == LogChange::Restart { after: id(4, 3) });
     assert_eq!(effects.iter().filter(|e| restarts(e)).count(), 1);
     assert_eq!(replies(&effects), [AppendOutcome::Matched { matched: index(4) }]);
+}
+
+/// The leader had joined later, and took its snapshot before it knew the members. A first voter installed it and forgot
+/// them. The leader died, and the two voters that were left elected no other.
+#[test]
+fn a_snapshot_without_voters_leaves_a_first_voter_its_membership() {
+    let mut raft = follower(&[1], 0);
+    raft.receive(
+        Time::ZERO,
+        replica(4),
+        offer(2, Snapshot { last: id(9, 1), membership: Membership::none() }),
+    );
+    let install = Effect::InstallSnapshot { from: node(4), snapshot: snapshot(9, 1) };
+    assert!(persist(&mut raft).contains(&install), "the host stores the voters with the state");
+    raft.snapshot_installed(id(9, 1));
+    assert_eq!((raft.commit(), raft.membership()), (index(9), &voters([1, 2, 3]).into()));
 }
 
 #[test]
@@ -240,7 +257,7 @@ fn entries_in_a_snapshot_are_acknowledged_only_once_the_new_log_is_durable() {
     }
     assert_eq!(replies(&held), []);
     let token = held.iter().find_map(|e| match e {
-        raft_core::Effect::Persist(write) => Some(write.token),
+        Effect::Persist(write) => Some(write.token),
         _ => None,
     });
     raft.persisted(Time::ZERO, token.unwrap());
@@ -254,7 +271,7 @@ fn reports_of_writes_from_before_the_snapshot_do_not_count() {
     raft.receive(Time::ZERO, replica(1), append(1, (0, 0), &[1; 30], 0));
     let mut tokens = vec![];
     while let Some(effect) = raft.poll_effect() {
-        if let raft_core::Effect::Persist(write) = effect {
+        if let Effect::Persist(write) = effect {
             tokens.push(write.token);
         }
     }
@@ -273,7 +290,7 @@ fn a_snapshot_of_known_entries_is_acknowledged_and_not_installed() {
     let mut raft = follower(&[1, 1, 1, 1], 1);
     raft.receive(Time::ZERO, replica(1), offer(1, snapshot(3, 1)));
     let effects = persist(&mut raft);
-    let installs = |e: &raft_core::Effect| matches!(e, raft_core::Effect::InstallSnapshot { .. });
+    let installs = |e: &Effect| matches!(e, Effect::InstallSnapshot { .. });
     assert!(!effects.iter().any(installs));
     assert_eq!(replies(&effects), [AppendOutcome::Matched { matched: index(3) }]);
     assert_eq!(raft.commit(), index(3), "a snapshot includes committed entries only");
@@ -453,7 +470,7 @@ fn an_append_that_begins_before_the_start_of_our_log_is_taken_from_there_on() {
     assert_eq!(raft.log().last_index(), index(6));
     assert_eq!(raft.commit(), index(4));
     let appended = effects.iter().find_map(|e| match e {
-        raft_core::Effect::Persist(write) => Some(write.log.clone()),
+        Effect::Persist(write) => Some(write.log.clone()),
         _ => None,
     });
     let mut entries = TermRuns::empty(id(4, 1));
@@ -530,7 +547,8 @@ fn a_snapshot_of_an_older_term_is_answered_with_the_newer_one() {
     let mut raft = follower(&[5], 1);
     raft.receive(Time::ZERO, replica(1), offer(4, snapshot(9, 4)));
     let effects = persist(&mut raft);
-    let is_refusal = |e: &raft_core::Effect| matches!(e, raft_core::Effect::Send { message: Message::AppendReply(m), .. } if m.term == term(5));
+    let is_refusal =
+        |e: &Effect| matches!(e, Effect::Send { message: Message::AppendReply(m), .. } if m.term == term(5));
     assert_eq!(effects.len(), 1);
     assert!(is_refusal(&effects[0]));
 }

@@ -135,8 +135,13 @@ impl Raft {
             self.set_commit(last.index);
             self.reply_matched();
         } else {
-            self.installing = Some(Box::new(m.snapshot.clone()));
-            self.push(Effect::InstallSnapshot { from: from.node, snapshot: m.snapshot });
+            let mut snapshot = m.snapshot;
+            if snapshot.membership.voters().voters().is_empty() {
+                // Its author joined later, and no entry up to here names the members. So they are still the first ones.
+                snapshot.membership = self.memberships.base().clone();
+            }
+            self.installing = Some(Box::new(snapshot.clone()));
+            self.push(Effect::InstallSnapshot { from: from.node, snapshot });
         }
     }
 
