@@ -3,6 +3,7 @@
 
 mod quotas;
 mod rules;
+mod search;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -125,7 +126,9 @@ impl Access {
             return true;
         }
         let mut is_allowed = false;
-        for rule in self.rules_for(user).filter(|rule| rule.matches(from, resource)) {
+        let about = |who| search::rules_about(&self.rules, who, resource);
+        let rules = about(Who::Everyone).into_iter().chain(about(Who::User(user.clone())));
+        for rule in rules.filter(|rule| rule.is_from(from)) {
             match rule.effect {
                 Effect::Deny if rule.operation.includes(operation) => return false,
                 Effect::Allow if rule.operation.implies(operation) => is_allowed = true,
@@ -146,7 +149,9 @@ impl Access {
     /// The rules that name this user, and those for everyone.
     fn rules_for(&self, user: &UserName) -> impl Iterator<Item = &Rule> {
         let of = |who: Who| {
-            self.rules.range(Rule::first_of(who.clone())..).take_while(move |rule| rule.who == who)
+            self.rules
+                .range(Rule::first_of(who.clone(), Resource::Cluster)..)
+                .take_while(move |rule| rule.who == who)
         };
         of(Who::Everyone).chain(of(Who::User(user.clone())))
     }

@@ -103,24 +103,13 @@ pub enum Effect {
 }
 
 impl Rule {
-    /// The lowest rule for someone.
-    pub(super) fn first_of(who: Who) -> Self {
-        let (resource, operation) = (Resource::Cluster, Operation::All);
-        Self { who, resource, operation, from: None, effect: Effect::Allow }
+    /// The lowest rule for someone about a resource. The lowest resource is the cluster.
+    pub(super) fn first_of(who: Who, resource: Resource<Pattern>) -> Self {
+        Self { who, resource, operation: Operation::All, from: None, effect: Effect::Allow }
     }
 
     pub(super) fn is_from(&self, address: IpAddr) -> bool {
         self.from.is_none_or(|from| from == address.to_canonical())
-    }
-
-    pub(super) fn matches(&self, from: IpAddr, resource: &Resource<&str>) -> bool {
-        let is_about = match (&self.resource, resource) {
-            (Resource::Cluster, Resource::Cluster) => true,
-            (Resource::Topic(pattern), Resource::Topic(name))
-            | (Resource::Group(pattern), Resource::Group(name)) => pattern.matches(name),
-            _ => false,
-        };
-        is_about && self.is_from(from)
     }
 }
 
