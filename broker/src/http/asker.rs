@@ -13,7 +13,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use manager::http::Peer;
 use manager::login::{Audit, FAILED_LOGIN};
-use manager::metadata::access::{Access, Operation, Resource};
+use manager::metadata::access::{Operation, Resource};
 use raft_net::Owner;
 use tokio::time::{Instant, sleep_until};
 
@@ -36,20 +36,24 @@ impl Door {
     }
 }
 
-/// Who sends a request. `None` if everyone may do everything.
+/// Who sends a request. It holds no rules, because they can change while the request arrives or waits.
 #[derive(Clone, Debug)]
-pub(super) struct Asker(Option<(Arc<Session>, Arc<Access>)>);
-
-impl Asker {
-    /// Whether the user may do this. Leaves no trace, so it suits lists that show only what the user may see.
-    pub(super) fn may(&self, operation: Operation, resource: &Resource<&str>) -> bool {
-        self.0.as_ref().is_none_or(|(session, access)| {
-            session.user().is_some_and(|user| access.allows(user, session.peer.ip(), operation, resource))
-        })
-    }
+pub(super) enum Asker {
+    /// Another node, which may do everything.
+    Node,
+    /// A client. It has no user if it did not have to log in.
+    Client(Arc<Session>),
 }
 
 impl<B: Backend> Queue<B> {
+    /// Whether the user may do this now. Leaves no trace, so it suits lists that show only what the user may see.
+    pub(super) fn may(&self, asker: &Asker, operation: Operation, resource: &Resource<&str>) -> bool {
+        let Asker::Client(session) = asker else { return true };
+        let access = self.backend.access();
+        !access.is_on()
+            || session.user().is_some_and(|user| access.allows(user, session.peer.ip(), operation, resource))
+    }
+
     /// Checks a right.
     ///
     /// # Errors
@@ -60,10 +64,10 @@ impl<B: Backend> Queue<B> {
         operation: Operation,
         resource: Resource<&str>,
     ) -> Result<(), HttpError> {
-        if asker.may(operation, &resource) {
+        if self.may(asker, operation, &resource) {
             return Ok(());
         }
-        if let Some((session, _)) = &asker.0 {
+        if let Asker::Client(session) = asker {
             self.door.audit.denied(session.user(), session.peer, operation, &resource);
         }
         Err(HttpError::new(StatusCode::FORBIDDEN, "you lack the right to do this"))
@@ -74,9 +78,10 @@ impl<B: Backend> Queue<B> {
     /// # Errors
     /// As in [`Queue::check`].
     pub(super) fn check_producer(&self, asker: &Asker) -> Result<(), HttpError> {
-        let writes = asker.0.as_ref().is_some_and(|(session, access)| {
-            session.user().is_some_and(|user| access.allows_any(user, session.peer.ip(), Operation::Write))
-        });
+        let Asker::Client(session) = asker else { return Ok(()) };
+        let access = self.backend.access();
+        let writes =
+            session.user().is_some_and(|user| access.allows_any(user, session.peer.ip(), Operation::Write));
         if writes { Ok(()) } else { self.check(asker, Operation::IdempotentWrite, Resource::Cluster) }
     }
 
@@ -84,16 +89,19 @@ impl<B: Backend> Queue<B> {
         // Before that, this broker does not know whether clients must log in.
         self.ready().await?;
         let access = self.backend.access();
-        if !access.is_on() || peer.owner == Some(Owner::Node) {
-            return Ok(Asker(None));
+        if peer.owner == Some(Owner::Node) {
+            return Ok(Asker::Node);
+        }
+        let session = Session::new(from, from).with_certificate(peer.owner);
+        if !access.is_on() {
+            return Ok(Asker::Client(Arc::new(session)));
         }
         if !self.peers.are_encrypted() {
             let why = "clients must log in, which needs encryption: start the brokers with --certs, and without --plain-kafka";
             return Err(HttpError::new(StatusCode::FORBIDDEN, why));
         }
-        let session = Session::new(from, from).with_certificate(peer.owner);
         if session.user().is_some() {
-            return Ok(Asker(Some((Arc::new(session), access))));
+            return Ok(Asker::Client(Arc::new(session)));
         }
         let (begun, Logins { passwords, tokens }) = (Instant::now(), &self.door.logins);
         let value = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
@@ -121,7 +129,7 @@ impl<B: Backend> Queue<B> {
             HttpError::new(status, why)
         })?;
         session.log_in(user);
-        Ok(Asker(Some((Arc::new(session), access))))
+        Ok(Asker::Client(Arc::new(session)))
     }
 }
 

@@ -128,6 +128,8 @@ pub(super) async fn messages<B: Backend>(
     queue.acknowledge(&name, consumer, &mut positions, acknowledged).await?;
     positions.retain(|number, _| partition.is_none_or(|partition| partition == *number));
     let (messages, turn) = queue.read(&name, positions, most, deadline).await?;
+    // The rules may have changed during the wait.
+    queue.check_reader(&asker, &name, consumer)?;
     let ack = ack(&messages);
     let text = serde_json::to_string(&Answer { messages, ack });
     let text = text.map_err(|why| HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, why))?;

@@ -80,9 +80,11 @@ pub(super) async fn list<B: Backend>(
     }
     let has_listed = |coordinator: &Option<NodeId>| coordinator.is_some_and(|id| whole.contains(&id));
     let complete = coordinators.iter().all(has_listed) && coordinators == queue.coordinators();
-    groups.retain(|group| asker.may(Operation::Describe, &Resource::Group(&group.group)));
+    groups.retain(|group| queue.may(&asker, Operation::Describe, &Resource::Group(&group.group)));
     for group in &mut groups {
-        group.committed.retain(|(topic, _), _| asker.may(Operation::Describe, &Resource::Topic(topic)));
+        group
+            .committed
+            .retain(|(topic, _), _| queue.may(&asker, Operation::Describe, &Resource::Topic(topic)));
     }
     groups.sort_by(|one, other| one.group.cmp(&other.group));
     queue.measure(&mut groups).await;

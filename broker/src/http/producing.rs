@@ -75,8 +75,8 @@ pub(super) async fn produce<B: Backend>(
     };
     let value = value.map_err(|why| HttpError::new(why.status(), why.body_text()))?;
     queue.check(&asker, Operation::Write, Resource::Topic(&name))?;
-    let may_create = asker.may(Operation::Create, &Resource::Cluster)
-        || asker.may(Operation::Create, &Resource::Topic(&name));
+    let may_create = queue.may(&asker, Operation::Create, &Resource::Cluster)
+        || queue.may(&asker, Operation::Create, &Resource::Topic(&name));
     let topic = if may_create { queue.topic_for_messages(&name).await? } else { queue.topic(&name).await? };
     let count = topic.partitions.len().max(1);
     let led: Vec<usize> = (0..count)

@@ -1,6 +1,7 @@
 //! Tests the HTTP pages over TCP, with a broker in memory behind them and behind its Kafka port.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,6 +62,14 @@ impl Server {
         Self::start(FakeBroker::with_lines(Commits::AtOnce)).await
     }
 
+    /// Its pages still reach the Kafka port when clients must log in. `dir` gets the certificates.
+    async fn with_certificates(dir: &Path) -> Self {
+        let authority = Authority::create(dir).expect("an authority");
+        authority.node(broker(1), &[], Duration::from_secs(3600)).expect("a certificate");
+        let certificates = Arc::new(Certificates::load(dir, broker(1)).expect("a certificate"));
+        Self::start_with(FakeBroker::with_lines(Commits::AtOnce), Some(certificates)).await
+    }
+
     /// Sends a request; returns the status and the JSON body.
     async fn send(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
         self.send_as("", method, path, body).await
@@ -99,6 +108,15 @@ impl Server {
     async fn register(&self, consumer: &str) {
         let body = json!({ "topic": "lines", "consumer": consumer }).to_string();
         assert_eq!(self.post("/consumers", &body).await.0, 201);
+    }
+
+    async fn require_logins(&self) {
+        let root = UserName::new("root").expect("a name");
+        for change in
+            [AccessChange::Superuser { user: root, is_superuser: true }, AccessChange::Required(true)]
+        {
+            self.broker.change_access(change, Duration::ZERO).await.expect("a good change");
+        }
     }
 
     /// Values and `ack` of the messages that a consumer gets.
@@ -301,26 +319,56 @@ async fn a_request_waits_until_the_broker_knows_whether_clients_must_log_in() {
     server.is_serving.send_replace(false);
     let deleting = server.send("DELETE", "/topics/lines", "");
     let closing = async {
-        let root = UserName::new("root").expect("a name");
-        for change in
-            [AccessChange::Superuser { user: root, is_superuser: true }, AccessChange::Required(true)]
-        {
-            server.broker.change_access(change, Duration::ZERO).await.expect("a good change");
-        }
+        server.require_logins().await;
         server.is_serving.send_replace(true);
     };
     let (answer, ()) = tokio::join!(deleting, closing);
     assert_eq!(answer.0, 403);
 }
 
+/// A stranger held back the body of a request, and wrote a record almost a minute after the cluster was closed.
+#[tokio::test]
+async fn a_body_that_arrives_after_the_cluster_is_closed_is_refused() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::with_certificates(dir.path()).await;
+    let mut stream = TcpStream::connect(server.http.address()).await.expect("connects");
+    let head = "POST /topics/lines/messages HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n";
+    stream.write_all(head.as_bytes()).await.expect("sent");
+    // The server asks for the body once it has let the request in.
+    let mut asked = [0; "HTTP/1.1 100 Continue\r\n\r\n".len()];
+    timeout(DEADLINE, stream.read_exact(&mut asked)).await.expect("in time").expect("an answer");
+    assert!(asked.starts_with(b"HTTP/1.1 100"));
+    server.require_logins().await;
+    stream.write_all(b"a").await.expect("sent");
+    let mut answer = String::new();
+    timeout(DEADLINE, stream.read_to_string(&mut answer)).await.expect("in time").expect("an answer");
+    assert!(answer.starts_with("HTTP/1.1 403"), "{answer}");
+}
+
+/// A stranger's request waited for messages, and got those that were written after the cluster was closed.
+#[tokio::test]
+async fn a_consumer_that_waits_while_the_cluster_is_closed_gets_no_answer() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::with_certificates(dir.path()).await;
+    server.register("reader").await;
+    server.post("/topics/lines/messages?partition=1", "a").await;
+    let waiting = server.get("/topics/lines/messages?consumer=reader&ack=1:1&wait_ms=15000");
+    let closing = async {
+        // Its `ack` counts once it has passed the first check.
+        while server.get("/topics/lines/size?consumer=reader").await.1 != json!({ "size": 0 }) {}
+        server.require_logins().await;
+        server.broker.lines(0).append(sample::batch(&Sample::default()), 3);
+        server.broker.lines(0).commit();
+    };
+    let (answer, ()) = tokio::join!(waiting, closing);
+    assert_eq!(answer.0, 403, "{}", answer.1);
+}
+
 /// The queue asks the brokers as a node, which may do everything. So each page must check what its user may do.
 #[tokio::test]
 async fn once_clients_must_log_in_a_user_does_only_what_it_may() {
     let dir = tempfile::tempdir().expect("a directory");
-    let authority = Authority::create(dir.path()).expect("an authority");
-    authority.node(broker(1), &[], Duration::from_secs(3600)).expect("a certificate");
-    let certificates = Arc::new(Certificates::load(dir.path(), broker(1)).expect("a certificate"));
-    let server = Server::start_with(FakeBroker::with_lines(Commits::AtOnce), Some(certificates)).await;
+    let server = Server::with_certificates(dir.path()).await;
     assert_eq!(server.post("/topics/lines/messages", "before").await.0, 201);
     server.register("of-bob").await;
 

@@ -69,7 +69,7 @@ pub(super) async fn list<B: Backend>(
     queue.ready().await?;
     let topics = queue.backend.topics();
     let is_shown = |topic: &&Arc<TopicInfo>| {
-        !topic.is_internal() && asker.may(Operation::Describe, &Resource::Topic(&topic.name))
+        !topic.is_internal() && queue.may(&asker, Operation::Describe, &Resource::Topic(&topic.name))
     };
     let topics = topics.values().filter(is_shown).map(|topic| Topic::of(topic)).collect();
     Ok(json(StatusCode::OK, &Topics { topics }))
@@ -83,7 +83,7 @@ pub(super) async fn create<B: Backend>(
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
     let Wanted { name, partitions, replicas } = body(sent, r#"{"name": "lines", "partitions": 6}"#)?;
-    if !asker.may(Operation::Create, &Resource::Cluster) {
+    if !queue.may(&asker, Operation::Create, &Resource::Cluster) {
         queue.check(&asker, Operation::Create, Resource::Topic(&name))?;
     }
     queue.ready().await?;
