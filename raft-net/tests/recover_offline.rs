@@ -7,7 +7,7 @@ use raft_core::{Configuration, DiskId, GroupId, LogId, LogIndex, NodeId, Replica
 use raft_net::Recovery;
 use raft_net::sans_io::{CatchUpError, RecoverError, recover};
 use raft_wal::memory_disk::{MemoryDisk, RandomSource, Survival};
-use raft_wal::{ClusterId, Entry, EntryKind, Fs, GroupState, Options, StateId, Wal};
+use raft_wal::{ClusterId, CrcState, Entry, EntryKind, Fs, GroupState, Options, StateId, Wal};
 
 const ROOT: GroupId = GroupId::ROOT;
 const MANAGER: &str = "/manager";
@@ -197,7 +197,7 @@ fn a_damaged_copy_of_the_metadata_is_refused() {
     let fs = MemoryDisk::new();
     write_log(&fs, (MANAGER, 1), &[1], None);
     write_log(&fs, (BROKER, 9), &[1, 1, 1, 1, 1], None);
-    fs.tamper(&settled_segment(&fs), |bytes| {
+    fs.tamper(&settled_segment(&fs, (BROKER, 9)), |bytes| {
         let at = bytes.windows(3).position(|window| window == b"3@1").unwrap();
         bytes[at - 30..at].fill(0); // With its header.
     });
@@ -211,7 +211,7 @@ fn a_copy_of_the_metadata_that_has_lost_its_end_is_refused() {
         let fs = MemoryDisk::new();
         write_log(&fs, (MANAGER, 1), &[1], None);
         write_log(&fs, (BROKER, 9), &[1, 1, 1, 1, 1], None);
-        fs.tamper(&settled_segment(&fs), |bytes| bytes.truncate(bytes.len() - 70));
+        fs.tamper(&settled_segment(&fs, (BROKER, 9)), |bytes| bytes.truncate(bytes.len() - 70));
         if was_opened_since {
             drop(open(&fs, BROKER, 9));
         }
@@ -223,10 +223,71 @@ fn a_copy_of_the_metadata_that_has_lost_its_end_is_refused() {
     }
 }
 
-/// The segment of the broker, once it has all bytes.
-fn settled_segment(fs: &MemoryDisk) -> PathBuf {
-    drop(open(fs, BROKER, 9));
-    fs.files(Path::new(BROKER)).into_iter().find(|path| path.extension().is_some_and(|e| e == "seg")).unwrap()
+/// A manager with seven entries, of which the third is damaged.
+fn manager_with_a_hole(start: Option<u64>) -> MemoryDisk {
+    let fs = MemoryDisk::new();
+    write_log(&fs, (MANAGER, 1), &[1; 7], start);
+    fs.tamper(&settled_segment(&fs, (MANAGER, 1)), |bytes| {
+        let at = bytes.windows(3).position(|window| window == b"3@1").unwrap();
+        bytes[at] ^= 1;
+    });
+    fs
+}
+
+/// Checks that the manager can read all entries after the start of its log.
+fn assert_readable(fs: &MemoryDisk) {
+    let (start, last) = recovered(fs);
+    let log = raft_wal::dump(fs, Path::new(MANAGER), ROOT).unwrap().map(Result::unwrap);
+    let commands = log.filter(|entry| entry.kind == EntryKind::Command && entry.crc == CrcState::Ok);
+    let found: Vec<u64> = commands.map(|entry| entry.index.as_u64()).collect();
+    assert_eq!(found, Vec::from_iter(start.index.as_u64() + 1..=last.index.as_u64()));
+}
+
+/// The command said "This disk is at least as far". The manager then stopped at the damage, and a second recovery was refused.
+#[test]
+fn the_broker_fills_a_hole_in_the_log_of_the_manager() {
+    for (own_start, terms, start, expected) in [
+        (None, &[1; 7][..], None, (entry(0, 0), entry(1, 7))),
+        (None, &[1; 4], None, (entry(0, 0), entry(1, 7))),
+        (None, &[1; 5], Some(4), (entry(1, 4), entry(1, 7))),
+        (None, &[1, 1, 1, 1, 2], None, (entry(0, 0), entry(2, 5))),
+        (Some(2), &[1; 9], None, (entry(1, 2), entry(1, 9))),
+        // The broker lacks that entry.
+        (None, &[1], None, (entry(0, 0), entry(1, 2))),
+        // The snapshot includes it.
+        (Some(3), &[1], None, (entry(1, 3), entry(1, 7))),
+    ] {
+        let fs = manager_with_a_hole(own_start);
+        write_log(&fs, (BROKER, 9), terms, start);
+        assert_eq!(run(&fs).unwrap(), [ROOT]);
+        assert_eq!(recovered(&fs), expected, "{terms:?}");
+        assert_readable(&fs);
+    }
+}
+
+#[test]
+fn a_crash_while_a_hole_is_filled_loses_no_later_entry() {
+    let disk = manager_with_a_hole(None);
+    write_log(&disk, (BROKER, 9), &[1; 4], None);
+    for requests in 0.. {
+        let fs = disk.fork();
+        fs.set_fuse(Some(requests));
+        let has_ended = run(&fs).is_ok();
+        fs.set_fuse(None);
+        fs.cut_power(Survival::Subset, &mut Rng(requests));
+        run(&fs).unwrap();
+        assert_eq!(recovered(&fs).1, entry(1, 7), "after {requests} requests");
+        assert_readable(&fs);
+        if has_ended {
+            break;
+        }
+    }
+}
+
+/// The segment of a node, once it has all bytes.
+fn settled_segment(fs: &MemoryDisk, (dir, disk): (&str, u128)) -> PathBuf {
+    drop(open(fs, dir, disk));
+    fs.files(Path::new(dir)).into_iter().find(|path| path.extension().is_some_and(|e| e == "seg")).unwrap()
 }
 
 struct Rng(u64);

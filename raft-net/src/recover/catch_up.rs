@@ -1,13 +1,14 @@
 //! Fills in what this disk lacks of the root group, from the disk of a node that only follows it.
 //!
 //! A broker has a copy of the managers' log and never votes there. So all entries of its copy are committed, and they may
-//! replace those that this disk has in their place. That includes the entries since an earlier recovery that left them out.
+//! replace those that this disk has in their place. That includes the entries since an earlier recovery that left them out,
+//! and those that are damaged here.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use raft_core::{GroupId, LogId, Membership, TermRuns};
+use raft_core::{GroupId, LogId, LogIndex, Membership, TermRuns};
 use raft_wal::{
     Batch, CrcState, Entry, Fs, GroupState, Identity, IdentityError, InspectError, StateError, StoredState,
     Wal, dump, dump_states,
@@ -15,6 +16,7 @@ use raft_wal::{
 
 use super::Recovery;
 use super::copy::{latest_membership, member_on};
+use super::hole::Hole;
 
 /// Why the other copy cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -78,9 +80,13 @@ pub(super) struct OtherCopy {
     pub(super) last: LogId,
     /// Whether the log on this disk ends later, and yet lacks entries of this copy. Only a recovery leads to that.
     pub(super) was_left_out: bool,
-    /// The last entry that both logs have, and the follower's entries after it.
+    /// The first entry that is damaged on this disk, and that no snapshot includes.
+    pub(super) damaged: Option<LogIndex>,
+    /// The last entry that this disk keeps, and the entries that it gets after that one.
     common: Option<LogId>,
     entries: Vec<Entry>,
+    /// Where the log ends with them.
+    end: LogId,
     _lock: Box<dyn Send + Sync>,
 }
 
@@ -104,9 +110,11 @@ pub(super) fn read_other(
         Err(why) if why.kind() == io::ErrorKind::WouldBlock => return Err(CatchUpError::Running(dir)),
         Err(why) => return Err(CatchUpError::Lock { dir, why }),
     };
+    let hole = Hole::find(&**fs, wal.dir(), root)?;
+    let is_kept = |id: LogId| own.contains(id) && hole.as_ref().is_none_or(|hole| id <= hole.before);
     let log = dump(&**fs, other, GroupId::ROOT)?;
     let (start, mut last, durable) = (log.start(), log.start(), log.durable());
-    let mut common = Some(start).filter(|start| own.contains(*start));
+    let mut common = Some(start).filter(|start| is_kept(*start));
     let mut entries: Vec<Entry> = Vec::new();
     for entry in log {
         let entry = entry?;
@@ -115,7 +123,7 @@ pub(super) fn read_other(
             return Err(CatchUpError::Damaged(LogId::new(entry.term, last.index.next())));
         }
         last = id;
-        if own.contains(id) {
+        if is_kept(id) {
             common = Some(id);
             entries.clear();
         } else {
@@ -136,7 +144,19 @@ pub(super) fn read_other(
     if was_left_out && !can_go_back {
         return Err(CatchUpError::TooLate(dir));
     }
-    Ok(OtherCopy { dir, last, was_left_out, common, entries, _lock: lock })
+    let (damaged, mut end) = (hole.as_ref().map(|hole| hole.before.index.next()), last);
+    match hole.filter(|_| !was_left_out) {
+        // That copy cannot fill the hole, so this log ends there.
+        Some(hole) if last <= hole.before => {
+            (common, entries, end) = (Some(hole.before), Vec::new(), hole.before)
+        }
+        Some(hole) if own.contains(last) => {
+            entries.extend(hole.entries_after(last));
+            end = entries.last().map_or(last, |entry| entry.id);
+        }
+        _ => {}
+    }
+    Ok(OtherCopy { dir, last, was_left_out, damaged, common, entries, end, _lock: lock })
 }
 
 /// Adds the entries to `batch` that the other copy has and this log, with the terms `own`, lacks. Returns the last entry
@@ -148,8 +168,8 @@ pub(super) fn catch_up(
     own: &TermRuns,
     other: OtherCopy,
 ) -> Result<(LogId, Option<Membership>), CatchUpError> {
-    let OtherCopy { dir, last, was_left_out, common, mut entries, _lock } = other;
-    if last <= own.last_id() && !was_left_out {
+    let OtherCopy { dir, last, was_left_out, damaged, common, mut entries, end, _lock } = other;
+    if last <= own.last_id() && !was_left_out && damaged.is_none() {
         return Ok((own.last_id(), None)); // As in an election, the later log has all committed entries (Raft §5.4.1).
     }
     let mut membership = None;
@@ -165,7 +185,7 @@ pub(super) fn catch_up(
     }
     membership = entries.iter().rev().find_map(Entry::membership).or(membership);
     entries.into_iter().for_each(|entry| batch.append(GroupId::ROOT, entry));
-    Ok((last, membership))
+    Ok((end, membership))
 }
 
 /// Lets the log start after a state that it lacks. Returns the membership there.

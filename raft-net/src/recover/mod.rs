@@ -11,6 +11,7 @@
 
 mod catch_up;
 mod copy;
+mod hole;
 mod print;
 
 use std::collections::BTreeSet;
@@ -20,8 +21,8 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use raft_core::{
-    Configuration, ConfigurationError, DiskId, GroupId, HardState, LogId, Membership, NodeId, ReplicaId,
-    Term, TermRuns,
+    Configuration, ConfigurationError, DiskId, GroupId, HardState, LogId, LogIndex, Membership, NodeId,
+    ReplicaId, Term, TermRuns,
 };
 use raft_wal::{
     DiskRequest, Entry, Fs, GroupState, Identity, OpenError, Options, StateError, StoredState, SubmitError,
@@ -74,6 +75,8 @@ pub struct Recovered {
     pub follower_last: Option<LogId>,
     /// Whether an earlier recovery has left out entries of that copy. They replace what this disk has got since.
     pub goes_back: bool,
+    /// The first entry of the root group that is damaged on this disk. That copy replaces it, or else the log ends before it.
+    pub damaged_entry: Option<LogIndex>,
 }
 
 /// Why nothing was recovered.
@@ -203,7 +206,13 @@ fn choose(
     let groups: Vec<GroupId> = copies.iter().filter(is_chosen).map(|copy| copy.group).collect();
     match named.iter().find(|group| !groups.contains(group)) {
         Some(group) => Err(RecoverError::NotNeeded(*group)),
-        None => Ok(Recovered { copies, groups, follower_last: other.map(|other| other.last), goes_back }),
+        None => Ok(Recovered {
+            copies,
+            groups,
+            follower_last: other.map(|other| other.last),
+            goes_back,
+            damaged_entry: other.and_then(|other| other.damaged),
+        }),
     }
 }
 

@@ -39,12 +39,17 @@ struct Page<'a> {
 impl Page<'_> {
     /// Says what the copy of the follower adds.
     fn taken_over(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Recovered { copies, groups, follower_last, goes_back } = self.recovered;
+        let Recovered { copies, groups, follower_last, goes_back, damaged_entry } = self.recovered;
         let own = copies.iter().find(|copy| copy.group == GroupId::ROOT && groups.contains(&copy.group));
         let (Some(own), Some(last), Some(dir)) = (own, follower_last, &self.recovery.follower) else {
             return Ok(());
         };
-        let result = match (*last > own.last, self.recovery.yes) {
+        let is_further = damaged_entry.map_or(*last > own.last, |damaged| last.index >= damaged);
+        if let Some(damaged) = damaged_entry {
+            let result = if is_further { "" } else { " The broker lacks it, so the log ends before it." };
+            writeln!(f, "\nEntry {damaged} is damaged on this disk.{result}")?;
+        }
+        let result = match (is_further, self.recovery.yes) {
             (_, true) if *goes_back => {
                 "An earlier recovery left that out. This disk has taken it over, and given up all changes since then"
             }

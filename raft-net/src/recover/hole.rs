@@ -1,0 +1,47 @@
+//! Finds damage in the middle of the root group's log. To open a log reads only its end.
+
+use std::io;
+use std::path::Path;
+
+use raft_core::{GroupId, LogId};
+use raft_wal::{CrcState, Entry, Fs, GroupState, InspectError, dump};
+
+/// Damaged entries after the newest snapshot. The only replica of a group would stop there.
+pub(super) struct Hole {
+    /// The last entry before the first damaged one.
+    pub(super) before: LogId,
+    /// The intact entries after that. More than one stretch may be missing between them.
+    later: Vec<Entry>,
+}
+
+impl Hole {
+    /// Reads the log of `root` in `dir`.
+    pub(super) fn find(fs: &dyn Fs, dir: &Path, root: &GroupState) -> Result<Option<Self>, InspectError> {
+        let before = root.states.last().map_or(root.runs.before(), |state| state.last);
+        let mut hole = Self { before, later: Vec::new() };
+        for entry in dump(fs, dir, GroupId::ROOT)? {
+            let entry = match entry {
+                Err(InspectError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => break,
+                entry => entry?,
+            };
+            let id = LogId::new(entry.term, entry.index);
+            if entry.crc == CrcState::Bad || id <= hole.before || !root.runs.contains(id) {
+                continue;
+            }
+            if id.index == hole.before.index.next() {
+                hole.before = id;
+            } else {
+                hole.later.push(Entry { id, kind: entry.kind, payload: entry.payload.into() });
+            }
+        }
+        Ok((hole.before < root.runs.last_id()).then_some(hole))
+    }
+
+    /// The intact entries that follow `last` without a gap.
+    pub(super) fn entries_after(self, last: LogId) -> impl Iterator<Item = Entry> {
+        let later = self.later.into_iter().filter(move |entry| entry.id > last);
+        later
+            .zip(1..)
+            .map_while(move |(entry, nth)| (entry.id.index == last.index.plus(nth)).then_some(entry))
+    }
+}
