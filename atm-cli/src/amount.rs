@@ -140,11 +140,13 @@ impl<'de> Deserialize<'de> for Cents {
     }
 }
 
-/// `None` if a comma is in the wrong place: `1,25` could mean 1.25.
+/// `None` if a comma is in the wrong place: `1,25` could mean 1.25, and `0,500` could mean 0.50.
 fn without_commas(whole: &str) -> Option<String> {
     let mut groups = whole.split(',');
     let first = groups.next().filter(|first| is_digits(first))?;
-    let is_valid = first.len() <= 3 && groups.clone().all(|group| group.len() == 3 && is_digits(group));
+    let is_valid = first.len() <= 3
+        && !first.starts_with('0')
+        && groups.clone().all(|group| group.len() == 3 && is_digits(group));
     (is_valid || first == whole).then(|| groups.fold(first.to_owned(), |whole, group| whole + group))
 }
 
@@ -182,8 +184,8 @@ mod tests {
         assert!(matches!(read("184467440737095517"), Err(AmountError::TooLarge { .. })));
         assert!(matches!(read("99999999999999999999999"), Err(AmountError::TooLarge { .. })));
         for word in [
-            "", ".", "5.", ".5", "1,25", "1234,567", "1,000,00", ",100", "1,", "1.2.3", "1e3", "0x10", "NaN",
-            "٣", " 5", "1.-2",
+            "", ".", "5.", ".5", "1,25", "1234,567", "1,000,00", "0,500", ",100", "1,", "1.2.3", "1e3",
+            "0x10", "NaN", "٣", " 5", "1.-2",
         ] {
             assert!(matches!(read(word), Err(AmountError::NotANumber { .. })), "{word:?}");
         }

@@ -274,7 +274,7 @@ impl fmt::Display for Failure {
     }
 }
 
-fn is_number(word: &str) -> bool {
+pub(crate) fn is_number(word: &str) -> bool {
     word.bytes().all(|b| b.is_ascii_digit())
 }
 

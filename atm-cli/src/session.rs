@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 
 use crate::account::AccountName;
 use crate::bank::{self, Applied, Bank, Order};
-use crate::command::Command;
+use crate::command::{Command, DEFAULT_HISTORY, is_number};
 use crate::members::members;
 use crate::operation::{Operation, OperationId, Ticket};
 use crate::reply::{Balance, RefusedBy, Reply, Report};
@@ -330,8 +330,10 @@ fn refused_by_group(refusal: &Refusal) -> Reply {
 
 fn unknown_operation(sentence: String, ticket: Ticket, operation: &Operation) -> Reply {
     let account = operation.account();
+    // A number alone would be read as the count.
+    let count = if is_number(account.as_str()) { format!(" {DEFAULT_HISTORY}") } else { String::new() };
     let hint = format!(
-        "\"retry {ticket}\" repeats it here, and it takes effect at most once; \"history {account}\" shows whether it did"
+        "\"retry {ticket}\" repeats it here, and it takes effect at most once; \"history {account}{count}\" shows whether it did"
     );
     Reply::Unknown { sentence, ticket: Some(ticket), hint }
 }
@@ -384,6 +386,14 @@ mod tests {
         let hint = reply.hint().unwrap_or_default();
         assert!(hint.contains("\"retry 3\"") && hint.contains("\"history alice\""), "{hint}");
         assert_eq!(reply.exit_code(), 3);
+    }
+
+    /// The hint was "history 123", which shows the last 123 operations of all accounts.
+    #[test]
+    fn the_hint_shows_the_history_of_an_account_whose_name_is_a_number() {
+        let deposit = Operation::Deposit { account: "123".parse().unwrap(), amount: Cents::new(1) };
+        let reply = unknown_operation(String::new(), Ticket::new(3), &deposit);
+        assert!(reply.hint().is_some_and(|hint| hint.contains("\"history 123 20\"")), "{reply:?}");
     }
 
     #[test]
