@@ -36,7 +36,8 @@ pub struct NodeConfig {
     ///
     /// Its ids never change, even when voters do. A node with an empty disk can join only through a founder that runs
     /// with its data. So give a machine that replaces a founder the id of that founder, and replace one at a time. If all
-    /// founders run with empty disks, they form a new cluster, even while other voters carry on the old one.
+    /// founders run with empty disks, they form a new cluster, even while other voters carry on the old one. With a
+    /// single founder, one lost disk is enough for that.
     pub founders: Founders,
     /// Whether this node is a founder or a learner.
     pub role: ClusterRole,
