@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use by_hand::{GROUP, Net};
-use raft_core::{NodeId, RoleKind, Term};
+use raft_core::{AppendOutcome, AppendReply, Message, NodeId, RoleKind, Term};
 use raft_net::NodeStatus;
 use raft_net::sans_io::{Frame, FrameBody, Output};
 
@@ -54,6 +54,33 @@ fn all_nodes_know_that_a_leader_has_lost_its_majority() {
     net.run(Duration::from_secs(3));
     let next = seen.leader(&mut net, 1);
     assert!(next.is_some() && next == seen.leader(&mut net, 2) && next == seen.leader(&mut net, 3));
+}
+
+/// Both followers returned with damaged logs and a later term. That deposed the leader, and no replica could win an election.
+/// The managers went on to show the old leader, and called the cluster healthy.
+#[test]
+fn all_nodes_know_that_a_deposed_leader_has_no_successor() {
+    let (mut net, mut seen) = (Net::new(), Seen::default());
+    let (leader, from, now) = (net.leader(), NodeId::new(net.follower()), net.now);
+    net.loses = |frame| matches!(frame.content, FrameBody::Raft { .. });
+    let message = Message::AppendReply(AppendReply {
+        term: Term::new(9),
+        round: 0,
+        outcome: AppendOutcome::Installing,
+    });
+    let content = FrameBody::Raft { message, entries: Vec::new() };
+    net.node(leader).receive(now, Frame { group: GROUP, from, to: NodeId::new(leader), content });
+    net.settle();
+    assert_ne!(net.node(leader).core(GROUP).unwrap().soft_state().role, RoleKind::Leader);
+    assert_eq!(
+        seen.leader(&mut net, from.as_u64()),
+        Some(leader),
+        "an ordinary change of leader shows no gap"
+    );
+    net.run(Duration::from_secs(3));
+    for id in 1..=3 {
+        assert_eq!(seen.leader(&mut net, id), None, "as node {id} knows it");
+    }
 }
 
 /// Two of three brokers returned with empty disks. The managers showed them as the leaders of what they had led before, and

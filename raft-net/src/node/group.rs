@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::{
     Effect, Fault, GroupId, LogChange, LogId, LogIndex, NodeId, Persist, Raft, ReadId, RoleKind, SoftState,
-    TermRuns, Time,
+    Term, TermRuns, Time,
 };
 use raft_wal::{Entry, EntryKind, Payload, ReadError, Wal};
 
@@ -265,8 +265,13 @@ impl Group {
             host.heard_behind(self.id, term, host.id, self.behind.clone());
             host.leads(self.id);
         } else {
-            if host.led.remove(&self.id) && host.leaders.get(&self.id) == Some(&(term, host.id)) {
-                // It has lost its majority, so no other leader announces itself.
+            host.led.remove(&self.id);
+            // A later term mostly brings a new leader at once. If not, this replica begins to campaign.
+            let is_campaigning = matches!(role, RoleKind::PreCandidate | RoleKind::Candidate);
+            let has_no_successor =
+                |(led, node): &(Term, NodeId)| *node == host.id && (*led == term || is_campaigning);
+            if host.leaders.get(&self.id).is_some_and(has_no_successor) {
+                // No other leader announces itself.
                 host.leader_withdrew(self.id, term, host.id);
                 host.announce(self.id);
             }
