@@ -76,6 +76,11 @@ impl StoredCopy {
         }
     }
 
+    /// Whether the log may have lost the entry that made this disk a member.
+    pub(super) fn is_unusable(&self) -> bool {
+        self.is_damaged && self.need == Need::NotAMember
+    }
+
     /// Whether the group has lost its majority, and this copy could go on.
     pub fn can_go_on(&self) -> bool {
         matches!(self.need, Need::ThisCopy | Need::OneCopy(_))

@@ -99,7 +99,7 @@ pub enum RecoverError {
     #[error("this is the disk of node {0}, so it is not lost: name the others")]
     NotLost(NodeId),
     /// The group was named, and does not need this copy.
-    #[error("group {0} has a majority without the lost nodes, or has no copy here: nothing was changed")]
+    #[error("group {0} has a majority without the lost nodes, or no usable copy here: nothing was changed")]
     NotNeeded(GroupId),
     /// The log did not take an entry.
     #[error("cannot write to the log: {0}")]

@@ -37,6 +37,17 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
+    /// Names the copies that the table leaves out although their groups may need them.
+    fn unusable(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.recovered.copies.iter().filter(|copy| copy.is_unusable()).try_for_each(|StoredCopy { group, note, .. }| {
+            writeln!(
+                f,
+                "Group {group} ({note}) cannot go on with this copy: it has lost its end, and the rest does not name this \
+                 disk as a member. Use another copy, or a backup.\n"
+            )
+        })
+    }
+
     /// Says what the copy of the follower adds.
     fn taken_over(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Recovered { copies, groups, follower_last, goes_back, damaged_entry } = self.recovered;
@@ -75,10 +86,12 @@ impl Display for Page<'_> {
         let Self { recovered: Recovered { copies, groups, .. }, recovery, then } = self;
         let lost = list(recovery.lost.iter().copied());
         let stopped: Vec<&StoredCopy> = copies.iter().filter(|copy| copy.can_go_on()).collect();
+        self.unusable(f)?;
         if stopped.is_empty() {
+            let other = if copies.iter().any(StoredCopy::is_unusable) { " other" } else { "" };
             return writeln!(
                 f,
-                "No group on this disk has lost its majority with the disks of {lost}. Nothing was changed."
+                "No{other} group on this disk has lost its majority with the disks of {lost}. Nothing was changed."
             );
         }
         table(f, &stopped)?;
@@ -168,4 +181,32 @@ fn table(f: &mut fmt::Formatter<'_>, copies: &[&StoredCopy]) -> fmt::Result {
         writeln!(f, "{}", line.trim_end())?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::LogId;
+
+    use super::*;
+
+    /// The log had lost the entry that made its disk a member. The command said that no group had lost its majority.
+    #[test]
+    fn a_damaged_copy_that_does_not_name_its_disk_is_reported() {
+        let page = |is_damaged| {
+            let (group, note, need) = (GroupId::new(1, 1), "lines 0".to_owned(), Need::NotAMember);
+            let copies =
+                vec![StoredCopy { group, note, members: Vec::new(), last: LogId::ZERO, is_damaged, need }];
+            let recovered = Recovered {
+                copies,
+                groups: Vec::new(),
+                follower_last: None,
+                goes_back: false,
+                damaged_entry: None,
+            };
+            Page { recovered: &recovered, recovery: &Recovery::default(), then: "" }.to_string()
+        };
+        assert!(page(true).starts_with("Group 1.1 (lines 0) cannot go on"), "{}", page(true));
+        assert!(page(true).contains("No other group on this disk"));
+        assert!(page(false).starts_with("No group on this disk"));
+    }
 }
