@@ -419,6 +419,28 @@ fn a_whole_log_needs_no_intact_snapshot() {
     assert_eq!(net.read(1), "one ");
 }
 
+/// The leader had kept its log for a follower. After its restart, it dropped that log before the older of two damaged
+/// snapshots, while its machine still needed all entries. The node panicked.
+#[test]
+fn the_log_is_not_dropped_for_a_damaged_snapshot() {
+    let mut net = Net::new();
+    let leader = net.leader();
+    net.loses = |frame| matches!(frame.content, FrameBody::Raft { .. }) && frame.to == NodeId::new(2);
+    for word in ["one ", "two "] {
+        done(&mut net, leader, word);
+        assert_eq!(net.snapshot(leader), 0);
+    }
+    net.kill_twice(leader);
+    net.loses = |_| false;
+    for file in state_files(&net, leader) {
+        fs::write(file, "garbage").unwrap();
+    }
+    start_again(&mut net, leader);
+    net.run(Duration::from_secs(3));
+    assert_eq!(net.read(leader), "one two ");
+    assert_eq!(net.log_start(leader), 0);
+}
+
 /// Other groups kept the queue to the follower more than half full, and the leader dropped each part of the snapshot. The
 /// simulator found it.
 #[test]

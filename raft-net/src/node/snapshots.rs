@@ -309,12 +309,14 @@ impl Group {
         }
     }
 
-    /// Drops the log before the second newest state, or less if a follower or a reader still needs some of it.
+    /// Drops the log before the second newest intact state, or less if a follower or a reader still needs some of it.
     fn drop_log(&mut self, host: &mut Host, now: Time, wal: &Wal) {
         if !self.applier.is_ready() {
             return; // Only the machine knows what readers need.
         }
         let mut states = wal.states(self.id).unwrap_or_default();
+        // The machine may have begun before a damaged state, and still need the entries that it includes.
+        states.retain(|state| !self.snapshots.damaged.contains(state));
         states.pop();
         let unneeded = self.applier.unneeded();
         self.snapshots.unneeded = unneeded;
