@@ -125,6 +125,8 @@ pub trait LogMachine: Send + 'static {
     /// The first entry that readers of the log still need, although a snapshot includes it. The node keeps the log from
     /// there on, and the snapshots behind that entry, because the log can only start after one of them.
     ///
+    /// A replica that catches up, or whose disk was damaged, may lack some of these entries. So readers must expect that.
+    ///
     /// `None`, the default: readers need only the state. The result must never fall.
     fn needs_from(&self) -> Option<LogIndex> {
         None

@@ -72,7 +72,8 @@ impl NodeHandle {
     /// First it cancels an unfinished [`add_voter`](Self::add_voter) of that node, even if the rest is refused.
     ///
     /// The removed node keeps its log until [`remove_group`](Self::remove_group). It refuses commands and reads of the
-    /// group ([`Refusal::Removed`]), unless that is the root group, which it follows as long as it runs.
+    /// group ([`Refusal::Removed`]), unless that is the root group, which it follows as long as it runs. After a restart,
+    /// it may refuse them for want of a majority instead.
     ///
     /// # Errors
     /// As in [`add_voter`](Self::add_voter).
