@@ -252,8 +252,6 @@ fn the_broker_fills_a_hole_in_the_log_of_the_manager() {
         (None, &[1; 5], Some(4), (entry(1, 4), entry(1, 7))),
         (None, &[1, 1, 1, 1, 2], None, (entry(0, 0), entry(2, 5))),
         (Some(2), &[1; 9], None, (entry(1, 2), entry(1, 9))),
-        // The broker lacks that entry.
-        (None, &[1], None, (entry(0, 0), entry(1, 2))),
         // The snapshot includes it.
         (Some(3), &[1], None, (entry(1, 3), entry(1, 7))),
     ] {
@@ -262,6 +260,29 @@ fn the_broker_fills_a_hole_in_the_log_of_the_manager() {
         assert_eq!(run(&fs).unwrap(), [ROOT]);
         assert_eq!(recovered(&fs), expected, "{terms:?}");
         assert_readable(&fs);
+    }
+}
+
+#[test]
+fn a_hole_that_the_broker_cannot_fill_costs_no_later_entry() {
+    let fs = manager_with_a_hole(None);
+    fs.tamper(&settled_segment(&fs, (MANAGER, 1)), |bytes| {
+        let at = bytes.windows(3).position(|window| window == b"5@1").unwrap();
+        bytes[at] ^= 1;
+    });
+    for (entries, lacking) in [(1, 3), (3, 5)] {
+        let fs = fs.fork();
+        write_log(&fs, (BROKER, 9), &[1; 3][..entries], None);
+        let refused = run(&fs);
+        let Err(RecoverError::Follower(CatchUpError::Hole { index, .. })) = refused else {
+            panic!("{refused:?}")
+        };
+        assert_eq!(index.as_u64(), lacking);
+
+        let (lost, follower) = ([2, 3].map(NodeId::new).into(), Some(BROKER.into()));
+        let keeping = Recovery { lost, follower, keeps_disks: true, yes: true, ..Recovery::default() };
+        recover(&(Arc::new(fs.clone()) as Arc<dyn Fs>), Path::new(MANAGER), &keeping).unwrap();
+        assert_eq!(recovered(&fs).1, entry(1, 7), "the other managers can mend it");
     }
 }
 

@@ -45,6 +45,17 @@ pub enum CatchUpError {
     /// An entry is damaged.
     #[error("entry {0} of the other copy is damaged: use another broker")]
     Damaged(LogId),
+    /// An entry is damaged on this disk, and that log ends before it.
+    #[error(
+        "entry {index} is damaged on this disk, and {} lacks it: use a newer broker, or recover a backup of a manager",
+        .dir.display()
+    )]
+    Hole {
+        /// The directory.
+        dir: PathBuf,
+        /// The entry.
+        index: LogIndex,
+    },
     /// That log has lost its end, or is in doubt. So it may lack changes that its owner has acted on.
     #[error("{} may have lost metadata after entry {last}: use another broker", .dir.display())]
     EndsEarly {
@@ -96,6 +107,7 @@ pub(super) fn read_other(
     wal: &Wal,
     root: &GroupState,
     other: &Path,
+    recovery: &Recovery,
 ) -> Result<OtherCopy, CatchUpError> {
     let (own, members) = (&root.runs, latest_membership(root));
     // A member can have entries that are not committed.
@@ -110,7 +122,8 @@ pub(super) fn read_other(
         Err(why) if why.kind() == io::ErrorKind::WouldBlock => return Err(CatchUpError::Running(dir)),
         Err(why) => return Err(CatchUpError::Lock { dir, why }),
     };
-    let hole = Hole::find(&**fs, wal.dir(), root)?;
+    // Replicas that keep their disks mend a hole later.
+    let hole = if recovery.keeps_disks { None } else { Hole::find(&**fs, wal.dir(), root)? };
     let is_kept = |id: LogId| own.contains(id) && hole.as_ref().is_none_or(|hole| id <= hole.before);
     let log = dump(&**fs, other, GroupId::ROOT)?;
     let (start, mut last, durable) = (log.start(), log.start(), log.durable());
@@ -145,16 +158,14 @@ pub(super) fn read_other(
         return Err(CatchUpError::TooLate(dir));
     }
     let (damaged, mut end) = (hole.as_ref().map(|hole| hole.before.index.next()), last);
-    match hole.filter(|_| !was_left_out) {
-        // That copy cannot fill the hole, so this log ends there.
-        Some(hole) if last <= hole.before => {
-            (common, entries, end) = (Some(hole.before), Vec::new(), hole.before)
+    if let Some(hole) = hole.filter(|hole| !was_left_out && (last <= hole.before || own.contains(last))) {
+        let filled = last.max(hole.before);
+        entries.extend(hole.entries_after(filled));
+        end = entries.last().map_or(filled, |entry| entry.id);
+        // To cut the log there would give up intact entries that may be committed.
+        if end < own.last_id() {
+            return Err(CatchUpError::Hole { dir, index: end.index.next() });
         }
-        Some(hole) if own.contains(last) => {
-            entries.extend(hole.entries_after(last));
-            end = entries.last().map_or(last, |entry| entry.id);
-        }
-        _ => {}
     }
     Ok(OtherCopy { dir, last, was_left_out, damaged, common, entries, end, _lock: lock })
 }

@@ -77,8 +77,11 @@ impl StoredCopy {
     }
 
     /// Whether the log may have lost the entry that made this disk a member.
-    pub(super) fn is_unusable(&self) -> bool {
-        self.is_damaged && self.need == Need::NotAMember
+    pub(super) fn is_unusable(&self, lost: &BTreeSet<NodeId>) -> bool {
+        // A broker follows the root group, whose members are other nodes than the lost ones.
+        let only_follows =
+            self.group == GroupId::ROOT && !self.members.iter().any(|node| lost.contains(node));
+        self.is_damaged && self.need == Need::NotAMember && !only_follows
     }
 
     /// Whether the group has lost its majority, and this copy could go on.

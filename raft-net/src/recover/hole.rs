@@ -1,6 +1,5 @@
 //! Finds damage in the middle of the root group's log. To open a log reads only its end.
 
-use std::io;
 use std::path::Path;
 
 use raft_core::{GroupId, LogId};
@@ -19,11 +18,8 @@ impl Hole {
     pub(super) fn find(fs: &dyn Fs, dir: &Path, root: &GroupState) -> Result<Option<Self>, InspectError> {
         let before = root.states.last().map_or(root.runs.before(), |state| state.last);
         let mut hole = Self { before, later: Vec::new() };
-        for entry in dump(fs, dir, GroupId::ROOT)? {
-            let entry = match entry {
-                Err(InspectError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => break,
-                entry => entry?,
-            };
+        // What follows a file that cannot be read counts as damaged.
+        for entry in dump(fs, dir, GroupId::ROOT)?.map_while(Result::ok) {
             let id = LogId::new(entry.term, entry.index);
             if entry.crc == CrcState::Bad || id <= hole.before || !root.runs.contains(id) {
                 continue;

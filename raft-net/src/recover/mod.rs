@@ -75,7 +75,7 @@ pub struct Recovered {
     pub follower_last: Option<LogId>,
     /// Whether an earlier recovery has left out entries of that copy. They replace what this disk has got since.
     pub goes_back: bool,
-    /// The first entry of the root group that is damaged on this disk. That copy replaces it, or else the log ends before it.
+    /// The first entry of the root group that is damaged on this disk. That copy replaces it.
     pub damaged_entry: Option<LogIndex>,
 }
 
@@ -146,7 +146,7 @@ pub fn recover(fs: &Arc<dyn Fs>, dir: &Path, recovery: &Recovery) -> Result<Reco
     let result = snapshot_after_end(&wal, &mut states).and_then(|snapshot| {
         let root = states.iter().find(|state| state.group == GroupId::ROOT);
         let other = root.zip(recovery.follower.as_deref());
-        let other = other.map(|(root, other)| read_other(fs, &wal, root, other)).transpose()?;
+        let other = other.map(|(root, other)| read_other(fs, &wal, root, other, recovery)).transpose()?;
         let recovered = choose(&states, wal.identity().disk, recovery, other.as_ref())?;
         if recovery.yes && !recovered.groups.is_empty() {
             if let Some(snapshot) = snapshot.filter(|_| recovered.groups.contains(&GroupId::ROOT)) {

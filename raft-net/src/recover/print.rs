@@ -39,7 +39,7 @@ struct Page<'a> {
 impl Page<'_> {
     /// Names the copies that the table leaves out although their groups may need them.
     fn unusable(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.recovered.copies.iter().filter(|copy| copy.is_unusable()).try_for_each(|StoredCopy { group, note, .. }| {
+        self.recovered.copies.iter().filter(|copy| copy.is_unusable(&self.recovery.lost)).try_for_each(|StoredCopy { group, note, .. }| {
             writeln!(
                 f,
                 "Group {group} ({note}) cannot go on with this copy: it has lost its end, and the rest does not name this \
@@ -55,12 +55,10 @@ impl Page<'_> {
         let (Some(own), Some(last), Some(dir)) = (own, follower_last, &self.recovery.follower) else {
             return Ok(());
         };
-        let is_further = damaged_entry.map_or(*last > own.last, |damaged| last.index >= damaged);
         if let Some(damaged) = damaged_entry {
-            let result = if is_further { "" } else { " The broker lacks it, so the log ends before it." };
-            writeln!(f, "\nEntry {damaged} is damaged on this disk.{result}")?;
+            writeln!(f, "\nEntry {damaged} is damaged on this disk.")?;
         }
-        let result = match (is_further, self.recovery.yes) {
+        let result = match (*last > own.last || damaged_entry.is_some(), self.recovery.yes) {
             (_, true) if *goes_back => {
                 "An earlier recovery left that out. This disk has taken it over, and given up all changes since then"
             }
@@ -88,7 +86,8 @@ impl Display for Page<'_> {
         let stopped: Vec<&StoredCopy> = copies.iter().filter(|copy| copy.can_go_on()).collect();
         self.unusable(f)?;
         if stopped.is_empty() {
-            let other = if copies.iter().any(StoredCopy::is_unusable) { " other" } else { "" };
+            let other =
+                if copies.iter().any(|copy| copy.is_unusable(&recovery.lost)) { " other" } else { "" };
             return writeln!(
                 f,
                 "No{other} group on this disk has lost its majority with the disks of {lost}. Nothing was changed."
@@ -192,8 +191,8 @@ mod tests {
     /// The log had lost the entry that made its disk a member. The command said that no group had lost its majority.
     #[test]
     fn a_damaged_copy_that_does_not_name_its_disk_is_reported() {
-        let page = |is_damaged| {
-            let (group, note, need) = (GroupId::new(1, 1), "lines 0".to_owned(), Need::NotAMember);
+        let page_of = |group, is_damaged| {
+            let (note, need) = ("lines 0".to_owned(), Need::NotAMember);
             let copies =
                 vec![StoredCopy { group, note, members: Vec::new(), last: LogId::ZERO, is_damaged, need }];
             let recovered = Recovered {
@@ -205,6 +204,8 @@ mod tests {
             };
             Page { recovered: &recovered, recovery: &Recovery::default(), then: "" }.to_string()
         };
+        let page = |is_damaged| page_of(GroupId::new(1, 1), is_damaged);
+        assert!(page_of(GroupId::ROOT, true).starts_with("No group"), "a broker's copy of the metadata");
         assert!(page(true).starts_with("Group 1.1 (lines 0) cannot go on"), "{}", page(true));
         assert!(page(true).contains("No other group on this disk"));
         assert!(page(false).starts_with("No group on this disk"));
