@@ -291,11 +291,7 @@ fn a_crash_while_a_hole_is_filled_loses_no_later_entry() {
     let disk = manager_with_a_hole(None);
     write_log(&disk, (BROKER, 9), &[1; 4], None);
     for requests in 0.. {
-        let fs = disk.fork();
-        fs.set_fuse(Some(requests));
-        let has_ended = run(&fs).is_ok();
-        fs.set_fuse(None);
-        fs.cut_power(Survival::Subset, &mut Rng(requests));
+        let (fs, has_ended) = crash(&disk, requests, Survival::Subset, run);
         run(&fs).unwrap();
         assert_eq!(recovered(&fs).1, entry(1, 7), "after {requests} requests");
         assert_readable(&fs);
@@ -320,6 +316,21 @@ impl RandomSource for Rng {
     }
 }
 
+/// Runs a command on a copy of the disk, and cuts the power after so many requests. Also returns whether the command had ended.
+fn crash<T>(
+    disk: &MemoryDisk,
+    requests: u64,
+    survival: Survival,
+    command: impl Fn(&MemoryDisk) -> Result<T, RecoverError>,
+) -> (MemoryDisk, bool) {
+    let fs = disk.fork();
+    fs.set_fuse(Some(requests));
+    let has_ended = command(&fs).is_ok();
+    fs.set_fuse(None);
+    fs.cut_power(survival, &mut Rng(requests));
+    (fs, has_ended)
+}
+
 /// The process dies before each request to the disk, and the power fails. Then the operator repeats the command.
 #[test]
 fn a_crash_in_the_middle_loses_nothing_and_the_command_can_be_repeated() {
@@ -328,11 +339,7 @@ fn a_crash_in_the_middle_loses_nothing_and_the_command_can_be_repeated() {
     write_log(&disk, (BROKER, 9), &[1, 1, 1, 1, 2, 2, 2, 4, 4], Some(8));
     for survival in [Survival::None, Survival::Prefix, Survival::Subset] {
         for requests in 0.. {
-            let fs = disk.fork();
-            fs.set_fuse(Some(requests));
-            let has_ended = run(&fs).is_ok();
-            fs.set_fuse(None);
-            fs.cut_power(survival, &mut Rng(requests));
+            let (fs, has_ended) = crash(&disk, requests, survival, run);
             if !has_ended {
                 let again = run(&fs).unwrap();
                 assert!(again.is_empty() || again == [ROOT], "{requests}");
@@ -399,11 +406,7 @@ fn a_crash_between_groups_leaves_each_recovered_or_as_it_was() {
     };
     let mut partly = 0;
     for requests in 0.. {
-        let fs = disk.fork();
-        fs.set_fuse(Some(requests));
-        let has_ended = run(&fs).is_ok();
-        fs.set_fuse(None);
-        fs.cut_power(Survival::Subset, &mut Rng(requests));
+        let (fs, has_ended) = crash(&disk, requests, Survival::Subset, run);
         let left = run(&fs).unwrap();
         partly += u32::from(left > 0 && left < GROUPS as usize);
         for state in open(&fs, MANAGER, 1).1 {
