@@ -169,15 +169,17 @@ def _commands(report, cluster, names, lines):
         described["lag"] == 0 and sum(part["committed"] for part in described["partitions"]) == lines,
         str(described),
     )
-    group("reset-offsets", "by-librdkafka", "--to", "earliest")
-    report.check(
-        "after `reset-offsets --to earliest` everything is left", group("describe", "by-librdkafka")["lag"] == lines
-    )
+    # The command used to ask each leader once, so it failed whenever the managers moved one.
+    leader = cluster.brokers[cluster.wait_led(TOPIC, PARTITIONS)[0]]
+    leader.kill()
+    reset = group("reset-offsets", "by-librdkafka", "--to", "earliest")
+    report.check("`broker group reset-offsets` waits for the next leader", isinstance(reset, dict), str(reset))
+    described = group("describe", "by-librdkafka")
+    report.check("after `reset-offsets --to earliest` everything is left", described["lag"] == lines, str(described))
     group("delete", "by-kafka-python", "--yes")
-    report.check(
-        "`broker group delete` deletes a group",
-        sorted(entry["group"] for entry in group("list")) == sorted({*names} - {"by-kafka-python"}),
-    )
+    leader.start()
+    left = until("all coordinators answer", states, 60)
+    report.check("`broker group delete` deletes a group", left.keys() == {*names} - {"by-kafka-python"}, str(left))
 
 
 def _others(report, cluster, lines):

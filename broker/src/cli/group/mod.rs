@@ -25,14 +25,19 @@ use serde_json::json;
 pub(super) use self::member::{Member, Standing};
 use self::requests::{Cluster, Place};
 use super::args::{Bootstrap, GroupCommand, Target};
+use super::connect::PATIENCE;
 use super::failure::Failure;
 use super::topic::{confirmed, topic_name};
 use crate::client::Client;
+use crate::client::patience::Patience;
 use crate::group::subscription;
 use crate::service::group::GroupState;
 
 /// How long a broker may take to list its groups.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Long enough for a leader to hand over. After that, a description with a gap helps more than none.
+const DESCRIBE_PATIENCE: Patience = Patience::For(Duration::from_secs(2));
 
 /// Kafka's numbers for the end and the beginning of a partition.
 const LATEST: i64 = -1;
@@ -166,7 +171,7 @@ fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
         })
         .collect();
     let places: BTreeSet<Place> = committed.keys().chain(readers.keys()).cloned().collect();
-    let ends = cluster.offsets(&places, LATEST)?;
+    let ends = cluster.offsets(&places, LATEST, &DESCRIBE_PATIENCE)?;
     let partitions: Vec<Progress> = places
         .into_iter()
         .map(|place| {
@@ -239,12 +244,13 @@ fn reset(
                 .hint("choose a topic with --topic NAME"),
         });
     }
-    let (first, end) = (cluster.offsets(&places, EARLIEST)?, cluster.offsets(&places, LATEST)?);
+    let first = cluster.offsets(&places, EARLIEST, &PATIENCE)?;
+    let end = cluster.offsets(&first.keys().cloned().collect(), LATEST, &PATIENCE)?;
     let mut after = BTreeMap::new();
     for place in places {
         let (Some(first), Some(end)) = (first.get(&place), end.get(&place)) else {
             let (topic, number) = place;
-            return Err(Failure::new(format!("partition {number} of topic '{topic}' has no leader"))
+            return Err(Failure::new(format!("no leader answers for partition {number} of topic '{topic}'"))
                 .hint("nothing was changed; `broker topic describe` shows what is missing"));
         };
         let offset = match to {

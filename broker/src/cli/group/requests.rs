@@ -13,6 +13,7 @@ use super::super::args::Bootstrap;
 use super::super::connect::{TIMEOUT, connect, connect_to};
 use super::super::failure::Failure;
 use super::super::topic::{metadata, name_of, topic_name};
+use crate::client::patience::Patience;
 use crate::client::{Client, ClientError};
 
 /// The pause before the next attempt, while a group has no coordinator.
@@ -85,13 +86,28 @@ impl Cluster {
         }
     }
 
-    /// Asks the leaders for an offset of each partition: -1 stands for the end, -2 for the first record. Partitions
-    /// without a leader are missing in the result.
+    /// Finds an offset of each partition: -1 stands for the end, -2 for the first record. Follows leaders that change.
+    /// The result lacks the partitions that do not exist, and those without a leader when it is time to give up.
     pub(super) fn offsets(
-        &self,
+        &mut self,
         places: &BTreeSet<Place>,
         which: i64,
+        patience: &Patience,
     ) -> Result<BTreeMap<Place, i64>, Failure> {
+        let (mut offsets, mut attempts) = (BTreeMap::new(), patience.begin());
+        let mut missing = places.clone();
+        loop {
+            offsets.extend(self.ask_leaders(&missing, which)?);
+            missing.retain(|place| self.leaders.contains_key(place) && !offsets.contains_key(place));
+            if missing.is_empty() || !attempts.again() {
+                return Ok(offsets);
+            }
+            *self = Self::connect(&self.at)?;
+        }
+    }
+
+    /// Asks each leader once. Leaves out the partitions of a broker that has died, or that leads them no longer.
+    fn ask_leaders(&self, places: &BTreeSet<Place>, which: i64) -> Result<BTreeMap<Place, i64>, Failure> {
         let mut by_leader: BTreeMap<BrokerId, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
         for place in places {
             let Some(leader) = self.leaders.get(place) else { continue };
@@ -109,7 +125,12 @@ impl Cluster {
             });
             let request =
                 ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
-            for topic in connect_to(address, &self.at)?.call(&request, 5)?.topics {
+            let response = match connect_to(address, &self.at).and_then(|mut leader| leader.call(&request, 5))
+            {
+                Err(ClientError::Unreachable { .. } | ClientError::Broken { .. }) => continue,
+                answered => answered?,
+            };
+            for topic in response.topics {
                 let known = topic.partitions.iter().filter(|partition| partition.error_code == 0);
                 offsets.extend(known.map(|p| ((topic.name.to_string(), p.partition_index), p.offset)));
             }
