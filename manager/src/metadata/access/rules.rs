@@ -129,15 +129,6 @@ impl Pattern {
     pub fn prefix(start: impl Into<String>) -> Result<Self, PatternError> {
         PatternName::try_from(start.into()).map(Self::Prefix)
     }
-
-    /// Whether it is about this name.
-    pub fn matches(&self, name: &str) -> bool {
-        match self {
-            Self::Any => true,
-            Self::Exactly(exactly) => exactly.0 == name,
-            Self::Prefix(start) => name.starts_with(&start.0),
-        }
-    }
 }
 
 impl PatternName {

@@ -93,6 +93,14 @@ mod tests {
             .prop_map(|(who, resource, effect)| Rule { effect, ..Rule::first_of(who, resource) })
     }
 
+    fn matches(pattern: &Pattern, name: &str) -> bool {
+        match pattern {
+            Pattern::Any => true,
+            Pattern::Exactly(exactly) => name == exactly.as_str(),
+            Pattern::Prefix(start) => name.starts_with(start.as_str()),
+        }
+    }
+
     proptest! {
         /// The broker used to compare each name with each rule. With 9,000 rules, one request took it a minute.
         #[test]
@@ -105,7 +113,7 @@ mod tests {
                 let is_about = |rule: &&Rule| match (&rule.resource, &resource) {
                     (Resource::Cluster, Resource::Cluster) => true,
                     (Resource::Topic(pattern), Resource::Topic(name))
-                    | (Resource::Group(pattern), Resource::Group(name)) => pattern.matches(name),
+                    | (Resource::Group(pattern), Resource::Group(name)) => matches(pattern, name),
                     _ => false,
                 };
                 let expected: Vec<&Rule> = rules.iter().filter(|rule| rule.who == who).filter(is_about).collect();
