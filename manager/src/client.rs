@@ -67,7 +67,7 @@ pub enum RequestError<R> {
     /// Some nodes of the cluster do not know this command yet. Nothing happened.
     #[error(
         "the cluster cannot {command} yet: this needs feature level {needs}, and the cluster has level {level}. Upgrade \
-         all nodes"
+         all nodes. A cluster that has just started or been upgraded raises its level within seconds: try again"
     )]
     TooNew {
         /// What the command does.
