@@ -136,4 +136,4 @@ pub use runtime::{
 pub use state_machine::StateMachine;
 pub use stored::{StoredError, StoredGroup, read_snapshot, read_stored};
 pub use verify_log::verify_log;
-pub use {raft_core, raft_wal};
+pub use {bytes, raft_core, raft_wal};
