@@ -238,6 +238,22 @@ fn a_leader_with_a_damaged_snapshot_offers_another_one() {
     assert_eq!(net.read(3), "one two three ");
 }
 
+/// The newer one included the last entry, so the leader took no other. The follower stayed behind until the next write.
+#[test]
+fn an_idle_leader_replaces_its_damaged_snapshots() {
+    let mut net = Net::new();
+    net.kill(3);
+    net.run(Duration::from_secs(20));
+    compacted(&mut net, &[1, 2]);
+    let leader = net.leader();
+    let last = net.node(leader).core(GROUP).unwrap().log().last_index();
+    damage_state(&net, leader, 0);
+    damage_state(&net, leader, 1);
+    start_again(&mut net, 3);
+    assert_eq!(net.read(3), "one two three ");
+    assert_eq!(net.node(leader).core(GROUP).unwrap().log().last_index(), last.next());
+}
+
 #[test]
 fn a_new_member_gets_a_snapshot() {
     let mut net = Net::new();

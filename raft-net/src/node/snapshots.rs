@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raft_core::{Fault, GroupId, LogId, LogIndex, Membership, NodeId, Snapshot, Time};
-use raft_wal::{DiskRoom, StateFile, StateId, StateWriter, Wal};
+use raft_wal::{DiskRoom, Entry, EntryKind, Payload, StateFile, StateId, StateWriter, Wal};
 
 use crate::counters::count;
 use crate::frame::{FrameBody, StatePiece};
@@ -379,8 +379,9 @@ impl Group {
         let start = self.core.log().before().index;
         let is_usable = |state: &LogId| state.index >= start && !self.snapshots.damaged.contains(state);
         let oldest = wal.states(self.id).unwrap_or_default().into_iter().find(is_usable);
-        for peer in std::mem::take(&mut self.snapshots.wanted) {
-            let Some(last) = oldest else { continue };
+        let wanted = std::mem::take(&mut self.snapshots.wanted);
+        let Some(last) = oldest else { return self.renew_state(host, now) };
+        for peer in wanted {
             let skips_needed_entries = last.index > start.max(self.applier.unneeded());
             if skips_needed_entries && self.leave_to_next_leader(now, peer) {
                 continue;
@@ -392,6 +393,18 @@ impl Group {
             }
         }
         self.drain(host, now, Vec::new());
+    }
+
+    /// No state is intact, so this leader takes a new one. That needs an entry after the newest state: an idle group gets an
+    /// empty one. The core asks again until it has a state to offer.
+    fn renew_state(&mut self, host: &mut Host, now: Time) {
+        self.snapshots.is_requested = true;
+        if self.snapshots.damaged.contains(&self.core.log().last_id())
+            && let Ok(proposed) = self.core.propose(1)
+        {
+            let id = LogId::new(proposed.term, proposed.last);
+            self.drain(host, now, vec![Entry { id, kind: EntryKind::Noop, payload: Payload::default() }]);
+        }
     }
 
     /// Hands leadership over, because another voter probably has the state that this one cannot read. Tries that once for
