@@ -402,6 +402,46 @@ fn a_follower_gets_all_that_readers_need_unless_no_voter_has_the_oldest_snapshot
     }
 }
 
+/// Replicas 1 and 2 have lost their oldest snapshot. So replica 3 has got a later one, and lacks an entry that readers need.
+fn with_a_gap_on_3() -> Net {
+    let mut net = Net::new();
+    net.kill(3);
+    net.run(Duration::from_secs(20));
+    for command in ["[needs 3]", "one "] {
+        done(&mut net, 1, command);
+        net.snapshot(1);
+        net.snapshot(2);
+    }
+    damage_state(&net, 1, 0);
+    damage_state(&net, 2, 0);
+    start_again(&mut net, 3);
+    assert_eq!(net.log_start(3), 3);
+    net
+}
+
+/// It went on leading and counted as in sync, while no reader got those entries.
+#[test]
+fn a_leader_that_lacks_what_readers_need_hands_over_to_a_complete_copy() {
+    let mut net = with_a_gap_on_3();
+    let leader = net.leader();
+    net.transfer(leader, Some(3));
+    net.run(A_MOMENT);
+    assert_eq!(net.leader(), 3);
+    let has_handed_over = (0..100).any(|_| {
+        net.run(Duration::from_millis(50));
+        net.leader() != 3
+    });
+    assert!(has_handed_over);
+    // The next leader knows from its first moment that this copy is incomplete, so it does not hand back.
+    let (next, mut status) = (net.leader(), raft_net::NodeStatus::default());
+    for _ in 0..100 {
+        net.node(next).publish(&mut status);
+        assert!(status.is_behind(GROUP, NodeId::new(3)));
+        net.run(Duration::from_millis(50));
+    }
+    assert_eq!((net.leader(), behind(&mut net)), (next, vec![NodeId::new(3)]));
+}
+
 /// The members that are behind, as the leader says on a new connection.
 fn behind(net: &mut Net) -> Vec<NodeId> {
     net.connect_all();

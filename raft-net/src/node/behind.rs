@@ -7,7 +7,7 @@
 //!
 //! The leader cannot see that a member with all new entries is of no use: it is fenced, or it lacks old entries that readers
 //! need. Such a member says so at each comparison, and counts as behind. So does a node that only follows the root group, if
-//! its copy is fenced.
+//! its copy is fenced. If a member without those entries wins an election, it hands over to one that has them.
 //!
 //! A member that the leader does not hear is behind, too, even if it lacks nothing yet. Other nodes may still reach it.
 //! So is a node that is no member, if the application [expects](Node::expect_members) it.
@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::{GroupId, Liveness, LogIndex, MAX_LEARNERS, MAX_VOTERS, NodeId, ReplicaId, Term, Time};
+use raft_wal::DiskRoom;
 
 use crate::node::Node;
 use crate::node::group::Group;
@@ -25,12 +26,16 @@ use crate::node::host::Host;
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member's word counts that it is of no use.
 const UNFIT_FOR: Duration = Duration::from_millis(2_500);
+/// How often a leader without old entries tries to hand over. Its successor may be unable to lead.
+const MAKE_WAY_INTERVAL: Duration = Duration::from_secs(30);
 /// The most nodes that a leader names.
 const MAX_BEHIND: usize = MAX_VOTERS + MAX_LEARNERS;
 
 impl Group {
     /// This replica leads now. Until the others have answered it, they count as behind, unless the group is new.
-    pub(super) fn begin_comparing(&mut self, host: &Host) {
+    pub(super) fn begin_comparing(&mut self, host: &Host, now: Time) {
+        // The others need a moment to say that they are of no use.
+        self.make_way_at = self.make_way_at.max(now.after(UNFIT_FOR));
         self.compared = self.core.commit();
         if self.compared > LogIndex::ZERO {
             let others = self.core.membership().replicas().filter(|replica| *replica != self.core.me());
@@ -69,6 +74,27 @@ impl Group {
         self.behind = behind;
         is_new
     }
+
+    /// Hands over if this leader lacks entries that readers need. Returns the successor.
+    fn make_way(&mut self, host: &mut Host, now: Time) -> Option<NodeId> {
+        if now < self.make_way_at || !self.has_gap() {
+            return None;
+        }
+        let successor = self.hand_over_to_complete(host, now)?;
+        self.make_way_at = now.after(MAKE_WAY_INTERVAL);
+        Some(successor)
+    }
+
+    /// Begins to hand leadership to a member that is not behind and has room. Returns that member.
+    pub(super) fn hand_over_to_complete(&mut self, host: &mut Host, now: Time) -> Option<NodeId> {
+        let is_fit = |node: &NodeId| {
+            host.peers.contains_key(node) && !host.full.contains(node) && !self.behind.contains(node)
+        };
+        let successor = self.others().find(is_fit)?;
+        self.core.transfer_leadership(now, Some(successor)).ok()?;
+        self.drain(host, now, Vec::new());
+        Some(successor)
+    }
 }
 
 impl Node {
@@ -93,13 +119,18 @@ impl Node {
             self.report_unfit();
             self.host.led.iter().copied().collect()
         };
+        let has_room = self.disk_room() == DiskRoom::Enough;
         for id in &led {
-            if let Some(group) = self.groups.get_mut(id)
-                && group.compare(&self.host, now)
-            {
+            let Some(group) = self.groups.get_mut(id) else { continue };
+            if group.compare(&self.host, now) {
                 let (term, behind) = (group.core.hard_state().term, group.behind.clone());
                 self.host.heard_behind(*id, term, self.me.node, behind);
                 self.host.announce(*id);
+            }
+            if let Some(successor) = group.make_way(&mut self.host, now) {
+                // Otherwise it takes this replica for complete at first, and may hand back.
+                group.say_unfit(&mut self.host, successor, has_room);
+                self.ready.insert(*id);
             }
         }
     }

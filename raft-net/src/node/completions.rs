@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{NodeId, Time};
+use raft_core::Time;
 use raft_wal::{DiskRoom, Maintenance, ReadError, Round, Space};
 
 use crate::frame::{FrameBody, StatePiece};
@@ -79,13 +79,7 @@ impl Node {
     fn hand_over_to_room(&mut self, now: Time) {
         for id in self.host.led.clone() {
             let Some(group) = self.groups.get_mut(&id) else { continue };
-            let host = &self.host;
-            let is_fit = |node: &NodeId| {
-                host.peers.contains_key(node) && !host.full.contains(node) && !group.behind.contains(node)
-            };
-            let successor = group.others().find(is_fit);
-            if successor.is_some() && group.core.transfer_leadership(now, successor).is_ok() {
-                group.drain(&mut self.host, now, Vec::new());
+            if group.hand_over_to_complete(&mut self.host, now).is_some() {
                 self.ready.insert(id);
             }
         }

@@ -65,6 +65,8 @@ pub(crate) struct Group {
     pub(crate) unfit: BTreeMap<NodeId, Time>,
     /// On a leader, what was committed when it last compared its members.
     pub(crate) compared: LogIndex,
+    /// On a leader, when it may hand over because it lacks old entries.
+    pub(crate) make_way_at: Time,
     /// On a leader, the members that are behind.
     pub(crate) behind: Vec<NodeId>,
     /// Whether the group has no leader, and must not campaign before its turn has come.
@@ -101,6 +103,7 @@ impl Group {
             progress: BTreeMap::new(),
             unfit: BTreeMap::new(),
             compared: LogIndex::ZERO,
+            make_way_at: Time::ZERO,
             behind: Vec::new(),
             waits_for_turn: false,
             is_told_of_removal: false,
@@ -261,7 +264,7 @@ impl Group {
         }
         if role == RoleKind::Leader {
             count(&host.counters.elections_won);
-            self.begin_comparing(host);
+            self.begin_comparing(host, now);
             host.heard_behind(self.id, term, host.id, self.behind.clone());
             host.leads(self.id);
         } else {

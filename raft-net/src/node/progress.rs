@@ -122,12 +122,7 @@ impl Node {
                 None => group.core.soft_state().leader.filter(|_| group.has_gap()).into_iter().collect(),
             };
             for member in members {
-                let mut progress = Progress { votes: false, ..group.own_progress(self.me, has_room) };
-                if group.id == GroupId::ROOT && !progress.members.contains(&self.me.node) {
-                    // A sound node that only follows has no vote either, but it does not name itself.
-                    progress.members = vec![self.me.node];
-                }
-                self.host.send(group.id, member, FrameBody::ProgressReply(progress));
+                group.say_unfit(&mut self.host, member, has_room);
             }
         }
     }
@@ -162,9 +157,20 @@ impl Node {
 impl Group {
     /// Whether the log starts after entries that readers need. A machine that has not caught up may still name entries that
     /// are no longer needed.
-    fn has_gap(&self) -> bool {
+    pub(super) fn has_gap(&self) -> bool {
         let has_caught_up = self.applier.is_ready() && self.applier.applied() >= self.core.commit();
         has_caught_up && self.core.log().before().index > self.applier.unneeded()
+    }
+
+    /// Tells a member that this replica could not lead.
+    pub(super) fn say_unfit(&self, host: &mut Host, to: NodeId, has_room: bool) {
+        let me = self.core.me();
+        let mut progress = Progress { votes: false, ..self.own_progress(me, has_room) };
+        if self.id == GroupId::ROOT && !progress.members.contains(&me.node) {
+            // A sound node that only follows has no vote either, but it does not name itself.
+            progress.members = vec![me.node];
+        }
+        host.send(self.id, to, FrameBody::ProgressReply(progress));
     }
 
     /// How far this replica is. `has_room` is whether the node's disk has room for records.

@@ -410,8 +410,10 @@ impl Group {
     /// Hands leadership over, because another voter probably has the state that this one cannot read. Tries that once for
     /// each follower, so that it gets a later state if no voter has.
     fn leave_to_next_leader(&mut self, now: Time, follower: NodeId) -> bool {
+        let may_have_it = |node: NodeId| node != follower && !self.unfit.contains_key(&node);
         self.core.transferring_to().is_some()
             || self.is_leader()
+                && self.others().any(may_have_it)
                 && self.snapshots.passed_on.insert(follower)
                 && self.core.transfer_leadership(now, None).is_ok()
     }
