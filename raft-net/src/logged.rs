@@ -23,7 +23,7 @@ pub struct LoggedEntry<C> {
 /// The content of a [`LoggedEntry`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Logged<C> {
-    /// The first entry of a new leader (Raft §8).
+    /// The first entry of a new leader (Raft §8). Rarely, one that lets a leader replace a damaged snapshot.
     Noop,
     /// The members of the group from here on.
     Membership,

@@ -8,7 +8,7 @@ use raft_core::{LogId, LogIndex, SoftState};
 /// The content of a log entry, as the state machine sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// An entry that Raft wrote for itself, when a leader was elected or the members changed.
+    /// An entry that Raft wrote for itself, for example when a leader was elected or the members changed.
     Noop,
     /// A command from [`NodeHandle::submit`](crate::NodeHandle::submit).
     Command(Bytes),

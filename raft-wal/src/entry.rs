@@ -19,7 +19,7 @@ pub struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum EntryKind {
-    /// Empty: the first entry of a new leader (Raft §8).
+    /// Empty, such as the first entry of a new leader (Raft §8).
     Noop = 1,
     /// A command of the application's state machine.
     Command = 2,
