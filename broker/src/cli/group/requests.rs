@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, ListOffsetsRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
 
@@ -87,7 +88,7 @@ impl Cluster {
     }
 
     /// Finds an offset of each partition: -1 stands for the end, -2 for the first record. Follows leaders that change.
-    /// The result lacks the partitions that do not exist, and those without a leader when it is time to give up.
+    /// The result lacks the partitions that do not exist or are refused, and those without a leader when it is time to give up.
     pub(super) fn offsets(
         &mut self,
         places: &BTreeSet<Place>,
@@ -97,17 +98,32 @@ impl Cluster {
         let (mut offsets, mut attempts) = (BTreeMap::new(), patience.begin());
         let mut missing = places.clone();
         loop {
-            offsets.extend(self.ask_leaders(&missing, which)?);
-            missing.retain(|place| self.leaders.contains_key(place) && !offsets.contains_key(place));
+            for (place, answer) in self.ask_leaders(&missing, which)? {
+                let error = ResponseError::try_from_code(answer.error_code);
+                if !error.is_some_and(|error| error.is_retriable()) {
+                    missing.remove(&place);
+                }
+                if error.is_none() {
+                    offsets.insert(place, answer.offset);
+                }
+            }
+            missing.retain(|place| self.leaders.contains_key(place));
             if missing.is_empty() || !attempts.again() {
                 return Ok(offsets);
             }
-            *self = Self::connect(&self.at)?;
+            // The broker that names the leaders may be the one that restarts.
+            if let Ok(newer) = Self::connect(&self.at) {
+                *self = newer;
+            }
         }
     }
 
-    /// Asks each leader once. Leaves out the partitions of a broker that has died, or that leads them no longer.
-    fn ask_leaders(&self, places: &BTreeSet<Place>, which: i64) -> Result<BTreeMap<Place, i64>, Failure> {
+    /// Asks each leader once. Leaves out the partitions of a broker that does not answer.
+    fn ask_leaders(
+        &self,
+        places: &BTreeSet<Place>,
+        which: i64,
+    ) -> Result<Vec<(Place, ListOffsetsPartitionResponse)>, Failure> {
         let mut by_leader: BTreeMap<BrokerId, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
         for place in places {
             let Some(leader) = self.leaders.get(place) else { continue };
@@ -117,7 +133,7 @@ impl Cluster {
                 .with_timestamp(which);
             by_leader.entry(*leader).or_default().entry(place.0.as_str()).or_default().push(partition);
         }
-        let mut offsets = BTreeMap::new();
+        let mut answers = Vec::new();
         for (leader, topics) in by_leader {
             let Some(address) = self.brokers.get(&leader) else { continue };
             let topics = topics.into_iter().map(|(name, partitions)| {
@@ -131,11 +147,11 @@ impl Cluster {
                 answered => answered?,
             };
             for topic in response.topics {
-                let known = topic.partitions.iter().filter(|partition| partition.error_code == 0);
-                offsets.extend(known.map(|p| ((topic.name.to_string(), p.partition_index), p.offset)));
+                let place = |number| (topic.name.to_string(), number);
+                answers.extend(topic.partitions.into_iter().map(|p| (place(p.partition_index), p)));
             }
         }
-        Ok(offsets)
+        Ok(answers)
     }
 }
 
