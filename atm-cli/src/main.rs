@@ -143,6 +143,9 @@ enum LogAction {
         /// Only the logs of the lost ATMs are damaged. They keep their disks
         #[arg(long)]
         keep_disks: bool,
+        /// The directory is a copy, and its original is lost for good
+        #[arg(long)]
+        moved: bool,
         /// Do it
         #[arg(long)]
         yes: bool,
@@ -156,10 +159,10 @@ fn main() -> ExitCode {
         Some(Action::Log(LogAction::Verify { data_dir })) => {
             return raft_net::verify_log(&data_dir, flags.json);
         }
-        Some(Action::Log(LogAction::Recover { data_dir, lost, group, keep_disks, yes })) => {
+        Some(Action::Log(LogAction::Recover { data_dir, lost, group, keep_disks, moved, yes })) => {
+            let moved = moved || flags.moved;
             let (lost, groups) = (lost.into_iter().map(NodeId::new).collect(), group.into_iter().collect());
-            let recovery =
-                Recovery { lost, groups, keeps_disks: keep_disks, moved: flags.moved, yes, follower: None };
+            let recovery = Recovery { lost, groups, keeps_disks: keep_disks, moved, yes, follower: None };
             let then = "Start this ATM. Then start each lost one with an empty data directory, and type here: replace N";
             return raft_net::recover_log(&data_dir, &recovery, then);
         }
@@ -261,4 +264,16 @@ fn runtime() -> anyhow::Result<Runtime> {
 fn resolve(address: &str) -> Result<SocketAddr, String> {
     let mut addresses = address.to_socket_addrs().map_err(|error| error.to_string())?;
     addresses.next().ok_or_else(|| format!("{address} resolves to no IP address"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The command said "add --moved", and then refused that flag at the end of the line.
+    #[test]
+    fn a_recovery_takes_the_flag_that_it_asks_for() {
+        let flags = Flags::parse_from("atm log recover copy --lost 2,3 --moved".split(' '));
+        assert!(matches!(flags.action, Some(Action::Log(LogAction::Recover { moved: true, .. }))));
+    }
 }
