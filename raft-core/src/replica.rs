@@ -184,12 +184,22 @@ impl<C: Clone> Replica<C> {
 
     /// Asks for a linearizable read: [`Event::ReadReady`] follows when it may be served. See [`Raft::read`].
     ///
+    /// A confirmed read waits until this replica has applied enough. One that is cut off or removed then may wait for good,
+    /// so give each read a timeout, and call [`Replica::cancel_read`] after it.
+    ///
     /// # Errors
     /// See [`ReadError`].
     pub fn read(&mut self, now: Time, read: ReadId) -> Result<(), ReadError> {
         self.raft.read(now, read)?;
         self.absorb(now, Vec::new());
         Ok(())
+    }
+
+    /// Forgets a read: no event for it will follow.
+    pub fn cancel_read(&mut self, read: ReadId) {
+        self.raft.cancel_read(read);
+        self.reads.retain(|(_, waiting)| *waiting != read);
+        self.events.retain(|event| !matches!(event, Event::ReadFailed(failed, _) if *failed == read));
     }
 
     /// See [`Raft::transfer_leadership`].
@@ -365,13 +375,27 @@ mod tests {
     use super::*;
     use crate::{Configuration, DiskId, Term};
 
-    #[test]
-    fn an_unexpected_snapshot_report_skips_no_command() {
+    fn only_voter() -> Replica<u32> {
         let me = ReplicaId::new(NodeId::new(1), DiskId::new(1));
         let voters = Configuration::new([me]).unwrap();
-        let mut replica: Replica<u32> = Replica::new(me, voters, Options::default(), 1, Time::ZERO);
+        let mut replica = Replica::new(me, voters, Options::default(), 1, Time::ZERO);
         replica.tick(Time::ZERO);
         while replica.poll().is_some() {}
+        replica
+    }
+
+    #[test]
+    fn a_read_can_be_cancelled_after_it_is_confirmed() {
+        let mut replica = only_voter();
+        replica.read(Time::ZERO, ReadId(1)).unwrap();
+        replica.read(Time::ZERO, ReadId(2)).unwrap();
+        replica.cancel_read(ReadId(1));
+        assert_eq!([replica.poll(), replica.poll()], [Some(Event::ReadReady(ReadId(2))), None]);
+    }
+
+    #[test]
+    fn an_unexpected_snapshot_report_skips_no_command() {
+        let mut replica = only_voter();
         for command in 0..5 {
             replica.propose(Time::ZERO, command).unwrap();
         }
