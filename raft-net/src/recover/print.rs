@@ -43,7 +43,7 @@ impl Page<'_> {
             writeln!(
                 f,
                 "Group {group} ({note}) cannot go on with this copy: it has lost its end, and the rest does not name this \
-                 disk as a member. Use another copy, or a backup.\n"
+                 disk as a member. Use another copy, or a backup."
             )
         })
     }
@@ -84,8 +84,8 @@ impl Display for Page<'_> {
         let Self { recovered: Recovered { copies, groups, .. }, recovery, then } = self;
         let lost = list(recovery.lost.iter().copied());
         let stopped: Vec<&StoredCopy> = copies.iter().filter(|copy| copy.can_go_on()).collect();
-        self.unusable(f)?;
         if stopped.is_empty() {
+            self.unusable(f)?;
             let other =
                 if copies.iter().any(|copy| copy.is_unusable(&recovery.lost)) { " other" } else { "" };
             return writeln!(
@@ -101,6 +101,10 @@ impl Display for Page<'_> {
         }
         if stopped.iter().any(|copy| copy.is_damaged) {
             writeln!(f, "\nDAMAGED: this disk has lost entries after the last one, too.")?;
+        }
+        if copies.iter().any(|copy| copy.is_unusable(&recovery.lost)) {
+            writeln!(f)?;
+            self.unusable(f)?;
         }
         let is_open =
             |copy: &&&StoredCopy| matches!(copy.need, Need::OneCopy(_)) && !groups.contains(&copy.group);
@@ -140,6 +144,7 @@ impl Display for Page<'_> {
             "\nWith --yes, {count} on with this copy alone:\n\
              - Entries that only the lost disks had are gone, also acknowledged ones.\n\
              - Entries may appear that were never acknowledged.\n\
+             - Damage on this disk may stay. `log verify` shows it.\n\
              - {others}\n\
              No group has changed yet."
         )
