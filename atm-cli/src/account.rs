@@ -32,7 +32,7 @@ pub enum AccountNameError {
     },
     /// The name has a character that is not allowed.
     #[error(
-        "invalid account name '{name}': use letters, digits, '.', '_' and '-', not '{}'",
+        "invalid account name '{name}': use a-z, A-Z, digits, '.', '_' and '-', not '{}'",
         .found.escape_default()
     )]
     BadCharacter {
