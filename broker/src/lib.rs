@@ -42,7 +42,7 @@
 //!
 //! Each module uses only those below it. Start with [`service`]: its traits keep the protocol apart from Raft, so [`kafka`]
 //! is tested against a broker in memory, and the simulator runs [`partition`] and [`group`] without sockets. [`client`] is the
-//! small Kafka client of the command line.
+//! small Kafka client of the command line, and `peers` sends its requests from one broker to another.
 #![forbid(unsafe_code)]
 // The fuzz targets use a part of what the tests use.
 #![cfg_attr(feature = "fuzzing", allow(dead_code))]
@@ -57,5 +57,6 @@ pub mod kafka;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod nonsense;
 pub mod partition;
+mod peers;
 pub mod record;
 pub mod service;

@@ -12,8 +12,6 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::error::HttpError;
-use super::queue::Failed;
 use crate::client::{decode, encode};
 use crate::service::Catalog;
 
@@ -22,8 +20,19 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 /// The largest response that is accepted, in bytes. A Fetch asks for much less, but gets at least one batch.
 const ANSWER_MAX: usize = 64 << 20;
 
+/// Why a request has no response, each with a sentence for people.
+#[derive(Debug)]
+pub(crate) enum PeerError {
+    /// The request cannot be encoded.
+    Invalid(String),
+    /// The broker cannot be reached.
+    NotSent(String),
+    /// The broker may have got the request.
+    Unanswered(String),
+}
+
 /// The Kafka ports of all brokers.
-pub(super) struct Peers {
+pub(crate) struct Peers {
     me: NodeId,
     own: SocketAddr,
     /// If the Kafka ports are encrypted.
@@ -35,37 +44,37 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 impl Peers {
     /// `own` is where the broker `me` listens for Kafka clients. Its advertised address may lead nowhere from here.
-    pub(super) fn new(me: NodeId, own: SocketAddr, certificates: Option<Arc<Certificates>>) -> Self {
+    pub(crate) fn new(me: NodeId, own: SocketAddr, certificates: Option<Arc<Certificates>>) -> Self {
         let ip = if own.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { own.ip() };
         Self { me, own: SocketAddr::new(ip, own.port()), certificates }
     }
 
     /// Whether the Kafka ports are encrypted. Then this broker can show who it is.
-    pub(super) fn are_encrypted(&self) -> bool {
+    pub(crate) fn are_encrypted(&self) -> bool {
         self.certificates.is_some()
     }
 
     /// Sends a request and waits for the response, for at most `within`.
     ///
     /// # Errors
-    /// [`Failed::Again`] if the request was not sent, [`Failed::Unknown`] if its response did not arrive.
-    pub(super) async fn call<R: Request>(
+    /// See [`PeerError`].
+    pub(crate) async fn call<R: Request>(
         &self,
         catalog: &impl Catalog,
         broker: NodeId,
         request: &R,
         version: i16,
         within: Duration,
-    ) -> Result<R::Response, Failed> {
+    ) -> Result<R::Response, PeerError> {
         let frame =
-            encode(request, version, 0, "http").map_err(|why| Failed::Refused(HttpError::invalid(why)))?;
+            encode(request, version, 0, "broker").map_err(|why| PeerError::Invalid(why.to_string()))?;
         let connected = match timeout(CONNECT_WITHIN, self.connect(catalog, broker)).await {
             Ok(connected) => connected.map_err(|why| why.to_string()),
             Err(_) => Err("it does not answer".to_owned()),
         };
-        let mut stream =
-            connected.map_err(|why| Failed::Again(format!("broker {broker} cannot be reached: {why}")))?;
-        let lost = |why: String| Failed::Unknown(format!("broker {broker} did not answer: {why}"));
+        let mut stream = connected
+            .map_err(|why| PeerError::NotSent(format!("broker {broker} cannot be reached: {why}")))?;
+        let lost = |why: String| PeerError::Unanswered(format!("broker {broker} did not answer: {why}"));
         let exchange = async {
             stream.write_all(&frame).await?;
             stream.flush().await?;

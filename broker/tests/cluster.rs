@@ -811,3 +811,27 @@ fn a_cluster_of_one_broker_has_topics_with_one_replica_and_can_grow_but_not_shri
         "{refused}"
     );
 }
+
+/// Brokers 1 and 2 could not reach each other, and both went on leading with broker 3. Each told its clients that the partitions
+/// of the other had no leader, until the link was back.
+#[test]
+fn a_broker_names_a_leader_that_only_another_broker_reaches() {
+    let mut cluster = Cluster::start();
+    let first = cluster.kafka(1);
+    assert_eq!(create_topic(&first, "lines", 3, 3), 0);
+    let partitions = || metadata(&first, Some(&["lines"]), false).topics.remove(0).partitions;
+    let led_by_2 =
+        until("broker 2 leads a partition", || partitions().iter().position(|it| it.leader_id.0 == 2));
+    let producer = Producer::new(&first);
+
+    cluster.on_broker(1, async |broker| broker.handle().cut(NodeId::new(2), Some(Cut::Both)).await);
+    until("broker 1 misses broker 2, names it all the same, and knows that its own copy is behind", || {
+        let shown = partitions().remove(led_by_2);
+        let is_missed = shown.leader_id.0 == 2 && shown.offline_replicas.contains(&shown.leader_id);
+        (is_missed && shown.isr_nodes.iter().map(|node| node.0).eq([2, 3])).then_some(())
+    });
+    assert_eq!(produce_to_leader(&first, "lines", led_by_2 as i32, &producer.batch(0, &["one"])), Ok(0));
+
+    cluster.stop_broker(3);
+    until("without a witness, it names no leader", || (partitions()[led_by_2].leader_id.0 < 0).then_some(()));
+}

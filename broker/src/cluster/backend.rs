@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::catalog;
 use super::coordinator::CoordinatorPartition;
+use super::hearsay::Hearsay;
 use super::leaders;
 use super::placement;
 use super::produce::{self, Producing};
@@ -44,6 +45,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct ClusterBackend {
     client: ManagerClient,
     registry: Arc<Registry>,
+    hearsay: Hearsay,
     producing: Producing,
     producer_ids: ProducerIdPool,
     topic_changes: TopicChanges,
@@ -74,6 +76,7 @@ impl ClusterBackend {
         Self {
             client,
             registry,
+            hearsay: Hearsay::default(),
             producing,
             producer_ids: ProducerIdPool::default(),
             topic_changes,
@@ -135,6 +138,23 @@ impl ClusterBackend {
         self.client.view().current()
     }
 
+    pub(super) fn hearsay(&self) -> &Hearsay {
+        &self.hearsay
+    }
+
+    /// A topic as clients see it, also with the leaders that only other brokers reach.
+    fn described(&self, topic: &Topic, live: &[NodeId]) -> Arc<TopicInfo> {
+        let mut info = catalog::topic(self.handle(), topic, live);
+        for (shown, partition) in info.partitions.iter_mut().zip(&topic.partitions) {
+            if shown.leader.is_none()
+                && let Some(heard) = self.hearsay.of(partition.group, self.handle(), live)
+            {
+                (shown.leader, shown.in_sync) = (Some((heard.leader, heard.epoch)), heard.in_sync);
+            }
+        }
+        Arc::new(info)
+    }
+
     fn not_leader(&self, group: GroupId) -> PartitionError {
         let metadata = self.metadata();
         let partition = metadata.partition(group);
@@ -177,14 +197,14 @@ impl Catalog for ClusterBackend {
     fn topics(&self) -> BTreeMap<Arc<str>, Arc<TopicInfo>> {
         let live = leaders::live(self.handle());
         let info = |topic: &Arc<Topic>| {
-            let info = catalog::topic_among(self.handle(), topic, &live);
+            let info = self.described(topic, &live);
             (info.name.clone(), info)
         };
         self.metadata().topics().map(info).collect()
     }
 
     fn topic(&self, name: &str) -> Option<Arc<TopicInfo>> {
-        self.metadata().topic(name).map(|topic| catalog::topic(self.handle(), topic))
+        self.metadata().topic(name).map(|topic| self.described(topic, &leaders::live(self.handle())))
     }
 
     fn topic_id(&self, name: &str) -> Option<(TopicId, usize)> {
@@ -196,7 +216,7 @@ impl Catalog for ClusterBackend {
     }
 
     fn topic_by_id(&self, id: TopicId) -> Option<Arc<TopicInfo>> {
-        self.metadata().topic_by_id(id).map(|topic| catalog::topic(self.handle(), topic))
+        self.metadata().topic_by_id(id).map(|topic| self.described(topic, &leaders::live(self.handle())))
     }
 
     fn leader_elsewhere(&self, topic: TopicKey<'_>, partition: i32) -> Option<(NodeId, LeaderEpoch)> {

@@ -20,6 +20,7 @@ use tokio::task::JoinHandle;
 use super::backend::ClusterBackend;
 use super::balance;
 use super::config::{BrokerConfig, OutsideListener, StartBrokerError};
+use super::hearsay;
 use super::join;
 use super::members;
 use super::monitor::{self, Monitor};
@@ -28,6 +29,7 @@ use super::registry::Registry;
 use super::retention;
 use crate::http::{self, Queue};
 use crate::kafka::{Limits, Listeners, Port};
+use crate::peers::Peers;
 
 /// How long a stopping broker may take to answer its last requests.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
@@ -78,6 +80,7 @@ impl Broker {
             port.logins(),
             is_serving.clone(),
         );
+        let peers = Peers::new(config.id, kafka, listeners.certificates.clone());
         let pages = monitor::routes(Monitor {
             backend: backend.clone(),
             port: port.clone(),
@@ -108,6 +111,7 @@ impl Broker {
             tokio::spawn(retention::run(client.clone(), registry)),
             tokio::spawn(members::run(client.clone())),
             tokio::spawn(balance::run(client.clone())),
+            tokio::spawn(hearsay::run(backend.clone(), peers)),
             tokio::spawn(manager::join::prefer_registered_disks(client.clone())),
             tokio::spawn(join::confirm_recoveries(client.clone())),
             tokio::spawn(join(client.clone(), introduction, refused_sender)),

@@ -45,13 +45,8 @@ pub(super) fn find<'a>(metadata: &'a Metadata, topic: TopicKey<'_>) -> Option<&'
     }
 }
 
-/// A topic with the leader and the replicas of each partition.
-pub(super) fn topic(handle: &NodeHandle, topic: &Topic) -> Arc<TopicInfo> {
-    topic_among(handle, topic, &live(handle))
-}
-
-/// The same as [`topic`], for callers that look at many topics: `live` are the nodes from [`live()`].
-pub(super) fn topic_among(handle: &NodeHandle, topic: &Topic, live: &[NodeId]) -> Arc<TopicInfo> {
+/// A topic with the leader and the replicas of each partition. `live` are the nodes from [`live()`].
+pub(super) fn topic(handle: &NodeHandle, topic: &Topic, live: &[NodeId]) -> TopicInfo {
     let partition = |partition: &Partition| {
         let replicas: Vec<NodeId> = partition.replicas.as_slice().to_vec();
         let is_damaged = handle.status(partition.group).is_some_and(|status| is_damaged(&status));
@@ -68,11 +63,11 @@ pub(super) fn topic_among(handle: &NodeHandle, topic: &Topic, live: &[NodeId]) -
         in_sync.retain(|node| !is_behind(node));
         PartitionInfo { leader, replicas, in_sync, offline }
     };
-    Arc::new(TopicInfo {
+    TopicInfo {
         name: Arc::from(topic.name.as_str()),
         id: topic.id,
         partitions: topic.partitions.iter().map(partition).collect(),
-    })
+    }
 }
 
 /// How long a topic keeps its records, unless its creator asks for another time: 7 days, as in Kafka.

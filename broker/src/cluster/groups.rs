@@ -31,8 +31,10 @@ impl Groups for ClusterBackend {
             return Err(GroupError::Unavailable);
         };
         let partition = partition_of(topic, &group).ok_or(GroupError::Unavailable)?;
-        let leader = leaders::leader(self.handle(), partition, &leaders::live(self.handle()));
-        leader.map(|(node, _)| node).ok_or(GroupError::Unavailable)
+        let live = leaders::live(self.handle());
+        let leader = leaders::leader(self.handle(), partition, &live);
+        let heard = || self.hearsay().of(partition.group, self.handle(), &live).map(|heard| heard.leader);
+        leader.map(|(node, _)| node).or_else(heard).ok_or(GroupError::Unavailable)
     }
 
     async fn join_group(&self, request: JoinGroup) -> Result<Joined, GroupError> {

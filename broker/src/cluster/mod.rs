@@ -16,6 +16,7 @@ mod config;
 mod coordinator;
 mod first_use;
 mod groups;
+mod hearsay;
 mod join;
 mod leaders;
 mod members;

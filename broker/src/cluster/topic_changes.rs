@@ -199,7 +199,9 @@ impl TopicChanges {
             TopicRef::Name(name) => metadata.topic(name.as_str()),
             TopicRef::Id(id) => metadata.topic_by_id(*id),
         };
-        let known = known.map(|topic| catalog::topic(self.client.handle(), topic));
+        let known = known.map(|topic| {
+            Arc::new(catalog::topic(self.client.handle(), topic, &leaders::live(self.client.handle())))
+        });
         let absent = match &topic {
             TopicRef::Name(name) => TopicError::Absent { name: name.to_string() },
             TopicRef::Id(id) => TopicError::AbsentId { id: *id },

@@ -18,7 +18,6 @@ mod error;
 mod groups;
 mod message;
 mod offsets;
-mod peers;
 mod producing;
 mod query;
 mod queue;

@@ -22,7 +22,7 @@ use super::error::{HttpError, json};
 use super::query::Query;
 use super::queue::{Failed, PATIENCE, Queue, persist, repeatable};
 use crate::client::batch::{self, NewRecord, Sequence};
-use crate::service::Backend;
+use crate::service::{Backend, PartitionInfo};
 
 /// The version of Produce requests. It has error messages, and zstd.
 const PRODUCE: i16 = 8;
@@ -79,9 +79,9 @@ pub(super) async fn produce<B: Backend>(
         || queue.may(&asker, Operation::Create, &Resource::Topic(&name));
     let topic = if may_create { queue.topic_for_messages(&name).await? } else { queue.topic(&name).await? };
     let count = topic.partitions.len().max(1);
-    let led: Vec<usize> = (0..count)
-        .filter(|at| topic.partitions.get(*at).is_some_and(|found| found.leader.is_some()))
-        .collect();
+    let is_reached =
+        |found: &PartitionInfo| found.leader.is_some_and(|(leader, _)| !found.offline.contains(&leader));
+    let led: Vec<usize> = (0..count).filter(|at| topic.partitions.get(*at).is_some_and(is_reached)).collect();
     let partition = match (query.number("partition", 0..=count - 1)?, numbered) {
         (Some(partition), _) => partition,
         // Only the partition that has a message knows its sequence. A default could change when the topic grows.

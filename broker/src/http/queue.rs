@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::asker::Door;
 use super::error::HttpError;
-use super::peers::Peers;
 use crate::kafka::sasl::Logins;
+use crate::peers::{PeerError, Peers};
 use crate::service::{Backend, TopicError, TopicInfo};
 
 /// How long a request is repeated while its partition has no leader. An election takes less than a second.
@@ -208,7 +208,11 @@ impl<B: Backend> Queue<B> {
         version: i16,
         within: Duration,
     ) -> Result<R::Response, Failed> {
-        self.peers.call(&*self.backend, broker, request, version, within).await
+        self.peers.call(&*self.backend, broker, request, version, within).await.map_err(|error| match error {
+            PeerError::Invalid(why) => Failed::Refused(HttpError::invalid(why)),
+            PeerError::NotSent(why) => Failed::Again(why),
+            PeerError::Unanswered(why) => Failed::Unknown(why),
+        })
     }
 
     /// Sorts partitions by their leaders.

@@ -1,6 +1,6 @@
 //! Metadata: the brokers, the topics, and who leads each partition, from this broker's own copy.
 //!
-//! A broker names a leader only after that leader has announced itself. Until then the partition has the leader -1 and
+//! A broker names a leader only after that leader has announced itself, to it or to a witness. Until then the partition has the leader -1 and
 //! the error LEADER_NOT_AVAILABLE, and clients ask again.
 //!
 //! Clients ask the brokers that they are connected to, and librdkafka connects to no more than it needs. If its only
@@ -80,8 +80,10 @@ pub(super) async fn answer<B: Catalog + TopicAdmin>(mut call: Call<'_, B>) -> Re
             .with_port(port.into())
             .with_rack(broker.rack.as_ref().map(text))
     });
-    let is_led =
-        |topic: &MetadataResponseTopic| topic.partitions.iter().any(|partition| partition.leader_id.0 >= 0);
+    // Witnesses may know only some of the leaders, so those do not count.
+    let is_reached =
+        |it: &MetadataResponsePartition| it.leader_id.0 >= 0 && !it.offline_replicas.contains(&it.leader_id);
+    let is_led = |topic: &MetadataResponseTopic| topic.partitions.iter().any(is_reached);
     let is_useless = !topics.is_empty() && !topics.iter().any(is_led) && backend.is_cut_off();
     let response = MetadataResponse::default()
         .with_brokers(brokers.collect())
