@@ -15,7 +15,7 @@ use kafka_protocol::protocol::StrBytes;
 use raft_core::NodeId;
 
 use super::error::HttpError;
-use super::queue::{Failed, Queue, persist, repeatable};
+use super::queue::{Failed, Queue, persist, persist_change, repeatable};
 use crate::service::Backend;
 use crate::service::group::{GroupError, GroupName, NAME_BYTES_MAX};
 
@@ -65,7 +65,8 @@ impl<B: Backend> Queue<B> {
         let committed = persist(|| self.committed(topic, count, consumer)).await?;
         if committed.is_empty() {
             let message = format!(
-                "consumer '{consumer}' is not registered for topic '{topic}': register it with POST /consumers"
+                "consumer '{consumer}' is not registered for topic '{topic}': register it with POST /consumers. Then \
+                 begin without an ack: an old one may be of a deleted topic, and would skip messages"
             );
             return Err(HttpError::new(StatusCode::NOT_FOUND, message));
         }
@@ -124,12 +125,12 @@ impl<B: Backend> Queue<B> {
             .with_group_id(text(consumer).into())
             .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![offsets]);
-        persist(|| async {
+        persist_change(|| async {
             let coordinator = self.coordinator(consumer).await?;
-            let response = repeatable(self.call(coordinator, &request, OFFSET_COMMIT, WITHIN).await)?;
+            let response = self.call(coordinator, &request, OFFSET_COMMIT, WITHIN).await?;
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             let failed = partitions.filter_map(|partition| Failed::from_code(partition.error_code, None));
-            repeatable(failed.take(1).next().map_or(Ok(()), Err))
+            failed.take(1).next().map_or(Ok(()), Err)
         })
         .await
     }

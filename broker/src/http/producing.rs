@@ -20,7 +20,7 @@ use serde::Serialize;
 use super::asker::Asker;
 use super::error::{HttpError, json};
 use super::query::Query;
-use super::queue::{Failed, PATIENCE, Queue, persist, repeatable};
+use super::queue::{Failed, PATIENCE, Queue, persist, persist_change};
 use crate::client::batch::{self, NewRecord, Sequence};
 use crate::service::{Backend, PartitionInfo};
 
@@ -96,19 +96,20 @@ pub(super) async fn produce<B: Backend>(
         }
     } as i32;
     let batch = encode(value, numbered);
-    let offset = persist(|| async {
-        let outcome = queue.append(&name, partition, batch.clone()).await;
-        if numbered.is_some() { repeatable(outcome) } else { outcome }
-    })
-    .await
-    .map_err(|error| explained(error, numbered))?;
+    let append = || queue.append(&name, partition, batch.clone());
+    let written = if numbered.is_some() { persist_change(append).await } else { persist(append).await };
+    let offset = written.map_err(|error| explained(error, numbered))?;
     Ok(json(StatusCode::CREATED, &Written { partition, offset }))
 }
 
 /// Adds what to do after an unknown outcome.
 fn explained(error: HttpError, numbered: Option<Numbered>) -> HttpError {
     match (error.status, numbered) {
-        (StatusCode::GATEWAY_TIMEOUT, _) => HttpError::new(
+        (StatusCode::GATEWAY_TIMEOUT, Some(_)) => HttpError::new(
+            error.status,
+            format!("{}. The message may be written: send it again with the same sequence", error.message),
+        ),
+        (StatusCode::GATEWAY_TIMEOUT, None) => HttpError::new(
             error.status,
             format!(
                 "{}. The message may be written: look before you send it again, or use a producer and a sequence",

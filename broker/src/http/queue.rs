@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -117,6 +117,28 @@ pub(super) async fn persist<T, F: Future<Output = Result<T, Failed>>>(
             Err(Failed::Again(_)) => sleep(PAUSE).await,
         }
     }
+}
+
+/// Like [`persist`], for a change that has the same effect when made twice: also repeats it after an unknown outcome. If no
+/// later attempt decides, the outcome stays unknown.
+pub(super) async fn persist_change<T, F: Future<Output = Result<T, Failed>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, HttpError> {
+    let unknown = OnceLock::new();
+    let ended = persist(|| async {
+        let outcome = attempt().await;
+        if let Err(Failed::Unknown(why)) = &outcome {
+            unknown.get_or_init(|| why.clone());
+        }
+        repeatable(outcome)
+    })
+    .await;
+    ended.map_err(|error| match unknown.get() {
+        Some(why) if error.status == StatusCode::SERVICE_UNAVAILABLE => {
+            HttpError::new(StatusCode::GATEWAY_TIMEOUT, why)
+        }
+        _ => error,
+    })
 }
 
 /// Nothing has changed, and another attempt may succeed later.
@@ -235,5 +257,28 @@ impl<B: Backend> Queue<B> {
             leaders.entry(leader).or_default().push(partition);
         }
         Ok(leaders)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use super::*;
+
+    /// A leader took a numbered message and then lost its majority. The answer was 503, which says that nothing has changed, and
+    /// the message was committed later.
+    #[tokio::test(start_paused = true)]
+    async fn an_unknown_outcome_stays_unknown_if_later_attempts_find_no_leader() {
+        for (is_taken, status) in [(true, 504), (false, 503)] {
+            let is_taken = AtomicBool::new(is_taken);
+            let attempt = || async {
+                Err::<(), _>(match is_taken.swap(false, Ordering::Relaxed) {
+                    true => Failed::Unknown("timed out".to_owned()),
+                    false => Failed::Again("no leader".to_owned()),
+                })
+            };
+            assert_eq!(persist_change(attempt).await.expect_err("it fails").status, status);
+        }
     }
 }

@@ -300,6 +300,8 @@ async fn errors_say_what_to_do() {
         ("POST", "/consumers", r#"{"topic": "none"}"#, 404, "create it"),
         ("GET", "/topics/lines/messages", "", 400, "add ?consumer=NAME"),
         ("GET", "/topics/lines/messages?consumer=x", "", 404, "register it with POST /consumers"),
+        // The topic may have been deleted and created again. The old ack then skipped the first messages of the new one.
+        ("GET", "/topics/lines/messages?consumer=x&ack=0:1", "", 404, "begin without an ack"),
         ("GET", "/topics/lines/messages?consumer=reader&ack=5", "", 400, "invalid ack '5'"),
         ("GET", "/topics/lines/messages?consumer=reader&ack=0:1", "", 400, "no message before 1"),
         ("GET", "/topics/lines/messages?consumer=reader&ack=7:1", "", 400, "no partition 7"),
