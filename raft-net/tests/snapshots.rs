@@ -426,7 +426,7 @@ fn a_leader_that_lacks_what_readers_need_hands_over_to_a_complete_copy() {
     let leader = net.leader();
     net.transfer(leader, Some(3));
     net.run(A_MOMENT);
-    assert_eq!(net.leader(), 3);
+    assert_eq!((net.leader(), behind(&mut net)), (3, vec![NodeId::new(3)]));
     let has_handed_over = (0..100).any(|_| {
         net.run(Duration::from_millis(50));
         net.leader() != 3
@@ -440,6 +440,29 @@ fn a_leader_that_lacks_what_readers_need_hands_over_to_a_complete_copy() {
         net.run(Duration::from_millis(50));
     }
     assert_eq!((net.leader(), behind(&mut net)), (next, vec![NodeId::new(3)]));
+}
+
+/// For a second after each election it counted as complete. The managers then moved the partition away from the only complete
+/// copy, and its broker removed that.
+#[test]
+fn a_replica_that_lacks_what_readers_need_never_says_that_it_is_complete() {
+    let mut net = with_a_gap_on_3();
+    let replicas = [1, 2, 3].map(|id| (GROUP, NodeId::new(id)));
+    let question = net.node(1).ask_replicas(&replicas);
+    net.run(A_MOMENT);
+    let answers = net.node(1).take_answers(question);
+    assert_eq!(replicas.map(|replica| answers[&replica].is_complete()), [true, true, false]);
+
+    net.run(Duration::from_secs(5));
+    let (leader, mut status) = (net.leader(), raft_net::NodeStatus::default());
+    let next = 3 - leader;
+    net.transfer(leader, Some(next));
+    for _ in 0..40 {
+        net.run(Duration::from_millis(50));
+        net.node(next).publish(&mut status);
+        assert!(status.is_behind(GROUP, NodeId::new(3)));
+    }
+    assert_eq!(net.leader(), next);
 }
 
 /// The members that are behind, as the leader says on a new connection.

@@ -23,9 +23,7 @@ pub(super) fn questions(metadata: &Metadata, me: ReplicaId, open: &[GroupId]) ->
 pub(super) fn released(metadata: &Metadata, me: ReplicaId, group: GroupId, said: &Answers) -> Option<LogId> {
     let replicas = elsewhere(metadata, me, group)?;
     let answers = replicas.as_slice().iter().filter_map(|node| said.get(&(group, *node)));
-    // A replica names no members while they change.
-    let does_without =
-        |other: &&Progress| other.votes && !other.members.is_empty() && !other.members.contains(&me.node);
+    let does_without = |other: &&Progress| other.is_complete() && !other.members.contains(&me.node);
     let voters: Vec<&Progress> = answers.filter(does_without).collect();
     let leader = voters.iter().find(|voter| voter.role == RoleKind::Leader)?;
     let agreeing = voters.iter().filter(|voter| voter.term == leader.term && voter.members == leader.members);

@@ -217,10 +217,10 @@ pub(crate) async fn ask(client: &ManagerClient, replicas: Vec<(GroupId, BrokerId
         return Answers::new();
     }
     let mut said = client.handle().ask_replicas(replicas, ANSWER_TIME).await;
-    // A broker that was a member earlier still takes itself for a voter. The leader knows better.
+    // Only complete copies count. A broker that was a member earlier still takes itself for one. The leader knows better.
     client.handle().read_status(|status| {
         for ((group, broker), progress) in &mut said {
-            progress.votes &= !status.is_behind(*group, *broker);
+            progress.votes = progress.is_complete() && !status.is_behind(*group, *broker);
         }
     });
     said

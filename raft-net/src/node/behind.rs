@@ -7,7 +7,8 @@
 //!
 //! The leader cannot see that a member with all new entries is of no use: it is fenced, or it lacks old entries that readers
 //! need. Such a member says so at each comparison, and counts as behind. So does a node that only follows the root group, if
-//! its copy is fenced. If a member without those entries wins an election, it hands over to one that has them.
+//! its copy is fenced. If a member without those entries wins an election, it names itself, too, and hands over to
+//! one that has them.
 //!
 //! A member that the leader does not hear is behind, too, even if it lacks nothing yet. Other nodes may still reach it.
 //! So is a node that is no member, if the application [expects](Node::expect_members) it.
@@ -39,9 +40,13 @@ impl Group {
         self.compared = self.core.commit();
         if self.compared > LogIndex::ZERO {
             let others = self.core.membership().replicas().filter(|replica| *replica != self.core.me());
-            self.behind =
-                others.map(|replica| replica.node).chain(self.expected(host)).take(MAX_BEHIND).collect();
+            let members = others.map(|replica| replica.node).chain(self.me_if_incomplete());
+            self.behind = members.chain(self.expected(host)).take(MAX_BEHIND).collect();
         }
+    }
+
+    fn me_if_incomplete(&self) -> Option<NodeId> {
+        self.has_gap().then(|| self.core.me().node)
     }
 
     /// The nodes that should be members, and are none.
@@ -67,7 +72,7 @@ impl Group {
         let others = membership.replicas().filter(|replica| *replica != core.me());
         let is_other = |node: &NodeId| membership.replicas().all(|replica| replica.node != *node);
         let followers = self.unfit.keys().copied().filter(|node| self.id == GroupId::ROOT && is_other(node));
-        let members = others.filter(is_behind).map(|replica| replica.node);
+        let members = others.filter(is_behind).map(|replica| replica.node).chain(self.me_if_incomplete());
         let behind: Vec<NodeId> =
             members.chain(followers).chain(self.expected(host)).take(MAX_BEHIND).collect();
         let is_new = behind != self.behind;

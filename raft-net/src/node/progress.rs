@@ -26,8 +26,17 @@ pub struct Progress {
     pub votes: bool,
     /// Whether its disk has room for records. If not, it should not lead.
     pub has_room: bool,
-    /// The nodes of all members, as its latest membership lists them. Empty while that changes, or is not committed.
+    /// The nodes of all members, as its latest membership lists them. Empty while that changes, or is not committed. Also
+    /// empty if its log may lack old entries that readers need.
     pub members: Vec<NodeId>,
+}
+
+impl Progress {
+    /// Whether this replica vouches that it votes, and that its log reaches back as far as readers need. Check that before
+    /// you give up another copy.
+    pub fn is_complete(&self) -> bool {
+        self.votes && !self.members.is_empty()
+    }
 }
 
 impl Node {
@@ -100,7 +109,12 @@ impl Node {
     /// How far the replica on this node is. `None` if it holds none.
     pub(super) fn own_progress(&self, group: GroupId) -> Option<Progress> {
         let has_room = self.disk_room() == DiskRoom::Enough;
-        self.groups.get(&group).map(|group| group.own_progress(self.me, has_room))
+        let group = self.groups.get(&group)?;
+        let mut progress = group.own_progress(self.me, has_room);
+        if group.may_have_gap() {
+            progress.members.clear();
+        }
+        Some(progress)
     }
 
     /// Lets each replica that could not lead say so, in an answer without a vote.
@@ -159,7 +173,11 @@ impl Group {
     /// are no longer needed.
     pub(super) fn has_gap(&self) -> bool {
         let has_caught_up = self.applier.is_ready() && self.applier.applied() >= self.core.commit();
-        has_caught_up && self.core.log().before().index > self.applier.unneeded()
+        has_caught_up && self.may_have_gap()
+    }
+
+    fn may_have_gap(&self) -> bool {
+        self.core.log().before().index > self.applier.unneeded()
     }
 
     /// Tells a member that this replica could not lead.

@@ -84,7 +84,12 @@ impl Node {
         // Messages of nodes that are no members pass too. The present leader can be a member that this replica
         // has not heard of yet, so the core decides.
         group.answer_outsider(&mut self.host, from, &message);
+        let knew_leader = group.core.soft_state().leader == Some(from.node);
         group.core.receive(now, from, message);
+        // A new leader would take this replica for complete until the next comparison.
+        if !knew_leader && group.core.soft_state().leader == Some(from.node) && group.has_gap() {
+            group.say_unfit(&mut self.host, from.node, room == DiskRoom::Enough);
+        }
         group.drain(&mut self.host, now, entries);
         self.ready.insert(id);
     }
