@@ -189,6 +189,8 @@ def _lose_all_managers(cluster, report):
     report.check("a topic that is newer than the backup is there", bool(cluster.wait_led("after-the-backup", 1)))
     cluster.create_topic("afterwards", PARTITIONS)
     cluster.wait_led("afterwards", PARTITIONS)
+    # A recovery skips many numbers of groups. `broker log dump` did not, and said that the broker held no replica.
+    report.check("a topic that is newer than a recovery can be dumped", bool(cluster.wait_same_logs("afterwards", 0)))
     _send(cluster, report, "fourth")
 
 

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use manager::PartitionId;
 use manager::metadata::{CONSUMER_OFFSETS, Metadata};
-use raft_core::{GroupId, LogIndex};
+use raft_core::{GroupId, LogId, LogIndex};
 use raft_wal::{CrcState, DumpedEntry, EntryKind, InspectError, RealFs, dump};
 
 use super::failure::Failure;
@@ -75,6 +75,9 @@ fn replay(fs: &RealFs, data_dir: &Path) -> Result<Metadata, Failure> {
                 let what = format!("cannot read entry {} of the managers' log: {why}", entry.index);
                 Failure::new(what).hint("use the `broker` binary of that version")
             })?;
+        }
+        if entry.index > included.index {
+            metadata.end_entry(LogId::new(entry.term, entry.index));
         }
     }
     Ok(metadata)
