@@ -1,8 +1,8 @@
 //! Reading messages.
 //!
-//! A GET returns messages from the consumer's position on, and does not move it. Its answer has an `ack`, such as `0:5,2:9`:
-//! the position after these messages. The next GET repeats it, which commits the position. If an answer gets lost, the
-//! consumer repeats its request and gets the same messages again.
+//! A GET returns messages from the consumer's position on, and does not move it. Its answer has an [`ack`]: the
+//! position after these messages. The next GET repeats it, which commits the position. If an answer gets lost, the consumer
+//! repeats its request and gets the same messages again.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use super::ack;
 use super::asker::Asker;
 use super::error::{HttpError, json};
 use super::message::Message;
@@ -32,7 +33,7 @@ use super::queue::{Failed, PATIENCE, PAUSE, Queue, persist, repeatable, unavaila
 use super::topics::body;
 use crate::kafka::gather;
 use crate::record::{Batches, contents};
-use crate::service::Backend;
+use crate::service::{Backend, TopicInfo};
 
 /// The longest wait for messages.
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
@@ -76,7 +77,7 @@ pub(super) async fn register<B: Backend>(
     let committed = persist(|| queue.committed(&topic.name, count, name)).await?;
     if committed.is_empty() {
         let positions = (0..count as i32).map(|partition| (partition, 0)).collect();
-        queue.commit(&topic.name, name, &positions).await?;
+        queue.commit(&topic, name, &positions).await?;
     }
     Ok(json(StatusCode::CREATED, &Registered { consumer: name, topic: &topic.name }))
 }
@@ -119,45 +120,25 @@ pub(super) async fn messages<B: Backend>(
     let consumer = consumer(query.text("consumer"))?;
     let wait = query.number("wait_ms", 0..=LONGEST_WAIT.as_millis() as u64)?.unwrap_or(0);
     let most = query.number("max", 1..=MESSAGES_MAX)?.unwrap_or(MESSAGES);
-    let acknowledged = parse_ack(query.text("ack").unwrap_or_default())?;
     let deadline = Instant::now() + Duration::from_millis(wait);
     queue.check_reader(&asker, &name, consumer)?;
-    let count = queue.topic(&name).await?.partitions.len();
+    let topic = queue.topic(&name).await?;
+    let count = topic.partitions.len();
+    let acknowledged = ack::parse(query.text("ack").unwrap_or_default(), topic.id)?;
     let partition = query.number("partition", 0..=count as i32 - 1)?;
     let mut positions = queue.positions(&name, count, consumer).await?;
-    queue.acknowledge(&name, consumer, &mut positions, acknowledged).await?;
+    queue.acknowledge(&topic, consumer, &mut positions, acknowledged).await?;
     positions.retain(|number, _| partition.is_none_or(|partition| partition == *number));
     let (messages, turn) = queue.read(&name, positions, most, deadline).await?;
-    // The rules may have changed during the wait.
+    // The rules or the topic may have changed during the wait.
     queue.check_reader(&asker, &name, consumer)?;
-    let ack = ack(&messages);
+    queue.check_same(&topic)?;
+    let ack = ack::after(&messages, topic.id);
     let text = serde_json::to_string(&Answer { messages, ack });
     let text = text.map_err(|why| HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, why))?;
     let body = queue.unsent(text + "\n").await;
     drop(turn);
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
-}
-
-/// The position after these messages, as text.
-fn ack(messages: &[Message]) -> String {
-    let after = messages.iter().map(|message| (message.partition, message.content.offset.as_i64() + 1));
-    // Messages of one partition are in order, so the last one stays.
-    let positions: Positions = after.collect();
-    let parts: Vec<String> =
-        positions.iter().map(|(partition, offset)| format!("{partition}:{offset}")).collect();
-    parts.join(",")
-}
-
-fn parse_ack(text: &str) -> Result<Positions, HttpError> {
-    let position = |part: &str| {
-        let (partition, offset) = part.split_once(':')?;
-        Some((partition.parse().ok()?, offset.parse().ok()?))
-    };
-    let positions =
-        text.split(',').filter(|part| !part.is_empty()).map(position).collect::<Option<Positions>>();
-    positions.ok_or_else(|| {
-        HttpError::invalid(format!("invalid ack '{text}': use the one of the last answer, such as 0:5,2:9"))
-    })
 }
 
 impl<B: Backend> Queue<B> {
@@ -170,7 +151,7 @@ impl<B: Backend> Queue<B> {
     /// Moves a consumer forward and commits its position. Never moves it back: a late request may repeat an old `ack`.
     async fn acknowledge(
         &self,
-        topic: &str,
+        topic: &TopicInfo,
         consumer: &str,
         positions: &mut Positions,
         mut acknowledged: Positions,
@@ -183,7 +164,7 @@ impl<B: Backend> Queue<B> {
         if let Some(partition) = unknown {
             return Err(HttpError::invalid(format!("invalid ack: there is no partition {partition}")));
         }
-        let bounds = persist(|| self.bounds(topic, acknowledged.keys().copied())).await?;
+        let bounds = persist(|| self.bounds(&topic.name, acknowledged.keys().copied())).await?;
         for (partition, offset) in &acknowledged {
             if bounds.get(partition).is_none_or(|bounds| bounds.end < *offset) {
                 let message =

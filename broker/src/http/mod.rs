@@ -12,6 +12,7 @@
 //! - `queue`: finds topics and leaders, and repeats what is safe to repeat.
 //! - `peers`: sends one request to one broker.
 
+mod ack;
 mod asker;
 mod consuming;
 mod error;

@@ -15,9 +15,9 @@ use kafka_protocol::protocol::StrBytes;
 use raft_core::NodeId;
 
 use super::error::HttpError;
-use super::queue::{Failed, Queue, persist, persist_change, repeatable};
-use crate::service::Backend;
+use super::queue::{Failed, Queue, persist, persist_change, repeatable, unavailable};
 use crate::service::group::{GroupError, GroupName, NAME_BYTES_MAX};
+use crate::service::{Backend, TopicInfo};
 
 /// How long a broker may take to look up or commit offsets.
 const WITHIN: Duration = Duration::from_secs(5);
@@ -65,8 +65,7 @@ impl<B: Backend> Queue<B> {
         let committed = persist(|| self.committed(topic, count, consumer)).await?;
         if committed.is_empty() {
             let message = format!(
-                "consumer '{consumer}' is not registered for topic '{topic}': register it with POST /consumers. Then \
-                 begin without an ack: an old one may be of a deleted topic, and would skip messages"
+                "consumer '{consumer}' is not registered for topic '{topic}': register it with POST /consumers"
             );
             return Err(HttpError::new(StatusCode::NOT_FOUND, message));
         }
@@ -108,7 +107,7 @@ impl<B: Backend> Queue<B> {
     /// Commits the positions of a consumer. Returns when a majority has them on disk.
     pub(super) async fn commit(
         &self,
-        topic: &str,
+        topic: &TopicInfo,
         consumer: &str,
         positions: &Positions,
     ) -> Result<(), HttpError> {
@@ -119,7 +118,7 @@ impl<B: Backend> Queue<B> {
                 .with_committed_leader_epoch(-1)
         });
         let offsets = OffsetCommitRequestTopic::default()
-            .with_name(text(topic).into())
+            .with_name(text(&topic.name).into())
             .with_partitions(partitions.collect());
         let request = OffsetCommitRequest::default()
             .with_group_id(text(consumer).into())
@@ -127,12 +126,24 @@ impl<B: Backend> Queue<B> {
             .with_topics(vec![offsets]);
         persist_change(|| async {
             let coordinator = self.coordinator(consumer).await?;
+            self.check_same(topic).map_err(Failed::Refused)?;
             let response = self.call(coordinator, &request, OFFSET_COMMIT, WITHIN).await?;
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             let failed = partitions.filter_map(|partition| Failed::from_code(partition.error_code, None));
             failed.take(1).next().map_or(Ok(()), Err)
         })
         .await
+    }
+
+    /// Positions belong to one topic, but requests name it only by its name.
+    ///
+    /// # Errors
+    /// Status 503 if it was deleted, and perhaps created again.
+    pub(super) fn check_same(&self, topic: &TopicInfo) -> Result<(), HttpError> {
+        match self.backend.topic_id(&topic.name) {
+            Some((id, _)) if id == topic.id => Ok(()),
+            _ => Err(unavailable(&format!("topic '{}' was deleted meanwhile", topic.name))),
+        }
     }
 
     async fn coordinator(&self, consumer: &str) -> Result<NodeId, Failed> {

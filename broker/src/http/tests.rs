@@ -119,13 +119,14 @@ impl Server {
         }
     }
 
-    /// Values and `ack` of the messages that a consumer gets.
+    /// The values that a consumer gets, and the positions in their `ack`.
     async fn read(&self, query: &str) -> (Vec<String>, String) {
         let (status, answer) = self.get(&format!("/topics/lines/messages?{query}")).await;
         assert_eq!(status, 200, "{answer}");
         let messages = answer["messages"].as_array().expect("messages").iter();
         let values = messages.map(|message| message["value"].as_str().expect("text").to_owned());
-        (values.collect(), answer["ack"].as_str().expect("an ack").to_owned())
+        let positions = answer["ack"].as_str().and_then(|ack| ack.split('@').next());
+        (values.collect(), positions.expect("an ack").to_owned())
     }
 }
 
@@ -230,6 +231,33 @@ async fn a_consumer_waits_for_the_next_message() {
     assert_eq!(reading.await.expect("an answer"), (vec!["late".to_owned()], "1:1".to_owned()));
 }
 
+/// A request that waited, and an old `ack`, both skipped the first messages of the new topic.
+#[tokio::test]
+async fn a_position_in_a_deleted_topic_does_not_count_in_a_new_one_with_its_name() {
+    let server = Arc::new(Server::with_lines().await);
+    server.register("reader").await;
+    server.post("/topics/lines/messages?partition=1", "old").await;
+    let (_, answer) = server.get("/topics/lines/messages?consumer=reader").await;
+    let query = format!("consumer=reader&ack={}", answer["ack"].as_str().expect("an ack"));
+    let old = server.broker.lines(1);
+    let waits = old.one_more_waits();
+    let waiting = tokio::spawn({
+        let (server, path) = (server.clone(), format!("/topics/lines/messages?{query}&wait_ms=15000"));
+        async move { server.get(&path).await }
+    });
+    timeout(DEADLINE, waits).await.expect("the request waits");
+
+    server.broker.add_topic("lines", 2);
+    for value in ["a", "b"] {
+        server.post("/topics/lines/messages?partition=1", value).await;
+    }
+    server.register("reader").await;
+    old.delete();
+    let (status, answer) = waiting.await.expect("an answer");
+    assert_eq!(status, 503, "{answer}");
+    assert_eq!(server.read(&query).await.0, ["a", "b"]);
+}
+
 /// The broker once chose the partition. After the topic had grown, a repeated message went to another one.
 #[tokio::test]
 async fn a_numbered_message_names_its_producer_and_its_partition() {
@@ -300,8 +328,7 @@ async fn errors_say_what_to_do() {
         ("POST", "/consumers", r#"{"topic": "none"}"#, 404, "create it"),
         ("GET", "/topics/lines/messages", "", 400, "add ?consumer=NAME"),
         ("GET", "/topics/lines/messages?consumer=x", "", 404, "register it with POST /consumers"),
-        // The topic may have been deleted and created again. The old ack then skipped the first messages of the new one.
-        ("GET", "/topics/lines/messages?consumer=x&ack=0:1", "", 404, "begin without an ack"),
+        ("GET", "/topics/lines/messages?consumer=reader&ack=0:1@1f", "", 400, "invalid ack '0:1@1f'"),
         ("GET", "/topics/lines/messages?consumer=reader&ack=5", "", 400, "invalid ack '5'"),
         ("GET", "/topics/lines/messages?consumer=reader&ack=0:1", "", 400, "no message before 1"),
         ("GET", "/topics/lines/messages?consumer=reader&ack=7:1", "", 400, "no partition 7"),
