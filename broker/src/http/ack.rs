@@ -13,7 +13,11 @@ use super::offsets::Positions;
 pub(super) fn after(messages: &[Message], topic: TopicId) -> String {
     let after = messages.iter().map(|message| (message.partition, message.content.offset.as_i64() + 1));
     // Messages of one partition are in order, so the last one stays.
-    let positions: Positions = after.collect();
+    to(&after.collect(), topic)
+}
+
+/// The `ack` that moves a consumer to these positions.
+pub(super) fn to(positions: &Positions, topic: TopicId) -> String {
     if positions.is_empty() {
         return String::new();
     }

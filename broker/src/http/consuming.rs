@@ -17,6 +17,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_protocol::protocol::StrBytes;
+use manager::TopicId;
 use manager::metadata::access::{Operation, Resource};
 use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedSemaphorePermit;
@@ -129,7 +130,7 @@ pub(super) async fn messages<B: Backend>(
     let mut positions = queue.positions(&name, count, consumer).await?;
     queue.acknowledge(&topic, consumer, &mut positions, acknowledged).await?;
     positions.retain(|number, _| partition.is_none_or(|partition| partition == *number));
-    let (messages, turn) = queue.read(&name, positions, most, deadline).await?;
+    let (messages, turn) = queue.read(&topic, positions, most, deadline).await?;
     // The rules or the topic may have changed during the wait.
     queue.check_reader(&asker, &name, consumer)?;
     queue.check_same(&topic)?;
@@ -181,14 +182,14 @@ impl<B: Backend> Queue<B> {
     /// caller keeps the permit, these messages count as being read.
     async fn read(
         &self,
-        topic: &str,
+        topic: &TopicInfo,
         mut positions: Positions,
         most: usize,
         deadline: Instant,
     ) -> Result<(Vec<Message>, Option<OwnedSemaphorePermit>), HttpError> {
         let patience = deadline.max(Instant::now()) + PATIENCE;
         loop {
-            let bounds = persist(|| self.bounds(topic, positions.keys().copied())).await?;
+            let bounds = persist(|| self.bounds(&topic.name, positions.keys().copied())).await?;
             for (partition, position) in &mut positions {
                 // Retention may have deleted messages that the consumer has not read.
                 *position = bounds.get(partition).map_or(*position, |bounds| bounds.start.max(*position));
@@ -216,25 +217,25 @@ impl<B: Backend> Queue<B> {
                 let message = "too many consumers wait on this broker: use another one, or wait_ms=0";
                 HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message)
             })?;
-            self.wait_for_messages(topic, &positions, deadline).await;
+            self.wait_for_messages(&topic.name, &positions, deadline).await;
         }
     }
 
     /// Reads the messages of partitions that have some.
     async fn read_now(
         &self,
-        topic: &str,
+        topic: &TopicInfo,
         unread: Positions,
         most: usize,
     ) -> Result<(Vec<Message>, OwnedSemaphorePermit), Failed> {
         let turn = self.reading.clone().acquire_owned().await;
         let turn = turn.map_err(|closed| Failed::Again(closed.to_string()))?;
-        let mut fetched = self.fetch(topic, &unread, FETCH_BYTES, Duration::ZERO).await?;
+        let mut fetched = self.fetch(&topic.name, &unread, FETCH_BYTES, Duration::ZERO).await?;
         fetched.retain(|(_, run)| !run.is_empty());
         let Some((first, _)) = fetched.first() else {
             return Err(Failed::Again("the messages were just deleted".to_owned()));
         };
-        let unreadable = too_large(*first, unread.get(first).copied().unwrap_or(0));
+        let unreadable = too_large(topic.id, *first, unread.get(first).copied().unwrap_or(0));
         let reading = tokio::task::spawn_blocking(move || {
             // Reading goes on if the client disconnects, so the thread itself must hold the permit.
             let mut found = Vec::new();
@@ -355,11 +356,26 @@ fn merge(mut partitions: Vec<VecDeque<Message>>, most: usize) -> Vec<Message> {
     merged
 }
 
-fn too_large(partition: i32, offset: i64) -> Failed {
+fn too_large(topic: TopicId, partition: i32, offset: i64) -> Failed {
+    let ack = ack::to(&[(partition, offset + 1)].into(), topic);
     let message = format!(
         "message {offset} of partition {partition} is too large for HTTP: read it with a Kafka client, or skip it with \
-         ack={partition}:{}",
-        offset + 1
+         ack={ack}"
     );
     Failed::Refused(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// It did not name its topic, so it skipped messages of a later topic with the same name.
+    #[test]
+    fn the_ack_that_skips_a_large_message_counts_only_in_its_topic() {
+        let [topic, later] = [1, 2].map(|id: u128| TopicId::new(Uuid::from_u128(id << 96)));
+        let Failed::Refused(error) = too_large(topic, 0, 2) else { panic!("it is refused") };
+        let (_, ack) = error.message.split_once("ack=").expect("an ack");
+        assert_eq!(ack::parse(ack, topic), Ok([(0, 3)].into()));
+        assert_eq!(ack::parse(ack, later), Ok(Positions::new()));
+    }
 }
