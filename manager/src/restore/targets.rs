@@ -110,28 +110,39 @@ impl Targets {
         let brokers = partition.replicas.as_slice();
         let neighbours =
             |broker, from| self.racks.count(self.racks.of(broker), others(&partition.replicas, from));
-        let (load, from) = match aim {
-            Aim::Racks if !self.racks.share(brokers) => return None,
+        let loads = brokers.iter().filter_map(|broker| Some((self.loads.get(broker)?.replicas, *broker)));
+        let target = |from| self.find(&partition.replicas, from).filter(|to| !self.is_busy(*to));
+        match aim {
+            Aim::Racks if !self.racks.share(brokers) => None,
             Aim::Racks => {
-                let crowded = brokers.iter().filter(|broker| neighbours(**broker, **broker) > 0);
-                crowded.filter_map(|broker| Some((self.loads.get(broker)?.replicas, *broker))).max()?
+                let (_, from) = loads.filter(|(_, broker)| neighbours(*broker, *broker) > 0).max()?;
+                target(from).filter(|to| neighbours(*to, from) < neighbours(from, from)).map(|to| (from, to))
             }
-            // A broker with less than its share will not give away what it would have to get back.
+            // The fullest broker may be alone in its rack, so that no other can take its replica.
             Aim::Loads => {
-                let loads =
-                    brokers.iter().filter_map(|broker| Some((self.loads.get(broker)?.replicas, *broker)));
-                loads.max().filter(|(load, _)| *load > self.share)?
+                let moves = loads.filter_map(|(load, from)| {
+                    let to = self.level_to(load, from, target)?;
+                    (neighbours(to, from) <= neighbours(from, from)).then_some((load, from, to))
+                });
+                moves.max().map(|(_, from, to)| (from, to))
             }
-        };
-        let to = self.find(&partition.replicas, from).filter(|to| !self.is_busy(*to))?;
-        let is_better = match aim {
-            Aim::Racks => neighbours(to, from) < neighbours(from, from),
-            Aim::Loads => {
-                neighbours(to, from) <= neighbours(from, from)
-                    && !is_even(load, self.loads.get(&to)?.replicas)
-            }
-        };
-        is_better.then_some((from, to))
+        }
+    }
+
+    /// The `target` of a broker with `load` replicas, if that has clearly fewer. A broker with less than its share gives only to
+    /// its own rack, which may be a large one. Others would have to give the replica back.
+    fn level_to(
+        &self,
+        load: u64,
+        from: BrokerId,
+        target: impl Fn(BrokerId) -> Option<BrokerId>,
+    ) -> Option<BrokerId> {
+        let (has_more, rack) = (load > self.share, self.racks.of(from));
+        if !has_more && rack.is_none() {
+            return None;
+        }
+        let to = target(from).filter(|to| has_more || self.racks.of(*to) == rack)?;
+        (!is_even(load, self.loads.get(&to)?.replicas)).then_some(to)
     }
 }
 

@@ -343,6 +343,16 @@ fn copies_in_one_rack_move_apart_even_if_the_new_broker_holds_more() {
     assert_eq!(crowded(&metadata, &racks), 0);
 }
 
+/// Only the fullest broker of a partition could give it away. That one was alone in its rack, so all new brokers stayed empty.
+#[test]
+fn a_rack_with_one_broker_does_not_stop_the_levelling_in_the_others() {
+    let racks = [1, 1, 2, 2, 2, 3].map(Some);
+    let mut metadata = in_racks(&racks, &[&[1, 3, 6][..]].repeat(12));
+    level(&mut metadata);
+    let replicas: Vec<u64> = loads(&metadata).iter().map(|load| load.0).collect();
+    assert_eq!((replicas, crowded(&metadata, &racks)), (vec![6, 6, 4, 4, 4, 12], 0));
+}
+
 #[test]
 fn the_copy_of_a_lost_broker_goes_to_a_rack_without_another_one() {
     let racks = [Some(1), Some(2), Some(3), Some(1), Some(2)];
