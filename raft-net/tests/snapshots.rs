@@ -32,6 +32,15 @@ fn compacted(net: &mut Net, ids: &[u64]) {
     assert!(ids.iter().all(|id| net.log_start(*id) > 0));
 }
 
+/// Node 3 is down, and will need a snapshot. Leaders keep the log only for a follower that was there a moment ago.
+fn compacted_without_3() -> Net {
+    let mut net = Net::new();
+    net.kill(3);
+    net.run(Duration::from_secs(20));
+    compacted(&mut net, &[1, 2]);
+    net
+}
+
 /// The states on a node, oldest first.
 fn state_files(net: &Net, id: u64) -> Vec<PathBuf> {
     let mut states = Vec::new();
@@ -145,10 +154,7 @@ fn a_large_state_arrives_in_pieces_although_some_are_lost() {
 
 #[test]
 fn a_transfer_that_ends_halfway_begins_anew() {
-    let mut net = Net::new();
-    net.kill(3);
-    net.run(Duration::from_secs(20));
-    compacted(&mut net, &[1, 2]);
+    let mut net = compacted_without_3();
     net.boot(3);
     net.open(3);
     net.loses = |frame| matches!(frame.content, FrameBody::StateReply { piece: StatePiece::Last(_), .. });
@@ -225,10 +231,7 @@ fn a_replica_takes_no_snapshot_before_its_damaged_one() {
 /// The leader offered the same damaged state without end. The simulator found it (seed 15).
 #[test]
 fn a_leader_with_a_damaged_snapshot_offers_another_one() {
-    let mut net = Net::new();
-    net.kill(3);
-    net.run(Duration::from_secs(20));
-    compacted(&mut net, &[1, 2]);
+    let mut net = compacted_without_3();
     let leader = net.leader();
     damage_state(&net, leader, 0);
     net.boot(3);
@@ -241,10 +244,7 @@ fn a_leader_with_a_damaged_snapshot_offers_another_one() {
 /// The newer one included the last entry, so the leader took no other. The follower stayed behind until the next write.
 #[test]
 fn an_idle_leader_replaces_its_damaged_snapshots() {
-    let mut net = Net::new();
-    net.kill(3);
-    net.run(Duration::from_secs(20));
-    compacted(&mut net, &[1, 2]);
+    let mut net = compacted_without_3();
     let leader = net.leader();
     let last = net.node(leader).core(GROUP).unwrap().log().last_index();
     damage_state(&net, leader, 0);
@@ -377,14 +377,7 @@ fn the_last_copy_loses_nothing_with_its_oldest_snapshot() {
 #[test]
 fn a_follower_gets_all_that_readers_need_unless_no_voter_has_the_oldest_snapshot() {
     for (damaged, start) in [(&[1][..], 2), (&[1, 2], 3)] {
-        let mut net = Net::new();
-        net.kill(3);
-        net.run(Duration::from_secs(20));
-        for command in ["[needs 3]", "one "] {
-            done(&mut net, 1, command);
-            net.snapshot(1);
-            net.snapshot(2);
-        }
+        let mut net = needed_without_3();
         assert_eq!((net.leader(), net.log_start(1)), (1, 2));
         damaged.iter().for_each(|id| damage_state(&net, *id, 0));
         start_again(&mut net, 3);
@@ -402,8 +395,8 @@ fn a_follower_gets_all_that_readers_need_unless_no_voter_has_the_oldest_snapshot
     }
 }
 
-/// Replicas 1 and 2 have lost their oldest snapshot. So replica 3 has got a later one, and lacks an entry that readers need.
-fn with_a_gap_on_3() -> Net {
+/// Node 3 is down. The others have two snapshots, and readers need the log from the older one on.
+fn needed_without_3() -> Net {
     let mut net = Net::new();
     net.kill(3);
     net.run(Duration::from_secs(20));
@@ -412,6 +405,12 @@ fn with_a_gap_on_3() -> Net {
         net.snapshot(1);
         net.snapshot(2);
     }
+    net
+}
+
+/// Replicas 1 and 2 have lost their oldest snapshot. So replica 3 has got a later one, and lacks an entry that readers need.
+fn with_a_gap_on_3() -> Net {
+    let mut net = needed_without_3();
     damage_state(&net, 1, 0);
     damage_state(&net, 2, 0);
     start_again(&mut net, 3);
