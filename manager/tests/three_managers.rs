@@ -17,7 +17,7 @@ use manager::metadata::{
 };
 use manager::serve::{Manager, ManagerConfig};
 use manager::{ManagerClient, Metadata, MetadataMachine, MetadataView, TopicName};
-use raft_core::{DiskId, GroupId, LogId, LogIndex, NodeId, ReplicaId};
+use raft_core::{ChangeError, DiskId, GroupId, LogId, LogIndex, NodeId, ReplicaId};
 use raft_net::{
     Body, CannotApply, ClusterRole, DiskHooks, Founders, HostPort, LogMachine, NodeConfig, NodeHandle,
     Outcome, Refusal, Trust,
@@ -590,7 +590,15 @@ async fn a_manager_that_the_metadata_does_not_list_gets_its_vote_again() {
     }
     let first = clients[0].handle();
     until(first, |handle| handle.status(GroupId::ROOT)?.leader).await;
-    first.remove_voter(GroupId::ROOT, ids[2], DEADLINE).await.unwrap();
+    // The leader refuses until it has heard from the second voter, which it did not need for its election.
+    let remove = || first.remove_voter(GroupId::ROOT, ids[2], DEADLINE);
+    within(async {
+        while let Err(why) = remove().await {
+            use raft_net::RequestError::Refused;
+            assert!(matches!(why, Refused(Refusal::Change(ChangeError::NoMajority { .. }))), "{why}");
+        }
+    })
+    .await;
     let replaced = manager::admin::replace::replace(&clients[0], ids[2]).await.unwrap();
     assert_eq!(replaced.new, clients[2].handle().replica().disk);
     for client in clients {
