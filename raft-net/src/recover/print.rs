@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use raft_core::{GroupId, NodeId};
+use raft_core::GroupId;
 use raft_wal::{Fs, RealFs};
 
 use super::{Need, RecoverError, Recovered, Recovery, StoredCopy, recover};
@@ -117,8 +117,13 @@ impl Display for Page<'_> {
                 open.group
             )?;
         }
+        if groups.is_empty() {
+            return Ok(());
+        }
+        if !recovery.groups.is_empty() && groups.len() < stopped.len() {
+            writeln!(f, "\nThis command changes no group but {}.", list(groups.iter()))?;
+        }
         let count = match groups.len() {
-            0 => return Ok(()),
             1 => "1 group goes".to_owned(),
             count => format!("{count} groups go"),
         };
@@ -151,8 +156,8 @@ impl Display for Page<'_> {
     }
 }
 
-fn list(nodes: impl Iterator<Item = NodeId>) -> String {
-    let names: Vec<String> = nodes.map(|node| node.to_string()).collect();
+fn list(ids: impl Iterator<Item = impl Display>) -> String {
+    let names: Vec<String> = ids.map(|id| id.to_string()).collect();
     names.join(",")
 }
 
@@ -193,22 +198,32 @@ mod tests {
 
     use super::*;
 
+    fn copy(group: GroupId, is_damaged: bool, need: Need) -> StoredCopy {
+        let note = "lines 0".to_owned();
+        StoredCopy { group, note, members: Vec::new(), last: LogId::ZERO, is_damaged, need }
+    }
+
+    fn page(copies: Vec<StoredCopy>, named: &[GroupId]) -> String {
+        let groups = named.to_vec();
+        let recovered =
+            Recovered { copies, groups, follower_last: None, goes_back: false, damaged_entry: None };
+        let recovery = Recovery { groups: named.iter().copied().collect(), ..Recovery::default() };
+        Page { recovered: &recovered, recovery: &recovery, then: "" }.to_string()
+    }
+
+    /// The table listed every group without a majority, and "1 group goes on" did not say which.
+    #[test]
+    fn a_command_for_some_groups_names_them() {
+        let groups = [GroupId::new(1, 1), GroupId::new(2, 1)];
+        let copies = || groups.map(|group| copy(group, false, Need::ThisCopy)).to_vec();
+        assert!(page(copies(), &groups[1..]).contains("changes no group but 2.1."));
+        assert!(!page(copies(), &groups).contains("changes no group"));
+    }
+
     /// The log had lost the entry that made its disk a member. The command said that no group had lost its majority.
     #[test]
     fn a_damaged_copy_that_does_not_name_its_disk_is_reported() {
-        let page_of = |group, is_damaged| {
-            let (note, need) = ("lines 0".to_owned(), Need::NotAMember);
-            let copies =
-                vec![StoredCopy { group, note, members: Vec::new(), last: LogId::ZERO, is_damaged, need }];
-            let recovered = Recovered {
-                copies,
-                groups: Vec::new(),
-                follower_last: None,
-                goes_back: false,
-                damaged_entry: None,
-            };
-            Page { recovered: &recovered, recovery: &Recovery::default(), then: "" }.to_string()
-        };
+        let page_of = |group, is_damaged| page(vec![copy(group, is_damaged, Need::NotAMember)], &[]);
         let page = |is_damaged| page_of(GroupId::new(1, 1), is_damaged);
         assert!(page_of(GroupId::ROOT, true).starts_with("No group"), "a broker's copy of the metadata");
         assert!(page(true).starts_with("Group 1.1 (lines 0) cannot go on"), "{}", page(true));
