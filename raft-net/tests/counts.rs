@@ -2,8 +2,8 @@
 
 mod common;
 
-use common::{Cluster, add, leader};
-use raft_net::{DiskRoom, QueueUnit};
+use common::{Cluster, add, leader, until};
+use raft_net::{DiskRoom, NodeHandle, QueueUnit};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_counts_its_commits_and_a_disk_its_syncs() {
@@ -20,7 +20,9 @@ async fn a_leader_counts_its_commits_and_a_disk_its_syncs() {
     let after = nodes[at].counts();
     assert_eq!(after.commit_times.count(), 5, "the sixth was submitted elsewhere");
     assert!(after.commit_times.sum() > before.commit_times.sum());
-    assert!(after.sync_times.count() > before.sync_times.count());
+    // The followers alone can commit, while the leader's disk is slow.
+    let has_synced = |node: &NodeHandle| node.counts().sync_times.count() > before.sync_times.count();
+    until("has synced its log", &nodes[at], has_synced).await;
     assert_eq!(follower.counts().commit_times.count(), 0);
 
     let load = nodes[at].load().await.expect("it runs");
