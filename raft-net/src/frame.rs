@@ -128,7 +128,7 @@ pub enum FrameBody {
         /// The members that lack committed entries or have no vote yet.
         behind: Vec<NodeId>,
     },
-    /// The sender has led the group, has lost its majority or its term, and knows no other leader.
+    /// The sender has led the group, and has lost its majority or its term.
     LeadsNoMore {
         /// Its term now.
         term: Term,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use by_hand::{GROUP, Net};
-use raft_core::{AppendOutcome, AppendReply, Message, NodeId, RoleKind, Term};
+use raft_core::{AppendOutcome, AppendReply, Message, NodeId, RoleKind, Term, TimeoutNow};
 use raft_net::NodeStatus;
 use raft_net::sans_io::{Frame, FrameBody, Output};
 
@@ -28,6 +28,26 @@ impl Seen {
         net.node(id).publish(status);
         status.leaders.get(&GROUP).map(|(_, node)| node.as_u64())
     }
+}
+
+/// Node 3 could not reach the new leader. It went on naming the old one, which sent its clients away.
+#[test]
+fn a_node_that_does_not_hear_the_successor_forgets_the_old_leader() {
+    let (mut net, mut seen) = (Net::new(), Seen::default());
+    net.run(Duration::from_secs(1));
+    assert_eq!(seen.leader(&mut net, 3), Some(1));
+    net.loses = |frame| {
+        let is_for_3 = frame.group == GROUP && frame.to == NodeId::new(3);
+        is_for_3 && !matches!(frame.content, FrameBody::LeadsNoMore { .. })
+    };
+    // Node 2 wins while node 1 still leads, as after a pause of node 1.
+    let core = net.node(1).core(GROUP).unwrap();
+    let message =
+        Message::TimeoutNow(TimeoutNow { term: core.hard_state().term, last: core.log().last_id() });
+    let (content, now) = (FrameBody::Raft { message, entries: Vec::new() }, net.now);
+    net.node(2).receive(now, Frame { group: GROUP, from: NodeId::new(1), to: NodeId::new(2), content });
+    net.run(Duration::from_millis(200));
+    assert_eq!([1, 2, 3].map(|id| seen.leader(&mut net, id)), [Some(2), Some(2), None]);
 }
 
 /// Two of three brokers died, and the managers went on to show the third as the leader of partitions that took no records.

@@ -74,6 +74,8 @@ pub(crate) struct Group {
     /// Whether another member has said that this replica was removed, and no leader has spoken to it since. It does not
     /// campaign then.
     pub(crate) is_told_of_removal: bool,
+    /// Whether this replica is the last leader that it knows of.
+    was_last_leader: bool,
     /// The time for which the node has scheduled this group.
     pub(crate) timer: Option<Time>,
 }
@@ -107,6 +109,7 @@ impl Group {
             behind: Vec::new(),
             waits_for_turn: false,
             is_told_of_removal: false,
+            was_last_leader: false,
             timer: None,
         }
     }
@@ -267,6 +270,7 @@ impl Group {
             self.begin_comparing(host, now);
             host.heard_behind(self.id, term, host.id, self.behind.clone());
             host.leads(self.id);
+            self.was_last_leader = true;
         } else {
             host.led.remove(&self.id);
             // A later term mostly brings a new leader at once. If not, this replica begins to campaign.
@@ -280,6 +284,10 @@ impl Group {
             }
             if let Some(leader) = leader {
                 host.neighbours.add(self.id, leader);
+                if std::mem::take(&mut self.was_last_leader) {
+                    // Some nodes may not hear the successor.
+                    host.announce(self.id);
+                }
             }
             self.transfer_ended(host, Outcome::Done(Bytes::new()));
         }
