@@ -2,6 +2,7 @@
 
 mod support;
 
+use std::path::Path;
 use std::sync::Arc;
 
 use broker::cluster::{Broker, BrokerConfig};
@@ -834,4 +835,48 @@ fn a_broker_names_a_leader_that_only_another_broker_reaches() {
 
     cluster.stop_broker(3);
     until("without a witness, it names no leader", || (partitions()[led_by_2].leader_id.0 < 0).then_some(()));
+}
+
+/// A replica had stopped for damage, and its broker told clients that the partition had no leader. librdkafka asked no other
+/// broker, and waited until an operator came.
+#[test]
+fn a_broker_whose_replica_has_stopped_names_the_leader() {
+    let mut cluster = Cluster::start();
+    assert_eq!(create_topic(&cluster.kafka(1), "lines", 1, 3), 0);
+    let led_by = leader(&cluster.kafka(1), "lines", 0);
+    let (at, follower) = (cluster.kafka(led_by), led_by % 3 + 1);
+    let producer = Producer::new(&at);
+    let snapshot = |cluster: &Cluster| {
+        let mut found = None;
+        cluster.on_broker(follower, async |broker| {
+            let Some(topic) = broker.metadata().current().topic("lines").cloned() else { return };
+            broker.handle().take_snapshot(topic.partitions[0].group).await;
+            found = broker.handle().status(topic.partitions[0].group);
+        });
+        found
+    };
+    assert_eq!(produce_to_leader(&at, "lines", 0, &producer.batch(0, &["one"])), Ok(0));
+    let mut next = 1;
+    until("the follower's log has dropped its beginning", || {
+        let batch = producer.batch(next, &["more"]);
+        assert_eq!(produce_to_leader(&at, "lines", 0, &batch), Ok(i64::from(next)));
+        next += 1;
+        delete_records(&cluster.kafka(leader(&at, "lines", 0)), "lines", 0).ok()?;
+        snapshot(&cluster).filter(|status| status.start.as_u64() > 0)
+    });
+
+    cluster.stop_broker(follower);
+    let entries = |dir: &Path| std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let partition =
+        entries(&cluster.data(follower).join("groups")).max().expect("the root group is the first");
+    for file in entries(&partition).filter(|file| file.extension().is_some_and(|kind| kind == "state")) {
+        let mut bytes = std::fs::read(&file).unwrap();
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 1;
+        std::fs::write(file, bytes).unwrap();
+    }
+    cluster.start_broker(follower);
+    until("the replica has stopped", || snapshot(&cluster)?.fenced);
+    let batch = producer.batch(next, &["last"]);
+    assert_eq!(produce_to_leader(&cluster.kafka(follower), "lines", 0, &batch), Ok(i64::from(next)));
 }

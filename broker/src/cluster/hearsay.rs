@@ -48,7 +48,8 @@ impl Hearsay {
     /// nodes from [`leaders::live`].
     pub(super) fn of(&self, group: GroupId, handle: &NodeHandle, live: &[NodeId]) -> Option<Heard> {
         let heard = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()?;
-        let is_old = handle.status(group).is_some_and(|own| LeaderEpoch::from_term(own.term) > heard.epoch);
+        let own = handle.status(group).as_ref().and_then(leaders::known_by);
+        let is_old = own.is_some_and(|(term, _)| LeaderEpoch::from_term(term) > heard.epoch);
         (!is_old && !live.contains(&heard.leader)).then_some(heard)
     }
 }

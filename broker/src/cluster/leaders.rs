@@ -38,17 +38,18 @@ fn leader_of(
     live: &[NodeId],
 ) -> Option<(NodeId, LeaderEpoch)> {
     let (hosted, heard) = handle.read_status(|node_status| {
-        let hosted = node_status.groups.get(&group).map(known_by);
+        let hosted = node_status.groups.get(&group).and_then(known_by);
         (counts(hosted, is_member), node_status.leaders.get(&group).copied())
     });
     let (term, node) = believed(handle.id(), hosted, heard)?;
     live.binary_search(&node).is_ok().then(|| (node, LeaderEpoch::from_term(term)))
 }
 
-/// The term and the leader that a replica on this node knows. A fenced replica no longer takes part in its group. It
-/// may have led when it was fenced, so it knows no leader.
-fn known_by(status: &GroupStatus) -> (Term, Option<NodeId>) {
-    (status.term, status.leader.filter(|_| status.fenced.is_none()))
+/// The term and the leader that a replica on this node knows. One that is fenced or removed no longer takes part in its
+/// group, so it cannot know that no one leads.
+pub(super) fn known_by(status: &GroupStatus) -> Option<(Term, Option<NodeId>)> {
+    let is_out = status.fenced.is_some() || (status.removed && status.leader.is_none());
+    (!is_out).then_some((status.term, status.leader))
 }
 
 /// A log stays on the disk for a while when its partition has moved away. No leader tells that replica anything.
@@ -59,7 +60,7 @@ fn counts(hosted: Option<(Term, Option<NodeId>)>, is_member: bool) -> Option<(Te
 /// Chooses between two sources for the leader of a group. `hosted` is the term and the leader that a replica on this
 /// node knows; `heard` is the newest announcement.
 ///
-/// Leaders do not announce that they stop leading. So the replica is right, unless the announcement is of a later term.
+/// A leader that is cut off cannot take its announcement back. So the replica is right, unless the announcement is of a later term.
 fn believed(
     me: NodeId,
     hosted: Option<(Term, Option<NodeId>)>,
@@ -127,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fenced_replica_knows_no_leader() {
+    fn a_fenced_or_removed_replica_knows_nothing() {
         let mut status = GroupStatus {
             role: RoleKind::Leader,
             term: Term::new(4),
@@ -135,9 +136,11 @@ mod tests {
             serving: true,
             ..GroupStatus::default()
         };
-        assert_eq!(known_by(&status), (Term::new(4), Some(ME)));
+        assert_eq!(known_by(&status), Some((Term::new(4), Some(ME))));
         status.fenced = Some(Fault::UnreadableLog);
-        assert_eq!(known_by(&status), (Term::new(4), None), "it may have led when it was fenced");
+        assert_eq!(known_by(&status), None, "it may have led when it was fenced");
+        let removed = GroupStatus { removed: true, ..GroupStatus::default() };
+        assert_eq!(known_by(&removed), None, "also if the metadata of this broker is too old to know that");
     }
 
     #[test]
