@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::ApiKey;
-use manager::metadata::access::QuotaKind;
+use manager::metadata::access::{Mechanism, QuotaKind};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -58,6 +58,9 @@ pub(crate) enum Closed {
     /// The cluster asks for a login, and the client did not log in.
     #[error("no login within {0:?}")]
     LateLogin(Duration),
+    /// The client has logged in with a password, and its user has none any more.
+    #[error("the user is deleted")]
+    DeletedUser,
     /// The client sent no request for this long.
     #[error("no request for {0:?}")]
     Idle(Duration),
@@ -131,7 +134,7 @@ where
     let closed = tokio::select! {
         closed = reader.run() => closed,
         () = stopped(&mut stop) => Closed::Stopping,
-        () = login_is_late(&edge, &session) => Closed::LateLogin(edge.limits.login),
+        closed = lacks_login(&edge, &session) => closed,
         written = &mut writer => return written.err().unwrap_or(Closed::Frame(FrameError::Closed)),
     };
     if matches!(closed, Closed::Frame(FrameError::Closed) | Closed::Stopping) {
@@ -148,13 +151,18 @@ fn must_log_in<B: Security>(edge: &Edge<B>, session: &Session) -> bool {
     (session.user().is_none() || has_ended()) && !session.is_node() && edge.backend.access().is_on()
 }
 
-/// Waits until a client should have logged in, and has not. It looks again and again, because a login with a token ends, and
-/// because the cluster can ask for logins later.
-async fn login_is_late<B: Security>(edge: &Edge<B>, session: &Session) {
+/// Waits until a client needs a login, and has none. It looks again and again, because a login with a token ends, a user can be
+/// deleted, and the cluster can ask for logins later.
+async fn lacks_login<B: Security>(edge: &Edge<B>, session: &Session) -> Closed {
     loop {
         sleep(edge.limits.login).await;
         if must_log_in(edge, session) {
-            return;
+            return Closed::LateLogin(edge.limits.login);
+        }
+        let access = edge.backend.access();
+        let has_password = |user| Mechanism::ALL.iter().any(|it| access.credential(user, *it).is_some());
+        if access.is_on() && session.user_of_password().is_some_and(|user| !has_password(user)) {
+            return Closed::DeletedUser;
         }
     }
 }

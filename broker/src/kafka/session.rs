@@ -133,6 +133,11 @@ impl Session {
         self.user.get().is_some()
     }
 
+    /// The user that has logged in with a password, and not with a token or a certificate.
+    pub(crate) fn user_of_password(&self) -> Option<&UserName> {
+        self.user.get().filter(|_| self.login_ends().is_none())
+    }
+
     /// Remembers who has shown a token, and when that ends. The same user may show another one later (KIP-368).
     ///
     /// # Errors

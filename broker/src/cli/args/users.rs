@@ -27,7 +27,7 @@ pub enum UserCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Take a user's password away. Clients that have logged in stay connected. Asks for confirmation in a terminal.
+    /// Take a user's password away. Logins with it end within 10 seconds, if the cluster requires logins. Asks for confirmation in a terminal.
     Delete {
         /// The user's name.
         name: UserName,

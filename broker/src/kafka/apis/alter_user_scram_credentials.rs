@@ -141,6 +141,9 @@ async fn change<B: Security>(
     if access.is_superuser(name) && !Mechanism::ALL.into_iter().any(stays) {
         return Err(Refused::LastPassword);
     }
+    // A user that has no password for a moment could lose its connections.
+    let mut changes = Vec::from_iter(changes);
+    changes.sort_by_key(|(_, credential)| credential.is_none());
     for (mechanism, credential) in changes {
         if !is_by_superuser {
             // The user may have become a superuser meanwhile, so the managers check again.

@@ -290,7 +290,8 @@ async fn a_user_with_a_token_is_served_until_it_ends_and_may_show_another_one() 
     let mut connection = connect(Wire::Encrypted);
     for _ in 0..2 {
         assert_eq!(connection.choose("OAUTHBEARER").await.0, 0);
-        let response = connection.say(provider.message("ann", 600)).await;
+        // This user has no password, and is not deleted for that.
+        let response = connection.say(provider.message("eve", 600)).await;
         let left = response.session_lifetime_ms / 1000;
         assert!(response.error_code == 0 && (600..=630).contains(&left), "{response:?}");
         tokio::time::sleep(Duration::from_secs(590)).await;
@@ -305,4 +306,29 @@ async fn a_user_with_a_token_is_served_until_it_ends_and_may_show_another_one() 
         connection.choose("OAUTHBEARER").await;
         assert_eq!(connection.say(provider.message(user, 600)).await.error_code, code, "{user}");
     }
+}
+
+/// A user filled the memory for requests with unfinished ones. The operator deleted the user, who kept the connections, and went
+/// on.
+#[tokio::test(start_paused = true)]
+async fn a_deleted_user_loses_its_connections() {
+    let (broker, user) = (broker().await, UserName::new("ann").unwrap());
+    let mut connection = connect(&broker, Wire::Open);
+    assert_eq!(connection.log_in(Mechanism::ALL[0], "ann", "secret").await.error_code, 0);
+    let delete = |mechanism| AccessChange::Password { user: user.clone(), mechanism, credential: None };
+    let other = UserName::new("bob").unwrap();
+    change(&broker, AccessChange::Superuser { user: other, is_superuser: true }).await;
+    change(&broker, AccessChange::Superuser { user: user.clone(), is_superuser: false }).await;
+
+    change(&broker, delete(Mechanism::ALL[0])).await;
+    tokio::time::sleep(2 * Limits::default().login).await;
+    connection.client.call(9, &metadata()).await; // The user still has a password.
+
+    // These bytes earn the request minutes.
+    connection.client.stream.write_i32(50 << 20).await.unwrap();
+    connection.client.stream.write_all(&vec![0; 10 << 20]).await.unwrap();
+    change(&broker, delete(Mechanism::ALL[1])).await;
+    let deleted = Instant::now();
+    assert!(matches!(connection.closed().await, Closed::DeletedUser));
+    assert!(deleted.elapsed() <= Limits::default().login);
 }

@@ -39,12 +39,15 @@ pub(crate) enum FrameError {
         /// The largest length allowed.
         limit: usize,
     },
-    /// The frame was not complete in time, or there was no memory for it all this time.
+    /// The frame was not complete in time.
     #[error("a request was not complete within {after:?}, or arrived at less than 64 KiB a second")]
     Unfinished {
         /// The time that it had.
         after: Duration,
     },
+    /// There was no memory for the frame in time.
+    #[error("the requests of all clients together have filled their memory, so this one found no room")]
+    NoMemory,
     /// The client connected, but sent no request.
     #[error("the client sent no request within {after:?}")]
     Silent {
@@ -134,7 +137,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Reads the rest of the current frame, which has `length` bytes. Also returns the permits for its memory.
     ///
     /// # Errors
-    /// [`FrameError::ClosedInside`], [`FrameError::Unfinished`], [`FrameError::Io`].
+    /// [`FrameError::ClosedInside`], [`FrameError::Unfinished`], [`FrameError::NoMemory`], [`FrameError::Io`].
     pub(crate) async fn body(&mut self, length: usize) -> Result<(Bytes, OwnedSemaphorePermit), FrameError> {
         let mut room = length.min(FIRST_BYTES);
         let mut taken = self.take(room).await?;
@@ -168,7 +171,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let latest = self.deadline.min(Instant::now() + self.unfinished);
         let taken = timeout_at(latest, self.budget.clone().acquire_many_owned(permits)).await;
         // No one closes this semaphore.
-        taken.map_err(|_| self.late())?.map_err(|_| FrameError::Closed)
+        taken.map_err(|_| FrameError::NoMemory)?.map_err(|_| FrameError::Closed)
     }
 
     fn late(&self) -> FrameError {
@@ -301,7 +304,7 @@ mod tests {
         };
         let begun = Instant::now();
         let (one, other) = tokio::join!(receive(), receive());
-        assert!(matches!(one, Err(FrameError::Unfinished { .. })), "it releases its memory");
+        assert!(matches!(one, Err(FrameError::NoMemory)), "it releases its memory");
         assert_eq!(other.expect("room for the other").len(), size);
         assert_eq!(begun.elapsed(), limit + Duration::from_secs(1));
     }
