@@ -134,6 +134,12 @@ impl Situation<'_> {
                 *counts.entry(from).or_default() += 1;
                 continue;
             };
+            // A good copy is in no hurry. It waits for a broker that restarts, if that one keeps the copies in more racks.
+            let neighbours = |broker| targets.neighbours(&partition.replicas, from, broker);
+            let mut returning = self.away.keys().filter(|broker| !leaving.contains(broker));
+            if self.is_good(partition, from) && returning.any(|broker| neighbours(*broker) < neighbours(to)) {
+                continue;
+            }
             if plan.moves.len() < room && !targets.is_busy(to) && !self.postponed.contains(&partition.group) {
                 let Some(replicas) = exchange(&partition.replicas, from, to) else { continue };
                 targets.moved(from, to, false);
@@ -149,6 +155,11 @@ impl Situation<'_> {
     /// Whether this broker should get a copy of the partition, which does not grow.
     fn is_stuck(&self, partition: &Partition, broker: BrokerId) -> bool {
         self.stuck.get(&partition.group).is_some_and(|copy| copy.on == broker)
+    }
+
+    /// Whether the replica on this broker is of use to its partition.
+    fn is_good(&self, partition: &Partition, broker: BrokerId) -> bool {
+        self.is_live(broker) && !self.is_stuck(partition, broker)
     }
 
     fn is_lost(&self, broker: BrokerId) -> bool {
@@ -186,8 +197,7 @@ impl Situation<'_> {
         let brokers = partition.replicas.as_slice();
         let live = brokers.iter().filter(|broker| self.is_live(**broker)).count();
         let has_majority = live >= partition.replicas.majority() || self.led.contains(&partition.group);
-        let is_good = self.is_live(from) && !self.is_stuck(partition, from);
-        has_majority && (!is_good || live == brokers.len())
+        has_majority && (!self.is_good(partition, from) || live == brokers.len())
     }
 }
 

@@ -68,6 +68,11 @@ impl Targets {
         best.min().map(|(.., broker)| broker)
     }
 
+    /// How many replicas are in the rack of `broker`, without the one on `from`.
+    pub(super) fn neighbours(&self, replicas: &Replicas, from: BrokerId, broker: BrokerId) -> usize {
+        self.racks.count(self.racks.of(broker), others(replicas, from))
+    }
+
     /// Counts a replica, and the leadership of its partition if it has that, for another broker, which is getting the copy.
     pub(super) fn moved(&mut self, from: BrokerId, to: BrokerId, leads: bool) {
         self.change(from, |load| {
@@ -108,8 +113,7 @@ impl Targets {
     /// should stay as it is.
     pub(super) fn improve(&self, partition: &Partition, aim: Aim) -> Option<(BrokerId, BrokerId)> {
         let brokers = partition.replicas.as_slice();
-        let neighbours =
-            |broker, from| self.racks.count(self.racks.of(broker), others(&partition.replicas, from));
+        let neighbours = |broker, from| self.neighbours(&partition.replicas, from, broker);
         let loads = brokers.iter().filter_map(|broker| Some((self.loads.get(broker)?.replicas, *broker)));
         let target = |from| self.find(&partition.replicas, from).filter(|to| !self.is_busy(*to));
         match aim {

@@ -343,6 +343,18 @@ fn copies_in_one_rack_move_apart_even_if_the_new_broker_holds_more() {
     assert_eq!(crowded(&metadata, &racks), 0);
 }
 
+/// Broker 5 was drained while broker 6 restarted, so its copies went to other racks. They stayed there for the whole maintenance.
+#[test]
+fn a_drain_waits_for_a_broker_that_keeps_the_racks_apart() {
+    let mut metadata = in_racks(&[1, 1, 2, 2, 3, 3].map(Some), &[&[1, 3, 5]]);
+    apply(&mut metadata, Command::SetBrokerState { broker: node(5), state: BrokerState::Draining });
+    let target = |gone: &[(u64, u64)]| plan(&metadata, &away(gone)).moves.first().map(|next| next.to);
+    assert_eq!(target(&[(6, 4)]), None);
+    assert_eq!(target(&[(2, 4)]), Some(node(6)), "that one would be no better");
+    assert_eq!(target(&[(6, 300)]), Some(node(2)), "it is lost");
+    assert_eq!(target(&[(6, 4), (5, 4)]), Some(node(2)), "a copy is missing");
+}
+
 /// Only the fullest broker of a partition could give it away. That one was alone in its rack, so all new brokers stayed empty.
 #[test]
 fn a_rack_with_one_broker_does_not_stop_the_levelling_in_the_others() {
