@@ -10,6 +10,7 @@
 //! reader stops, TCP's flow control slows the client down, and nothing is refused. It also stops for a while if the client
 //! has a quota and took more ([`super::throttle`]), and after a request that may wait for other members of a group.
 
+use std::convert::Infallible;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -167,6 +168,14 @@ async fn lacks_login<B: Security>(edge: &Edge<B>, session: &Session) -> Closed {
     }
 }
 
+/// Names a client that keeps memory from others. A request that only waits for memory has ended by then.
+async fn warn_of_slow_request(session: &Session, bytes: usize, unfinished: Duration) -> Infallible {
+    sleep(2 * unfinished).await;
+    let user = session.user().map(tracing::field::display);
+    tracing::warn!(peer = %session.peer, user, bytes, "an unfinished request holds memory");
+    std::future::pending().await
+}
+
 /// Waits until `stop` holds true or its sender is dropped.
 pub(crate) async fn stopped(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
@@ -279,7 +288,11 @@ impl<B: Backend, R: AsyncRead + Unpin> Reader<B, R> {
         let waiting = Instant::now();
         let bytes = acquire(&self.bytes, length.min(byte_count(&self.edge.limits))).await?;
         self.frames.excuse(waiting.elapsed());
-        let (frame, budget) = self.frames.body(length).await?;
+        let (frame, budget) = tokio::select! {
+            biased;
+            body = self.frames.body(length) => body?,
+            never = warn_of_slow_request(&self.session, length, self.edge.limits.unfinished) => match never {},
+        };
         let begun = Instant::now();
         let request = Request::parse(frame, self.edge.served)?;
         let request = Request { memory: Some([bytes, budget]), ..request };

@@ -20,7 +20,7 @@ pub struct Limits {
     pub in_flight_bytes: usize,
     /// Size of the requests in flight on all connections, in bytes. Raised to `max_request_bytes` if it is smaller.
     /// Counted as the bytes arrive. At this limit requests wait, and a request that is not complete in time closes its
-    /// connection.
+    /// connection. Each connection has 16 KiB more, so that logins and other small requests go on.
     pub all_in_flight_bytes: usize,
     /// Time for a request from its first to its last byte, plus one second for each 64 KiB that have arrived. Also the
     /// time for the whole first request after a client has connected.

@@ -3,6 +3,9 @@
 //! The length is checked before memory is allocated. The memory then grows with the bytes that arrive, not with the
 //! declared length, and counts against a budget that all connections share. Each frame has its own memory, so that a
 //! record batch in it can be patched in place.
+//!
+//! One client can fill that budget. So each connection has a small reserve, with which an operator can still log in and delete
+//! that client's user.
 
 use std::io;
 use std::sync::Arc;
@@ -19,6 +22,8 @@ use crate::kafka::limits::time_earned;
 const READ_AHEAD_BYTES: usize = 8 * 1024;
 /// The memory of a frame starts with at most this many bytes, and doubles as bytes arrive.
 const FIRST_BYTES: usize = 64 * 1024;
+/// What the frames of one connection can take while the shared budget is full.
+const RESERVE_BYTES: usize = 16 * 1024;
 /// The smallest request: API key, version and correlation id.
 const LEAST_BYTES: usize = 8;
 
@@ -65,6 +70,8 @@ pub(crate) struct FrameReader<R> {
     from: BufReader<R>,
     /// One permit for each byte that requests in flight may still take, over all connections.
     budget: Arc<Semaphore>,
+    /// One permit for each byte of [`RESERVE_BYTES`] that is free.
+    reserve: Arc<Semaphore>,
     max_bytes: usize,
     unfinished: Duration,
     /// When the first frame must be complete. `None` after it.
@@ -82,7 +89,17 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub(crate) fn new(from: R, budget: Arc<Semaphore>, max_bytes: usize, unfinished: Duration) -> Self {
         let deadline = Instant::now() + unfinished;
         let from = BufReader::with_capacity(READ_AHEAD_BYTES, from);
-        Self { from, budget, max_bytes, unfinished, first_by: Some(deadline), deadline, api_key: None }
+        let reserve = Arc::new(Semaphore::new(RESERVE_BYTES));
+        Self {
+            from,
+            budget,
+            reserve,
+            max_bytes,
+            unfinished,
+            first_by: Some(deadline),
+            deadline,
+            api_key: None,
+        }
     }
 
     /// Waits for the first byte of the next frame. Can be cancelled and called again.
@@ -140,7 +157,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// [`FrameError::ClosedInside`], [`FrameError::Unfinished`], [`FrameError::NoMemory`], [`FrameError::Io`].
     pub(crate) async fn body(&mut self, length: usize) -> Result<(Bytes, OwnedSemaphorePermit), FrameError> {
         let mut room = length.min(FIRST_BYTES);
-        let mut taken = self.take(room).await?;
+        let mut taken = self.take(room, length).await?;
         let mut frame = BytesMut::with_capacity(room);
         if let Some(key) = self.api_key.take() {
             frame.extend_from_slice(&key.to_be_bytes());
@@ -148,7 +165,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         while frame.len() < length {
             if frame.len() == room {
                 let more = room.min(length - room);
-                taken.merge(self.take(more).await?);
+                taken.merge(self.take(more, length).await?);
                 frame.reserve(more);
                 room += more;
             }
@@ -164,13 +181,20 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok((frame.freeze(), taken))
     }
 
-    /// Waits for memory, but at most for `unfinished`. Large frames hold the memory of their first part while they wait
-    /// for more. If several of them waited for each other, no memory would ever be released.
-    async fn take(&self, bytes: usize) -> Result<OwnedSemaphorePermit, FrameError> {
+    /// Waits for memory for a frame of `length` bytes, but at most for `unfinished`. Large frames hold the memory of their first
+    /// part while they wait for more. If several of them waited for each other, no memory would ever be released.
+    async fn take(&self, bytes: usize, length: usize) -> Result<OwnedSemaphorePermit, FrameError> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
         let latest = self.deadline.min(Instant::now() + self.unfinished);
-        let taken = timeout_at(latest, self.budget.clone().acquire_many_owned(permits)).await;
-        // No one closes this semaphore.
+        let taking = async {
+            tokio::select! {
+                biased;
+                taken = self.budget.clone().acquire_many_owned(permits) => taken,
+                taken = self.reserve.clone().acquire_many_owned(permits), if length <= RESERVE_BYTES => taken,
+            }
+        };
+        let taken = timeout_at(latest, taking).await;
+        // No one closes these semaphores.
         taken.map_err(|_| FrameError::NoMemory)?.map_err(|_| FrameError::Closed)
     }
 
@@ -282,6 +306,22 @@ mod tests {
         assert_eq!(next(&mut reader).await.expect("a whole frame").len(), 1 << 20);
         assert!(begun.elapsed() > Duration::from_secs(15), "it took longer than a small one may");
         sent.await.expect("all is sent");
+    }
+
+    /// A user without rights filled the memory to the last byte. The operator could not log in to delete that user.
+    #[tokio::test(start_paused = true)]
+    async fn small_frames_pass_while_the_shared_memory_is_full() {
+        let half = framed(&[0; RESERVE_BYTES / 2]);
+        let stream = half.repeat(4);
+        let mut reader = FrameReader::new(&stream[..], Arc::new(Semaphore::new(0)), 1 << 20, LATE);
+        let mut read = async || {
+            reader.begin().await?;
+            let length = reader.length_within(usize::MAX).await?;
+            reader.body(length).await
+        };
+        drop(read().await.expect("room for a request"));
+        let _in_flight = [read().await.expect("room again"), read().await.expect("and for a second one")];
+        assert!(matches!(read().await, Err(FrameError::NoMemory)), "the reserve has a bound, too");
     }
 
     /// A few clients each sent a request of 100 MiB. Each request held a part of the memory and waited for more, for up
