@@ -14,6 +14,9 @@ use rcgen::{
     KeyPair, KeyUsagePurpose,
 };
 use time::{Duration, OffsetDateTime};
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::address::HostPort;
 use crate::certificates::{AUTHORITY_FILE, NODES, node_files, node_name};
@@ -85,7 +88,7 @@ impl Authority {
         Self::open(dir)
     }
 
-    /// The authority in a directory.
+    /// The authority in a directory. If `ca.pem` holds several, it is the one whose key is there.
     ///
     /// # Errors
     /// See [`AuthorityError`].
@@ -94,10 +97,20 @@ impl Authority {
             let file = dir.join(name);
             fs::read_to_string(&file).map_err(|why| AuthorityError::File { file, why })
         };
-        let (certificate, key) = (read(AUTHORITY_FILE)?, read(AUTHORITY_KEY_FILE)?);
-        let issuer = KeyPair::from_pem(&key).and_then(|key| Issuer::from_ca_cert_pem(&certificate, key));
-        let issuer =
-            issuer.map_err(|why| AuthorityError::Invalid { dir: dir.to_owned(), why: why.to_string() })?;
+        let invalid = |why: String| AuthorityError::Invalid { dir: dir.to_owned(), why };
+        let (certificates, key) = (read(AUTHORITY_FILE)?, read(AUTHORITY_KEY_FILE)?);
+        let key = KeyPair::from_pem(&key).map_err(|why| invalid(why.to_string()))?;
+        let has_key = |der: &CertificateDer<'_>| {
+            X509Certificate::from_der(der)
+                .is_ok_and(|(_, it)| it.public_key().subject_public_key.data == key.public_key_raw())
+        };
+        let certificate = CertificateDer::pem_slice_iter(certificates.as_bytes())
+            .map_while(Result::ok)
+            .find(has_key)
+            .ok_or_else(|| {
+                invalid(format!("{AUTHORITY_FILE} has no certificate for {AUTHORITY_KEY_FILE}"))
+            })?;
+        let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(|why| invalid(why.to_string()))?;
         Ok(Self { dir: dir.to_owned(), issuer })
     }
 

@@ -19,6 +19,7 @@ use rcgen::{CertificateParams, Issuer, KeyPair};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use x509_parser::oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER;
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
@@ -214,4 +215,26 @@ async fn without_certificates_a_node_listens_only_on_its_machine_unless_told_oth
     let refused = run(exposed.clone()).await.err();
     assert!(matches!(refused, Some(StartError::Exposed { .. })), "{refused:?}");
     run(NodeConfig { trust: Trust::Network, ..exposed }).await.unwrap().stop().await;
+}
+
+/// While `ca.pem` held the old and the new authority, a certificate named the first one and was signed by the second. Nodes
+/// accepted it, and clients with OpenSSL did not.
+#[test]
+fn a_certificate_names_the_authority_whose_key_has_signed_it() {
+    let [(old, _), (new, _)] = [authority([]), authority([])];
+    let file = new.path().join("ca.pem");
+    let [old_pem, new_pem] = [&old, &new].map(|dir| std::fs::read(dir.path().join("ca.pem")).unwrap());
+    let signer = |node| {
+        let [made, _] = Authority::open(new.path()).unwrap().node(id(node), &[], YEAR).unwrap();
+        let der = CertificateDer::from_pem_file(made).unwrap();
+        let (_, certificate) = x509_parser::parse_x509_certificate(&der).unwrap();
+        let key_id = certificate.get_extension_unique(&OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER).unwrap();
+        key_id.unwrap().value.to_vec()
+    };
+    let alone = signer(1);
+    std::fs::write(&file, [&old_pem[..], &new_pem].concat()).unwrap();
+    assert_eq!(signer(2), alone);
+    std::fs::write(&file, old_pem).unwrap();
+    let refused = Authority::open(new.path()).unwrap_err().to_string();
+    assert!(refused.ends_with("ca.pem has no certificate for ca.key"), "{refused}");
 }
