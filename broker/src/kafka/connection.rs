@@ -132,10 +132,12 @@ where
     let (queue, work) = mpsc::channel(in_flight_requests.max(1));
     let mut reader = Reader::new(edge.clone(), session.clone(), read, queue);
     let mut writer = Box::pin(write_answers(work, write, write_stall, &edge.traffic));
+    let free = reader.bytes.clone();
     let closed = tokio::select! {
         closed = reader.run() => closed,
         () = stopped(&mut stop) => Closed::Stopping,
         closed = lacks_login(&edge, &session) => closed,
+        never = report_crowding(&edge, &session, &free) => match never {},
         written = &mut writer => return written.err().unwrap_or(Closed::Frame(FrameError::Closed)),
     };
     if matches!(closed, Closed::Frame(FrameError::Closed) | Closed::Stopping) {
@@ -168,12 +170,17 @@ async fn lacks_login<B: Security>(edge: &Edge<B>, session: &Session) -> Closed {
     }
 }
 
-/// Names a client that keeps memory from others. A request that only waits for memory has ended by then.
-async fn warn_of_slow_request(session: &Session, bytes: usize, unfinished: Duration) -> Infallible {
-    sleep(2 * unfinished).await;
-    let user = session.user().map(tracing::field::display);
-    tracing::warn!(peer = %session.peer, user, bytes, "an unfinished request holds memory");
-    std::future::pending().await
+/// Names this client in the log, again and again, while it crowds others out of the memory for requests. `free` is what the
+/// connection may still have in flight.
+async fn report_crowding<B>(edge: &Edge<B>, session: &Session, free: &Semaphore) -> Infallible {
+    loop {
+        sleep(edge.limits.unfinished).await;
+        let bytes = byte_count(&edge.limits) - free.available_permits();
+        if edge.is_crowded_by(bytes) {
+            let user = session.user().map(tracing::field::debug);
+            tracing::warn!(peer = %session.peer, user, bytes, "memory for requests is short, and this client takes much");
+        }
+    }
 }
 
 /// Waits until `stop` holds true or its sender is dropped.
@@ -288,11 +295,7 @@ impl<B: Backend, R: AsyncRead + Unpin> Reader<B, R> {
         let waiting = Instant::now();
         let bytes = acquire(&self.bytes, length.min(byte_count(&self.edge.limits))).await?;
         self.frames.excuse(waiting.elapsed());
-        let (frame, budget) = tokio::select! {
-            biased;
-            body = self.frames.body(length) => body?,
-            never = warn_of_slow_request(&self.session, length, self.edge.limits.unfinished) => match never {},
-        };
+        let (frame, budget) = self.frames.body(length).await?;
         let begun = Instant::now();
         let request = Request::parse(frame, self.edge.served)?;
         let request = Request { memory: Some([bytes, budget]), ..request };

@@ -57,6 +57,13 @@ impl<B> Edge<B> {
         }
     }
 
+    /// Whether the memory for requests is nearly full, and `bytes` are more than half the share of one connection. If it is full, at
+    /// least one connection has that much.
+    pub(crate) fn is_crowded_by(&self, bytes: usize) -> bool {
+        let Limits { all_in_flight_bytes: all, connections, .. } = self.limits;
+        self.request_budget.available_permits() < all / 16 && bytes > all / (2 * connections.max(1))
+    }
+
     /// The memory that requests and responses take, with its limits.
     pub(crate) fn queues(&self) -> Vec<Queue> {
         let limit = self.limits.all_in_flight_bytes.max(self.limits.max_request_bytes);
@@ -64,5 +71,21 @@ impl<B> Edge<B> {
         let mut queues = vec![Queue::bytes("kafka_requests", taken, limit)];
         queues.extend(self.answers.queues());
         queues
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The log named a user for a slow upload while the memory was empty, and no one while finished requests had filled it.
+    #[test]
+    fn a_client_crowds_others_only_if_memory_is_short_and_it_has_much() {
+        let edge = Edge::new(Arc::new(()), &[], Limits::default());
+        assert!(!edge.is_crowded_by(32 << 20));
+        let _taken = edge.request_budget.try_acquire_many(1000 << 20).unwrap();
+        let share = (1000 << 20) / edge.limits.connections;
+        assert!(edge.is_crowded_by(share), "also if all connections have filled it together");
+        assert!(!edge.is_crowded_by(128 << 10));
     }
 }
