@@ -1,17 +1,18 @@
 //! The services of one broker, answered from its metadata, the managers and the partitions that it hosts.
 
+mod partitions;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use manager::client::RequestError;
 use manager::metadata::access::{Access, AccessChange};
-use manager::metadata::{Metadata, SettingChange, Topic, TopicKind, TopicRef};
+use manager::metadata::{Metadata, SettingChange, Topic, TopicRef};
 use manager::{ManagerClient, PartitionId, TopicId, TopicName};
 use raft_core::{GroupId, NodeId};
-use raft_net::{Consistency, GroupStatus, NodeHandle, Queue};
+use raft_net::{GroupStatus, NodeHandle, Queue};
 use raft_wal::{Fs, RealFs};
 use tokio::time::{Instant, sleep};
 
@@ -20,26 +21,22 @@ use super::coordinator::CoordinatorPartition;
 use super::hearsay::Hearsay;
 use super::leaders;
 use super::placement;
-use super::produce::{self, Producing};
+use super::produce::Producing;
 use super::producer_ids::ProducerIdPool;
 use super::registry::Registry;
 use super::topic_changes::TopicChanges;
 use super::topic_defaults::TopicDefaults;
-use crate::partition::{Command, PartitionReader, producers_of};
-use crate::record::{CheckedBatch, LeaderEpoch, Offset};
+use crate::record::LeaderEpoch;
 use crate::service::{
-    ActiveProducer, BatchRules, BrokerSettings, Catalog, ClusterInfo, CreatedTopic, DataDir, Disk, Intent,
-    Leadership, MovingPartition, NewTopic, PartitionError, PartitionRead, PartitionView, Partitions, Pending,
-    Placement, ProducerIdError, ProducerIdentity, ProducerIds, Security, SecurityError, SettingInForce,
-    TopicAdmin, TopicError, TopicInfo, TopicKey,
+    BrokerSettings, Catalog, ClusterInfo, CreatedTopic, DataDir, Disk, Intent, MovingPartition, NewTopic,
+    PartitionRead, Placement, ProducerIdError, ProducerIdentity, ProducerIds, Security, SecurityError,
+    SettingInForce, TopicAdmin, TopicError, TopicInfo, TopicKey,
 };
 
 /// How long clients of a broker that has just started wait for its first answers, at most.
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// The pause before the managers are asked again.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long the state machine of a partition may take to answer.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The broker behind the Kafka edge.
 pub struct ClusterBackend {
@@ -153,35 +150,6 @@ impl ClusterBackend {
             }
         }
         Arc::new(info)
-    }
-
-    fn not_leader(&self, group: GroupId) -> PartitionError {
-        let metadata = self.metadata();
-        let partition = metadata.partition(group);
-        let live = leaders::live(self.handle());
-        let leader = partition.and_then(|partition| leaders::leader(self.handle(), partition, &live));
-        PartitionError::NotLeader { leader: leader.map(|(node, _)| node) }
-    }
-
-    /// The group of a partition, and its reader if this broker hosts it.
-    fn hosted(
-        &self,
-        topic: TopicKey<'_>,
-        partition: i32,
-    ) -> Result<(GroupId, PartitionReader), PartitionError> {
-        let metadata = self.metadata();
-        let number = PartitionId::from_kafka(partition).ok_or(PartitionError::Absent)?;
-        let absent = match topic {
-            TopicKey::Name(_) => PartitionError::Absent,
-            TopicKey::Id(_) => PartitionError::AbsentId,
-        };
-        let topic = catalog::find(&metadata, topic).ok_or(absent)?;
-        let group = topic.partition(number).ok_or(PartitionError::Absent)?.group;
-        if topic.kind == TopicKind::ConsumerOffsets {
-            return Err(PartitionError::Internal);
-        }
-        let reader = self.registry.get(group).ok_or_else(|| self.not_leader(group))?;
-        Ok((group, reader))
     }
 }
 
@@ -299,74 +267,6 @@ impl Placement for ClusterBackend {
 
     async fn wait_for_preferred_leaders(&self, partitions: &[(Arc<str>, i32)], timeout: Duration) {
         placement::wait_for_preferred_leaders(&self.client, partitions, timeout).await;
-    }
-}
-
-impl Partitions for ClusterBackend {
-    type Partition = PartitionReader;
-
-    fn partition<'a>(
-        &self,
-        topic: impl Into<TopicKey<'a>>,
-        partition: i32,
-    ) -> Result<PartitionReader, PartitionError> {
-        self.hosted(topic.into(), partition).map(|(_, reader)| reader)
-    }
-
-    fn batch_rules(&self, topic: TopicKey<'_>) -> BatchRules {
-        let metadata = self.metadata();
-        catalog::find(&metadata, topic).map_or_else(BatchRules::default, |topic| catalog::batch_rules(topic))
-    }
-
-    async fn start_produce(
-        &self,
-        topic: &str,
-        partition: i32,
-        batch: CheckedBatch,
-        timeout: Duration,
-    ) -> Result<Pending, PartitionError> {
-        let (group, reader) = self.hosted(topic.into(), partition)?;
-        let view = reader.watch();
-        if let Leadership::Elsewhere { .. } = view.borrow().leadership {
-            return Err(self.not_leader(group));
-        }
-        self.producing.start(group, view, batch.into_bytes(), timeout).await
-    }
-
-    async fn delete_records(
-        &self,
-        topic: &str,
-        partition: i32,
-        before: Option<Offset>,
-        timeout: Duration,
-    ) -> Result<Offset, PartitionError> {
-        let (group, reader) = self.hosted(topic.into(), partition)?;
-        let view = *reader.watch().borrow();
-        if let Leadership::Elsewhere { .. } = view.leadership {
-            return Err(self.not_leader(group));
-        }
-        view.serving()?;
-        let before = before.unwrap_or(view.high_watermark);
-        if before > view.high_watermark {
-            let PartitionView { log_start, high_watermark, .. } = view;
-            return Err(PartitionError::OffsetOutOfRange {
-                requested: before.as_i64(),
-                log_start,
-                high_watermark,
-            });
-        }
-        let command = Command::StartAt(before).to_bytes();
-        let start = produce::done(self.handle().submit(group, command, timeout).await)?;
-        let start = std::str::from_utf8(&start).ok().and_then(|start| start.parse().ok());
-        start.map(Offset::new).ok_or(PartitionError::Unknown)
-    }
-
-    async fn producers(&self, topic: &str, partition: i32) -> Result<Vec<ActiveProducer>, PartitionError> {
-        let (group, reader) = self.hosted(topic.into(), partition)?;
-        reader.watch().borrow().serving()?;
-        // Like a fetch, this needs no round to a majority.
-        let answer = self.handle().query(group, Bytes::new(), Consistency::Local, QUERY_TIMEOUT).await;
-        producers_of(&produce::done(answer)?).ok_or(PartitionError::Storage)
     }
 }
 

@@ -8,10 +8,8 @@ use raft_net::{GroupStatus, NodeHandle};
 
 use super::leaders::{leader, live};
 use crate::partition::Retention;
-use crate::record::{DEFAULT_MAX_BATCH_BYTES, MAX_BATCH_BYTES};
-use crate::service::{
-    BatchRules, BrokerAddress, ClusterInfo, PartitionInfo, SettingInForce, TopicInfo, TopicKey,
-};
+use crate::record::DEFAULT_MAX_BATCH_BYTES;
+use crate::service::{BrokerAddress, ClusterInfo, PartitionInfo, SettingInForce, TopicInfo, TopicKey};
 
 /// The cluster with all its registered brokers, also those that are down. librdkafka forgets a partition's new leader
 /// for a second if the answer that names this leader no longer lists the old one, and most brokers come back soon.
@@ -72,20 +70,6 @@ pub(super) fn topic(handle: &NodeHandle, topic: &Topic, live: &[NodeId]) -> Topi
 
 /// How long a topic keeps its records, unless its creator asks for another time: 7 days, as in Kafka.
 const DEFAULT_RETENTION_MS: u64 = 7 * 24 * 60 * 60 * 1000;
-
-/// What a topic demands of new batches.
-pub(super) fn batch_rules(topic: &Topic) -> BatchRules {
-    let mut rules = BatchRules::default();
-    let TopicKind::Records(chosen) = &topic.kind else { return rules };
-    for setting in chosen.iter() {
-        match setting {
-            Setting::MaxMessageBytes(bytes) => rules.max_bytes = MAX_BATCH_BYTES.min(*bytes as usize),
-            Setting::TimestampType(timestamps) => rules.timestamps = *timestamps,
-            _ => {}
-        }
-    }
-    rules
-}
 
 /// The settings of topics for which nothing was chosen. `min.insync.replicas` is then a majority of the replicas.
 pub(super) fn default_settings() -> Vec<Setting> {

@@ -1,12 +1,12 @@
 //! A broker in memory for tests. It is alone, has no Raft, and commits batches when the test says so.
 
+mod partitions;
+
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use manager::metadata::access::{Access, AccessChange};
 use manager::metadata::{
     Command, FeatureLevel, Metadata, PlacementRefused, Response, Setting, SettingChange, TopicRef,
@@ -16,8 +16,9 @@ use manager::{TopicId, TopicName};
 use raft_core::{LogIndex, NodeId};
 use tokio::sync::{oneshot, watch};
 
+pub(crate) use self::partitions::FakePartition;
 use super::fake_groups::FakeGroups;
-use crate::record::{Batch, BatchHeader, Batches, CheckedBatch, LeaderEpoch, Offset, patch};
+use crate::record::{LeaderEpoch, Offset};
 use crate::service::*;
 
 /// When batches are committed.
@@ -61,24 +62,6 @@ pub(crate) struct FakeBroker {
     /// A change that another client makes just before the next one of this broker.
     pub(super) meanwhile: Mutex<Option<AccessChange>>,
     pub(super) groups: OnceLock<FakeGroups>,
-}
-
-/// A partition in memory.
-#[derive(Clone)]
-pub(crate) struct FakePartition {
-    state: Arc<Mutex<Log>>,
-    /// `None` if the topic was deleted.
-    view: Arc<Mutex<Option<watch::Sender<PartitionView>>>>,
-    /// Not used to wait, only to make clones that are.
-    watch: watch::Receiver<PartitionView>,
-}
-
-#[derive(Default)]
-struct Log {
-    batches: Vec<Bytes>,
-    end: Offset,
-    /// How often the log was read.
-    reads: usize,
 }
 
 pub(crate) fn epoch(number: i32) -> LeaderEpoch {
@@ -177,123 +160,6 @@ impl FakeBroker {
 
     pub(crate) async fn until_started(&self, count: usize) {
         self.started.subscribe().wait_for(|started| *started >= count).await.expect("the broker lives");
-    }
-}
-
-impl FakePartition {
-    fn new() -> Self {
-        let view = PartitionView {
-            leadership: Leadership::Serving(epoch(3)),
-            log_start: Offset::ZERO,
-            high_watermark: Offset::ZERO,
-        };
-        let (view, watch) = watch::channel(view);
-        Self { state: Arc::default(), view: Arc::new(Mutex::new(Some(view))), watch }
-    }
-
-    /// Appends a batch in epoch `leader_epoch`; returns its base offset.
-    pub(crate) fn append(&self, batch: Bytes, leader_epoch: i32) -> Offset {
-        let mut log = lock(&self.state);
-        let base = log.end;
-        let batch = patch(batch, base, epoch(leader_epoch)).expect("a whole header");
-        let header = BatchHeader::parse(&batch).expect("a header");
-        log.end = base.plus(header.record_count.unsigned_abs());
-        log.batches.push(batch);
-        base
-    }
-
-    /// Commits all batches in the log.
-    pub(crate) fn commit(&self) {
-        let end = lock(&self.state).end;
-        self.change(|view| view.high_watermark = end);
-    }
-
-    pub(crate) fn lead(&self, leadership: Leadership) {
-        self.change(|view| view.leadership = leadership);
-    }
-
-    fn change(&self, change: impl FnOnce(&mut PartitionView)) {
-        if let Some(view) = &*lock(&self.view) {
-            view.send_modify(change);
-        }
-    }
-
-    /// Deletes the partition.
-    pub(crate) fn delete(&self) {
-        lock(&self.view).take();
-    }
-
-    /// How often the log was read.
-    pub(crate) fn reads(&self) -> usize {
-        lock(&self.state).reads
-    }
-
-    fn committed(&self) -> Vec<Batch> {
-        let high_watermark = self.watch.borrow().high_watermark;
-        let batches = self.batches().into_iter().flat_map(Batches::new).map(|batch| batch.expect("whole"));
-        batches.take_while(|batch| batch.base_offset() < high_watermark).collect()
-    }
-
-    pub(crate) fn batches(&self) -> Vec<Bytes> {
-        lock(&self.state).batches.clone()
-    }
-
-    /// Ends when one more request waits for a change of this partition than now.
-    pub(crate) fn one_more_waits(&self) -> impl Future<Output = ()> {
-        let view = self.view.clone();
-        let receivers = move || lock(&view).as_ref().map_or(0, watch::Sender::receiver_count);
-        // Each request has three receivers: in its partition handle, its own, and the clone that it waits on.
-        let enough = receivers() + 3;
-        async move {
-            while receivers() < enough {
-                tokio::task::yield_now().await;
-            }
-        }
-    }
-}
-
-impl PartitionRead for FakePartition {
-    fn watch(&self) -> watch::Receiver<PartitionView> {
-        self.watch.clone()
-    }
-
-    async fn read(&self, from: Offset, limit: ReadLimit) -> Result<Vec<Bytes>, PartitionError> {
-        lock(&self.state).reads += 1;
-        let mut found = Vec::new();
-        let mut bytes = 0;
-        for batch in self.committed() {
-            if batch.end_offset() <= from {
-                continue;
-            }
-            bytes += batch.bytes().len();
-            let fits = match limit {
-                ReadLimit::AtMost(most) => bytes <= most,
-                ReadLimit::AtLeastOneBatch(most) => found.is_empty() || bytes <= most,
-            };
-            if !fits {
-                break;
-            }
-            found.push(batch.bytes().clone());
-        }
-        Ok(found)
-    }
-
-    fn bytes_from(&self, from: Offset) -> u64 {
-        let batches = self.committed().into_iter().filter(|batch| batch.end_offset() > from);
-        batches.map(|batch| batch.bytes().len() as u64).sum()
-    }
-
-    fn end_of_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
-        let batches = self.committed();
-        let next = batches.partition_point(|batch| batch.leader_epoch() <= Some(epoch));
-        let found = batches[..next].last().and_then(Batch::leader_epoch).unwrap_or(epoch);
-        let end = batches.get(next).map_or(self.watch.borrow().high_watermark, Batch::base_offset);
-        Some((found, end))
-    }
-
-    fn latest(&self) -> Option<Offset> {
-        let batches = self.committed().into_iter().rev();
-        batches.max_by_key(|batch| batch.header().max_timestamp).map(|batch| batch.base_offset())
     }
 }
 
@@ -466,95 +332,6 @@ impl Placement for FakeBroker {
     }
 
     async fn wait_for_preferred_leaders(&self, _partitions: &[(Arc<str>, i32)], _timeout: Duration) {}
-}
-
-impl Partitions for FakeBroker {
-    type Partition = FakePartition;
-
-    fn batch_rules(&self, _topic: TopicKey<'_>) -> BatchRules {
-        let mut rules = BatchRules::default();
-        for setting in lock(&self.settings).iter() {
-            match setting {
-                Setting::MaxMessageBytes(bytes) => rules.max_bytes = *bytes as usize,
-                Setting::TimestampType(timestamps) => rules.timestamps = *timestamps,
-                _ => {}
-            }
-        }
-        rules
-    }
-
-    async fn start_produce(
-        &self,
-        topic: &str,
-        partition: i32,
-        batch: CheckedBatch,
-        timeout: Duration,
-    ) -> Result<Pending, PartitionError> {
-        if self.commits == Commits::Overloaded {
-            tokio::time::sleep(timeout).await;
-            return Err(PartitionError::Overloaded);
-        }
-        let partition = self.partition(topic, partition)?;
-        let view = *partition.watch().borrow();
-        let leader_epoch = view.serving()?;
-        let base_offset = partition.append(batch.into_bytes(), leader_epoch.as_i32());
-        let (answer, end) = oneshot::channel();
-        lock(&self.waiting).push((
-            Ok(Produced { base_offset, log_start: view.log_start }),
-            partition,
-            answer,
-        ));
-        self.started.send_modify(|started| *started += 1);
-        if self.commits == Commits::AtOnce {
-            self.commit_one();
-        }
-        Ok(Box::pin(async move { end.await.unwrap_or(Err(PartitionError::Unknown)) }))
-    }
-
-    async fn delete_records(
-        &self,
-        topic: &str,
-        partition: i32,
-        before: Option<Offset>,
-        timeout: Duration,
-    ) -> Result<Offset, PartitionError> {
-        if matches!(self.commits, Commits::Overloaded) {
-            tokio::time::sleep(timeout).await;
-            return Err(PartitionError::Overloaded);
-        }
-        let partition = self.partition(topic, partition)?;
-        let PartitionView { log_start, high_watermark, .. } = *partition.watch().borrow();
-        let start = before.unwrap_or(high_watermark).max(log_start);
-        if start > high_watermark {
-            let requested = start.as_i64();
-            return Err(PartitionError::OffsetOutOfRange { requested, log_start, high_watermark });
-        }
-        if let Some(view) = &*lock(&partition.view) {
-            view.send_modify(|view| view.log_start = start);
-        }
-        Ok(start)
-    }
-
-    async fn producers(&self, topic: &str, partition: i32) -> Result<Vec<ActiveProducer>, PartitionError> {
-        self.partition(topic, partition)?.watch().borrow().serving()?;
-        Ok((0..1000).map(|id| ActiveProducer { id, epoch: 1, last_sequence: 7 }).collect())
-    }
-
-    fn partition<'a>(
-        &self,
-        topic: impl Into<TopicKey<'a>>,
-        partition: i32,
-    ) -> Result<FakePartition, PartitionError> {
-        let topics = lock(&self.topics);
-        let (_, partitions) = match topic.into() {
-            TopicKey::Name(name) => topics.get(name).ok_or(PartitionError::Absent)?,
-            TopicKey::Id(id) => {
-                topics.values().find(|(info, _)| info.id == id).ok_or(PartitionError::AbsentId)?
-            }
-        };
-        let index = usize::try_from(partition).map_err(|_| PartitionError::Absent)?;
-        partitions.get(index).cloned().ok_or(PartitionError::Absent)
-    }
 }
 
 impl Disk for FakeBroker {
