@@ -24,8 +24,12 @@ impl FeatureLevel {
     /// Adds the change of a password that spares superusers.
     pub const ORDINARY_PASSWORD: Self = Self(4);
 
+    /// Adds all of Kafka's topic configs, and what else brokers need to behave as Kafka does: see
+    /// `docs/formats/metadata.md`.
+    pub const KAFKA_PARITY: Self = Self(5);
+
     /// The highest level that this program knows.
-    pub const NEWEST: Self = Self::ORDINARY_PASSWORD;
+    pub const NEWEST: Self = Self::KAFKA_PARITY;
 
     /// The level with this number.
     pub const fn new(number: u16) -> Self {
