@@ -123,7 +123,7 @@ pub use histogram::{Histogram, Times};
 pub use load::{Load, Queue, QueueUnit};
 pub use logged::{Logged, LoggedEntry};
 pub use machine::{Body, CannotApply, LogMachine, Prepared, WriteState};
-pub use node::{GroupSpec, GroupStatus, NodeStatus, OpenGroupError, Progress};
+pub use node::{GroupSpec, GroupStatus, NodeStatus, OpenGroupError, Progress, Throttle};
 pub use older_copy::OlderCopy;
 pub use outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason};
 pub use places::{Place, Places};

@@ -16,6 +16,7 @@ use crate::node::log_reads::LogReads;
 use crate::node::output::{Output, Ticket};
 use crate::node::requests::Requests;
 use crate::node::state_work::StateWorks;
+use crate::node::throttles::Throttles;
 use crate::outcome::Outcome;
 
 /// The most groups, on this node or elsewhere, whose leader a node remembers.
@@ -40,6 +41,7 @@ pub(crate) struct Host {
     pub(crate) requests: Requests,
     pub(crate) reads: LogReads,
     pub(crate) states: StateWorks,
+    pub(crate) throttles: Throttles,
     /// The leader of each group, with the highest term heard of.
     pub(crate) leaders: BTreeMap<GroupId, (Term, NodeId)>,
     /// The members that are behind, as that leader says. Groups without any are not listed.
@@ -68,6 +70,7 @@ impl Host {
             requests: Requests::new(retry_interval),
             reads: LogReads::default(),
             states: StateWorks::default(),
+            throttles: Throttles::default(),
             leaders: BTreeMap::new(),
             behind: BTreeMap::new(),
             expected: BTreeMap::new(),

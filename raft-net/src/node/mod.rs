@@ -10,6 +10,7 @@
 //! | `disk.rs`, `log_reads.rs` | what waits for writes; reads, in a bounded number |
 //! | `full_disks.rs` | taking no records that a majority has no room for |
 //! | `liveness.rs`, `campaigns.rs` | which nodes live, so that idle groups can sleep; who campaigns when a node dies |
+//! | `throttles.rs` | how fast learners receive their logs |
 //! | `removed.rs` | telling a replica that it was removed while it was away |
 //! | `mending.rs` | getting back entries that the disk has lost |
 //! | `snapshots.rs`, `state_work.rs` | taking, sending and loading states |
@@ -56,6 +57,7 @@ mod requests;
 mod snapshots;
 mod state_work;
 mod status;
+mod throttles;
 mod turn;
 mod unapplied;
 mod waiting;
@@ -69,6 +71,7 @@ pub use progress::{Progress, Question};
 pub(crate) use state_work::read_state;
 pub use state_work::{StateWork, StateWorkDone};
 pub use status::{GroupStatus, NodeStatus};
+pub use throttles::Throttle;
 
 use campaigns::Campaigns;
 use disk::Disk;

@@ -80,11 +80,19 @@ impl Group {
         let votes = host.peers.get(&to).is_some_and(|peer| self.core.membership().is_voter(peer.replica));
         let commit = self.core.commit();
         let request = self.core.poll_append(to, |range, max_bytes| {
-            let found = if votes || range.last_index() <= commit {
+            let allowance = if votes { u64::MAX } else { host.throttles.allowance(self.id, to) };
+            if allowance == 0 {
+                return None;
+            }
+            let mut found = if votes || range.last_index() <= commit {
                 find(range, max_bytes)?
             } else {
                 find(&range.slice(range.before().index, commit).filter(|part| !part.is_empty())?, max_bytes)?
             };
+            if !votes {
+                keep_within(&mut found, allowance);
+                host.throttles.charge(self.id, to, payload_bytes(&found));
+            }
             let last = found.last()?.id.index;
             bytes = payload_bytes(&found);
             entries = found;
@@ -93,4 +101,14 @@ impl Group {
         host.send(self.id, to, FrameBody::Raft { message: Message::Append(request), entries });
         Some(bytes)
     }
+}
+
+/// Keeps the entries that begin within the first `bytes` of all payloads.
+fn keep_within(entries: &mut Vec<Entry>, bytes: u64) {
+    let mut before = 0;
+    entries.retain(|entry| {
+        let begins_within = before < bytes;
+        before += entry.payload.len() as u64;
+        begins_within
+    });
 }

@@ -30,6 +30,7 @@ impl Node {
             self.count_missing_pings(now);
             self.ping(now);
             self.compare_members(now);
+            self.host.throttles.refill(now, &mut self.ready);
         }
         self.end_overdue(now);
         if self.host.requests.is_retry_due(now) {

@@ -375,6 +375,12 @@ impl NodeHandle {
         let _ = self.inbox.send(Request::Expect { members }).await;
     }
 
+    /// Limits how fast this node, as a leader, sends entries to learners. An entry waits until all throttles that cover it
+    /// allow it. Replaces the throttles of an earlier call, and is forgotten at a restart.
+    pub async fn throttle_learners(&self, throttles: Vec<crate::Throttle>) {
+        self.look(move |node, now| node.throttle_learners(now, throttles)).await;
+    }
+
     /// Stops the node as soon as its pending writes are on disk. Its directory and its port are free on return.
     pub async fn stop(&self) {
         let (answer, stopped) = oneshot::channel();
