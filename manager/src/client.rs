@@ -19,6 +19,7 @@ use raft_net::{Consistency, NodeHandle, Outcome, Refusal, UnknownReason};
 
 use crate::machine::{MetadataView, Query};
 use crate::metadata::access::AccessChange;
+use crate::metadata::configs::{ConfigChange, ConfigResource};
 use crate::metadata::{
     AccessRefused, AddPartitionsRefused, AllocateProducerIdsRefused, AlterSettingsRefused, BrokerId,
     BrokerRefused, BrokerState, Command, CreateTopicRefused, DeleteTopicRefused, FeatureLevel, Introduction,
@@ -33,6 +34,9 @@ pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The longest timeout, inclusive. Longer ones are cut to it.
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// How long a request waits for the managers to raise the feature level.
+const LEVEL_WAIT: Duration = Duration::from_secs(5);
 
 /// A function that takes the answer out of this variant of [`Response`].
 macro_rules! pick {
@@ -284,6 +288,18 @@ impl ManagerClient {
         self.submit(Command::AlterSettings { topic, changes }, pick!(AlterSettings)).await
     }
 
+    /// Changes configs of a topic or a broker: see [`Command::AlterConfigs`].
+    ///
+    /// # Errors
+    /// [`RequestError`]. If the outcome is unknown, the same request can be repeated.
+    pub async fn alter_configs(
+        &self,
+        resource: ConfigResource,
+        changes: Vec<ConfigChange>,
+    ) -> Result<(), RequestError<AlterSettingsRefused>> {
+        self.submit(Command::AlterConfigs { resource, changes }, pick!(AlterSettings)).await
+    }
+
     /// Says which brokers should hold a partition from now on: see [`Command::SetReplicas`]. Returns the new epoch.
     ///
     /// # Errors
@@ -360,8 +376,23 @@ impl ManagerClient {
         command: Command,
         pick: impl FnOnce(Response) -> Option<Result<T, R>>,
     ) -> Result<T, RequestError<R>> {
-        let outcome = self.handle.submit(GroupId::ROOT, command.encode(), self.timeout).await;
+        let begun = tokio::time::Instant::now();
+        self.await_level(command.level()).await;
+        let timeout = self.timeout.saturating_sub(begun.elapsed());
+        let outcome = self.handle.submit(GroupId::ROOT, command.encode(), timeout).await;
         settle(outcome, command.name(), pick)
+    }
+
+    /// Waits a moment for a feature level that all brokers know. A new cluster takes a second or two to reach it, and its
+    /// first clients should not be told to upgrade.
+    async fn await_level(&self, needed: FeatureLevel) {
+        let is_settled = |metadata: &Metadata| {
+            metadata.level() >= needed || metadata.brokers().any(|broker| broker.knows < needed)
+        };
+        if !is_settled(&self.view.current()) {
+            let mut view = self.view.clone();
+            let _ = tokio::time::timeout(LEVEL_WAIT.min(self.timeout / 2), view.wait_for(is_settled)).await;
+        }
     }
 }
 

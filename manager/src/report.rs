@@ -12,7 +12,7 @@ use raft_net::{Founders, GroupStatus, HostPort, NodeStatus};
 use serde::Serialize;
 
 use crate::machine::MetadataView;
-use crate::metadata::{Broker, BrokerState, FeatureLevel, Metadata, Rack, Topic, TopicKind};
+use crate::metadata::{Broker, BrokerState, FeatureLevel, Metadata, Rack, Topic};
 use crate::restore::RestoreReport;
 
 /// The cluster as one manager sees it at one moment.
@@ -334,12 +334,8 @@ impl Facts {
                 term: leads.map(|(term, _)| term.as_u64()),
             }
         });
-        let settings = match &topic.kind {
-            TopicKind::Records(settings) => {
-                settings.iter().map(|setting| (setting.key().as_str(), setting.to_string())).collect()
-            }
-            TopicKind::ConsumerOffsets => BTreeMap::new(),
-        };
+        let configs = self.metadata.topic_configs(topic).values();
+        let settings = configs.map(|(name, value)| (name, value.to_owned())).collect();
         TopicReport {
             name: topic.name.to_string(),
             id: topic.id.to_string(),

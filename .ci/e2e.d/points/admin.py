@@ -28,8 +28,8 @@ RECORD = 1000
 # More than a topic accepts unless it is told to.
 LARGE = 5_000_000
 # What brokers say about bad settings. Each client must show it to its user.
-BAD_VALUE = "invalid value 'soon' for retention.ms: use a number, or -1 for no limit"
-BAD_NAME = "unknown setting 'retention.s': use cleanup.policy, "
+BAD_VALUE = "invalid value 'soon' for retention.ms: use a number from -1 up"
+BAD_NAME = "unknown config 'retention.s'"
 TOO_MANY = "min.insync.replicas=3 needs more replicas: a majority of 3 is 2"
 
 

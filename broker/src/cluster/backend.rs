@@ -1,18 +1,20 @@
 //! The services of one broker, answered from its metadata, the managers and the partitions that it hosts.
 
+mod configs;
 mod partitions;
+mod quorum;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use manager::client::RequestError;
 use manager::metadata::access::{Access, AccessChange};
-use manager::metadata::{Metadata, SettingChange, Topic, TopicRef};
+use manager::metadata::{Metadata, Topic, TopicRef};
 use manager::{ManagerClient, PartitionId, TopicId, TopicName};
 use raft_core::{GroupId, NodeId};
-use raft_net::{GroupStatus, NodeHandle, Queue};
+use raft_net::{Founders, GroupStatus, HostPort, NodeHandle, Queue};
 use raft_wal::{Fs, RealFs};
 use tokio::time::{Instant, sleep};
 
@@ -30,7 +32,7 @@ use crate::record::LeaderEpoch;
 use crate::service::{
     BrokerSettings, Catalog, ClusterInfo, CreatedTopic, DataDir, Disk, Intent, MovingPartition, NewTopic,
     PartitionRead, Placement, ProducerIdError, ProducerIdentity, ProducerIds, Security, SecurityError,
-    SettingInForce, TopicAdmin, TopicError, TopicInfo, TopicKey,
+    TopicAdmin, TopicError, TopicInfo, TopicKey,
 };
 
 /// How long clients of a broker that has just started wait for its first answers, at most.
@@ -47,29 +49,23 @@ pub struct ClusterBackend {
     producer_ids: ProducerIdPool,
     topic_changes: TopicChanges,
     settings: BrokerSettings,
+    managers: Vec<(NodeId, HostPort)>,
     /// Whether strangers may reach this broker, so that clients may have to log in.
     has_strangers: bool,
 }
 
 impl ClusterBackend {
-    /// The services of the node behind `client`, whose partitions are in `registry` and whose files are in `data`.
+    /// The services of the node behind `client`, whose partitions are in `registry`.
     pub fn new(
         client: ManagerClient,
         registry: Arc<Registry>,
         defaults: TopicDefaults,
-        data: &Path,
+        settings: BrokerSettings,
+        managers: &Founders,
         has_strangers: bool,
     ) -> Self {
         let producing = Producing::new(client.handle().clone());
         let topic_changes = TopicChanges::new(client.clone(), defaults);
-        let settings = BrokerSettings {
-            id: client.handle().id(),
-            data: data.display().to_string(),
-            partitions: defaults.partitions,
-            replicas: defaults.replicas,
-            create_on_first_use: defaults.create_on_first_use,
-            topics: catalog::default_settings(),
-        };
         Self {
             client,
             registry,
@@ -78,6 +74,7 @@ impl ClusterBackend {
             producer_ids: ProducerIdPool::default(),
             topic_changes,
             settings,
+            managers: managers.iter().map(|(id, address)| (id, address.clone())).collect(),
             has_strangers,
         }
     }
@@ -194,10 +191,6 @@ impl Catalog for ClusterBackend {
         leader.filter(|(node, _)| *node != self.handle().id())
     }
 
-    fn settings(&self, topic: &str) -> Option<Vec<SettingInForce>> {
-        self.metadata().topic(topic).map(|topic| catalog::settings(topic))
-    }
-
     fn broker_settings(&self) -> BrokerSettings {
         self.settings.clone()
     }
@@ -233,16 +226,6 @@ impl TopicAdmin for ClusterBackend {
         timeout: Duration,
     ) -> Result<(), TopicError> {
         self.topic_changes.grow(name, partitions, intent, timeout).await
-    }
-
-    async fn alter_settings(
-        &self,
-        name: TopicName,
-        changes: Vec<SettingChange>,
-        intent: Intent,
-        timeout: Duration,
-    ) -> Result<(), TopicError> {
-        self.topic_changes.alter_settings(name, changes, intent, timeout).await
     }
 
     async fn delete_topic(&self, topic: TopicRef, timeout: Duration) -> Result<Arc<TopicInfo>, TopicError> {

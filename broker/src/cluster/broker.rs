@@ -65,7 +65,8 @@ impl Broker {
             client.clone(),
             registry.clone(),
             config.defaults,
-            &config.data,
+            config.described(&listeners, &introduction),
+            &config.managers,
             certificates.is_some(),
         ));
 
@@ -109,6 +110,7 @@ impl Broker {
         let tasks = vec![
             tokio::spawn(reconciler.run()),
             tokio::spawn(retention::run(client.clone(), registry)),
+            tokio::spawn(super::throttles::run(client.clone())),
             tokio::spawn(members::run(client.clone())),
             tokio::spawn(balance::run(client.clone())),
             tokio::spawn(hearsay::run(backend.clone(), peers)),

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use manager::metadata::{CleanupPolicy, Metadata, Partition, Setting, TimestampType, Topic, TopicKind};
+use manager::metadata::{Metadata, Partition, Topic, TopicKind};
 use raft_core::{GroupId, NodeId, RoleKind};
 use raft_net::{GroupStatus, NodeHandle};
 
 use super::leaders::{leader, live};
 use crate::partition::Retention;
-use crate::record::DEFAULT_MAX_BATCH_BYTES;
-use crate::service::{BrokerAddress, ClusterInfo, PartitionInfo, SettingInForce, TopicInfo, TopicKey};
+use crate::service::{BrokerAddress, ClusterInfo, PartitionInfo, TopicInfo, TopicKey};
 
 /// The cluster with all its registered brokers, also those that are down. librdkafka forgets a partition's new leader
 /// for a second if the answer that names this leader no longer lists the old one, and most brokers come back soon.
@@ -68,46 +67,14 @@ pub(super) fn topic(handle: &NodeHandle, topic: &Topic, live: &[NodeId]) -> Topi
     }
 }
 
-/// How long a topic keeps its records, unless its creator asks for another time: 7 days, as in Kafka.
-const DEFAULT_RETENTION_MS: u64 = 7 * 24 * 60 * 60 * 1000;
-
-/// The settings of topics for which nothing was chosen. `min.insync.replicas` is then a majority of the replicas.
-pub(super) fn default_settings() -> Vec<Setting> {
-    vec![
-        Setting::CleanupPolicy(CleanupPolicy::Delete),
-        Setting::MaxMessageBytes(DEFAULT_MAX_BATCH_BYTES as u32),
-        Setting::TimestampType(TimestampType::CreateTime),
-        Setting::RetentionBytes(None),
-        Setting::RetentionMs(Some(DEFAULT_RETENTION_MS)),
-        Setting::SegmentBytes(raft_wal::Options::default().segment_bytes as u32),
-    ]
-}
-
 /// What the partitions of a topic keep.
 pub(super) fn retention(topic: &Topic) -> Retention {
-    let mut retention = Retention { bytes: None, ms: None };
-    let mut is_deleting = false;
-    for setting in settings(topic) {
-        match setting.value() {
-            Setting::RetentionBytes(bytes) => retention.bytes = bytes,
-            Setting::RetentionMs(ms) => retention.ms = ms,
-            Setting::CleanupPolicy(policy) => is_deleting = policy != CleanupPolicy::Compact,
-            _ => {}
+    match &topic.kind {
+        TopicKind::Records(configs) if configs.deletes() => {
+            Retention { bytes: configs.retention_bytes(), ms: configs.retention_ms() }
         }
+        _ => Retention { bytes: None, ms: None },
     }
-    if is_deleting { retention } else { Retention { bytes: None, ms: None } }
-}
-
-/// All settings of a topic. Some of them have no effect yet, so their defaults are what every topic does.
-pub(super) fn settings(topic: &Topic) -> Vec<SettingInForce> {
-    let TopicKind::Records(chosen) = &topic.kind else { return Vec::new() };
-    let majority = topic.partitions.first().map_or(1, |partition| partition.replicas.majority());
-    let majority = Setting::MinInsyncReplicas(majority as u8);
-    let in_force = |default: Setting| SettingInForce {
-        chosen: chosen.iter().copied().find(|setting| setting.key() == default.key()),
-        default,
-    };
-    default_settings().into_iter().chain([majority]).map(in_force).collect()
 }
 
 /// Whether a replica is useless until a leader has repaired it, or an operator has looked at it.

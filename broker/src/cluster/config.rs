@@ -4,13 +4,14 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use manager::metadata::Rack;
+use manager::metadata::{Introduction, Rack};
 use raft_core::NodeId;
 use raft_net::{ClusterRole, Founders, HostPort, NodeConfig, StartError, Trust};
 
 use super::topic_defaults::TopicDefaults;
 use crate::group::coordinator::Settings;
-use crate::kafka::{OutsideAddresses, Tokens};
+use crate::kafka::{Listeners, OutsideAddresses, Tokens};
+use crate::service::{BrokerSettings, Listener};
 
 /// The configuration of a broker.
 #[derive(Clone, Debug)]
@@ -52,6 +53,27 @@ pub struct BrokerConfig {
 }
 
 impl BrokerConfig {
+    /// What DescribeConfigs says about a broker that has these listeners, and introduces itself like this.
+    pub(super) fn described(&self, listeners: &Listeners, introduction: &Introduction) -> BrokerSettings {
+        let outside =
+            listeners.outside.iter().map(|(listener, addresses)| (listener, addresses.get(self.id)));
+        let all =
+            [(&listeners.inside, None)].into_iter().chain(outside).filter_map(|(listener, advertised)| {
+                let advertised = advertised.unwrap_or(&introduction.kafka).to_string();
+                Some(Listener { bound: listener.local_addr().ok()?, advertised })
+            });
+        BrokerSettings {
+            id: self.id,
+            data: self.data.display().to_string(),
+            rack: self.rack.clone(),
+            listeners: all.collect(),
+            is_encrypted: listeners.certificates.is_some(),
+            partitions: self.defaults.partitions,
+            replicas: self.defaults.replicas,
+            create_on_first_use: self.defaults.create_on_first_use,
+        }
+    }
+
     /// The configuration of its Raft node, which follows the managers' group without a vote.
     pub(super) fn node(&self) -> NodeConfig {
         NodeConfig {

@@ -31,6 +31,7 @@ mod recovered;
 mod registry;
 mod retention;
 mod segments;
+mod throttles;
 mod topic_changes;
 mod topic_defaults;
 mod topic_errors;

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use manager::client::RequestError;
 use manager::metadata::{
-    CONSUMER_OFFSETS, DeleteTopicRefused, MAX_PARTITIONS_PER_TOPIC, SettingChange, TopicKind, TopicRef,
-    TopicSettings,
+    CONSUMER_OFFSETS, DeleteTopicRefused, MAX_PARTITIONS_PER_TOPIC, TopicKind, TopicRef, TopicSettings,
 };
 use manager::placement::{check_total_room, place};
 use manager::{ManagerClient, PartitionId, TopicName};
@@ -18,9 +17,7 @@ use super::catalog;
 use super::first_use::FirstUse;
 use super::leaders;
 use super::topic_defaults::TopicDefaults;
-use super::topic_errors::{
-    creation_error, growth_error, placement_error, read_error, request_error, settings_error,
-};
+use super::topic_errors::{creation_error, growth_error, placement_error, read_error, request_error};
 use crate::service::{CreatedTopic, Intent, NewTopic, TopicError, TopicInfo};
 
 /// How many topics this broker creates, changes or deletes at the same time; further requests wait. Without a limit, a
@@ -158,34 +155,9 @@ impl TopicChanges {
         Ok(())
     }
 
-    /// See [`TopicAdmin::alter_settings`](crate::service::TopicAdmin::alter_settings).
-    pub(super) async fn alter_settings(
-        &self,
-        name: TopicName,
-        changes: Vec<SettingChange>,
-        intent: Intent,
-        timeout: Duration,
-    ) -> Result<(), TopicError> {
-        let deadline = Instant::now() + timeout;
-        let _turn = self.turns.acquire().await;
-        let client = self.client.with_timeout(deadline.saturating_duration_since(Instant::now()));
-        let metadata = client.read_current().await.map_err(|error| read_error(&error))?;
-        let name = name.as_str();
-        let topic = metadata.topic(name).ok_or_else(|| TopicError::Absent { name: name.to_owned() })?;
-        if intent == Intent::Validate {
-            let TopicKind::Records(settings) = &topic.kind else {
-                return Err(TopicError::ReservedName { name: name.to_owned() });
-            };
-            let mut settings = settings.clone();
-            changes.into_iter().try_for_each(|change| settings.change(change))?;
-            let mut partitions = topic.partitions.iter();
-            return Ok(partitions.try_for_each(|partition| settings.check_majority(&partition.replicas))?);
-        }
-        let listed = changes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        let altered = client.alter_settings(topic.id, changes).await;
-        altered.map_err(|error| settings_error(name, timeout, error))?;
-        tracing::info!(topic = %name, changes = %listed, "change settings");
-        Ok(())
+    /// Waits until another change may begin, which counts as in flight until the result is dropped.
+    pub(super) async fn turn(&self) -> impl Sized {
+        self.turns.acquire().await
     }
 
     /// See [`TopicAdmin::delete_topic`](crate::service::TopicAdmin::delete_topic).

@@ -80,10 +80,9 @@ pub(crate) fn of_topic(error: &TopicError) -> ResponseError {
         TopicError::BeingCreated { .. } => ResponseError::LeaderNotAvailable,
         TopicError::AbsentId { .. } => ResponseError::UnknownTopicId,
         TopicError::InvalidName(_) | TopicError::ReservedName { .. } => ResponseError::InvalidTopicException,
-        TopicError::Setting(_)
-        | TopicError::FixedSetting { .. }
-        | TopicError::BatchLimit { .. }
-        | TopicError::Placement(PlacementRefused::MinInsync { .. }) => ResponseError::InvalidConfig,
+        TopicError::Setting(_) | TopicError::Placement(PlacementRefused::MinInsync { .. }) => {
+            ResponseError::InvalidConfig
+        }
         TopicError::Unplaced(PlacementError::Stopped { .. } | PlacementError::Unconfirmed { .. }) => {
             ResponseError::PolicyViolation
         }

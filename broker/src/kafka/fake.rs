@@ -1,5 +1,6 @@
 //! A broker in memory for tests. It is alone, has no Raft, and commits batches when the test says so.
 
+mod configs;
 mod partitions;
 
 use std::collections::BTreeMap;
@@ -55,7 +56,7 @@ pub(crate) struct FakeBroker {
     next_producer: Mutex<Option<i64>>,
     /// The settings that were chosen for every topic.
     settings: Mutex<TopicSettings>,
-    /// Only for users and their rights.
+    /// Only for users, their rights, and the configs of brokers.
     metadata: Mutex<Metadata>,
     /// A change that is committed, and that this broker knows only once it catches up.
     pub(super) unseen: Mutex<Option<AccessChange>>,
@@ -129,9 +130,7 @@ impl FakeBroker {
 
     /// Chooses a setting for every topic.
     pub(crate) async fn choose(&self, setting: Setting) {
-        let name = TopicName::new("lines").expect("a name");
-        let changes = vec![SettingChange::Set(setting)];
-        self.alter_settings(name, changes, Intent::Do, Duration::ZERO).await.expect("a good setting");
+        lock(&self.settings).change(SettingChange::Set(setting)).expect("a good setting");
     }
 
     /// Makes the managers unreachable.
@@ -195,23 +194,8 @@ impl Catalog for FakeBroker {
         (!leads).then(|| (broker(2), epoch(4)))
     }
 
-    fn settings(&self, topic: &str) -> Option<Vec<SettingInForce>> {
-        self.topic(topic)?;
-        let settings = lock(&self.settings);
-        let chosen = |key| settings.iter().copied().find(|setting| setting.key() == key);
-        let in_force = |default: Setting| SettingInForce { chosen: chosen(default.key()), default };
-        Some([Setting::RetentionMs(None), Setting::RetentionBytes(None)].map(in_force).to_vec())
-    }
-
     fn broker_settings(&self) -> BrokerSettings {
-        BrokerSettings {
-            id: broker(1),
-            data: "/data".to_owned(),
-            partitions: 6,
-            replicas: 3,
-            create_on_first_use: self.creates_topics,
-            topics: vec![Setting::RetentionMs(None)],
-        }
+        configs::broker_settings(self.creates_topics)
     }
 
     fn partition_count(&self, topic: Option<&str>) -> usize {
@@ -274,23 +258,6 @@ impl TopicAdmin for FakeBroker {
         }
         if intent == Intent::Do {
             self.add_topic(name.as_str(), partitions);
-        }
-        Ok(())
-    }
-
-    async fn alter_settings(
-        &self,
-        name: TopicName,
-        changes: Vec<SettingChange>,
-        intent: Intent,
-        _timeout: Duration,
-    ) -> Result<(), TopicError> {
-        self.topic(name.as_str()).ok_or(TopicError::Absent { name: name.to_string() })?;
-        let mut settings = lock(&self.settings);
-        let mut altered = settings.clone();
-        changes.into_iter().try_for_each(|change| altered.change(change))?;
-        if intent == Intent::Do {
-            *settings = altered;
         }
         Ok(())
     }

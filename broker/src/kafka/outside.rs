@@ -47,6 +47,11 @@ impl OutsideAddresses {
         self.0.contains_key(&broker)
     }
 
+    /// The address that is listed for a broker.
+    pub(crate) fn get(&self, broker: NodeId) -> Option<&HostPort> {
+        self.0.get(&broker)
+    }
+
     /// The address for a client outside. A broker that is not in the list has only its ordinary one.
     pub(crate) fn of<'a>(&'a self, broker: &'a BrokerAddress) -> (&'a str, u16) {
         let listed = self.0.get(&broker.id).map(|address| (address.host(), address.port()));

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use manager::TopicId;
-use manager::metadata::{CONSUMER_OFFSETS, Rack, Setting};
+use manager::metadata::{CONSUMER_OFFSETS, Rack};
 use raft_core::NodeId;
 
+use super::configs::BrokerSettings;
 use super::partitions::TopicKey;
 use crate::record::LeaderEpoch;
 
@@ -67,39 +68,6 @@ pub struct PartitionInfo {
     pub offline: Vec<NodeId>,
 }
 
-/// A setting of a topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SettingInForce {
-    /// The value that was chosen for the topic, if there is one.
-    pub chosen: Option<Setting>,
-    /// The value of topics for which none was chosen.
-    pub default: Setting,
-}
-
-impl SettingInForce {
-    /// The value that counts.
-    pub fn value(&self) -> Setting {
-        self.chosen.unwrap_or(self.default)
-    }
-}
-
-/// The settings of one broker. They stay the same as long as it runs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BrokerSettings {
-    /// The broker.
-    pub id: NodeId,
-    /// Its data directory.
-    pub data: String,
-    /// Partitions of a new topic, unless its creator chooses their number.
-    pub partitions: u32,
-    /// Replicas of each partition of a new topic, unless its creator chooses their number.
-    pub replicas: u16,
-    /// Whether it creates a topic when a client first asks for it.
-    pub create_on_first_use: bool,
-    /// The defaults of topics. `min.insync.replicas` is missing, because its default depends on the topic.
-    pub topics: Vec<Setting>,
-}
-
 /// Looks things up in this broker's own copy of the cluster's metadata. No method blocks.
 pub trait Catalog: Send + Sync + 'static {
     /// The cluster and its brokers.
@@ -131,9 +99,6 @@ pub trait Catalog: Send + Sync + 'static {
 
     /// The leader of a partition and its epoch, if it is another broker that this one is connected to.
     fn leader_elsewhere(&self, topic: TopicKey<'_>, partition: i32) -> Option<(NodeId, LeaderEpoch)>;
-
-    /// All settings of the topic with this name. `None` if there is no such topic.
-    fn settings(&self, topic: &str) -> Option<Vec<SettingInForce>>;
 
     /// The settings of this broker.
     fn broker_settings(&self) -> BrokerSettings;

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use manager::metadata::{PlacementRefused, SettingChange, SettingError, TopicRef, TopicSettings};
+use manager::metadata::{PlacementRefused, SettingError, TopicRef, TopicSettings};
 use manager::{TopicId, TopicName};
 use raft_core::NodeId;
 
@@ -88,22 +88,6 @@ pub enum TopicError {
     /// A setting is unknown, or has an invalid value.
     #[error(transparent)]
     Setting(#[from] SettingError),
-    /// The setting has the same value for every topic.
-    #[error("{name} is '{value}' for every topic")]
-    FixedSetting {
-        /// Its name.
-        name: &'static str,
-        /// Its only value.
-        value: &'static str,
-    },
-    /// `max.message.bytes` is more than the log takes.
-    #[error("invalid value '{requested}' for max.message.bytes: use 1 to {limit}")]
-    BatchLimit {
-        /// The value in the request.
-        requested: u32,
-        /// The largest value allowed.
-        limit: u32,
-    },
     /// The brokers cannot hold the partitions, or not with these settings.
     #[error(transparent)]
     Placement(#[from] PlacementRefused),
@@ -222,19 +206,6 @@ pub trait TopicAdmin: Send + Sync + 'static {
         &self,
         name: TopicName,
         partitions: u32,
-        intent: Intent,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<(), TopicError>> + Send;
-
-    /// Changes settings of a topic: all of them or, if one is refused, none. With [`Intent::Do`] it returns once the
-    /// change is committed and applied on this broker. Others can apply it a moment later.
-    ///
-    /// # Errors
-    /// See [`TopicError`].
-    fn alter_settings(
-        &self,
-        name: TopicName,
-        changes: Vec<SettingChange>,
         intent: Intent,
         timeout: Duration,
     ) -> impl Future<Output = Result<(), TopicError>> + Send;

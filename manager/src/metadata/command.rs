@@ -9,6 +9,7 @@ use raft_net::HostPort;
 use serde::{Deserialize, Serialize};
 
 use super::access::AccessChange;
+use super::configs::{ConfigChange, ConfigResource};
 use super::level::FeatureLevel;
 use super::model::{BrokerState, ProducerIdBlock, TopicKind};
 use super::names::{BrokerId, PartitionId, Rack, TopicId, TopicName};
@@ -116,6 +117,13 @@ pub enum Command {
         /// The term of the recovery that it has applied.
         term: Term,
     },
+    /// Changes configs of a topic or a broker: all of them or, if one is refused, none.
+    AlterConfigs {
+        /// Whose configs.
+        resource: ConfigResource,
+        /// The changes, in their order.
+        changes: Vec<ConfigChange>,
+    },
 }
 
 /// What a broker says about itself at each start.
@@ -179,7 +187,7 @@ pub enum Response {
     DeleteTopic(Result<TopicDeleted, DeleteTopicRefused>),
     /// The response to [`Command::AddPartitions`].
     AddPartitions(Result<NewGroups, AddPartitionsRefused>),
-    /// The response to [`Command::AlterSettings`].
+    /// The response to [`Command::AlterSettings`] and [`Command::AlterConfigs`].
     AlterSettings(Result<(), AlterSettingsRefused>),
     /// The response to [`Command::SetReplicas`]: the new epoch.
     SetReplicas(Result<u64, SetReplicasRefused>),
@@ -265,10 +273,14 @@ impl Command {
             Self::SetBrokerState { .. } => ("change the state of a broker", FIRST),
             Self::DecommissionBroker { .. } => ("decommission a broker", FIRST),
             Self::AllocateProducerIds { .. } => ("allocate producer ids", FIRST),
+            Self::CreateTopic { kind: TopicKind::Records(settings), .. } => {
+                ("create a topic", settings.level())
+            }
             Self::CreateTopic { .. } => ("create a topic", FIRST),
             Self::DeleteTopic { .. } => ("delete a topic", FIRST),
             Self::AddPartitions { .. } => ("add partitions", FIRST),
             Self::AlterSettings { .. } => ("change settings", FIRST),
+            Self::AlterConfigs { .. } => ("change configs", FeatureLevel::KAFKA_PARITY),
             Self::SetReplicas { .. } => ("move a partition", FIRST),
             Self::RaiseLevel { .. } => ("raise the feature level", FIRST),
             Self::ChangeAccess(AccessChange::OrdinaryPassword { .. }) => {

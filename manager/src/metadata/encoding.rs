@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::Access;
 use super::command::{from_bytes, to_bytes};
+use super::configs::DynamicConfigs;
 use super::level::FeatureLevel;
 use super::model::{Broker, Partition, Topic, TopicKind};
 use super::names::{TopicId, TopicName};
@@ -46,8 +47,8 @@ pub enum DecodeError {
     },
 }
 
-/// The state at level 1, after the level itself. From level 2 on, [`Access`] follows it, and from level 3 on
-/// [`LastRecovery`].
+/// The state at level 1, after the level itself. From level 2 on, [`Access`] follows it, from level 3 on
+/// [`LastRecovery`], and from level 5 on [`DynamicConfigs`].
 #[derive(Serialize, Deserialize)]
 struct State {
     managers: Vec<(NodeId, FeatureLevel)>,
@@ -102,7 +103,10 @@ impl Metadata {
         match self.level {
             FeatureLevel::FIRST => to_bytes(&(self.level, state)),
             FeatureLevel::ACCESS => to_bytes(&(self.level, state, &*self.access)),
-            _ => to_bytes(&(self.level, state, &*self.access, &*self.recovery)),
+            FeatureLevel::RECOVERY | FeatureLevel::ORDINARY_PASSWORD => {
+                to_bytes(&(self.level, state, &*self.access, &*self.recovery))
+            }
+            _ => to_bytes(&(self.level, state, &*self.access, &*self.recovery, &*self.dynamic_configs)),
         }
     }
 
@@ -119,11 +123,16 @@ impl Metadata {
         let (state, rest): (State, _) = postcard::take_from_bytes(state).map_err(|_| malformed())?;
         let added = match level {
             FeatureLevel::FIRST => rest.is_empty().then(Default::default),
-            FeatureLevel::ACCESS => from_sorted(rest).map(|access| (access, LastRecovery::default())),
+            FeatureLevel::ACCESS => {
+                from_sorted(rest).map(|access| (access, LastRecovery::default(), DynamicConfigs::default()))
+            }
+            FeatureLevel::RECOVERY | FeatureLevel::ORDINARY_PASSWORD => {
+                from_sorted(rest).map(|(access, recovery)| (access, recovery, DynamicConfigs::default()))
+            }
             _ => from_sorted(rest),
         };
-        let (access, recovery) = added.ok_or_else(malformed)?;
-        let metadata = state.restore(level, access, recovery).ok_or_else(malformed)?;
+        let (access, recovery, configs) = added.ok_or_else(malformed)?;
+        let metadata = state.restore(level, access, recovery, configs).ok_or_else(malformed)?;
         metadata.check_invariants().map_err(|rule| DecodeError::Invalid { rule })?;
         Ok(metadata)
     }
@@ -171,7 +180,13 @@ impl StoredTopic {
 
 impl State {
     /// The state with its indexes. `None` if something is not in its place, or is listed twice.
-    fn restore(self, level: FeatureLevel, access: Access, recovery: LastRecovery) -> Option<Metadata> {
+    fn restore(
+        self,
+        level: FeatureLevel,
+        access: Access,
+        recovery: LastRecovery,
+        configs: DynamicConfigs,
+    ) -> Option<Metadata> {
         let founders = self.founders;
         let topics = self.topics.into_iter().map(|topic| topic.restore(&founders).map(Arc::new));
         let topics = topics.collect::<Option<Vec<_>>>()?;
@@ -193,6 +208,7 @@ impl State {
             next_group: self.next_group,
             next_incarnation: self.next_incarnation,
             next_producer_id: self.next_producer_id,
+            dynamic_configs: Arc::new(configs),
             access: Arc::new(access),
             recovery: Arc::new(recovery),
             changed_at: self.changed_at,

@@ -86,6 +86,10 @@ impl Metadata {
         rule(!topic.id.as_uuid().is_nil(), "no topic has the nil id")?;
         rule(self.by_id.get(&topic.id) == Some(topic), "a topic is found by its id")?;
         rule(topic.kind.may_be_named(&topic.name), "only consumer offsets have their name")?;
+        rule(
+            self.topic_configs(topic).level() <= self.level,
+            "the feature level can store the configs of a topic",
+        )?;
         let count = topic.partitions.len();
         rule((1..=MAX_PARTITIONS_PER_TOPIC).contains(&count), "a topic has 1 to 10,000 partitions")?;
         rule(topic.created_at <= self.changed_at, "a topic is not newer than the state")
@@ -97,7 +101,7 @@ impl Metadata {
         let brokers = partition.replicas.as_slice();
         rule(brokers.iter().all(|id| self.broker(*id).is_some()), "a replica is on a registered broker")?;
         rule(
-            topic.kind.check_majority(&partition.replicas).is_ok(),
+            topic.kind.check_majority(self.level, &partition.replicas).is_ok(),
             "a majority has as many replicas as the topic demands",
         )?;
         let first = partition.genesis.voters().iter().map(|voter| voter.node);

@@ -15,6 +15,7 @@
 pub mod access;
 mod apply;
 pub(crate) mod command;
+pub mod configs;
 mod encoding;
 mod laws;
 mod level;
@@ -31,6 +32,7 @@ pub use command::{
     Command, CommandError, Introduction, NewGroups, Registration, Response, TopicCreated, TopicDeleted,
     TopicRef,
 };
+pub use configs::TopicSettings;
 pub use encoding::DecodeError;
 pub use level::FeatureLevel;
 pub use model::{Broker, BrokerState, Partition, ProducerIdBlock, Topic, TopicKind};
@@ -45,9 +47,7 @@ pub use refused::{
     ReplaceDiskRefused, SetReplicasRefused, TooOld,
 };
 pub use replicas::{Replicas, ReplicasError};
-pub use settings::{
-    CleanupPolicy, Setting, SettingChange, SettingError, SettingKey, TimestampType, TopicSettings,
-};
+pub use settings::{CleanupPolicy, Setting, SettingChange, SettingError, SettingKey, TimestampType};
 pub use state::Metadata;
 
 /// The largest number of partitions of a topic.

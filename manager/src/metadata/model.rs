@@ -4,10 +4,10 @@ use raft_core::{Configuration, GroupId, LogIndex, ReplicaId};
 use raft_net::HostPort;
 use serde::{Deserialize, Serialize};
 
+use super::configs::TopicSettings;
 use super::level::FeatureLevel;
 use super::names::{BrokerId, PartitionId, Rack, TopicId, TopicName};
 use super::replicas::Replicas;
-use super::settings::TopicSettings;
 use super::{MAX_PARTITIONS_PER_TOPIC, PRODUCER_IDS_PER_BLOCK};
 
 /// A registered broker, live or not.

@@ -1,9 +1,5 @@
-//! The settings of a topic, with the names and values of Kafka.
-//!
-//! A topic stores only the settings that differ from the brokers' defaults.
-//!
-//! To add a setting, append a variant to [`SettingKey`] and to [`Setting`], and give both the next
-//! [`FeatureLevel`](super::FeatureLevel).
+//! The seven topic configs of feature level 1, as types. Logs and snapshots hold them in this form, which is closed:
+//! [`configs`](super::configs) has all others.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,8 +7,6 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::MAX_REPLICAS;
-use super::refused::PlacementRefused;
-use super::replicas::Replicas;
 
 /// The name of a setting. The order is that of the log: append only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -89,6 +83,28 @@ pub enum SettingError {
         key: SettingKey,
         /// The value.
         value: String,
+    },
+    /// No config has this name.
+    #[error("unknown config '{}'", name.escape_debug())]
+    UnknownConfig {
+        /// The name, or its beginning.
+        name: String,
+    },
+    /// The config does not take this value.
+    #[error("invalid value '{}' for {name}: use {expected}", value.escape_debug())]
+    InvalidValue {
+        /// The config.
+        name: String,
+        /// The value, or its beginning.
+        value: String,
+        /// The values that it takes, in words.
+        expected: String,
+    },
+    /// APPEND and SUBTRACT need a list.
+    #[error("cannot append to {name} or subtract from it, because it is not a list")]
+    NotAList {
+        /// The config.
+        name: String,
     },
 }
 
@@ -190,7 +206,7 @@ impl Setting {
     }
 
     /// Refuses a value that is out of bounds.
-    fn checked(self) -> Result<Self, SettingError> {
+    pub(super) fn checked(self) -> Result<Self, SettingError> {
         let bad = || SettingError::BadValue { key: self.key(), value: self.to_string() };
         if self.is_valid() { Ok(self) } else { Err(bad()) }
     }
@@ -245,14 +261,6 @@ fn list<'a>(keys: impl Iterator<Item = &'a SettingKey>) -> String {
     keys.map(|key| key.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-/// The settings that were chosen for a topic: each at most once, and with a valid value.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Vec<Setting>", into = "Vec<Setting>")]
-pub struct TopicSettings {
-    /// Sorted by key.
-    chosen: Vec<Setting>,
-}
-
 /// A change of one setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SettingChange {
@@ -278,70 +286,5 @@ impl fmt::Display for SettingChange {
             Self::Set(setting) => write!(f, "{}={setting}", setting.key()),
             Self::Reset(key) => write!(f, "{key} is the default"),
         }
-    }
-}
-
-impl TopicSettings {
-    /// Settings with these values. If one appears twice, the last value counts.
-    ///
-    /// # Errors
-    /// [`SettingError::BadValue`]
-    pub fn new(settings: impl IntoIterator<Item = Setting>) -> Result<Self, SettingError> {
-        let mut all = Self::default();
-        settings.into_iter().try_for_each(|setting| all.change(SettingChange::Set(setting)))?;
-        Ok(all)
-    }
-
-    /// The chosen settings, in the order of their keys.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = &Setting> {
-        self.chosen.iter()
-    }
-
-    /// Checks that a majority of these replicas is as many as `min.insync.replicas` demands.
-    ///
-    /// # Errors
-    /// [`PlacementRefused::MinInsync`]
-    pub fn check_majority(&self, replicas: &Replicas) -> Result<(), PlacementRefused> {
-        let demanded = self.chosen.iter().find_map(|setting| match setting {
-            Setting::MinInsyncReplicas(replicas) => Some(usize::from(*replicas)),
-            _ => None,
-        });
-        let majority = replicas.majority();
-        match demanded.filter(|demanded| *demanded > majority) {
-            Some(demanded) => {
-                Err(PlacementRefused::MinInsync { demanded, replicas: replicas.as_slice().len(), majority })
-            }
-            None => Ok(()),
-        }
-    }
-
-    /// Makes one change. An earlier value is replaced.
-    ///
-    /// # Errors
-    /// [`SettingError::BadValue`]
-    pub fn change(&mut self, change: SettingChange) -> Result<(), SettingError> {
-        let key = change.key();
-        let chosen = match change {
-            SettingChange::Set(setting) => Some(setting.checked()?),
-            SettingChange::Reset(_) => None,
-        };
-        let place = self.chosen.partition_point(|earlier| earlier.key() < key);
-        let end = place + usize::from(self.chosen.get(place).is_some_and(|earlier| earlier.key() == key));
-        self.chosen.splice(place..end, chosen);
-        Ok(())
-    }
-}
-
-impl TryFrom<Vec<Setting>> for TopicSettings {
-    type Error = SettingError;
-
-    fn try_from(settings: Vec<Setting>) -> Result<Self, SettingError> {
-        Self::new(settings)
-    }
-}
-
-impl From<TopicSettings> for Vec<Setting> {
-    fn from(settings: TopicSettings) -> Self {
-        settings.chosen
     }
 }

@@ -9,6 +9,7 @@ use raft_core::{Configuration, GroupId, LogIndex, NodeId, ReplicaId};
 use rpds::RedBlackTreeMapSync;
 
 use super::access::Access;
+use super::configs::DynamicConfigs;
 use super::level::FeatureLevel;
 use super::model::{Broker, BrokerState, Partition, Topic};
 use super::names::{BrokerId, PartitionId, TopicId, TopicName};
@@ -38,6 +39,7 @@ pub struct Metadata {
     pub(super) next_incarnation: u32,
     /// The first producer id of the next block.
     pub(super) next_producer_id: i64,
+    pub(super) dynamic_configs: Arc<DynamicConfigs>,
     pub(super) access: Arc<Access>,
     pub(super) recovery: Arc<LastRecovery>,
     pub(super) changed_at: LogIndex,
@@ -57,6 +59,7 @@ impl Default for Metadata {
             next_group: 1,
             next_incarnation: 1,
             next_producer_id: 0,
+            dynamic_configs: Arc::default(),
             access: Arc::default(),
             recovery: Arc::default(),
             changed_at: LogIndex::ZERO,

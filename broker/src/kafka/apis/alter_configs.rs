@@ -1,4 +1,4 @@
-//! AlterConfigs: replaces the settings of topics. Those that the request does not name get their defaults.
+//! AlterConfigs: replaces the configs of topics and brokers. Those that the request does not name get their defaults.
 //!
 //! Clients should prefer IncrementalAlterConfigs, which changes nothing else (KIP-339).
 
@@ -8,16 +8,16 @@ use kafka_protocol::messages::alter_configs_request::{
 };
 use kafka_protocol::messages::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
 use manager::metadata::access::Operation;
-use manager::metadata::{SettingChange, SettingKey, TopicSettings};
+use manager::metadata::configs::{ConfigChange, table};
 
 use super::call::{CHANGED_AT_ONCE, Call, CallError};
+use super::configs::{self, Alteration};
 use super::repeated::repeated;
-use super::settings::{self, Alteration};
 use crate::kafka::answer_budget::Answer;
 use crate::kafka::rights::Need;
 use crate::kafka::wire::{Api, Field, Shape, text};
 use crate::kafka::{error_code, gather};
-use crate::service::{TopicAdmin, TopicError};
+use crate::service::{Configs, TopicError};
 
 pub(super) const API: Api = Api {
     key: ApiKey::AlterConfigs,
@@ -37,14 +37,14 @@ const RESOURCE: &[Field] = &[
     ),
 ];
 
-pub(super) async fn answer<B: TopicAdmin>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
+pub(super) async fn answer<B: Configs>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: AlterConfigsRequest = call.decode().await?;
     let repeated =
         &repeated(request.resources.iter().map(|it| (it.resource_type, it.resource_name.as_str())));
     let (backend, rights, validate_only) = (call.backend(), call.rights(), request.validate_only);
     let results = gather::each(&request.resources, CHANGED_AT_ONCE, |resource| async move {
         let (kind, name) = (resource.resource_type, resource.resource_name.as_str());
-        let changes = all_settings(&resource.configs);
+        let changes = replacement(resource);
         let alteration = Alteration { kind, name, is_repeated: repeated.contains(&(kind, name)), changes };
         result(resource, alteration.run(backend, rights, validate_only).await)
     });
@@ -52,16 +52,22 @@ pub(super) async fn answer<B: TopicAdmin>(mut call: Call<'_, B>) -> Result<Answe
     call.answer(&AlterConfigsResponse::default().with_responses(results))
 }
 
-/// A change for every setting.
-fn all_settings(configs: &[AlterableConfig]) -> Result<Vec<SettingChange>, TopicError> {
-    let parsed = configs.iter().map(|config| settings::parse(&config.name, config.value.as_deref()));
-    let chosen: Vec<_> = parsed.collect::<Result<_, _>>()?;
-    let chosen = TopicSettings::new(chosen.into_iter().flatten())?;
-    let change = |key| match chosen.iter().find(|setting| setting.key() == key) {
-        Some(setting) => SettingChange::Set(*setting),
-        None => SettingChange::Reset(key),
+/// Sets the configs that the resource names, and deletes all others.
+fn replacement(resource: &AlterConfigsResource) -> Result<Vec<ConfigChange>, TopicError> {
+    let set = |config: &AlterableConfig| {
+        Ok(ConfigChange::set(&config.name, &configs::required(config.value.as_deref())?))
     };
-    Ok(SettingKey::ALL.map(change).to_vec())
+    let known =
+        if resource.resource_type == configs::BROKER { table::BROKER_CONFIGS } else { table::TOPIC_CONFIGS };
+    let others = known
+        .iter()
+        .filter(|known| !resource.configs.iter().any(|config| config.name.as_str() == known.name));
+    resource
+        .configs
+        .iter()
+        .map(set)
+        .chain(others.map(|config| Ok(ConfigChange::delete(config.name))))
+        .collect()
 }
 
 fn result(resource: &AlterConfigsResource, outcome: Result<(), TopicError>) -> AlterConfigsResourceResponse {
@@ -78,7 +84,7 @@ pub(super) fn full_request(_version: i16) -> AlterConfigsRequest {
     let config = AlterableConfig::default().with_name(text("key"));
     let configs = vec![config.clone().with_value(None), config.with_value(Some(text("value")))];
     let topic = AlterConfigsResource::default()
-        .with_resource_type(settings::TOPIC)
+        .with_resource_type(configs::TOPIC)
         .with_resource_name(text("lines"))
         .with_configs(configs);
     AlterConfigsRequest::default().with_resources(vec![topic; 2])

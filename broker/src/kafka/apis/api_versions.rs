@@ -8,11 +8,15 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::api_versions_request::ApiVersionsRequest;
-use kafka_protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
+use kafka_protocol::messages::api_versions_response::{
+    ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
+};
+use manager::metadata::FeatureLevel;
 
 use super::call::{Call, CallError};
 use crate::kafka::answer_budget::{Answer, Reserved};
-use crate::kafka::wire::{Api, Field, Layout, Shape, encode_as};
+use crate::kafka::wire::{Api, Field, Layout, Shape, encode_as, text};
+use crate::service::Quorum;
 
 pub(super) const API: Api = Api {
     key: ApiKey::ApiVersions,
@@ -24,7 +28,10 @@ pub(super) const API: Api = Api {
     ],
 };
 
-pub(super) async fn answer<B>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
+/// Kafka's `metadata.version` 3.7-IV4, from which consoles learn the release whose requests they can use.
+const KAFKA_3_7: i16 = 19;
+
+pub(super) async fn answer<B: Quorum>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     if !API.versions.contains(&call.request.version) {
         let response = ApiVersionsResponse::default()
             .with_error_code(ResponseError::UnsupportedVersion.code())
@@ -38,7 +45,37 @@ pub(super) async fn answer<B>(mut call: Call<'_, B>) -> Result<Answer, CallError
         call.session.set_software(name, version);
     }
     let served = call.edge.served.iter().map(|api| versions(api));
-    call.answer(&ApiVersionsResponse::default().with_api_keys(served.collect()))
+    let response = ApiVersionsResponse::default().with_api_keys(served.collect());
+    let level = call.backend().feature_level();
+    call.answer(&with_features(response, level))
+}
+
+/// Adds the feature list (KIP-584), which versions from 3 on carry. It changes only with the cluster's feature level, so
+/// that is its epoch.
+fn with_features(response: ApiVersionsResponse, level: FeatureLevel) -> ApiVersionsResponse {
+    let number = |level: FeatureLevel| i16::try_from(level.as_u16()).unwrap_or(i16::MAX);
+    let features = [
+        (
+            "flotilla.metadata.version",
+            number(FeatureLevel::FIRST),
+            number(FeatureLevel::NEWEST),
+            number(level),
+        ),
+        ("metadata.version", KAFKA_3_7, KAFKA_3_7, KAFKA_3_7),
+    ];
+    let supported = features.map(|(name, min, max, _)| {
+        SupportedFeatureKey::default().with_name(text(name)).with_min_version(min).with_max_version(max)
+    });
+    let finalized = features.map(|(name, .., level)| {
+        FinalizedFeatureKey::default()
+            .with_name(text(name))
+            .with_min_version_level(level)
+            .with_max_version_level(level)
+    });
+    response
+        .with_supported_features(supported.to_vec())
+        .with_finalized_features_epoch(level.as_u16().into())
+        .with_finalized_features(finalized.to_vec())
 }
 
 fn versions(api: &Api) -> ApiVersion {
@@ -50,7 +87,6 @@ fn versions(api: &Api) -> ApiVersion {
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) fn full_request(version: i16) -> ApiVersionsRequest {
-    use crate::kafka::wire::text;
     let request = ApiVersionsRequest::default();
     if version < 3 {
         return request;
@@ -63,6 +99,7 @@ mod tests {
     use std::net::{Ipv4Addr, SocketAddr};
 
     use bytes::{Buf, Bytes};
+    use kafka_protocol::protocol::Decodable;
 
     use super::*;
     use crate::kafka::Limits;
@@ -82,81 +119,49 @@ mod tests {
         (reply.copy_to_bytes(reply.remaining()), session)
     }
 
-    /// Number, lowest and highest version of each API, as both golden answers have them.
-    const ROWS: [[u8; 6]; 40] = [
-        [0, 0, 0, 0, 0, 10],
-        [0, 1, 0, 4, 0, 16],
-        [0, 2, 0, 1, 0, 8],
-        [0, 3, 0, 0, 0, 12],
-        [0, 8, 0, 2, 0, 9],
-        [0, 9, 0, 1, 0, 9],
-        [0, 10, 0, 0, 0, 4],
-        [0, 11, 0, 0, 0, 9],
-        [0, 12, 0, 0, 0, 4],
-        [0, 13, 0, 0, 0, 5],
-        [0, 14, 0, 0, 0, 5],
-        [0, 15, 0, 0, 0, 5],
-        [0, 16, 0, 0, 0, 4],
-        [0, 17, 0, 0, 0, 1],
-        [0, 18, 0, 0, 0, 4],
-        [0, 19, 0, 2, 0, 7],
-        [0, 20, 0, 1, 0, 6],
-        [0, 21, 0, 0, 0, 2],
-        [0, 22, 0, 0, 0, 4],
-        [0, 23, 0, 2, 0, 4],
-        [0, 29, 0, 1, 0, 3],
-        [0, 30, 0, 1, 0, 3],
-        [0, 31, 0, 1, 0, 3],
-        [0, 32, 0, 1, 0, 4],
-        [0, 33, 0, 0, 0, 2],
-        [0, 35, 0, 1, 0, 4],
-        [0, 36, 0, 0, 0, 2],
-        [0, 37, 0, 0, 0, 3],
-        [0, 42, 0, 0, 0, 2],
-        [0, 43, 0, 0, 0, 2],
-        [0, 44, 0, 0, 0, 1],
-        [0, 45, 0, 0, 0, 0],
-        [0, 46, 0, 0, 0, 0],
-        [0, 47, 0, 0, 0, 0],
-        [0, 48, 0, 0, 0, 1],
-        [0, 49, 0, 0, 0, 1],
-        [0, 50, 0, 0, 0, 0],
-        [0, 51, 0, 0, 0, 0],
-        [0, 60, 0, 0, 0, 1],
-        [0, 61, 0, 0, 0, 0],
-    ];
+    /// The key, the lowest and the highest version of each API.
+    fn rows() -> impl Iterator<Item = Vec<u8>> {
+        let row = |api: &&Api| [api.key as i16, *api.versions.start(), *api.versions.end()];
+        SERVED.iter().map(row).map(|row| row.into_iter().flat_map(i16::to_be_bytes).collect())
+    }
 
-    /// Some clients conclude from the versions which release they talk to, and then use all that this release has.
+    /// A version that a release has served is served by all later ones.
     #[test]
-    fn the_highest_versions_are_those_of_kafka_3_7() {
-        let highest = SERVED.iter().map(|api| (api.key as i16, *api.versions.end()));
-        // Newer clients try version 4 of ApiVersions first, so this broker knows it, too.
-        let highest: Vec<_> = highest.filter(|(key, _)| *key != ApiKey::ApiVersions as i16).collect();
-        let in_kafka = [
-            [(0, 10), (1, 16), (2, 8), (3, 12), (8, 9), (9, 9), (10, 4), (11, 9), (12, 4)],
-            [(13, 5), (14, 5), (15, 5), (16, 4), (17, 1), (19, 7), (20, 6), (21, 2), (22, 4)],
-            [(23, 4), (29, 3), (30, 3), (31, 3), (32, 4), (33, 2), (35, 4), (36, 2), (37, 3)],
+    fn the_released_versions_stay() {
+        let released = [
+            [(0, 0, 10), (1, 4, 16), (2, 1, 8), (3, 0, 12), (8, 2, 9), (9, 1, 9), (10, 0, 4), (11, 0, 9)],
+            [(12, 0, 4), (13, 0, 5), (14, 0, 5), (15, 0, 5), (16, 0, 4), (17, 0, 1), (18, 0, 4), (19, 2, 7)],
+            [(20, 1, 6), (21, 0, 2), (22, 0, 4), (23, 2, 4), (29, 1, 3), (30, 1, 3), (31, 1, 3), (32, 1, 4)],
+            [(33, 0, 2), (35, 1, 4), (36, 0, 2), (37, 0, 3), (42, 0, 2), (43, 0, 2), (44, 0, 1), (45, 0, 0)],
+            [(46, 0, 0), (47, 0, 0), (48, 0, 1), (49, 0, 1), (50, 0, 0), (51, 0, 0), (60, 0, 1), (61, 0, 0)],
         ];
-        let new = [(42, 2), (43, 2), (44, 1), (45, 0), (46, 0), (47, 0), (48, 1), (49, 1)];
-        let newest = [(50, 0), (51, 0), (60, 1), (61, 0)];
-        assert_eq!(highest, [&in_kafka.concat()[..], &new, &newest].concat());
+        for (key, lowest, highest) in released.concat() {
+            let api = SERVED.iter().find(|api| api.key as i16 == key).expect("the API is served");
+            assert!(api.versions.contains(&lowest) && api.versions.contains(&highest), "{:?}", api.key);
+        }
     }
 
     #[tokio::test]
-    async fn golden_bytes_of_version_0() {
+    async fn version_0_lists_the_apis_and_nothing_else() {
         let (found, session) = answered(b"\x00\x12\x00\x00\x00\x00\x00\x2a\xff\xff").await;
-        let head = b"\x00\x00\x00\xfa\x00\x00\x00\x2a\x00\x00\x00\x00\x00\x28";
-        assert_eq!(found, [&head[..], &ROWS.concat()].concat());
+        let head = [0, 0, 0, 0x2a, 0, 0, 0, 0, 0, SERVED.len() as u8];
+        assert_eq!(found[4..], head.into_iter().chain(rows().flatten()).collect::<Vec<_>>());
         assert_eq!(session.software(), None);
     }
 
     #[tokio::test]
-    async fn golden_bytes_of_version_3_have_tags_in_the_body_and_none_in_the_header() {
+    async fn version_3_has_features_in_the_body_and_no_tags_in_the_header() {
         let (found, session) =
             answered(b"\x00\x12\x00\x03\x00\x00\x00\x2a\x00\x02me\x00\x05kcat\x041.7\x00").await;
-        let rows: Vec<u8> = ROWS.iter().flat_map(|row| [&row[..], &[0]].concat()).collect();
-        let head = b"\x00\x00\x01\x24\x00\x00\x00\x2a\x00\x00\x29";
-        assert_eq!(found, [&head[..], &rows, b"\x00\x00\x00\x00\x00"].concat());
+        let head = [0, 0, 0, 0x2a, 0, 0, SERVED.len() as u8 + 1];
+        let rows = rows().flat_map(|row| row.into_iter().chain([0]));
+        assert!(found[4..].starts_with(&head.into_iter().chain(rows).collect::<Vec<_>>()));
+        let response = ApiVersionsResponse::decode(&mut found.slice(8..), 3).expect("a response");
+        let finalized = response.finalized_features.iter();
+        let finalized: Vec<_> = finalized.map(|it| (it.name.as_str(), it.max_version_level)).collect();
+        let level = FeatureLevel::NEWEST.as_u16() as i16;
+        assert_eq!(finalized, [("flotilla.metadata.version", level), ("metadata.version", 19)]);
+        assert_eq!((response.supported_features.len(), response.finalized_features_epoch), (2, level.into()));
         assert_eq!(session.software().map(ToString::to_string).as_deref(), Some("kcat 1.7"));
     }
 

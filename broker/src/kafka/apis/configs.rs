@@ -1,64 +1,84 @@
-//! Settings as clients name them, for the requests that create, change and describe them.
+//! What the requests that set configs have in common.
 
 use manager::TopicName;
 use manager::metadata::access::Operation;
-use manager::metadata::{Setting, SettingChange, SettingKey};
+use manager::metadata::configs::{ConfigChange, ConfigOperation, table};
+use manager::metadata::{SettingError, TopicSettings};
+use raft_core::NodeId;
 
 use super::call::ADMIN_TIMEOUT;
+use super::repeated::repeated;
 use crate::kafka::rights::Rights;
 use crate::record::MAX_BATCH_BYTES;
-use crate::service::{Intent, TopicAdmin, TopicError};
+use crate::service::{ConfigTarget, Configs, Intent, TopicError};
 
-/// Kafka's number for settings of a topic.
+/// Kafka's resource type of a topic.
 pub(super) const TOPIC: i8 = 2;
-/// Kafka's number for settings of a broker.
+/// Kafka's resource type of a broker.
 pub(super) const BROKER: i8 = 4;
 
-/// Settings of Kafka that have the same value for every topic here. Clients may choose that value.
-pub(super) const FIXED: [(&str, &str); 2] =
-    [("compression.type", "producer"), ("unclean.leader.election.enable", "false")];
-
-/// Settings that slow moves of partitions down, of brokers and topics. None is ever set here, but the tools of Kafka reset them
-/// after a move.
-pub(super) const THROTTLES: [&str; 5] = [
-    "leader.replication.throttled.rate",
-    "follower.replication.throttled.rate",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
-    "leader.replication.throttled.replicas",
-    "follower.replication.throttled.replicas",
-];
-
-/// Reads a setting of a topic. `None` if every topic has this value.
+/// The configs of a new topic. If a name is repeated, its last value counts.
 ///
 /// # Errors
-/// [`TopicError::Setting`], [`TopicError::FixedSetting`], [`TopicError::BatchLimit`].
-pub(super) fn parse(name: &str, value: Option<&str>) -> Result<Option<Setting>, TopicError> {
-    let value = value.unwrap_or_default();
-    if let Some(&(name, fixed)) = FIXED.iter().find(|(fixed, _)| *fixed == name) {
-        return if value == fixed { Ok(None) } else { Err(TopicError::FixedSetting { name, value: fixed }) };
+/// [`TopicError::Setting`]
+pub(super) fn of_new_topic<'a>(
+    configs: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+) -> Result<TopicSettings, TopicError> {
+    let change = |(name, value): (&str, Option<&str>)| match (value, table::find(table::TOPIC_CONFIGS, name))
+    {
+        (None, Some(config)) => Err(config.invalid("null", config.syntax.expected())),
+        (value, _) => Ok(ConfigChange::set(name, value.unwrap_or_default())),
+    };
+    let changes = configs.map(change).collect::<Result<Vec<_>, _>>()?;
+    changes.iter().try_for_each(check_promise)?;
+    Ok(TopicSettings::default().altered(&changes)?)
+}
+
+/// Refuses a valid value that promises what this broker does not do.
+fn check_promise(change: &ConfigChange) -> Result<(), SettingError> {
+    let ConfigOperation::Set(value) = &change.operation else { return Ok(()) };
+    let (tiers, batches) = (&table::REMOTE_STORAGE_ENABLE, &table::MAX_MESSAGE_BYTES);
+    if change.name == tiers.name && tiers.normalize(value)? == "true" {
+        return Err(tiers.invalid(value, "false, because there is no tiered storage".to_owned()));
     }
-    match name.parse::<SettingKey>()?.parse(value)? {
-        Setting::MaxMessageBytes(requested) if requested as usize > MAX_BATCH_BYTES => {
-            Err(TopicError::BatchLimit { requested, limit: MAX_BATCH_BYTES as u32 })
-        }
-        setting => Ok(Some(setting)),
+    if change.name == batches.name
+        && batches.normalize(value)?.parse().is_ok_and(|bytes: usize| bytes > MAX_BATCH_BYTES)
+    {
+        return Err(batches
+            .invalid(value, format!("at most {MAX_BATCH_BYTES}, the largest batch that the log takes")));
+    }
+    Ok(())
+}
+
+/// The broker that a resource names: `None` for the default of all brokers. As in Kafka, a broker serves only its own id.
+pub(super) fn broker_named<B: Configs>(backend: &B, name: &str) -> Result<Option<NodeId>, TopicError> {
+    let id = backend.broker_settings().id;
+    match name {
+        "" => Ok(None),
+        _ if name.parse() == Ok(id.as_u64()) => Ok(Some(id)),
+        _ => Err(TopicError::Unsupported { feature: "asking one broker about the configs of another" }),
     }
 }
 
-/// A request to change the settings of one resource.
+/// The value of a change that needs one.
+pub(super) fn required(value: Option<&str>) -> Result<String, TopicError> {
+    value.map(str::to_owned).ok_or(TopicError::Unsupported { feature: "a null value of a config" })
+}
+
+/// A request to change the configs of one resource.
 pub(super) struct Alteration<'a> {
-    /// Kafka's number for the kind of the resource.
+    /// Kafka's resource type.
     pub(super) kind: i8,
     pub(super) name: &'a str,
     /// Whether the request names the resource twice.
     pub(super) is_repeated: bool,
-    /// The changes, or why one of them is invalid.
-    pub(super) changes: Result<Vec<SettingChange>, TopicError>,
+    /// The changes, or why one of them is malformed.
+    pub(super) changes: Result<Vec<ConfigChange>, TopicError>,
 }
 
 impl Alteration<'_> {
-    /// Changes the settings, or only checks that they could be changed.
-    pub(super) async fn run<B: TopicAdmin>(
+    /// Changes the configs, or only checks that they could be changed.
+    pub(super) async fn run<B: Configs>(
         self,
         backend: &B,
         rights: &Rights<'_>,
@@ -68,19 +88,39 @@ impl Alteration<'_> {
             TOPIC => rights.topic(Operation::AlterConfigs, self.name)?,
             _ => rights.cluster(Operation::AlterConfigs)?,
         }
-        if self.kind == BROKER && self.changes.as_ref().is_ok_and(Vec::is_empty) {
-            return Ok(());
-        }
-        if self.kind != TOPIC {
-            return Err(TopicError::Unsupported { feature: "changing the settings of anything but topics" });
-        }
         if self.is_repeated {
-            return Err(TopicError::Unsupported { feature: "the same topic twice in one request" });
+            return Err(TopicError::Unsupported { feature: "the same resource twice in one request" });
         }
-        // No topic has an invalid name.
-        let name =
-            TopicName::new(self.name).map_err(|_| TopicError::Absent { name: self.name.to_owned() })?;
+        let mut changes = self.changes?;
+        if !repeated(changes.iter().map(|change| change.name.as_str())).is_empty() {
+            return Err(TopicError::Unsupported { feature: "the same config twice in one request" });
+        }
+        let (target, known) = match self.kind {
+            TOPIC if self.name.is_empty() => {
+                return Err(TopicError::Unsupported { feature: "a default config of all topics" });
+            }
+            TOPIC => {
+                // No topic has an invalid name.
+                let name = TopicName::new(self.name)
+                    .map_err(|_| TopicError::Absent { name: self.name.to_owned() })?;
+                (ConfigTarget::Topic(name), table::TOPIC_CONFIGS)
+            }
+            BROKER => (ConfigTarget::Broker(broker_named(backend, self.name)?), table::BROKER_CONFIGS),
+            _ => {
+                return Err(TopicError::Unsupported {
+                    feature: "changing configs of anything but topics and brokers",
+                });
+            }
+        };
+        let is_known = |change: &ConfigChange| table::find(known, &change.name).is_some();
+        changes.retain(|change| is_known(change) || change.operation != ConfigOperation::Delete);
+        if self.kind == BROKER && !changes.iter().all(is_known) {
+            return Err(TopicError::Unsupported {
+                feature: "changing a broker config other than a replication throttle",
+            });
+        }
+        changes.iter().try_for_each(check_promise)?;
         let intent = if validate_only { Intent::Validate } else { Intent::Do };
-        backend.alter_settings(name, self.changes?, intent, ADMIN_TIMEOUT).await
+        backend.alter_configs(target, changes, intent, ADMIN_TIMEOUT).await
     }
 }

@@ -3,25 +3,26 @@
 //! A request for something that this broker does not support is refused, and never half obeyed. That concerns the
 //! choice of brokers for a partition, and unknown settings.
 
+use bytes::Buf;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
-use kafka_protocol::messages::create_topics_request::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use kafka_protocol::messages::create_topics_response::{
+    CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponse,
 };
-use kafka_protocol::messages::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
-use manager::metadata::access::Operation;
-use manager::metadata::{Setting, TopicSettings};
+use manager::metadata::TopicSettings;
+use manager::metadata::access::{Operation, Resource};
 use manager::{TopicId, TopicName};
 use uuid::Uuid;
 
 use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
 use super::repeated::repeated;
-use super::settings;
+use super::{config_entries, configs};
 use crate::kafka::answer_budget::Answer;
 use crate::kafka::rights::Need;
-use crate::kafka::wire::{Api, Field, Shape, text};
+use crate::kafka::wire::{Api, Field, Shape, encode, text};
 use crate::kafka::{error_code, gather};
-use crate::service::{CreatedTopic, Intent, NewTopic, TopicAdmin, TopicError};
+use crate::service::{CreatedTopic, Intent, NewTopic, TopicAdmin, TopicConfigs, TopicError};
 
 pub(super) const API: Api = Api {
     key: ApiKey::CreateTopics,
@@ -43,6 +44,10 @@ const TOPIC: &[Field] = &[
 const ASSIGNMENT: &[Field] =
     &[Field::new("partition", Shape::Fixed(4)), Field::new("broker ids", Shape::Numbers(4))];
 const CONFIG: &[Field] = &[Field::new("name", Shape::Text), Field::new("value", Shape::Text)];
+
+/// How many topics of one response come with their configs. Each adds a kilobyte, and validating a topic costs a client
+/// almost nothing.
+const DESCRIBED_MAX: usize = 1_000;
 
 /// Why a topic was not created.
 struct Refused {
@@ -69,8 +74,37 @@ pub(super) async fn answer<B: TopicAdmin>(mut call: Call<'_, B>) -> Result<Answe
         };
         result(topic, created)
     });
-    let results = results.await;
-    call.answer(&CreateTopicsResponse::default().with_topics(results))
+    let mut results = results.await;
+    let created = results.iter_mut().zip(&request.topics).filter(|(result, _)| result.error_code == 0);
+    let described: Vec<_> = created.take(if call.request.version >= 5 { DESCRIBED_MAX } else { 0 }).collect();
+    let mut memory = call.edge.answers.topics(described.len() * config_entries::ENTRIES_MAX).await;
+    for (result, topic) in described {
+        if rights.may(Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
+            result.configs = configs_in_force(topic, result.replication_factor);
+        } else {
+            result.topic_config_error_code = ResponseError::TopicAuthorizationFailed.code();
+        }
+    }
+    let reply = encode(call.request, &CreateTopicsResponse::default().with_topics(results))?;
+    memory.shrink_to(reply.remaining());
+    Ok(call.answer_encoded(reply, memory))
+}
+
+fn requested_configs(topic: &CreatableTopic) -> Result<TopicSettings, TopicError> {
+    configs::of_new_topic(topic.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref())))
+}
+
+/// All configs of a topic that was created or validated (KIP-525).
+fn configs_in_force(topic: &CreatableTopic, replicas: i16) -> Option<Vec<CreatableTopicConfigs>> {
+    let set = requested_configs(topic).ok()?;
+    let configs = TopicConfigs { set, replicas: replicas.unsigned_abs().into(), is_internal: false };
+    let described = config_entries::of_topic(&configs).into_iter().map(|entry| {
+        CreatableTopicConfigs::default()
+            .with_name(text(entry.name))
+            .with_value(Some(text(entry.value)))
+            .with_config_source(entry.source as i8)
+    });
+    Some(described.collect())
 }
 
 async fn create<B: TopicAdmin>(
@@ -93,7 +127,7 @@ fn checked(topic: &CreatableTopic) -> Result<NewTopic, Refused> {
     if !topic.assignments.is_empty() {
         return Err(TopicError::Unsupported { feature: "choosing the brokers of a partition" }.into());
     }
-    let settings = chosen_settings(&topic.configs)?;
+    let settings = requested_configs(topic)?;
     let partitions = match topic.num_partitions {
         -1 => None,
         count if count >= 1 => Some(count.unsigned_abs()),
@@ -114,12 +148,6 @@ fn invalid(code: ResponseError, noun: &str, count: i32) -> Refused {
     }
 }
 
-fn chosen_settings(configs: &[CreatableTopicConfig]) -> Result<TopicSettings, TopicError> {
-    let parsed = configs.iter().map(|config| settings::parse(&config.name, config.value.as_deref()));
-    let chosen: Vec<Option<Setting>> = parsed.collect::<Result<_, _>>()?;
-    Ok(TopicSettings::new(chosen.into_iter().flatten())?)
-}
-
 fn result(topic: &CreatableTopic, outcome: Result<CreatedTopic, Refused>) -> CreatableTopicResult {
     let result = CreatableTopicResult::default().with_name(topic.name.clone());
     match outcome {
@@ -136,7 +164,7 @@ fn result(topic: &CreatableTopic, outcome: Result<CreatedTopic, Refused>) -> Cre
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) fn full_request(_version: i16) -> CreateTopicsRequest {
-    use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
+    use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopicConfig};
     let assignment = CreatableReplicaAssignment::default().with_broker_ids(vec![1.into(), 2.into()]);
     let config = CreatableTopicConfig::default().with_name(text("key"));
     let configs = vec![config.clone().with_value(None), config.with_value(Some(text("value")))];

@@ -1,8 +1,7 @@
-//! DescribeConfigs: the settings of topics, and of the broker that is asked. Any broker can describe a topic.
-//!
-//! A broker keeps its settings as long as it runs, so they are marked as read-only.
+//! DescribeConfigs: the configs of topics, and of the broker that is asked. Any broker can describe a topic.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Buf;
 use kafka_protocol::messages::ApiKey;
@@ -10,16 +9,17 @@ use kafka_protocol::messages::describe_configs_request::{DescribeConfigsRequest,
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
+use manager::TopicName;
 use manager::metadata::access::Operation;
-use manager::metadata::{Setting, SettingKey};
 
 use super::call::{Call, CallError};
-use super::settings::{BROKER, FIXED, TOPIC};
+use super::config_entries::{self, ENTRIES_MAX, Entry, Source};
+use super::configs::{BROKER, TOPIC, broker_named};
 use crate::kafka::answer_budget::Answer;
 use crate::kafka::error_code;
 use crate::kafka::rights::{Need, Rights};
 use crate::kafka::wire::{Api, Field, Shape, encode, text};
-use crate::service::{BrokerSettings, Catalog, SettingInForce, TopicError};
+use crate::service::{Configs, Security, TopicError};
 
 pub(super) const API: Api = Api {
     key: ApiKey::DescribeConfigs,
@@ -37,48 +37,17 @@ const RESOURCE: &[Field] = &[
     Field::new("configuration keys", Shape::Texts),
 ];
 
-/// Who chose a value, with Kafka's numbers.
-#[derive(Clone, Copy)]
-enum Source {
-    /// Someone chose it for the topic.
-    Topic = 1,
-    /// The broker was started with it.
-    Start = 4,
-    /// It is the default.
-    Default = 5,
-}
+/// How long to wait for changes that other brokers have just confirmed.
+const CATCH_UP: Duration = Duration::from_millis(500);
 
-/// The type of a value, with Kafka's numbers.
-#[derive(Clone, Copy)]
-enum Kind {
-    Boolean = 1,
-    Text = 2,
-    Int = 3,
-    Long = 5,
-    List = 7,
-}
-
-/// A setting as clients see it.
-struct Entry {
-    name: &'static str,
-    kind: Kind,
-    /// What it does.
-    about: &'static str,
-    is_fixed: bool,
-    /// The value that counts, and then those that would count without it.
-    values: Vec<(Source, &'static str, String)>,
-}
-
-/// More than the settings of a topic or broker, with their synonyms.
-const ENTRIES_MAX: usize = 2 * SettingKey::ALL.len() + 8;
-
-pub(super) async fn answer<B: Catalog>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
+pub(super) async fn answer<B: Configs + Security>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let mut request: DescribeConfigsRequest = call.decode().await?;
     // Each topic is described once. Otherwise a small request could cause a huge response.
     let mut seen = BTreeSet::new();
     request
         .resources
         .retain(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
+    let _ = call.backend().catch_up(CATCH_UP).await;
     let mut memory = call.edge.answers.topics(request.resources.len().saturating_mul(ENTRIES_MAX)).await;
     let describe = |resource| describe(call.backend(), call.rights(), &request, resource);
     let results = request.resources.iter().map(describe);
@@ -87,7 +56,7 @@ pub(super) async fn answer<B: Catalog>(mut call: Call<'_, B>) -> Result<Answer, 
     Ok(call.answer_encoded(reply, memory))
 }
 
-fn describe<B: Catalog>(
+fn describe<B: Configs + Security>(
     backend: &B,
     rights: &Rights<'_>,
     request: &DescribeConfigsRequest,
@@ -101,7 +70,7 @@ fn describe<B: Catalog>(
             let keys = resource.configuration_keys.as_deref().unwrap_or_default();
             let is_wanted =
                 |entry: &&Entry| keys.is_empty() || keys.iter().any(|key| key.as_str() == entry.name);
-            let shown = entries.iter().filter(is_wanted).map(|entry| entry.show(request));
+            let shown = entries.iter().filter(is_wanted).map(|entry| show(entry, request));
             result.with_error_message(None).with_configs(shown.collect())
         }
         Err(error) => {
@@ -110,7 +79,7 @@ fn describe<B: Catalog>(
     }
 }
 
-fn entries<B: Catalog>(
+fn entries<B: Configs + Security>(
     backend: &B,
     rights: &Rights<'_>,
     kind: i8,
@@ -122,148 +91,42 @@ fn entries<B: Catalog>(
     }
     match kind {
         TOPIC => {
-            let settings = backend.settings(name).ok_or(TopicError::Absent { name: name.to_owned() })?;
-            Ok(settings.iter().map(Entry::of_topic).chain(Entry::fixed()).collect())
+            let name = TopicName::new(name)?;
+            let configs =
+                backend.topic_configs(name.as_str()).ok_or(TopicError::Absent { name: name.to_string() })?;
+            Ok(config_entries::of_topic(&configs))
         }
-        // The settings that all brokers share.
-        BROKER if name.is_empty() => Ok(Vec::new()),
         BROKER => {
-            let settings = backend.broker_settings();
-            if name != settings.id.to_string() {
-                return Err(TopicError::Unsupported {
-                    feature: "asking one broker for the settings of another",
-                });
-            }
-            Ok(Entry::of_broker(settings))
+            let defaults = (Source::DynamicDefaultBroker, backend.broker_configs(None));
+            let Some(id) = broker_named(backend, name)? else {
+                return Ok(config_entries::dynamic(&[defaults]));
+            };
+            let mut entries = config_entries::of_broker(&backend.broker_settings(), backend.access().is_on());
+            entries.extend(config_entries::dynamic(&[
+                (Source::DynamicBroker, backend.broker_configs(Some(id))),
+                defaults,
+            ]));
+            Ok(entries)
         }
         _ => Err(TopicError::Unsupported { feature: "a description of anything but topics and brokers" }),
     }
 }
 
-/// The name of a topic's setting in the settings of a broker, its type, and what it does.
-const fn about(key: SettingKey) -> (&'static str, Kind, &'static str) {
-    match key {
-        SettingKey::CleanupPolicy => (
-            "log.cleanup.policy",
-            Kind::List,
-            "What happens to old records. Compaction does not exist yet: compact keeps every record.",
-        ),
-        SettingKey::MaxMessageBytes => {
-            ("message.max.bytes", Kind::Int, "The largest record batch that the topic accepts, in bytes.")
-        }
-        SettingKey::TimestampType => (
-            "log.message.timestamp.type",
-            Kind::Text,
-            "Who sets the timestamps of records: the producer (CreateTime) or the broker (LogAppendTime).",
-        ),
-        SettingKey::MinInsyncReplicas => (
-            "min.insync.replicas",
-            Kind::Int,
-            "How many replicas have a record before it is acknowledged, at least. A majority always has it.",
-        ),
-        SettingKey::RetentionBytes => (
-            "log.retention.bytes",
-            Kind::Long,
-            "How much a partition keeps, in bytes, before it deletes its oldest records. -1: everything.",
-        ),
-        SettingKey::RetentionMs => (
-            "log.retention.ms",
-            Kind::Long,
-            "How long a partition keeps a record, in milliseconds. -1: for good.",
-        ),
-        SettingKey::SegmentBytes => {
-            ("log.segment.bytes", Kind::Int, "The size of new segment files, in bytes.")
-        }
-    }
-}
-
-impl Entry {
-    fn of_topic(setting: &SettingInForce) -> Self {
-        let key = setting.default.key();
-        let (in_broker, kind, about) = about(key);
-        let chosen = setting.chosen.map(|value| (Source::Topic, key.as_str(), value.to_string()));
-        let default = (Source::Default, in_broker, setting.default.to_string());
-        Self {
-            name: key.as_str(),
-            kind,
-            about,
-            is_fixed: false,
-            values: chosen.into_iter().chain([default]).collect(),
-        }
-    }
-
-    /// The settings that have the same value for every topic.
-    fn fixed() -> impl Iterator<Item = Self> {
-        FIXED.into_iter().map(|(name, value)| {
-            let kind = if value == "false" { Kind::Boolean } else { Kind::Text };
-            let about = "It has the same value for every topic.";
-            Self {
-                name,
-                kind,
-                about,
-                is_fixed: true,
-                values: vec![(Source::Default, name, value.to_owned())],
-            }
-        })
-    }
-
-    fn of_broker(settings: BrokerSettings) -> Vec<Self> {
-        let entry = |source, name, kind, about, value| Self {
-            name,
-            kind,
-            about,
-            is_fixed: true,
-            values: vec![(source, name, value)],
-        };
-        let start = |name, kind, about, value| entry(Source::Start, name, kind, about, value);
-        let BrokerSettings { id, data, partitions, replicas, create_on_first_use, topics } = settings;
-        let own = [
-            start("broker.id", Kind::Int, "The id of the broker.", id.to_string()),
-            start("log.dirs", Kind::Text, "The data directory.", data),
-            start("num.partitions", Kind::Int, "Partitions of a new topic.", partitions.to_string()),
-            start(
-                "default.replication.factor",
-                Kind::Int,
-                "Replicas of each partition.",
-                replicas.to_string(),
-            ),
-            start(
-                "auto.create.topics.enable",
-                Kind::Boolean,
-                "Whether a topic is created when a client first asks for it.",
-                create_on_first_use.to_string(),
-            ),
-        ];
-        let topics = topics.iter().map(|default: &Setting| {
-            let (name, kind, about) = about(default.key());
-            entry(Source::Default, name, kind, about, default.to_string())
-        });
-        own.into_iter().chain(topics).chain(Self::fixed()).collect()
-    }
-
-    fn show(&self, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
-        let result = DescribeConfigsResourceResult::default()
-            .with_name(text(self.name))
-            .with_config_type(self.kind as i8)
-            .with_read_only(self.is_fixed)
-            .with_documentation(request.include_documentation.then(|| text(self.about)));
-        let result = match self.values.first() {
-            Some((source, _, value)) => {
-                result.with_value(Some(text(value))).with_config_source(*source as i8)
-            }
-            None => result,
-        };
-        if !request.include_synonyms {
-            return result;
-        }
-        let synonyms = self.values.iter().map(|(source, name, value)| {
-            DescribeConfigsSynonym::default()
-                .with_name(text(name))
-                .with_value(Some(text(value)))
-                .with_source(*source as i8)
-        });
-        result.with_synonyms(synonyms.collect())
-    }
+fn show(entry: &Entry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
+    let synonyms = entry.synonyms.iter().filter(|_| request.include_synonyms).map(|synonym| {
+        DescribeConfigsSynonym::default()
+            .with_name(text(synonym.name))
+            .with_value(Some(text(&synonym.value)))
+            .with_source(synonym.source as i8)
+    });
+    DescribeConfigsResourceResult::default()
+        .with_name(text(entry.name))
+        .with_value(Some(text(&entry.value)))
+        .with_config_source(entry.source as i8)
+        .with_config_type(entry.kind as i8)
+        .with_read_only(entry.is_read_only)
+        .with_synonyms(synonyms.collect())
+        .with_documentation(request.include_documentation.then(|| text(entry.documentation)))
 }
 
 #[cfg(any(test, feature = "fuzzing"))]

@@ -25,6 +25,8 @@ mod alter_partition_reassignments;
 mod alter_user_scram_credentials;
 mod api_versions;
 mod call;
+mod config_entries;
+mod configs;
 mod create_acls;
 mod create_partitions;
 mod create_topics;
@@ -39,6 +41,7 @@ mod describe_configs;
 mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
+mod describe_quorum;
 mod describe_user_scram_credentials;
 mod elect_leaders;
 mod fetch;
@@ -65,7 +68,6 @@ mod repeated;
 pub(crate) mod sample;
 mod sasl_authenticate;
 mod sasl_handshake;
-mod settings;
 mod sync_group;
 
 pub(crate) use call::{Call, CallError};
@@ -136,6 +138,7 @@ served! {
     alter_client_quotas,
     describe_user_scram_credentials,
     alter_user_scram_credentials,
+    describe_quorum,
     describe_cluster,
     describe_producers,
 }

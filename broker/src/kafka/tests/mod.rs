@@ -11,6 +11,7 @@ mod groups;
 mod login;
 mod outside;
 mod producing;
+mod quorum;
 mod quotas;
 mod rights;
 mod settings;

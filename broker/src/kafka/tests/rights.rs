@@ -74,6 +74,7 @@ const DENIED: &[(ApiKey, RangeInclusive<i16>, i16)] = &[
     (ApiKey::AlterClientQuotas, 0..=1, CLUSTER),
     (ApiKey::DescribeUserScramCredentials, 0..=0, CLUSTER),
     (ApiKey::AlterUserScramCredentials, 0..=0, CLUSTER),
+    (ApiKey::DescribeQuorum, 0..=2, CLUSTER),
     (ApiKey::DescribeProducers, 0..=0, TOPIC),
 ];
 

@@ -72,6 +72,7 @@ responses! {
     ElectLeadersResponse: itself, replica_election_results.partition_result;
     AlterPartitionReassignmentsResponse: itself, responses.partitions;
     ListPartitionReassignmentsResponse: itself;
+    DescribeQuorumResponse: itself, topics.partitions;
     OffsetDeleteResponse: itself, topics.partitions;
     DescribeUserScramCredentialsResponse: itself, results;
     AlterUserScramCredentialsResponse: results;

@@ -3,6 +3,7 @@
 //! Each function checks everything before it changes anything, so a refused command has no effect.
 
 mod access;
+mod configs;
 mod nodes;
 mod topics;
 
@@ -73,6 +74,9 @@ impl Metadata {
             }
             Command::AlterSettings { topic, changes } => {
                 Response::AlterSettings(self.alter_settings(at, topic, changes))
+            }
+            Command::AlterConfigs { resource, changes } => {
+                Response::AlterSettings(self.alter_configs(at, resource, &changes))
             }
             Command::SetReplicas { group, epoch, replicas } => {
                 Response::SetReplicas(self.set_replicas(at, group, epoch, replicas))

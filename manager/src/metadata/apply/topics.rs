@@ -6,6 +6,8 @@ use raft_core::{GroupId, LogIndex};
 
 use crate::metadata::MAX_PARTITIONS_PER_TOPIC;
 use crate::metadata::command::{NewGroups, TopicCreated, TopicDeleted, TopicRef};
+use crate::metadata::configs::TopicSettings;
+use crate::metadata::level::FeatureLevel;
 use crate::metadata::model::{BrokerState, Partition, Topic, TopicKind};
 use crate::metadata::names::{PartitionId, TopicId, TopicName};
 use crate::metadata::refused::{
@@ -111,7 +113,7 @@ impl Metadata {
                 Some(_) => {}
             }
         }
-        kind.check_majority(replicas)
+        kind.check_majority(self.level, replicas)
     }
 
     pub(super) fn delete_topic(
@@ -169,24 +171,40 @@ impl Metadata {
         topic: TopicId,
         changes: Vec<SettingChange>,
     ) -> Result<(), AlterSettingsRefused> {
-        let found = self.topic_by_id(topic).ok_or(AlterSettingsRefused::Unknown { topic })?;
+        let found = self.topic_by_id(topic).cloned().ok_or(AlterSettingsRefused::Unknown { topic })?;
         let TopicKind::Records(settings) = &found.kind else { return Err(AlterSettingsRefused::NoSettings) };
         let mut settings = settings.clone();
         changes
             .into_iter()
             .try_for_each(|change| settings.change(change))
             .map_err(AlterSettingsRefused::Setting)?;
-        let kind = TopicKind::Records(settings);
-        if kind == found.kind {
-            return Ok(());
+        self.put_settings(at, &found, settings)
+    }
+
+    /// Replaces the configs of a topic of records.
+    pub(super) fn put_settings(
+        &mut self,
+        at: LogIndex,
+        topic: &Topic,
+        settings: TopicSettings,
+    ) -> Result<(), AlterSettingsRefused> {
+        if *self.topic_configs(topic) != settings {
+            self.check_settings(topic, &settings)?;
+            self.put_topic(at, Topic { kind: TopicKind::Records(settings), ..topic.clone() });
         }
-        for (id, partition) in found.numbered() {
-            kind.check_majority(&partition.replicas)
-                .map_err(|why| AlterSettingsRefused::Placement { partition: id.as_u32(), why })?;
-        }
-        let changed = Topic { kind, ..Topic::clone(found) };
-        self.put_topic(at, changed);
         Ok(())
+    }
+
+    /// Checks that each partition of a topic has enough replicas for these configs.
+    pub(super) fn check_settings(
+        &self,
+        topic: &Topic,
+        settings: &TopicSettings,
+    ) -> Result<(), AlterSettingsRefused> {
+        topic.numbered().try_for_each(|(id, partition)| {
+            let checked = settings.check_majority_at(self.level, &partition.replicas);
+            checked.map_err(|why| AlterSettingsRefused::Placement { partition: id.as_u32(), why })
+        })
     }
 
     pub(super) fn set_replicas(
@@ -223,9 +241,13 @@ impl TopicKind {
     }
 
     /// Checks that a majority of the replicas is as many as the topic demands.
-    pub(in crate::metadata) fn check_majority(&self, replicas: &Replicas) -> Result<(), PlacementRefused> {
+    pub(in crate::metadata) fn check_majority(
+        &self,
+        level: FeatureLevel,
+        replicas: &Replicas,
+    ) -> Result<(), PlacementRefused> {
         match self {
-            Self::Records(settings) => settings.check_majority(replicas),
+            Self::Records(settings) => settings.check_majority_at(level, replicas),
             Self::ConsumerOffsets => Ok(()),
         }
     }

@@ -1,0 +1,40 @@
+//! The managers' group, as this broker finds it.
+
+use std::time::Duration;
+
+use manager::metadata::FeatureLevel;
+use raft_core::{GroupId, ReplicaId, RoleKind};
+
+use super::ClusterBackend;
+use crate::service::{Quorum, QuorumReplica, QuorumState};
+
+/// How long to wait for connected nodes.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Quorum for ClusterBackend {
+    async fn quorum(&self) -> Option<QuorumState> {
+        let voters = self.handle().membership(GroupId::ROOT)?.voters().voters().to_vec();
+        let observers: Vec<ReplicaId> = self.metadata().brokers().map(|broker| broker.replica).collect();
+        let all = voters.iter().chain(&observers).map(|replica| (GroupId::ROOT, replica.node));
+        let progress = self.handle().ask_replicas(all.collect(), TIMEOUT).await;
+        let leaders = progress.iter().filter(|(_, progress)| progress.role == RoleKind::Leader);
+        let ((_, leader), led) = leaders.max_by_key(|(_, progress)| progress.term)?;
+        let described = |replica: ReplicaId| {
+            // The replicas respond at different moments, and none may seem to be ahead of the leader.
+            let last = progress.get(&(GroupId::ROOT, replica.node)).map(|own| own.last.min(led.last));
+            QuorumReplica { replica, last }
+        };
+        Some(QuorumState {
+            leader: *leader,
+            term: led.term,
+            commit: led.commit,
+            voters: voters.into_iter().map(described).collect(),
+            observers: observers.into_iter().map(described).collect(),
+            addresses: self.managers.clone(),
+        })
+    }
+
+    fn feature_level(&self) -> FeatureLevel {
+        self.metadata().level()
+    }
+}

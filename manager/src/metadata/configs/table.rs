@@ -1,0 +1,261 @@
+//! The table of configs: every topic config of Kafka 4.4, and the broker configs that clients can change.
+//!
+//! A test generates `docs/topic-configs.md` from it.
+
+use super::{ConfigDef, Syntax};
+
+/// All topic configs, sorted by name.
+pub const TOPIC_CONFIGS: &[ConfigDef] = &[
+    CLEANUP_POLICY,
+    config("compression.gzip.level", Some("compression.gzip.level"), int(-1, 1, 9), NO_RECOMPRESSION),
+    config("compression.lz4.level", Some("compression.lz4.level"), int(9, 1, 17), NO_RECOMPRESSION),
+    config(
+        "compression.type",
+        Some("compression.type"),
+        Syntax::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
+        NO_RECOMPRESSION,
+    ),
+    config("compression.zstd.level", Some("compression.zstd.level"), int(3, -131_072, 22), NO_RECOMPRESSION),
+    config("delete.retention.ms", Some("log.cleaner.delete.retention.ms"), long(DAY_MS, 0), NO_COMPACTION),
+    config(
+        "errors.deadletterqueue.group.enable",
+        None,
+        Syntax::Boolean,
+        "Cannot matter: there are no share groups.",
+    ),
+    config(
+        "file.delete.delay.ms",
+        Some("log.segment.delete.delay.ms"),
+        long(60_000, 0),
+        "Cannot matter: a segment that is deleted disturbs no reader.",
+    ),
+    config("flush.messages", Some("log.flush.interval.messages"), long(i64::MAX, 1), ALWAYS_SYNCED),
+    config("flush.ms", Some("log.flush.interval.ms"), long(i64::MAX, 0), ALWAYS_SYNCED),
+    FOLLOWER_THROTTLED_REPLICAS,
+    config("index.interval.bytes", Some("log.index.interval.bytes"), int(4096, 0, i32::MAX), NO_INDEX_FILES),
+    LEADER_THROTTLED_REPLICAS,
+    config("local.retention.bytes", Some("log.local.retention.bytes"), long(-2, -2), NO_TIERS),
+    config("local.retention.ms", Some("log.local.retention.ms"), long(-2, -2), NO_TIERS),
+    MAX_COMPACTION_LAG_MS,
+    MAX_DECOMPRESSED_MESSAGE_BYTES,
+    MAX_MESSAGE_BYTES,
+    TIMESTAMP_AFTER_MAX_MS,
+    TIMESTAMP_BEFORE_MAX_MS,
+    config(
+        "message.timestamp.type",
+        Some("log.message.timestamp.type"),
+        Syntax::OneOf(&["CreateTime", "LogAppendTime"]),
+        "With `LogAppendTime`, records get the time of the leader's clock when they arrive.",
+    ),
+    config(
+        "min.cleanable.dirty.ratio",
+        Some("log.cleaner.min.cleanable.ratio"),
+        Syntax::Ratio,
+        NO_COMPACTION,
+    ),
+    MIN_COMPACTION_LAG_MS,
+    MIN_INSYNC_REPLICAS,
+    config(
+        "preallocate",
+        Some("log.preallocate"),
+        Syntax::Boolean,
+        "Cannot matter: the log decides how its files grow.",
+    ),
+    config("remote.copy.lag.bytes", Some("log.remote.copy.lag.bytes"), long(-1, -1), NO_TIERS),
+    config("remote.copy.lag.ms", Some("log.remote.copy.lag.ms"), long(0, -1), NO_TIERS),
+    config("remote.log.copy.disable", None, Syntax::Boolean, NO_TIERS),
+    config("remote.log.delete.on.disable", None, Syntax::Boolean, NO_TIERS),
+    REMOTE_STORAGE_ENABLE,
+    RETENTION_BYTES,
+    RETENTION_MS,
+    SEGMENT_BYTES,
+    config(
+        "segment.index.bytes",
+        Some("log.index.size.max.bytes"),
+        int(10 << 20, 4, i32::MAX),
+        NO_INDEX_FILES,
+    ),
+    config(
+        "segment.jitter.ms",
+        Some("log.roll.jitter.ms"),
+        long(0, 0),
+        "Cannot matter: beginning a segment is too cheap to need spreading out.",
+    ),
+    SEGMENT_MS,
+    config(
+        "unclean.leader.election.enable",
+        Some("unclean.leader.election.enable"),
+        Syntax::Boolean,
+        "Cannot matter: an election needs a majority, and its winner has every acknowledged record.",
+    ),
+];
+
+/// The broker configs that clients can change, sorted by name. `kafka-reassign-partitions --throttle` sets them.
+pub const BROKER_CONFIGS: &[ConfigDef] = &[
+    FOLLOWER_THROTTLED_RATE,
+    LEADER_THROTTLED_RATE,
+    config(
+        "replica.alter.log.dirs.io.max.bytes.per.second",
+        None,
+        long(i64::MAX, 0),
+        "Cannot matter: a broker has one data directory.",
+    ),
+];
+
+/// The config with this name.
+pub fn find(table: &'static [ConfigDef], name: &str) -> Option<&'static ConfigDef> {
+    table.iter().find(|config| config.name == name)
+}
+
+/// `cleanup.policy`
+pub const CLEANUP_POLICY: ConfigDef = config(
+    "cleanup.policy",
+    Some("log.cleanup.policy"),
+    Syntax::ListOf(&["delete", "compact"]),
+    "Retention applies if the list has `delete`. With `compact`, each record needs a key, but none is compacted away yet.",
+);
+
+/// `follower.replication.throttled.replicas`
+pub const FOLLOWER_THROTTLED_REPLICAS: ConfigDef = config(
+    "follower.replication.throttled.replicas",
+    None,
+    Syntax::Replicas,
+    "The new replicas that receive their log at `follower.replication.throttled.rate`.",
+);
+
+/// `leader.replication.throttled.replicas`
+pub const LEADER_THROTTLED_REPLICAS: ConfigDef = config(
+    "leader.replication.throttled.replicas",
+    None,
+    Syntax::Replicas,
+    "The replicas that, as leaders, send their log to new replicas at `leader.replication.throttled.rate`.",
+);
+
+/// `max.compaction.lag.ms`
+pub const MAX_COMPACTION_LAG_MS: ConfigDef = config(
+    "max.compaction.lag.ms",
+    Some("log.cleaner.max.compaction.lag.ms"),
+    long(i64::MAX, 1),
+    NO_COMPACTION,
+);
+
+/// `max.decompressed.message.bytes`
+pub const MAX_DECOMPRESSED_MESSAGE_BYTES: ConfigDef = config(
+    "max.decompressed.message.bytes",
+    Some("max.decompressed.message.bytes"),
+    int(i32::MAX - 8, 1, i32::MAX - 8),
+    "A compressed batch with a larger record is refused.",
+);
+
+/// `max.message.bytes`
+pub const MAX_MESSAGE_BYTES: ConfigDef = config(
+    "max.message.bytes",
+    Some("message.max.bytes"),
+    int(1_048_588, 0, i32::MAX),
+    "A larger batch is refused. A value above 15 MiB is refused, because the log takes no such batch.",
+);
+
+/// `message.timestamp.after.max.ms`
+pub const TIMESTAMP_AFTER_MAX_MS: ConfigDef = config(
+    "message.timestamp.after.max.ms",
+    Some("log.message.timestamp.after.max.ms"),
+    long(3_600_000, 0),
+    "A record whose timestamp is further ahead of the leader's clock is refused.",
+);
+
+/// `message.timestamp.before.max.ms`
+pub const TIMESTAMP_BEFORE_MAX_MS: ConfigDef = config(
+    "message.timestamp.before.max.ms",
+    Some("log.message.timestamp.before.max.ms"),
+    long(i64::MAX, 0),
+    "A record whose timestamp is further behind the leader's clock is refused.",
+);
+
+/// `min.compaction.lag.ms`
+pub const MIN_COMPACTION_LAG_MS: ConfigDef =
+    config("min.compaction.lag.ms", Some("log.cleaner.min.compaction.lag.ms"), long(0, 0), NO_COMPACTION);
+
+/// `min.insync.replicas`
+pub const MIN_INSYNC_REPLICAS: ConfigDef = config(
+    "min.insync.replicas",
+    Some("min.insync.replicas"),
+    int(1, 1, i32::MAX),
+    "A majority always has an acknowledged record, and a topic reports that as its default. A value that demands more, such as 3 of 3 replicas, is refused.",
+);
+
+/// `remote.storage.enable`
+pub const REMOTE_STORAGE_ENABLE: ConfigDef =
+    config("remote.storage.enable", None, Syntax::Boolean, "`true` is refused: there is no tiered storage.");
+
+/// `retention.bytes`
+pub const RETENTION_BYTES: ConfigDef = config(
+    "retention.bytes",
+    Some("log.retention.bytes"),
+    long(-1, i64::MIN),
+    "How much a partition keeps before it deletes its oldest records. A negative value means no limit.",
+);
+
+/// `retention.ms`
+pub const RETENTION_MS: ConfigDef = config(
+    "retention.ms",
+    Some("log.retention.ms"),
+    long(7 * DAY_MS, -1),
+    "How long a partition keeps a record. -1 means no limit.",
+);
+
+/// `segment.bytes`
+pub const SEGMENT_BYTES: ConfigDef = config(
+    "segment.bytes",
+    Some("log.segment.bytes"),
+    int(64 << 20, 14, i32::MAX),
+    "The size of new segment files. A value outside 1 MiB to 1 GiB counts as the nearest bound.",
+);
+
+/// `segment.ms`
+pub const SEGMENT_MS: ConfigDef = config(
+    "segment.ms",
+    Some("log.roll.ms"),
+    long(7 * DAY_MS, 1),
+    "A partition begins a new segment file once the current one is this old.",
+);
+
+/// `follower.replication.throttled.rate`
+pub const FOLLOWER_THROTTLED_RATE: ConfigDef = config(
+    "follower.replication.throttled.rate",
+    None,
+    long(i64::MAX, 0),
+    "The bytes per second that this broker's throttled new replicas receive from each other broker.",
+);
+
+/// `leader.replication.throttled.rate`
+pub const LEADER_THROTTLED_RATE: ConfigDef = config(
+    "leader.replication.throttled.rate",
+    None,
+    long(i64::MAX, 0),
+    "The bytes per second that this broker's throttled leaders send to new replicas, in all.",
+);
+
+const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+
+const ALWAYS_SYNCED: &str = "Cannot matter: every record is synced before it is acknowledged.";
+const NO_COMPACTION: &str = "No effect yet: topics are not compacted.";
+const NO_INDEX_FILES: &str = "Cannot matter: there are no index files.";
+const NO_RECOMPRESSION: &str = "No effect yet: a batch keeps the codec of its producer.";
+const NO_TIERS: &str = "Cannot matter: there is no tiered storage.";
+
+const fn config(
+    name: &'static str,
+    broker_synonym: Option<&'static str>,
+    syntax: Syntax,
+    documentation: &'static str,
+) -> ConfigDef {
+    ConfigDef { name, broker_synonym, syntax, documentation }
+}
+
+const fn int(default: i32, min: i32, max: i32) -> Syntax {
+    Syntax::Int { default, min, max }
+}
+
+const fn long(default: i64, min: i64) -> Syntax {
+    Syntax::Long { default, min }
+}
