@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use manager::metadata::FeatureLevel;
 use manager::{ManagerClient, TopicId};
 use raft_core::GroupId;
 use raft_net::{Consistency, NodeHandle, Outcome};
@@ -133,6 +134,11 @@ impl CoordinatorPartition {
         let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
+            if client.view().current().level() >= FeatureLevel::KAFKA_PARITY
+                && self.reader.read(|store| store.needs_clock(LogTime::now()))
+            {
+                let _ = host.with(|coordinator, _| coordinator.follow_clock());
+            }
             let deleted = self.deleted_topics(client).await;
             if !deleted.is_empty() {
                 let _ = host.with(|coordinator, _| coordinator.forget_topics(deleted));

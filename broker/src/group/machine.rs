@@ -104,13 +104,13 @@ impl LogMachine for GroupMachine {
 
     fn snapshot(&self) -> Option<WriteState> {
         let store = self.store.read().unwrap_or_else(PoisonError::into_inner).clone();
-        Some(Box::new(move |out| postcard::to_io(&store, out).map(drop).map_err(io::Error::other)))
+        Some(Box::new(move |out| store.write(out).map_err(io::Error::other)))
     }
 
     fn restore(&mut self, state: &mut dyn io::Read) -> Result<(), CannotApply> {
         let mut bytes = Vec::new();
         state.read_to_end(&mut bytes).map_err(|error| CannotApply(error.to_string()))?;
-        let store: GroupStore = postcard::from_bytes(&bytes).map_err(|_| newer())?;
+        let store = GroupStore::read(&bytes).map_err(|_| newer())?;
         if !store.is_sound() {
             return Err(CannotApply("the state of the groups contradicts itself".to_owned()));
         }

@@ -253,6 +253,11 @@ impl Coordinator {
         self.out.replicate(Command::ForgetTopics { topics }, Purpose::Record);
     }
 
+    /// Tells the store the time of this leader: see [`Command::FollowClock`]. All replicas must know that command.
+    pub fn follow_clock(&mut self) {
+        self.out.replicate(Command::FollowClock, Purpose::Record);
+    }
+
     /// All groups, sorted by name.
     pub fn list(&self) -> Vec<ListedGroup> {
         self.groups.values().map(Group::listed).collect()

@@ -66,6 +66,9 @@ pub enum Command {
         /// How long offsets are kept.
         retention: Duration,
     },
+    /// From this entry on, the time of the store follows a leader's clock that has been set back. Repeating the command
+    /// only tells the store the time. Needs [`FeatureLevel::KAFKA_PARITY`](manager::metadata::FeatureLevel).
+    FollowClock,
 }
 
 /// The answer to a [`Command`].

@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 
 /// A time in the log, in milliseconds since 1970. The leader stamps each entry with its own clock. The state machine
-/// never goes back behind the latest stamp, so all replicas agree on the time.
+/// takes its time only from these stamps, so all replicas agree on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct LogTime(u64);
 

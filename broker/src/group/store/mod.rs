@@ -5,6 +5,7 @@
 //!
 //! The whole state can be serialized for a snapshot. Equal states give equal bytes.
 
+mod clock;
 mod command;
 mod generation;
 mod log_time;
@@ -12,16 +13,19 @@ mod offset_table;
 #[cfg(test)]
 mod tests;
 
+pub use clock::CLOCK_SKEW_MAX;
 pub use command::{Applied, Command, Entry};
 pub use generation::{Membership, StoredGeneration, StoredMember};
 pub use log_time::LogTime;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
+use std::io;
 
 use manager::{PartitionId, TopicId};
 use serde::{Deserialize, Serialize};
 
+use self::clock::Rewind;
 use self::offset_table::{Expiry, OffsetTable};
 use crate::record::LeaderEpoch;
 use crate::service::group::{CommittedOffset, GroupName, TopicOffsets, TopicPartitions};
@@ -40,10 +44,14 @@ const OFFSET_BYTES: usize = 72;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStore {
     groups: BTreeMap<GroupName, StoredGroup>,
-    /// The latest stamp of an entry.
+    /// The latest stamp of an entry, since the last rewind.
     now: LogTime,
     bytes: u64,
     bytes_max: u64,
+    /// The steps back that no clock has undone, the latest one last. `None` until [`Command::FollowClock`]. A snapshot
+    /// has them behind the other fields, and only if they are `Some`.
+    #[serde(skip)]
+    rewinds: Option<Vec<Rewind>>,
 }
 
 /// A group and its offsets.
@@ -88,7 +96,20 @@ impl Default for GroupStore {
 impl GroupStore {
     /// An empty store that takes roughly `bytes_max` bytes of memory at most. All replicas must use the same number.
     pub fn new(bytes_max: u64) -> Self {
-        Self { groups: BTreeMap::new(), now: LogTime::default(), bytes: 0, bytes_max }
+        Self { groups: BTreeMap::new(), now: LogTime::default(), bytes: 0, bytes_max, rewinds: None }
+    }
+
+    /// Writes the whole state, for a snapshot.
+    pub(crate) fn write(&self, out: impl io::Write) -> postcard::Result<()> {
+        let out = postcard::to_io(self, out)?;
+        self.rewinds.as_ref().map_or(Ok(()), |rewinds| postcard::to_io(rewinds, out).map(drop))
+    }
+
+    /// Reads what [`write`](Self::write) has written.
+    pub(crate) fn read(bytes: &[u8]) -> postcard::Result<Self> {
+        let (store, rest) = postcard::take_from_bytes(bytes)?;
+        let rewinds = if rest.is_empty() { None } else { Some(postcard::from_bytes(rest)?) };
+        Ok(Self { rewinds, ..store })
     }
 
     /// Applies a committed entry that the leader of `epoch` has appended.
@@ -96,8 +117,12 @@ impl GroupStore {
         if entry.epoch != epoch {
             return Applied::Stale;
         }
-        self.now = self.now.max(entry.at);
+        if entry.command == Command::FollowClock {
+            self.rewinds.get_or_insert_default();
+        }
+        self.set_time(entry.at);
         match entry.command {
+            Command::FollowClock => Applied::Done,
             Command::StoreGeneration { group, generation } => self.store_generation(group, generation),
             Command::CommitOffsets { group, retention, topics } => {
                 self.commit_offsets(group, retention, topics)
@@ -208,8 +233,7 @@ impl GroupStore {
         self.change(&group, |stored| stored.offsets.commit(topics, at, retention))
     }
 
-    /// Uses the clock of the leader that has found the groups. If the clock of an earlier one was far ahead, so is the
-    /// time in the log.
+    /// Uses the clock of the leader that has found the groups. The time of the store may be ahead of it.
     fn expire(&mut self, now: LogTime, groups: Vec<GroupName>, retention: Duration) -> Applied {
         let mut deleted = Vec::new();
         for name in groups {

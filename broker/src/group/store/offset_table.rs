@@ -126,6 +126,15 @@ impl OffsetTable {
         }
     }
 
+    /// Moves the time of each commit. A retention that the client has chosen keeps its length.
+    pub(super) fn restamp(&mut self, moved: impl Fn(LogTime) -> LogTime) {
+        for kept in self.topics.values_mut().flat_map(|topic| topic.partitions.values_mut()) {
+            let retention = kept.expires_at.map(|end| end.as_millis().saturating_sub(kept.at.as_millis()));
+            kept.at = moved(kept.at);
+            kept.expires_at = retention.map(|millis| kept.at.after(Duration::from_millis(millis)));
+        }
+    }
+
     pub(super) fn has_expired(&self, expiry: &Expiry<'_>) -> bool {
         self.topics.values().any(|topic| topic.partitions.values().any(|kept| expiry.takes(topic, kept)))
     }

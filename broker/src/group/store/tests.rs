@@ -64,8 +64,9 @@ impl Log {
     fn apply(&mut self, command: Command) -> Applied {
         let applied = self.store.apply(epoch(), Entry { epoch: epoch(), at: self.now, command });
         self.store.check_invariants();
-        let bytes = postcard::to_allocvec(&self.store).unwrap();
-        assert_eq!(postcard::from_bytes::<GroupStore>(&bytes).unwrap(), self.store, "a snapshot is complete");
+        let mut bytes = Vec::new();
+        self.store.write(&mut bytes).unwrap();
+        assert_eq!(GroupStore::read(&bytes).unwrap(), self.store, "a snapshot is complete");
         applied
     }
 
@@ -179,6 +180,70 @@ fn a_leader_whose_clock_was_ahead_makes_offsets_last_longer_and_not_shorter() {
     log.apply(commit("x", offsets("other", 1, "")));
     log.now = start;
     assert_eq!(log.expire("g"), ["new"]);
+}
+
+/// A log that follows the clock, and the time at which it starts.
+fn following() -> (Log, LogTime) {
+    let mut log = Log::new();
+    log.now = log.now.after(DAY * 1000);
+    log.apply(Command::FollowClock);
+    let start = log.now;
+    (log, start)
+}
+
+#[test]
+fn offsets_expire_on_time_after_the_clock_was_ahead() {
+    let (mut log, start) = following();
+    log.apply(commit("g", offsets("before", 1, "")));
+    log.now = start.after(DAY * 365);
+    log.apply(commit("g", offsets("during", 1, "")));
+    let retention = Some(DAY * 2);
+    log.apply(Command::CommitOffsets { group: group("g"), retention, topics: offsets("chosen", 1, "") });
+    log.apply(Command::StoreGeneration { group: group("left"), generation: StoredGeneration::default() });
+    log.apply(commit("left", offsets("a", 1, "")));
+    log.now = start.after(DAY / 2);
+    log.apply(commit("g", offsets("after", 1, "")));
+    log.now = start.after(DAY);
+    assert_eq!(log.expire("g"), ["after", "chosen", "during"]);
+    log.now = start.after(DAY * 3 / 2);
+    assert_eq!(log.expire("g"), ["chosen"]);
+    log.now = start.after(DAY * 5 / 2);
+    assert_eq!((log.expire("g"), log.store.generations().count()), (vec![], 0));
+}
+
+#[test]
+fn no_offset_expires_early_after_the_clock_was_behind() {
+    let (mut log, start) = following();
+    log.apply(commit("g", offsets("before", 1, "")));
+    for (days, topic) in [(900, "first"), (0, "second")] {
+        log.now = LogTime::default().after(DAY * days);
+        log.apply(commit("g", offsets(topic, 1, "")));
+    }
+    log.now = start.after(DAY / 2);
+    assert_eq!(log.expire("g"), ["before", "first", "second"]);
+    log.now = start.after(DAY);
+    assert_eq!(log.expire("g"), Vec::<String>::new());
+}
+
+/// Replicas of an older version share the log until the command comes, and read these snapshots.
+#[test]
+fn a_store_follows_the_clock_back_only_after_the_command() {
+    let mut log = Log::new();
+    let start = log.now;
+    log.now = start.after(DAY * 365);
+    log.apply(commit("g", offsets("a", 1, "")));
+    log.now = start;
+    log.apply(commit("g", offsets("b", 1, "")));
+    assert_eq!(log.store.time(), start.after(DAY * 365));
+    let mut snapshot = Vec::new();
+    log.store.write(&mut snapshot).unwrap();
+    assert_eq!(snapshot, postcard::to_allocvec(&log.store).unwrap());
+
+    assert!(log.store.needs_clock(start));
+    log.apply(Command::FollowClock);
+    assert!(!log.store.needs_clock(start));
+    log.now = start.after(DAY);
+    assert_eq!(log.expire("g"), Vec::<String>::new());
 }
 
 #[test]
