@@ -84,7 +84,7 @@ impl TryFrom<&Acl> for Rule {
         let resource = match acl.resource_type {
             2 => Resource::Topic(pattern()?),
             3 => Resource::Group(pattern()?),
-            4 if acl.resource_name == CLUSTER => Resource::Cluster,
+            4 if acl.resource_name == CLUSTER => pattern().map(|_| Resource::Cluster)?,
             4 => return Err(AclError::ClusterName),
             5 => return Err(AclError::TransactionalId),
             6 | 7 => return Err(AclError::DelegationToken),
@@ -96,7 +96,7 @@ impl TryFrom<&Acl> for Rule {
         };
         let from = match acl.host.as_str() {
             ALL => None,
-            host => Some(host.parse::<IpAddr>().map_err(|_| AclError::Host)?.to_canonical()),
+            host => Some(address(host).ok_or(AclError::Host)?),
         };
         let operation = Operation::ALL.into_iter().find(|operation| number(*operation) == acl.operation);
         let operation = operation.ok_or(AclError::Operation)?;
@@ -140,13 +140,18 @@ impl AclFilter {
     /// Whether it chooses this rule.
     pub(crate) fn matches(&self, acl: &Acl) -> bool {
         let is_number = |wanted: i8, found: i8| wanted == ANY || wanted == found;
-        let is_text = |wanted: &Option<String>, found: &String| wanted.as_ref().is_none_or(|it| it == found);
         is_number(self.resource_type, acl.resource_type)
             && self.matches_name(acl)
-            && is_text(&self.principal, &acl.principal)
-            && is_text(&self.host, &acl.host)
+            && self.principal.as_ref().is_none_or(|principal| *principal == acl.principal)
             && is_number(self.operation, acl.operation)
             && is_number(self.permission_type, acl.permission_type)
+            && self.host.as_ref().is_none_or(|host| is_same_host(host, &acl.host))
+    }
+
+    /// A matching ACL as the response shows it: with the host as this filter spells it, so that a client that compares
+    /// the texts recognizes its ACL.
+    pub(crate) fn shown(&self, acl: Acl) -> Acl {
+        Acl { host: self.host.clone().unwrap_or(acl.host), ..acl }
     }
 
     fn matches_name(&self, acl: &Acl) -> bool {
@@ -154,6 +159,8 @@ impl AclFilter {
             return matches!(self.pattern_type, ANY | MATCH) || self.pattern_type == acl.pattern_type;
         };
         match self.pattern_type {
+            // An ACL that was created with the cluster's name as a prefix is stored as a literal one.
+            PREFIXED if acl.resource_type == 4 => name == CLUSTER,
             MATCH if acl.pattern_type == PREFIXED => name.starts_with(&acl.resource_name),
             MATCH => *name == acl.resource_name || acl.resource_name == ALL,
             pattern_type => {
@@ -161,6 +168,16 @@ impl AclFilter {
             }
         }
     }
+}
+
+/// Parses an IP address into the form that ACLs store.
+fn address(host: &str) -> Option<IpAddr> {
+    host.parse::<IpAddr>().ok().map(|address| address.to_canonical())
+}
+
+/// An IPv6 address has many spellings. Java, for one, does not shorten runs of zeros.
+fn is_same_host(one: &str, other: &str) -> bool {
+    one == other || one.contains(':') && address(one).is_some_and(|one| Some(one) == address(other))
 }
 
 /// The name of an operation on the command line. Scripts use it.
@@ -181,7 +198,7 @@ pub(crate) const fn operation_name(operation: Operation) -> &'static str {
 }
 
 /// Kafka's number for an operation.
-fn number(operation: Operation) -> i8 {
+pub(super) fn number(operation: Operation) -> i8 {
     match operation {
         Operation::All => 2,
         Operation::Read => 3,
@@ -242,6 +259,7 @@ mod tests {
             (acl(ANY, "lines", LITERAL), AclError::ResourceType),
             (acl(2, "lines", MATCH), AclError::PatternType),
             (acl(2, "", LITERAL), AclError::ResourceName(PatternError)),
+            (acl(4, CLUSTER, ANY), AclError::PatternType),
             (acl(4, "other", LITERAL), AclError::ClusterName),
             (Acl { principal: text("ann"), ..good.clone() }, AclError::Principal),
             (Acl { principal: text("User:"), ..good.clone() }, AclError::User(UserNameError)),

@@ -10,6 +10,7 @@ use manager::login::Audit;
 use manager::metadata::access::Pattern;
 use manager::metadata::access::{Access, Operation, Resource};
 
+use super::acl;
 use super::session::Session;
 use super::wire::Api;
 use crate::service::Denied;
@@ -65,6 +66,20 @@ impl Need {
     }
 }
 
+/// The operations that Kafka reports for each kind of resource (KIP-430).
+const TOPIC_OPERATIONS: &[Operation] = {
+    use Operation::*;
+    &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]
+};
+const GROUP_OPERATIONS: &[Operation] = {
+    use Operation::*;
+    &[Read, Delete, Describe, DescribeConfigs, AlterConfigs]
+};
+const CLUSTER_OPERATIONS: &[Operation] = {
+    use Operation::*;
+    &[Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite]
+};
+
 /// What a client may do with one request. The rules are those of the moment when the request was taken.
 #[derive(Debug)]
 pub(crate) struct Rights<'a> {
@@ -97,10 +112,53 @@ impl<'a> Rights<'a> {
 
     /// Whether the client may do this. Leaves no trace, so it suits lists that show only what the client may see.
     pub(crate) fn may(&self, operation: Operation, resource: Resource<&str>) -> bool {
+        self.are_unlimited()
+            || self.api.needs.contains(&Need::of(operation, &resource))
+                && self.acls_allow(operation, &resource)
+    }
+
+    /// The operations that the client may perform on a topic, as the bit field of Kafka's responses.
+    #[allow(dead_code)]
+    pub(crate) fn authorized_on_topic(&self, name: &str) -> i32 {
+        self.authorized(TOPIC_OPERATIONS, &Resource::Topic(name))
+    }
+
+    /// The operations that the client may perform on a group, as the bit field of Kafka's responses.
+    pub(crate) fn authorized_on_group(&self, name: &str) -> i32 {
+        self.authorized(GROUP_OPERATIONS, &Resource::Group(name))
+    }
+
+    /// The operations that the client may perform on the cluster, as the bit field of Kafka's responses. As in Kafka, a
+    /// client that may not describe the cluster sees none.
+    #[allow(dead_code)]
+    pub(crate) fn authorized_on_cluster(&self) -> i32 {
+        if !self.acls_allow(Operation::Describe, &Resource::Cluster) {
+            return 0;
+        }
+        self.authorized(CLUSTER_OPERATIONS, &Resource::Cluster)
+    }
+
+    fn authorized(&self, operations: &[Operation], resource: &Resource<&str>) -> i32 {
+        let allowed = operations.iter().filter(|operation| self.acls_allow(**operation, resource));
+        allowed.fold(0, |bits, operation| bits | 1 << acl::number(*operation))
+    }
+
+    /// What the ACLs say, whichever API asks.
+    fn acls_allow(&self, operation: Operation, resource: &Resource<&str>) -> bool {
         let Some(access) = &self.access else { return true };
-        let is_declared = self.api.needs.contains(&Need::of(operation, &resource));
         let from = self.session.peer.ip();
-        is_declared && self.session.user().is_some_and(|user| access.allows(user, from, operation, &resource))
+        self.session.user().is_some_and(|user| access.allows(user, from, operation, resource))
+    }
+
+    /// Checks `operation` on the cluster, for which `substitute` is enough unless an ACL denies `operation` itself.
+    ///
+    /// # Errors
+    /// [`Denied::Cluster`]. The audit log has a line about it.
+    pub(crate) fn cluster_or(&self, operation: Operation, substitute: Operation) -> Result<(), Denied> {
+        let is_denied = self.access.as_ref().zip(self.session.user()).is_some_and(|(access, user)| {
+            access.denies(user, self.session.peer.ip(), operation, &Resource::Cluster)
+        });
+        if !is_denied && self.may(substitute, Resource::Cluster) { Ok(()) } else { self.cluster(operation) }
     }
 
     /// Checks a right for the cluster.

@@ -22,7 +22,7 @@ use crate::service::{Security, SecurityError};
 pub(super) const API: Api = Api {
     key: ApiKey::AlterClientQuotas,
     versions: 0..=1,
-    needs: &[Need::cluster(Operation::Alter)],
+    needs: &[Need::cluster(Operation::AlterConfigs), Need::cluster(Operation::Alter)],
     fields: &[Field::new("entries", Shape::Structs(ENTRY)), Field::new("validate only", Shape::Fixed(1))],
 };
 const ENTRY: &[Field] = &[
@@ -40,7 +40,7 @@ const ENTITY: &[Field] = &[Field::new("entity type", Shape::Text), Field::new("e
 
 pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: AlterClientQuotasRequest = call.decode().await?;
-    let allowed = call.may_change_access().await;
+    let allowed = call.may_change_quotas().await;
     let changes: Vec<Result<Vec<QuotaChange>, ClientQuotaError>> =
         request.entries.iter().map(changes).collect();
     let valid: Vec<QuotaChange> = changes.iter().flatten().flatten().cloned().collect();

@@ -66,18 +66,42 @@ impl<'a, B: Security> Call<'a, B> {
         Self { edge, session, request, rights, quotas, elements: Reserved::default() }
     }
 
-    /// Checks whether the client may change users, rules or quotas. Such a change lasts, so this broker catches up first.
+    /// Checks whether the client may change users or ACLs.
     pub(super) async fn may_change_access(&mut self) -> Result<(), SecurityError> {
-        self.rights.cluster(Operation::Alter)?;
+        self.may_change(|rights| rights.cluster(Operation::Alter)).await
+    }
+
+    /// Checks whether the client may change quotas. Kafka requires AlterConfigs. Alter is enough too, since a principal
+    /// with Alter can grant itself any operation.
+    pub(super) async fn may_change_quotas(&mut self) -> Result<(), SecurityError> {
+        self.may_change(|rights| rights.cluster_or(Operation::AlterConfigs, Operation::Alter)).await
+    }
+
+    /// Such a change lasts, so this broker catches up and checks again.
+    async fn may_change(
+        &mut self,
+        check: fn(&Rights<'_>) -> Result<(), Denied>,
+    ) -> Result<(), SecurityError> {
+        check(&self.rights)?;
         let Edge { backend, audit, .. } = self.edge;
         backend.catch_up(ADMIN_TIMEOUT).await?;
         self.rights = Rights::new(backend.access(), self.request.api, self.session, audit);
-        Ok(self.rights.cluster(Operation::Alter)?)
+        Ok(check(&self.rights)?)
     }
 
-    /// Checks whether the client may see users, rules or quotas. This broker catches up if the managers answer soon.
+    /// Checks whether the client may see users or ACLs.
     pub(super) async fn may_see_access(&mut self) -> Result<(), Denied> {
-        self.rights.cluster(Operation::Describe)?;
+        self.may_see(|rights| rights.cluster(Operation::Describe)).await
+    }
+
+    /// Checks whether the client may see quotas: with DescribeConfigs, as in Kafka, or with Describe.
+    pub(super) async fn may_see_quotas(&mut self) -> Result<(), Denied> {
+        self.may_see(|rights| rights.cluster_or(Operation::DescribeConfigs, Operation::Describe)).await
+    }
+
+    /// This broker catches up if the managers answer soon.
+    async fn may_see(&mut self, check: fn(&Rights<'_>) -> Result<(), Denied>) -> Result<(), Denied> {
+        check(&self.rights)?;
         let _ = self.edge.backend.catch_up(Duration::from_secs(1)).await;
         Ok(())
     }

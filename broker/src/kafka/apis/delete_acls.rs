@@ -46,7 +46,7 @@ pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer,
         for rule in call.backend().access().rules() {
             let acl = Acl::from(rule);
             if let Some(first) = filters.iter().position(|filter| filter.matches(&acl)) {
-                chosen[first].push(acl);
+                chosen[first].push(filters[first].shown(acl));
                 remove.push(rule.clone());
             }
         }

@@ -53,6 +53,7 @@ pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer,
     };
     let mut resources: BTreeMap<(i8, String, i8), Vec<AclDescription>> = BTreeMap::new();
     for acl in call.backend().access().rules().map(Acl::from).filter(|acl| filter.matches(acl)) {
+        let acl = filter.shown(acl);
         let described = AclDescription::default()
             .with_principal(text(acl.principal))
             .with_host(text(acl.host))

@@ -19,7 +19,7 @@ use crate::service::Security;
 pub(super) const API: Api = Api {
     key: ApiKey::DescribeClientQuotas,
     versions: 0..=1,
-    needs: &[Need::cluster(Operation::Describe)],
+    needs: &[Need::cluster(Operation::DescribeConfigs), Need::cluster(Operation::Describe)],
     fields: &[Field::new("components", Shape::Structs(COMPONENT)), Field::new("strict", Shape::Fixed(1))],
 };
 const COMPONENT: &[Field] = &[
@@ -36,7 +36,7 @@ pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer,
             .with_error_message(Some(text(why)))
             .with_entries(None)
     };
-    if let Err(denied) = call.may_see_access().await {
+    if let Err(denied) = call.may_see_quotas().await {
         return call.answer(&refused(error_code::of_denied(denied), denied.to_string()));
     }
     if request.components.len() > 2 {

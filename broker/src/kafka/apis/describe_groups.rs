@@ -33,18 +33,23 @@ pub(super) async fn answer<B: Groups>(mut call: Call<'_, B>) -> Result<Answer, C
     let mut seen = HashSet::new();
     request.groups.retain(|name| seen.insert(name.clone()));
     let (backend, rights) = (call.backend(), call.rights());
+    let wants_operations = request.include_authorized_operations;
     let groups = gather::each(&request.groups, GROUPS_AT_ONCE, |name| async move {
         let response = DescribedGroup::default().with_group_id(name.clone());
         let found = match rights.group(Operation::Describe, name) {
             Ok(()) => backend.describe_group(group(name)).await,
             Err(denied) => Err(denied.into()),
         };
-        match found {
+        let response = match found {
             Ok(Some(found)) => described(name, found),
             // These versions have no error for it.
             Ok(None) => response.with_group_state(text(GroupState::Dead)),
-            Err(error) => response.with_error_code(error_code::of_group(&error).code()),
+            Err(error) => return response.with_error_code(error_code::of_group(&error).code()),
+        };
+        if !wants_operations {
+            return response;
         }
+        response.with_authorized_operations(rights.authorized_on_group(name))
     });
     let groups = groups.await;
     call.answer_of_any_size(&DescribeGroupsResponse::default().with_groups(groups)).await

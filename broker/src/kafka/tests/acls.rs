@@ -82,3 +82,31 @@ async fn an_unsupported_rule_is_refused_with_a_sentence_and_the_others_are_added
     assert!(refused.error_code == 42 && why.contains("transactional ids are not supported"), "{why}");
     assert_eq!((added.error_code, server.broker.access().rules().len()), (0, 1));
 }
+
+#[tokio::test]
+async fn an_ipv6_address_matches_in_every_spelling() {
+    let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
+    let mut client = server.client().await;
+    for spellings in [
+        ["2001:db8:0:0:0:0:0:1", "2001:db8::1", "2001:0DB8::0001"],
+        ["::ffff:a00:1", "10.0.0.1", "::FFFF:10.0.0.1"],
+    ] {
+        for (created, wanted) in spellings.into_iter().flat_map(|one| spellings.map(|other| (one, other))) {
+            let new = [created, "2001:db8::2"].map(|host| allow(TOPIC, "a", READ).with_host(text(host)));
+            client.call(3, &CreateAclsRequest::default().with_creations(new.into())).await;
+            let describe = DescribeAclsRequest::default()
+                .with_resource_type_filter(ANY)
+                .with_resource_name_filter(None)
+                .with_pattern_type_filter(ANY)
+                .with_principal_filter(None)
+                .with_host_filter(Some(text(wanted)))
+                .with_operation(ANY)
+                .with_permission_type(ANY);
+            let listed = client.call(3, &describe).await.resources;
+            assert_eq!(listed[0].acls.iter().map(|acl| acl.host.as_str()).collect::<Vec<_>>(), [wanted]);
+            let filter = topic(None).with_host_filter(Some(text(wanted)));
+            client.call(3, &DeleteAclsRequest::default().with_filters(vec![filter])).await;
+            assert_eq!(server.broker.access().rules().len(), 1, "{created} and {wanted}");
+        }
+    }
+}

@@ -27,6 +27,7 @@ use crate::kafka::apis::sample::Sample;
 use crate::kafka::apis::{self, Call, SERVED, produce, samples};
 use crate::kafka::edge::Edge;
 use crate::kafka::fake::{Commits, FakeBroker};
+use crate::kafka::rights::Rights;
 use crate::kafka::session::Session;
 use crate::kafka::wire::{Api, text};
 use crate::record::sample as batch;
@@ -270,6 +271,52 @@ async fn who_may_write_to_a_topic_may_have_an_idempotent_producer() {
     let new = |_| InitProducerIdRequest::default().with_transactional_id(None);
     let found = to_ann(&broker, ApiKey::InitProducerId, 4, new).await;
     assert!(has_code(&found, 0), "{found}");
+}
+
+#[tokio::test]
+async fn authorized_operations_are_those_that_the_acls_allow() {
+    let broker = FakeBroker::with_lines(Commits::AtOnce);
+    let (edge, session) = (Edge::new(broker.clone(), SERVED, Limits::default()), session(Some(ann())));
+    let authorized = || {
+        let rights = Rights::new(broker.access(), served(ApiKey::Metadata), &session, &edge.audit);
+        [rights.authorized_on_topic("lines"), rights.authorized_on_group("g"), rights.authorized_on_cluster()]
+    };
+    assert_eq!(authorized(), [0b1101_1111_1000, 0b1101_0100_1000, 0b1_1111_1010_0000]);
+    let acls = [
+        (Operation::Write, Resource::Topic(Pattern::prefix("li").expect("a name"))),
+        (Operation::AlterConfigs, Resource::Group(Pattern::Any)),
+        (Operation::Create, Resource::Cluster),
+    ];
+    restrict(&broker, &acls).await;
+    assert_eq!(authorized(), [1 << 4 | 1 << 8, 1 << 10 | 1 << 11, 0]);
+    restrict(&broker, &[(Operation::Describe, Resource::Cluster)]).await;
+    assert_eq!(authorized()[2], 1 << 5 | 1 << 8);
+}
+
+#[tokio::test]
+async fn quotas_need_the_operations_for_configs_or_those_for_acls() {
+    let requests = requests();
+    for (allowed, denied, expected) in [
+        (Operation::AlterConfigs, None, [true, true, false]),
+        (Operation::DescribeConfigs, None, [true, false, false]),
+        (Operation::Alter, None, [true, true, true]),
+        (Operation::Describe, None, [true, false, false]),
+        (Operation::Alter, Some(Operation::AlterConfigs), [true, false, true]),
+        (Operation::Describe, Some(Operation::DescribeConfigs), [false, false, false]),
+    ] {
+        let broker = FakeBroker::with_lines(Commits::AtOnce);
+        restrict(&broker, &[(allowed, Resource::Cluster)]).await;
+        let (who, resource) = (Who::Everyone, Resource::Cluster);
+        let deny =
+            denied.map(|operation| Rule { who, resource, operation, from: None, effect: Effect::Deny });
+        change(&broker, AccessChange::Rules { add: Vec::from_iter(deny), remove: Vec::new() }).await;
+        let keys = [ApiKey::DescribeClientQuotas, ApiKey::AlterClientQuotas, ApiKey::CreateAcls];
+        for (key, is_allowed) in keys.into_iter().zip(expected) {
+            let sample = requests.iter().find(|sample| sample.api.key == key).expect("a request");
+            let found = response(&broker, &session(Some(ann())), sample, 1).await;
+            assert!(has_code(&found, if is_allowed { 0 } else { CLUSTER }), "{allowed:?} {key:?}: {found}");
+        }
+    }
 }
 
 /// The answer to a request of ann.

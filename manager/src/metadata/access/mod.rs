@@ -122,20 +122,42 @@ impl Access {
         operation: Operation,
         resource: &Resource<&str>,
     ) -> bool {
+        self.decide(user, from, operation, resource) == Some(Effect::Allow)
+    }
+
+    /// Whether an ACL denies this explicitly. No ACL applies to a superuser.
+    pub fn denies(
+        &self,
+        user: &UserName,
+        from: IpAddr,
+        operation: Operation,
+        resource: &Resource<&str>,
+    ) -> bool {
+        self.decide(user, from, operation, resource) == Some(Effect::Deny)
+    }
+
+    /// `None` if no ACL applies.
+    fn decide(
+        &self,
+        user: &UserName,
+        from: IpAddr,
+        operation: Operation,
+        resource: &Resource<&str>,
+    ) -> Option<Effect> {
         if self.superusers.contains(user) {
-            return true;
+            return Some(Effect::Allow);
         }
-        let mut is_allowed = false;
+        let mut effect = None;
         let about = |who| search::rules_about(&self.rules, who, resource);
         let rules = about(Who::Everyone).into_iter().chain(about(Who::User(user.clone())));
         for rule in rules.filter(|rule| rule.is_from(from)) {
             match rule.effect {
-                Effect::Deny if rule.operation.includes(operation) => return false,
-                Effect::Allow if rule.operation.implies(operation) => is_allowed = true,
+                Effect::Deny if rule.operation.includes(operation) => return Some(Effect::Deny),
+                Effect::Allow if rule.operation.implies(operation) => effect = Some(Effect::Allow),
                 _ => {}
             }
         }
-        is_allowed
+        effect
     }
 
     /// Whether a user may do this with any topic or group at all. Then it may also do what needs no particular one.
