@@ -18,6 +18,12 @@ impl Offset {
         Self(if offset < 0 { 0 } else { offset })
     }
 
+    /// Converts the number in an OffsetCommit request, and keeps its sign. Some clients commit -1 or -2 to note that
+    /// they continue at the end or at the start of the partition.
+    pub const fn committed(offset: i64) -> Self {
+        Self(offset)
+    }
+
     /// Returns the number for the wire.
     pub const fn as_i64(self) -> i64 {
         self.0

@@ -8,7 +8,9 @@ use super::group::{Group, Phase, Turn};
 use super::member::{Member, requested_bytes};
 use super::output::{Purpose, Reply, Ticket};
 use crate::group::store::Command;
-use crate::service::group::{GroupError, InstanceId, JoinGroup, JoinLevel, Joined, MemberId, Subscription};
+use crate::service::group::{
+    GroupError, InstanceId, JoinGroup, JoinLevel, Joined, MemberId, NAME_BYTES_MAX, Subscription,
+};
 
 /// The number of protocols that a member may name. Clients have one for each assignor.
 const PROTOCOLS_MAX: usize = 64;
@@ -212,7 +214,9 @@ impl Group {
 
 /// The id of a new member. People see it in the output of tools, so it begins with a name that they know.
 fn new_id(request: &JoinGroup) -> MemberId {
-    MemberId::new(format!("{}-{}", request.client.id, request.random))
+    let client = request.client.id.as_str();
+    let start = (0..=NAME_BYTES_MAX).rev().find_map(|len| client.get(..len.min(client.len())));
+    MemberId::new(format!("{}-{}", start.unwrap_or_default(), request.random))
 }
 
 fn reason(request: &JoinGroup, why: &str) -> String {

@@ -1,5 +1,6 @@
 //! JoinGroup: a client asks for a place in the next generation of its group.
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::join_group_request::JoinGroupRequest;
 use kafka_protocol::messages::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
@@ -38,9 +39,10 @@ pub(super) async fn answer<B: Groups>(mut call: Call<'_, B>) -> Result<Answer, C
     let client = ClientInfo {
         id: call.request.client_id().to_owned(),
         // Kafka's tools expect the slash.
-        host: format!("/{}", call.session.peer.ip()),
+        host: format!("/{}", call.session.peer.ip().to_canonical()),
     };
     let member = text(&request.member_id);
+    let has_valid_group = (1..=NAME_BYTES_MAX).contains(&request.group_id.len());
     let allowed = call.rights().group(Operation::Read, &request.group_id);
     let request = allowed.map(|()| join_group(request, client, version));
     call.release_request();
@@ -50,6 +52,10 @@ pub(super) async fn answer<B: Groups>(mut call: Call<'_, B>) -> Result<Answer, C
     };
     let response = match joined {
         Ok(joined) => accepted(joined),
+        // Another name is too long, so INVALID_GROUP_ID would point to the wrong config.
+        Err(error @ GroupError::InvalidName) if has_valid_group => {
+            refused(member, version, &error).with_error_code(ResponseError::InvalidRequest.code())
+        }
         Err(error) => refused(member, version, &error),
     };
     call.answer_of_any_size(&response).await

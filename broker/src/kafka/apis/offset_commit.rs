@@ -129,11 +129,8 @@ fn committed(
     if metadata.len() > OFFSET_METADATA_BYTES_MAX {
         return Err(ResponseError::OffsetMetadataTooLarge);
     }
-    if partition.committed_offset < 0 {
-        return Err(ResponseError::OffsetOutOfRange);
-    }
     let offset = CommittedOffset {
-        offset: Offset::new(partition.committed_offset),
+        offset: Offset::committed(partition.committed_offset),
         leader_epoch: LeaderEpoch::from_wire(partition.committed_leader_epoch),
         metadata: metadata.to_owned(),
     };

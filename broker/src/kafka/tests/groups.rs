@@ -13,8 +13,8 @@ use kafka_protocol::messages::offset_delete_request::*;
 use kafka_protocol::messages::offset_fetch_request::*;
 use kafka_protocol::messages::offset_fetch_response::{OffsetFetchResponse, OffsetFetchResponseGroup};
 use kafka_protocol::messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
-use kafka_protocol::messages::{GroupId, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{ApiKey, GroupId, RequestHeader, TopicName};
+use kafka_protocol::protocol::{Encodable, StrBytes};
 
 use super::{Client, Server};
 use crate::kafka::fake::{Commits, FakeBroker};
@@ -214,6 +214,44 @@ async fn committed_offsets_come_back_in_every_served_version() {
     }
 }
 
+/// KafkaJS commits -2 or -1 when its position is out of range.
+#[tokio::test]
+async fn a_negative_offset_is_stored_and_returned() {
+    let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
+    let mut client = server.client().await;
+    for offset in [7, -2, -1, i64::MIN] {
+        let mut request = commit("g", 8);
+        request.topics[0].partitions[0].committed_offset = offset;
+        assert_eq!(client.call(8, &request).await.topics[0].partitions[0].error_code, 0);
+        for all in [false, true] {
+            let found = rows(&client.call(8, &fetch("g", 8, all)).await);
+            assert_eq!(found[0], ("lines".to_owned(), 0, offset, 3, "note".to_owned(), 0));
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_the_name_of_the_group_causes_invalid_group_id() {
+    let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
+    let mut client = server.client().await;
+    let long = "€".repeat(10_922);
+    let header = RequestHeader::default()
+        .with_request_api_key(ApiKey::JoinGroup as i16)
+        .with_request_api_version(3)
+        .with_client_id(Some(text(&long)));
+    let mut frame = Vec::new();
+    header.encode(&mut frame, 1).expect("encodes");
+    join_request("g", text("")).encode(&mut frame, 3).expect("encodes");
+    client.send_frame(&frame).await;
+    assert_eq!(client.receive::<JoinGroupRequest>(3).await.1.error_code, 0);
+    let described = client.call(0, &DescribeGroupsRequest::default().with_groups(vec![group("g")])).await;
+    assert_eq!(described.groups[0].members[0].client_id.as_str(), long);
+
+    let instance = join_request("g", text("")).with_group_instance_id(Some(text(&long)));
+    assert_eq!(client.call(5, &instance).await.error_code, 42);
+    assert_eq!(client.call(5, &join_request(&long, text(""))).await.error_code, 24);
+}
+
 #[tokio::test]
 async fn each_partition_of_a_commit_has_its_own_error() {
     let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
@@ -236,11 +274,11 @@ async fn each_partition_of_a_commit_has_its_own_error() {
         let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
         partitions.map(|partition| partition.error_code).collect::<Vec<_>>()
     };
-    assert_eq!(codes(client.call(8, &request).await), [0, 12, 3, 1, 3, 3, 3, 3]);
+    assert_eq!(codes(client.call(8, &request).await), [0, 12, 3, 0, 3, 3, 3, 3]);
     join(&mut client, 5, "g").await;
     assert_eq!(
         codes(client.call(8, &request).await),
-        [25, 12, 3, 1, 3, 3, 3, 3],
+        [25, 12, 3, 25, 3, 3, 3, 3],
         "now the group has a member"
     );
 }

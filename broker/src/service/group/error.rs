@@ -24,7 +24,7 @@ pub enum GroupError {
     Unavailable,
     /// A group that has members needs a name, and no name may be too long.
     #[error(
-        "invalid name: group.id needs 1 to {NAME_BYTES_MAX} bytes; client.id, group.instance.id and protocols may have as many"
+        "invalid name: group.id needs 1 to {NAME_BYTES_MAX} bytes; group.instance.id and protocols may have as many"
     )]
     InvalidName,
     /// The session timeout is too short or too long.

@@ -24,7 +24,8 @@ pub struct GroupTopic {
 /// How far a group has read a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommittedOffset {
-    /// The offset of the next record to read.
+    /// The offset of the next record to read. As in Kafka it can be any number, also a negative one: see
+    /// [`Offset::committed`].
     pub offset: Offset,
     /// The leader epoch of the last record that was read, if the client knows it.
     pub leader_epoch: Option<LeaderEpoch>,

@@ -78,7 +78,6 @@ fn requests_that_are_refused() {
         JoinGroup { instance: Some(InstanceId::new(&long)), ..client("a") },
         JoinGroup { protocol_type: ProtocolType::new(&long), ..client("a") },
         JoinGroup { protocols: protocols(&["range", &long]), ..client("a") },
-        client(&long),
     ] {
         assert_eq!(refused(&mut broker, too_long), GroupError::InvalidName);
     }
