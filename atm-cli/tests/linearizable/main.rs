@@ -14,7 +14,6 @@ mod search_tests;
 #[path = "../support/mod.rs"]
 mod support;
 
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -44,7 +43,7 @@ fn one_order_of_all_commands_explains_every_answer_while_atms_die_freeze_and_are
 /// Each ATM that leads fails in another way. The search for an order takes too long for a history with many unknown
 /// outcomes, so there are only three faults.
 fn check_answers_during_faults(atms: &mut Atms) {
-    let seed = RandomState::new().hash_one("commands");
+    let seed = std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse::<u64>().expect("a number"));
     println!("the clients choose their commands by seed {seed}");
     let (runtime, clock, stop) =
         (Runtime::new().unwrap(), Clock::default(), Arc::new(AtomicBool::new(false)));
