@@ -46,6 +46,7 @@ POINTS = {
     "admin": "admin",
     "clients": "clients",
     "frameworks": "frameworks",
+    "mirror": "mirrored",
     "verify": "checked",
     "outside": "outside",
     "secured": "secured",
@@ -54,7 +55,7 @@ POINTS = {
     "console": "console",
 }
 # Points that take much time. .ci/long runs them.
-ONLY_BY_NAME = ["frameworks", "upgrade"]
+ONLY_BY_NAME = ["frameworks", "mirror", "upgrade"]
 
 
 class OutOfTime(Exception):
