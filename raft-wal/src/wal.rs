@@ -22,6 +22,7 @@ use raft_core::{DiskId, GroupId, HardState, LogId, TermRuns};
 use crate::batch::{Batch, Operation};
 use crate::entry::Entry;
 use crate::error::{ReadError, StateError};
+use crate::frame::SEGMENT_HEADER_LEN;
 use crate::fs::DiskRequest;
 use crate::identity::{ClusterId, Identity, IdentityError};
 use crate::index::{Common, Shared};
@@ -42,6 +43,9 @@ use delayed::Delayed;
 use flush::{InFlight, Life, Pending, Pinned};
 pub(crate) use scrub::Piece;
 use scrub::Scrub;
+
+/// The most segments of a log that [`Wal::roll_segment`] causes.
+const ROLLED_SEGMENTS_MAX: usize = 1024;
 
 /// What the disk remembers of a group that was removed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -131,6 +135,18 @@ impl Wal {
             }
             None => self.segment_bytes.remove(&group),
         };
+    }
+
+    /// Lets the next entry of a group begin a new segment file, so that the present one can be deleted by itself. Does no
+    /// I/O. Does nothing if that segment has no entry, or if the log has 1,024 segments already: beyond that, only their
+    /// size ends them.
+    pub fn roll_segment(&mut self, group: GroupId) {
+        if let Some(group) = self.groups.get_mut(&group)
+            && group.end.offset > SEGMENT_HEADER_LEN as u64
+            && group.shared.read().segments().len() < ROLLED_SEGMENTS_MAX
+        {
+            group.end.file = None;
+        }
     }
 
     /// Joins the disk to a cluster, permanently. Does nothing if it belongs to that cluster already. Blocks on the

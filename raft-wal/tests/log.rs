@@ -387,6 +387,24 @@ fn a_group_can_have_segments_of_its_own_size() {
 }
 
 #[test]
+fn a_rolled_segment_takes_no_further_entry() {
+    let fs = MemoryDisk::new();
+    let (mut wal, _) = support::open(&fs, small()).unwrap();
+    create(&mut wal, &fs, group(1));
+    for index in 1..=4 {
+        if index % 2 == 1 {
+            wal.roll_segment(group(1));
+            wal.roll_segment(group(1));
+        }
+        run(&mut wal, &fs, |batch| batch.append(group(1), command(1, index, vec![1; 10])));
+    }
+    drop(wal);
+    let (wal, _) = support::open(&fs, small()).unwrap();
+    assert_eq!(fs.list(&support::group_dir(1)).unwrap().len(), 2);
+    assert_eq!(wal.read(group(1), &wal.runs(group(1)).unwrap(), u64::MAX).unwrap().len(), 4);
+}
+
+#[test]
 fn readers_on_other_threads_see_whole_entries_while_the_log_grows_and_shrinks() {
     let dir = tempfile::tempdir().unwrap();
     let fs = Arc::new(RealFs::with_descriptors(2));
