@@ -41,7 +41,7 @@ pub struct Limits {
     /// The most bytes of entries that the reads in flight may return together. One read is always allowed, and each
     /// read may return one entry of any size. Default 8 MiB.
     pub log_read_bytes: u64,
-    /// The most bytes of a command or batch, inclusive. Default 8 MiB, or what fits into an entry of the log
+    /// The most bytes of a command or batch, inclusive. Default 15 MiB, or what fits into an entry of the log
     /// ([`raft_wal::Options::max_entry_bytes`]) if that is less.
     pub command_bytes: usize,
     /// A group takes a snapshot once it has applied so many bytes of log since the last one, or as many as that snapshot
@@ -56,7 +56,7 @@ impl Default for Limits {
             unwritten_bytes: 64 << 20,
             log_reads: 4,
             log_read_bytes: 8 << 20,
-            command_bytes: 8 << 20,
+            command_bytes: 15 << 20,
             snapshot_interval: 16 << 20,
         }
     }

@@ -313,6 +313,15 @@ impl Node {
         }
     }
 
+    /// Takes a step towards dropping the whole log of a group. See
+    /// [`NodeHandle::discard_log`](crate::NodeHandle::discard_log).
+    pub fn discard_log(&mut self, group: GroupId) {
+        if let Some(open) = self.groups.get_mut(&group) {
+            open.snapshots.is_discard_requested = true;
+            self.ready.insert(group);
+        }
+    }
+
     /// Whether all writes are durable.
     pub fn is_disk_idle(&self) -> bool {
         self.wal.is_idle()

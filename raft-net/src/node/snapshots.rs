@@ -16,7 +16,7 @@
 //!
 //! If readers need the log ([`LogMachine::needs_from`](crate::LogMachine::needs_from)), the group keeps it, with the
 //! states in it. The log can later start after any of them. If they need none of it, a disk that is nearly full gets all
-//! of it back.
+//! of it back, and so does an application that asks for it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -56,6 +56,8 @@ pub(crate) struct Snapshots {
     state_bytes: u64,
     /// Whether to take a state now, however short the log is.
     pub(crate) is_requested: bool,
+    /// Whether the application has asked to drop the whole log, however short it is.
+    pub(crate) is_discard_requested: bool,
     /// The last entry of the state that is being written.
     taking: Option<LogId>,
     /// Whether the log may drop entries, as soon as no follower needs them.
@@ -161,8 +163,12 @@ impl Group {
         }
         let has_full_follower =
             || self.is_leader() && self.core.peers().any(|peer| host.full.contains(&peer));
-        if room == DiskRoom::Low || (room == DiskRoom::Enough && has_full_follower()) {
-            self.drop_unneeded_log(host, now, wal);
+        let needs_room = room == DiskRoom::Low || (room == DiskRoom::Enough && has_full_follower());
+        if std::mem::take(&mut self.snapshots.is_discard_requested) && room != DiskRoom::Full {
+            let most = if room == DiskRoom::Enough { u64::MAX } else { SMALL_STATE_BYTES };
+            self.drop_unneeded_log(host, now, wal, 0, most);
+        } else if needs_room {
+            self.drop_unneeded_log(host, now, wal, WORTH_DROPPING_BYTES, SMALL_STATE_BYTES);
         }
         if self.snapshots.is_log_too_long || self.applier.unneeded() > self.snapshots.unneeded {
             self.drop_log(host, now, wal);
@@ -343,11 +349,13 @@ impl Group {
 
     /// Drops the whole log, if it was kept for readers and they need none of it any more. Otherwise that would wait for two
     /// more states, and so for records that a full disk refuses. The group then has only one state.
-    fn drop_unneeded_log(&mut self, host: &mut Host, now: Time, wal: &Wal) {
+    ///
+    /// A log of fewer than `least` bytes stays, and so does one whose state would have more than `most` bytes.
+    fn drop_unneeded_log(&mut self, host: &mut Host, now: Time, wal: &Wal, least: u64, most: u64) {
         let Snapshots { newest, applied_bytes, .. } = self.snapshots;
         let (start, last) = (self.core.log().before().index, self.core.log().last_id());
         let is_unneeded = self.applier.unneeded() == last.index && self.applier.applied() == last.index;
-        let is_short = start >= newest && applied_bytes < WORTH_DROPPING_BYTES;
+        let is_short = start == last.index || (start >= newest && applied_bytes < least);
         if !is_unneeded || is_short {
             return;
         }
@@ -359,7 +367,7 @@ impl Group {
             // Only once, because the machine may fail to write it.
             let before = std::mem::replace(&mut self.snapshots.requested_for_room, last.index);
             self.snapshots.is_requested |= before < last.index;
-            self.take_state(host, wal, u64::MAX, SMALL_STATE_BYTES);
+            self.take_state(host, wal, u64::MAX, most);
         }
     }
 

@@ -334,6 +334,21 @@ impl NodeHandle {
         self.look(move |node, _| node.take_snapshot(group)).await;
     }
 
+    /// Takes a step towards dropping the whole log of a group on this node, with its segment files: the first call takes a
+    /// snapshot, and a later one drops the log before it. Repeat the call until
+    /// [`GroupStatus::start`](crate::GroupStatus::start) has advanced. The group then has only that one snapshot.
+    ///
+    /// Does nothing while an entry is not applied, or while a follower or a reader
+    /// ([`LogMachine::needs_from`](crate::LogMachine::needs_from)) needs one.
+    pub async fn discard_log(&self, group: GroupId) {
+        self.look(move |node, _| node.discard_log(group)).await;
+    }
+
+    /// Lets the next entry of a group on this node begin a new segment file: see [`raft_wal::Wal::roll_segment`].
+    pub async fn roll_segment(&self, group: GroupId) {
+        self.look(move |node, _| node.wal_mut().roll_segment(group)).await;
+    }
+
     /// Chooses the size at which a group on this node begins a new segment file, in bytes. `None` means that of the log's
     /// options. The node forgets the choice when it stops.
     pub async fn set_segment_bytes(&self, group: GroupId, bytes: Option<u64>) {
