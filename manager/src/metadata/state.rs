@@ -78,6 +78,11 @@ impl Metadata {
         self.level
     }
 
+    /// The first producer id that no broker has been given yet.
+    pub fn next_producer_id(&self) -> i64 {
+        self.next_producer_id
+    }
+
     /// Who may do what.
     pub fn access(&self) -> &Arc<Access> {
         &self.access
