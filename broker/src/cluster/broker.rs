@@ -81,6 +81,7 @@ impl Broker {
             port.logins(),
             is_serving.clone(),
         );
+        backend.set_peers(Peers::new(config.id, kafka, listeners.certificates.clone()));
         let peers = Peers::new(config.id, kafka, listeners.certificates.clone());
         let pages = monitor::routes(Monitor {
             backend: backend.clone(),

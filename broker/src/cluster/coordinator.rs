@@ -16,6 +16,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use crate::group::coordinator::{RETENTION, Settings};
 use crate::group::store::{Entry, LogTime};
 use crate::group::{Coordinator, GroupHost, GroupLog, GroupMachine, GroupReader, GroupStore, Replicating};
+use crate::partition::PartitionReader;
 use crate::record::LeaderEpoch;
 use crate::service::Leadership;
 use crate::service::group::GroupError;
@@ -34,6 +35,8 @@ const CLEANED_AT_ONCE: usize = 1_000;
 pub(super) struct CoordinatorPartition {
     log: RaftLog,
     reader: GroupReader,
+    /// What consumers see of it: a partition without records.
+    pub(super) records: Arc<PartitionReader>,
     running: Arc<Mutex<Option<(LeaderEpoch, GroupHost)>>>,
 }
 
@@ -53,7 +56,8 @@ impl CoordinatorPartition {
         settings: Settings,
     ) -> Self {
         let log = RaftLog { handle: client.handle().clone(), group };
-        let partition = Self { log, reader, running: Arc::default() };
+        let records = Arc::new(PartitionReader::without_records(reader.leadership()));
+        let partition = Self { log, reader, records, running: Arc::default() };
         tokio::spawn(partition.clone().run(client, settings));
         partition
     }

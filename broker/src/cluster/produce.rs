@@ -6,7 +6,7 @@
 //! At most [`IN_FLIGHT_MAX`] batches with [`IN_FLIGHT_BYTES_MAX`] bytes are in flight on this broker. Further batches
 //! wait until there is room or their timeout is over.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use raft_net::{NodeHandle, Outcome, Queue, Refusal};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::partition::{Answer, BatchRefusal};
+use crate::peers::Peers;
 use crate::record::Offset;
 use crate::service::{PartitionError, PartitionView, Pending, Produced};
 
@@ -30,6 +31,8 @@ const PERMIT_BYTES: usize = 1024;
 pub(super) struct Producing {
     handle: NodeHandle,
     in_flight: InFlight,
+    /// The other brokers, which may remember a producer that this one does not know.
+    pub(super) peers: OnceLock<Peers>,
 }
 
 /// Limits the batches in flight.
@@ -66,7 +69,7 @@ impl InFlight {
 
 impl Producing {
     pub(super) fn new(handle: NodeHandle) -> Self {
-        Self { handle, in_flight: InFlight::new() }
+        Self { handle, in_flight: InFlight::new(), peers: OnceLock::new() }
     }
 
     /// The batches in flight.

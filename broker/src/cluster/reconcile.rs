@@ -283,6 +283,7 @@ async fn open(
     } else {
         let machine = PartitionMachine::new(PRODUCERS_MAX);
         let (view, state) = (machine.watch(), machine.state());
+        registry.producers.track(&label, &state);
         let opened = open_log(client.handle(), partition, Box::new(machine)).await;
         opened.map(|log| Hosted::Records(PartitionReader::new(view, state, log)))
     };

@@ -8,13 +8,15 @@ use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use raft_core::GroupId;
 
 use super::coordinator::CoordinatorPartition;
-use crate::partition::PartitionReader;
+use crate::partition::{PartitionReader, ProducerHistory};
 use crate::service::PartitionRead;
 
 /// All hosted partitions, by Raft group.
 #[derive(Default)]
 pub struct Registry {
     partitions: RwLock<HashMap<GroupId, Hosted>>,
+    /// The producers of these partitions, and of recently removed ones.
+    pub(super) producers: ProducerHistory,
 }
 
 /// A hosted partition.

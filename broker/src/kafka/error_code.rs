@@ -11,7 +11,7 @@ use kafka_protocol::ResponseError;
 use manager::metadata::{AccessRefused, PlacementRefused};
 use manager::placement::PlacementError;
 
-use crate::record::BatchError;
+use crate::record::{BatchError, RecordError};
 use crate::service::group::GroupError;
 use crate::service::{Denied, PartitionError, ProducerIdError, SecurityError, TopicError};
 
@@ -31,6 +31,7 @@ pub(crate) fn of_partition(error: &PartitionError) -> ResponseError {
         PartitionError::Absent => ResponseError::UnknownTopicOrPartition,
         PartitionError::AbsentId => ResponseError::UnknownTopicId,
         PartitionError::Internal => ResponseError::InvalidTopicException,
+        PartitionError::Compacted => ResponseError::PolicyViolation,
         // After this error, all clients send an early batch again with the same sequence, behind its predecessors.
         // After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka would give all of them new sequences.
         PartitionError::NotLeader { .. }
@@ -52,10 +53,15 @@ pub(crate) fn of_partition(error: &PartitionError) -> ResponseError {
 /// The error number for an invalid batch.
 pub(crate) fn of_batch(error: &BatchError) -> ResponseError {
     match error {
-        BatchError::CutOff { .. } | BatchError::Length { .. } | BatchError::Crc { .. } => {
-            ResponseError::CorruptMessage
+        BatchError::Length { .. } | BatchError::Crc { .. } => ResponseError::CorruptMessage,
+        BatchError::Rejected { first: (_, RecordError::Timestamp { .. }), .. } => {
+            ResponseError::InvalidTimestamp
         }
+        BatchError::Sequence { epoch: ..-1, sequence: 0.., .. } => ResponseError::InvalidProducerEpoch,
         BatchError::Missing
+        | BatchError::CutOff { .. }
+        | BatchError::Rejected { .. }
+        | BatchError::RecordTooLarge { .. }
         | BatchError::Trailing { .. }
         | BatchError::Magic { .. }
         | BatchError::Count { .. }
@@ -179,6 +185,7 @@ mod tests {
         let decided = [
             PartitionError::Denied(Denied::Topic),
             PartitionError::Internal,
+            PartitionError::Compacted,
             PartitionError::OutOfOrderSequence { expected: 1, found: 2 },
             PartitionError::FencedProducer { current: 1, found: 0 },
             PartitionError::TooLarge { size: 2, limit: 1 },

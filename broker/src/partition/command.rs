@@ -26,3 +26,43 @@ impl Command {
         postcard::from_bytes(bytes).ok()
     }
 }
+
+/// A command that ends the partition's last block of records, so that retention can delete it by itself. Blocks without
+/// timestamps count as having arrived at `time_ms`. The answer is empty.
+///
+/// Propose it only from feature level 5 on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Seal {
+    /// The leader's clock, in milliseconds since 1970.
+    pub time_ms: i64,
+}
+
+impl Seal {
+    /// Encodes the command.
+    pub fn to_bytes(self) -> Bytes {
+        // Numbers are written into a growing vector, which cannot fail.
+        postcard::to_allocvec(&AnyCommand::Seal(self)).map(Bytes::from).unwrap_or_default()
+    }
+
+    /// Decodes the command. `None` if the bytes are anything else.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        match AnyCommand::from_bytes(bytes)? {
+            AnyCommand::Seal(seal) => Some(seal),
+            AnyCommand::StartAt(_) => None,
+        }
+    }
+}
+
+/// All commands, as they are encoded in the log. [`Command`] is exhaustive, so later ones are added only here.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum AnyCommand {
+    StartAt(Offset),
+    Seal(Seal),
+}
+
+impl AnyCommand {
+    /// Decodes a command. `None` if this version does not know it.
+    pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        postcard::from_bytes(bytes).ok()
+    }
+}

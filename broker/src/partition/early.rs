@@ -16,6 +16,9 @@ use super::producers::{Numbered, ProducerId, is_after};
 
 /// How often a client must send a batch until the partition accepts that none comes before it.
 pub(super) const INSISTS: u32 = 5;
+/// The same for a producer that the partition does not know. It is lower, because the batch is then appended, and sarama
+/// gives up after four attempts.
+pub(super) const UNKNOWN_INSISTS: u32 = 4;
 /// The largest number of producers to remember. If there is one more, all are forgotten, and their clients start again
 /// from 1.
 const PRODUCERS_MAX: usize = 1024;
@@ -34,8 +37,9 @@ struct Early {
 }
 
 impl EarlyBatches {
-    /// Counts a batch that is not the producer's next one. `true` if the client insists that no batch comes before it.
-    pub(super) fn insists(&mut self, batch: &Numbered) -> bool {
+    /// Counts a batch that is not the producer's next one. `true` if the client insists that no batch comes before it,
+    /// by sending it `times` times.
+    pub(super) fn insists(&mut self, batch: &Numbered, times: u32) -> bool {
         let Numbered { producer, epoch, base_sequence: sequence, .. } = *batch;
         if self.first.len() >= PRODUCERS_MAX && !self.first.contains_key(&producer) {
             self.first.clear();
@@ -47,7 +51,7 @@ impl EarlyBatches {
         if first.sequence == sequence {
             first.times += 1;
         }
-        let insists = first.sequence == sequence && first.times >= INSISTS;
+        let insists = first.sequence == sequence && first.times >= times;
         if insists {
             self.first.remove(&producer);
         }

@@ -2,7 +2,7 @@
 
 use raft_core::LogIndex;
 
-use super::producers::{Numbered, ProducerId, sequence_plus};
+use super::producers::{NO_EPOCH, Numbered, ProducerId, sequence_plus};
 use crate::record::{BatchHeader, Offset};
 
 /// A summary of a batch in the log.
@@ -34,7 +34,7 @@ impl BatchFacts {
             base_sequence: header.base_sequence,
             last_sequence: sequence_plus(header.base_sequence, last_delta),
         });
-        if numbered.is_some_and(|numbered| numbered.base_sequence < 0 || numbered.epoch < 0) {
+        if numbered.is_some_and(|numbered| numbered.base_sequence < 0 || numbered.epoch < NO_EPOCH) {
             return None;
         }
         Some(Self {

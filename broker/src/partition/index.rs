@@ -1,9 +1,11 @@
 //! Finds the log entry for an offset or a timestamp, without reading the log.
 //!
-//! The index is sparse: it has one mark for every 64 KiB of batches. For the newest batches, which most consumers read,
-//! it has exact positions. It contains committed batches only, so it loses none but the oldest ones.
+//! The index is sparse: it has one mark for every 64 KiB of batches, and one after each seal. For the newest batches,
+//! which most consumers read, it has exact positions. It contains committed batches only, so it loses none but the oldest
+//! ones.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 use raft_core::LogIndex;
@@ -105,12 +107,12 @@ impl StoredIndex {
 }
 
 impl BatchIndex {
-    /// Adds the next committed batch, which has `bytes` bytes.
-    pub(super) fn note(&mut self, place: Place, bytes: u64, max_timestamp: i64) {
+    /// Adds the next committed batch, which has `bytes` bytes. After a seal, it gets a mark.
+    pub(super) fn note(&mut self, place: Place, bytes: u64, max_timestamp: i64, follows_seal: bool) {
         let at = Counted { place, bytes_before: self.bytes };
         let latest = Latest { timestamp: max_timestamp, base_offset: place.base_offset };
         let last = self.pages.back().and_then(|page| page.marks.last());
-        if last.is_none_or(|last| self.bytes - last.at.bytes_before >= MARK_EVERY_BYTES) {
+        if follows_seal || last.is_none_or(|last| self.bytes - last.at.bytes_before >= MARK_EVERY_BYTES) {
             self.push(Mark { at, latest });
         } else if let Some(page) = self.pages.back_mut().map(Arc::make_mut)
             && let Some(last) = page.marks.last_mut()
@@ -162,7 +164,7 @@ impl BatchIndex {
         self.marks().next().map(|mark| mark.at.place)
     }
 
-    fn marks(&self) -> impl Iterator<Item = &Mark> {
+    fn marks(&self) -> impl DoubleEndedIterator<Item = &Mark> {
         self.pages.iter().flat_map(|page| &page.marks)
     }
 
@@ -174,6 +176,36 @@ impl BatchIndex {
             bytes_after: self.bytes - bytes_before_end,
             max_timestamp: mark.latest.timestamp,
         })
+    }
+
+    /// Whether a block with a record at `offset` or later has no timestamp. `offset` must be below the high watermark.
+    pub(super) fn has_undated(&self, offset: Offset) -> bool {
+        let first = self.mark_before(offset).map_or(offset, |mark| mark.at.place.base_offset);
+        let mut later = self.marks().rev().take_while(|mark| mark.at.place.base_offset >= first);
+        later.any(|mark| mark.latest.timestamp < 0)
+    }
+
+    /// The first block with a record at `from` or later whose largest timestamp is at least `timestamp`. `end` is the
+    /// high watermark.
+    pub(super) fn block_from(&self, from: Offset, timestamp: i64, end: Offset) -> Option<Range<Offset>> {
+        let first = self.mark_before(from).filter(|_| from < end)?.at.place.base_offset;
+        let base = |mark: &Mark| mark.at.place.base_offset;
+        let pages = self.pages.iter().skip_while(|page| page.marks.last().is_some_and(|it| base(it) < first));
+        let mut marks = pages.filter(|page| page.latest.timestamp >= timestamp).flat_map(|page| &page.marks);
+        let start = base(marks.find(|mark| base(mark) >= first && mark.latest.timestamp >= timestamp)?);
+        let page = self.pages.partition_point(|page| page.marks.last().is_some_and(|it| base(it) <= start));
+        let next = self.pages.get(page).and_then(|page| page.marks.iter().map(base).find(|at| *at > start));
+        Some(start..next.unwrap_or(end))
+    }
+
+    /// Like [`latest`](Self::latest), but ignores each block whose newest batch begins before `from`.
+    pub(super) fn latest_from(&self, from: Offset) -> Option<Offset> {
+        let counts = |latest: &Latest| latest.base_offset >= from;
+        let of_page = |page: &Arc<Page>| {
+            let of_marks = || page.marks.iter().map(|mark| mark.latest).filter(counts).reduce(Latest::or);
+            Some(page.latest).filter(counts).or_else(of_marks)
+        };
+        self.pages.iter().filter_map(of_page).reduce(Latest::or).map(|latest| latest.base_offset)
     }
 
     /// The newest committed batch.
@@ -203,11 +235,16 @@ impl BatchIndex {
             let after = self.recent.partition_point(|at| at.place.base_offset <= offset);
             return self.recent.get(after - 1).copied();
         }
+        self.mark_before(offset).map(|mark| mark.at)
+    }
+
+    /// The last mark at or before `offset`, or else the first one.
+    fn mark_before(&self, offset: Offset) -> Option<&Mark> {
         let is_before = |mark: &Mark| mark.at.place.base_offset <= offset;
         let after = self.pages.partition_point(|page| page.marks.first().is_some_and(is_before));
         let page = self.pages.get(after.saturating_sub(1))?;
         let after = page.marks.partition_point(is_before);
-        page.marks.get(after.saturating_sub(1)).map(|mark| mark.at)
+        page.marks.get(after.saturating_sub(1))
     }
 
     /// Where to start reading to find the first batch with a timestamp of `timestamp` (in milliseconds) or later.
@@ -243,7 +280,12 @@ mod tests {
     fn an_index_that_contradicts_itself_is_not_sound() {
         let mut index = BatchIndex::default();
         for at in 1..4 {
-            index.note(Place { base_offset: Offset::new(at * 10), index: LogIndex::new(at as u64) }, 100, 0);
+            index.note(
+                Place { base_offset: Offset::new(at * 10), index: LogIndex::new(at as u64) },
+                100,
+                0,
+                false,
+            );
         }
         assert!(index.store().is_sound());
         assert!(!StoredIndex { bytes: 150, ..index.store() }.is_sound());
@@ -266,7 +308,7 @@ mod tests {
             let mut next = Offset::ZERO;
             for (at, (records, bytes, time)) in (1..).zip(&batches) {
                 let place = Place { base_offset: next, index: LogIndex::new(at * 2) };
-                index.note(place, *bytes, *time);
+                index.note(place, *bytes, *time, at % 7 == 0);
                 all.push((place, next.plus(*records), *time, *bytes));
                 next = next.plus(*records);
             }
@@ -302,6 +344,9 @@ mod tests {
                 let found = index.before_timestamp(time).map(|place| place.index);
                 prop_assert_eq!(found.is_some(), first.is_some());
                 prop_assert!(found <= first);
+                let ends = index.blocks(next).filter(|it| it.end > start && it.max_timestamp >= time);
+                let block = index.block_from(start, time, next);
+                prop_assert_eq!(block.map(|block| block.end), ends.map(|block| block.end).next());
             }
         }
     }

@@ -24,11 +24,11 @@ use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};
 use tokio::sync::watch;
 
 use super::answer::{Answer, BatchRefusal};
-use super::command::Command;
-use super::early::EarlyBatches;
+use super::command::AnyCommand;
+use super::early::{EarlyBatches, INSISTS, UNKNOWN_INSISTS};
 use super::facts::{BatchFacts, Placed};
 use super::index::BatchIndex;
-use super::producers::{Numbered, ProducerId, ProducerTable, Remembered, Verdict, WINDOW, Window};
+use super::producers::{NO_EPOCH, Numbered, ProducerId, ProducerTable, Remembered, Verdict, WINDOW, Window};
 use super::snapshot::Stored;
 use super::state::{Inner, PartitionState};
 use crate::record::{LeaderEpoch, Offset, patch};
@@ -43,7 +43,6 @@ pub struct PartitionMachine {
     first_needed: Option<LogIndex>,
     /// Offset after the last committed record.
     committed_end: Offset,
-    producers: ProducerTable,
     /// Batches that are appended and not applied, in the order of the log.
     uncommitted: VecDeque<Placed>,
     /// The batches of `uncommitted` that have a sequence, by producer.
@@ -59,19 +58,20 @@ impl PartitionMachine {
     /// The state machine of an empty partition. It remembers at most `producers_max` producers. All replicas must use
     /// the same number.
     pub fn new(producers_max: usize) -> Self {
+        let state = PartitionState::default();
+        state.producers.lock().table = ProducerTable::new(producers_max);
         let leadership = Leadership::Elsewhere { leader: None };
         let nothing = PartitionView { leadership, log_start: Offset::ZERO, high_watermark: Offset::ZERO };
         Self {
             start: Offset::ZERO,
             first_needed: None,
             committed_end: Offset::ZERO,
-            producers: ProducerTable::new(producers_max),
             uncommitted: VecDeque::new(),
             in_flight: HashMap::new(),
             early: EarlyBatches::default(),
             soft: SoftState { role: RoleKind::Follower, term: Term::ZERO, leader: None },
             applied: LogId::ZERO,
-            state: Arc::default(),
+            state: Arc::new(state),
             view: watch::Sender::new(nothing),
         }
     }
@@ -94,11 +94,10 @@ impl PartitionMachine {
 
     /// The last batches of a producer, including those that are not committed yet.
     fn appended_window(&self, producer: ProducerId) -> Option<Window> {
-        let committed = self.producers.window(producer);
+        let mut window = self.state.producers.lock().table.window(producer).cloned();
         let Some(in_flight) = self.in_flight.get(&producer).filter(|queue| !queue.is_empty()) else {
-            return committed.cloned();
+            return window;
         };
-        let mut window = committed.cloned();
         for (epoch, batch) in in_flight.iter().skip(in_flight.len().saturating_sub(WINDOW)) {
             match &mut window {
                 Some(window) => window.push(*epoch, *batch),
@@ -113,16 +112,18 @@ impl PartitionMachine {
     }
 
     /// Judges a batch against the appended state. An unknown producer has either sent nothing yet, or was forgotten, or
-    /// has written to a deleted topic of the same name. So it may start with any sequence, if it insists.
+    /// has written to a deleted topic of the same name. So it may start with any sequence, if it was admitted with
+    /// that, or insists.
     fn judge(&mut self, numbered: &Numbered) -> Verdict {
         let window = self.appended_window(numbered.producer);
         let verdict = match &window {
             Some(window) => window.judge(numbered),
-            None if numbered.base_sequence == 0 => Verdict::Next,
+            None if self.may_begin_with(numbered) => Verdict::Next,
             None => Verdict::Early { expected: 0 },
         };
+        let times = if window.is_some() { INSISTS } else { UNKNOWN_INSISTS };
         match verdict {
-            Verdict::Early { expected } if self.early.insists(numbered) => match window {
+            Verdict::Early { expected } if self.early.insists(numbered, times) => match window {
                 Some(_) => Verdict::OutOfOrder { expected },
                 None => Verdict::Next,
             },
@@ -132,6 +133,13 @@ impl PartitionMachine {
             }
             other => other,
         }
+    }
+
+    fn may_begin_with(&self, batch: &Numbered) -> bool {
+        let first = (batch.epoch, batch.base_sequence);
+        batch.base_sequence == 0
+            || batch.epoch == NO_EPOCH
+            || self.state.producers.lock().expected.get(&batch.producer) == Some(&first)
     }
 
     /// Summarises a batch, if the entry is one and has the offset `end`.
@@ -168,7 +176,11 @@ impl PartitionMachine {
         self.state.note_batch(batch);
         self.first_needed.get_or_insert(batch.index);
         if let Some(numbered) = &batch.facts.numbered {
-            self.producers.note(numbered, batch.facts.base_offset, batch.index);
+            let mut producers = self.state.producers.lock();
+            producers.table.note(numbered, batch.facts.base_offset, batch.index);
+            if !producers.expected.is_empty() {
+                producers.expected.remove(&numbered.producer);
+            }
         }
         self.committed_end = batch.facts.end();
     }
@@ -279,12 +291,12 @@ impl LogMachine for PartitionMachine {
     }
 
     fn knows(&self, command: &[u8]) -> bool {
-        Command::from_bytes(command).is_some()
+        AnyCommand::from_bytes(command).is_some()
     }
 
     fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
         let command = match body {
-            Body::Command(command) => Some(Command::from_bytes(command).ok_or_else(newer)?),
+            Body::Command(command) => Some(AnyCommand::from_bytes(command).ok_or_else(newer)?),
             Body::Noop | Body::Batch(_) => None,
         };
         self.applied = id;
@@ -303,7 +315,11 @@ impl LogMachine for PartitionMachine {
             (None, Body::Noop | Body::Command(_)) => Bytes::new(),
         };
         match command {
-            Some(Command::StartAt(offset)) => Ok(self.start_at(offset)),
+            Some(AnyCommand::StartAt(offset)) => Ok(self.start_at(offset)),
+            Some(AnyCommand::Seal(seal)) => {
+                self.state.seal(seal.time_ms);
+                Ok(answer)
+            }
             None => {
                 self.publish();
                 Ok(answer)
@@ -316,31 +332,37 @@ impl LogMachine for PartitionMachine {
     }
 
     fn snapshot(&self) -> Option<WriteState> {
-        let Inner { index, epochs, end } = self.state.copy();
-        let (applied, start, producers) = (self.applied, self.start, self.producers.store());
+        let Inner { index, epochs, end, seals } = self.state.copy();
+        let (applied, start, producers) =
+            (self.applied, self.start, self.state.producers.lock().table.store());
         Some(Box::new(move |out| {
-            Stored { applied, start, end, epochs, producers, index: index.store() }.write(out)
+            Stored { applied, start, end, epochs, producers, index: index.store(), seals }.write(out)
         }))
     }
 
     fn restore(&mut self, state: &mut dyn io::Read) -> Result<(), CannotApply> {
         let stored = Stored::read(state).map_err(|error| CannotApply(error.to_string()))?;
-        let Stored { applied, start, end, epochs, producers, index } = stored.ok_or_else(newer)?;
+        let Stored { applied, start, end, epochs, producers, index, seals } = stored.ok_or_else(newer)?;
         let index = BatchIndex::restore(index);
         self.first_needed = index.first().map(|first| first.index);
         (self.applied, self.start, self.committed_end) = (applied, start, end);
-        self.producers.restore(producers);
+        self.state.producers.lock().table.restore(producers);
         self.uncommitted.clear();
         self.in_flight.clear();
         self.early = EarlyBatches::default();
-        self.state.restore(Inner { index, epochs, end });
+        self.state.restore(Inner { index, epochs, end, seals });
         self.publish();
         Ok(())
     }
 
-    /// Answers every query with the producers that have written last: see [`producers_of`](super::producers_of).
-    fn query(&self, _query: &[u8]) -> Bytes {
-        let newest: Vec<ActiveProducer> = self.producers.newest().take(PRODUCERS_SHOWN).collect();
+    /// Answers the empty query with the producers that have written last: see [`producers_of`](super::producers_of).
+    /// Any other query has an empty answer, for callers that only wait until the state is current.
+    fn query(&self, query: &[u8]) -> Bytes {
+        if !query.is_empty() {
+            return Bytes::new();
+        }
+        let newest: Vec<ActiveProducer> =
+            self.state.producers.lock().table.newest().take(PRODUCERS_SHOWN).collect();
         // Numbers are written into a growing vector, which cannot fail.
         postcard::to_allocvec(&newest).map(Bytes::from).unwrap_or_default()
     }

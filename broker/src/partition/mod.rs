@@ -13,7 +13,9 @@ mod command;
 mod early;
 mod ends;
 mod epochs;
+mod expiry;
 mod facts;
+mod history;
 mod index;
 mod machine;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -21,17 +23,22 @@ pub(crate) mod nonsense;
 mod producers;
 mod reader;
 mod retention;
+mod seals;
 mod snapshot;
 mod state;
 #[cfg(test)]
 mod tests;
+mod upkeep;
 
 pub use answer::{Answer, BatchRefusal};
-pub use command::Command;
+pub use command::{Command, Seal};
 pub use epochs::EpochTable;
+pub(crate) use expiry::{Expired, Expiry};
 pub use facts::offsets_of;
+pub(crate) use history::{HISTORY_TAG, ProducerHistory};
 pub use machine::{PartitionMachine, producers_of};
 pub use producers::{PRODUCERS_MAX, WINDOW};
 pub use reader::PartitionReader;
 pub use retention::Retention;
 pub use state::PartitionState;
+pub(crate) use upkeep::{LogBounds, Periods, Upkeep};

@@ -3,7 +3,7 @@
 use raft_core::{LogId, LogIndex, RoleKind, SoftState, Term};
 use raft_net::{Body, LogMachine, Prepared};
 
-use super::{Command, PartitionMachine, Retention, producers_of};
+use super::{Command, PartitionMachine, Retention, Seal, producers_of};
 use crate::nonsense::edited;
 use crate::record::{LeaderEpoch, Offset, sample};
 
@@ -50,6 +50,7 @@ impl Replica {
         }
         let epoch = LeaderEpoch::from_wire(1).expect("positive");
         let _ = (state.latest(), state.search_hint(1000), state.end_of_epoch(epoch));
+        let _ = (state.latest_from(Offset::new(2)), state.block_from(Offset::new(2), 1000));
         let _ = state.start_for(Retention { bytes: Some(1), ms: Some(1) }, i64::MAX);
     }
 }
@@ -65,6 +66,7 @@ pub fn partition(input: &[u8]) {
         let producer = (i64::from(kind / 8), 0, 0);
         let mut bytes = match kind % 8 {
             0..=2 => sample::batch(&sample::Sample { producer, ..Default::default() }).to_vec(),
+            3 if kind / 8 % 2 == 1 => Seal { time_ms: 5 }.to_bytes().to_vec(),
             3 => Command::StartAt(Offset::new(2)).to_bytes().to_vec(),
             4 => replica.snapshot(),
             _ => Vec::new(),

@@ -8,6 +8,7 @@
 //! involved, so all replicas forget the same producer.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use raft_core::LogIndex;
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,13 @@ pub const WINDOW: usize = 5;
 
 /// How many producers a partition remembers.
 pub const PRODUCERS_MAX: usize = 100_000;
+
+/// The epoch of a producer that has an id, but no epoch. As in Kafka, its retries are recognised, but its sequences may have
+/// gaps.
+pub(super) const NO_EPOCH: i16 = -1;
+
+/// How many first batches a partition expects. If there is one more, all are forgotten.
+const EXPECTED_MAX: usize = 1024;
 
 /// A producer's id. Never negative.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -148,6 +156,7 @@ impl Window {
         // Sequences repeat after 2^31 records, so the newest batch is compared first.
         match self.batches.iter().rev().find(same) {
             Some(seen) => Verdict::Duplicate(*seen),
+            None if self.epoch == NO_EPOCH => Verdict::Next,
             None => {
                 next_is(self.batches.back().map_or(0, |last| sequence_plus(last.last_sequence, 1)), batch)
             }
@@ -177,6 +186,42 @@ pub(super) fn are_sound(stored: &[(ProducerId, Window)]) -> bool {
         && distinct.len() == stored.len()
 }
 
+/// The producers of a partition, shared between its state machine and the tasks that append to it.
+#[derive(Debug, Default)]
+pub(super) struct SharedProducers(Mutex<Producers>);
+
+/// What [`SharedProducers`] holds.
+#[derive(Debug, Default)]
+pub(super) struct Producers {
+    pub(super) table: ProducerTable,
+    /// The epoch and the sequence with which producers that are not in the table may begin. Not replicated.
+    pub(super) expected: HashMap<ProducerId, (i16, i32)>,
+}
+
+impl SharedProducers {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Producers> {
+        // No code panics while it holds the lock.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Producers {
+    /// Lets an unknown producer begin with this epoch and sequence.
+    pub(super) fn expect(&mut self, producer: ProducerId, epoch: i16, sequence: i32) {
+        if self.expected.len() >= EXPECTED_MAX {
+            self.expected.clear();
+        }
+        self.expected.insert(producer, (epoch, sequence));
+    }
+}
+
+impl ActiveProducer {
+    /// Whether all batches before one with this epoch and base sequence are committed.
+    pub(crate) fn has_all_before(&self, epoch: i16, sequence: i32) -> bool {
+        self.epoch == epoch && !is_after(sequence, sequence_plus(self.last_sequence, 1))
+    }
+}
+
 /// The committed windows of all producers of a partition.
 #[derive(Clone, Debug)]
 pub(super) struct ProducerTable {
@@ -199,7 +244,6 @@ impl ProducerTable {
     }
 
     /// The number of producers.
-    #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.windows.len()
     }
@@ -211,11 +255,14 @@ impl ProducerTable {
 
     /// All producers, the one that has written last first.
     pub(super) fn newest(&self) -> impl Iterator<Item = ActiveProducer> {
-        self.by_age.values().rev().filter_map(|producer| {
-            let window = self.windows.get(producer)?;
-            let last_sequence = window.batches.back()?.last_sequence;
-            Some(ActiveProducer { id: producer.as_i64(), epoch: window.epoch, last_sequence })
-        })
+        self.by_age.values().rev().filter_map(|producer| self.active(*producer))
+    }
+
+    /// The epoch and the last sequence of a producer.
+    pub(super) fn active(&self, producer: ProducerId) -> Option<ActiveProducer> {
+        let window = self.windows.get(&producer)?;
+        let last_sequence = window.batches.back()?.last_sequence;
+        Some(ActiveProducer { id: producer.as_i64(), epoch: window.epoch, last_sequence })
     }
 
     /// All producers with their last batches, sorted by these.

@@ -3,6 +3,7 @@
 //! The returned bytes are those of the log, without a copy. Entries in the log's memory or in the page cache are
 //! returned at once. Others are read by a blocking thread, so that no async task waits for a disk.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use super::facts::BatchFacts;
 use super::index::Place;
 use super::state::{LogRange, PartitionState};
 use crate::record::{LeaderEpoch, Offset};
-use crate::service::{PartitionError, PartitionRead, PartitionView, ReadLimit};
+use crate::service::{Leadership, PartitionError, PartitionRead, PartitionView, ReadLimit};
 
 /// The smallest and the largest number of bytes that are read from the log at once.
 const PIECE_MIN: usize = 64 * 1024;
@@ -25,13 +26,27 @@ const PIECE_MAX: usize = 4 * 1024 * 1024;
 pub struct PartitionReader {
     view: watch::Receiver<PartitionView>,
     state: Arc<PartitionState>,
-    log: LogReader,
+    /// `None` if the log holds something else than records.
+    log: Option<LogReader>,
 }
 
 impl PartitionReader {
     /// Combines the state machine's shared state with a reader of its log.
     pub fn new(view: watch::Receiver<PartitionView>, state: Arc<PartitionState>, log: LogReader) -> Self {
-        Self { view, state, log }
+        Self { view, state, log: Some(log) }
+    }
+
+    /// A partition that is always empty, and is led like another one. Spawns a task that ends with that one.
+    pub(crate) fn without_records(mut leadership: watch::Receiver<Leadership>) -> Self {
+        let empty =
+            |leadership| PartitionView { leadership, log_start: Offset::ZERO, high_watermark: Offset::ZERO };
+        let (sender, view) = watch::channel(empty(*leadership.borrow_and_update()));
+        tokio::spawn(async move {
+            while leadership.changed().await.is_ok() {
+                sender.send_replace(empty(*leadership.borrow_and_update()));
+            }
+        });
+        Self { view, state: Arc::default(), log: None }
     }
 
     /// The state that the state machine shares.
@@ -49,21 +64,27 @@ impl PartitionReader {
         Ok(high_watermark)
     }
 
-    async fn entries(&self, first: LogIndex, last: LogIndex, bytes: u64) -> Result<Vec<Entry>, ReadError> {
+    async fn entries(
+        log: &LogReader,
+        first: LogIndex,
+        last: LogIndex,
+        bytes: u64,
+    ) -> Result<Vec<Entry>, ReadError> {
         // The way to another thread and back would cost a consumer a fifth of its rate.
-        if let Some(entries) = self.log.try_read_from(first, last, bytes) {
+        if let Some(entries) = log.try_read_from(first, last, bytes) {
             return Ok(entries);
         }
-        let log = self.log.clone();
+        let (group, log) = (log.group(), log.clone());
         match tokio::task::spawn_blocking(move || log.read_from(first, last, bytes)).await {
             Ok(read) => read,
             // The thread fails only if the runtime stops.
-            Err(_) => Err(ReadError::UnknownGroup { group: self.log.group() }),
+            Err(_) => Err(ReadError::UnknownGroup { group }),
         }
     }
 
     async fn collect(
         &self,
+        log: &LogReader,
         from: Offset,
         limit: ReadLimit,
         until: Offset,
@@ -73,7 +94,7 @@ impl PartitionReader {
         let mut next = within.from.index;
         while next <= within.last && !collector.full {
             let piece = collector.room().clamp(PIECE_MIN, PIECE_MAX) as u64;
-            let entries = self.entries(next, within.last, piece).await?;
+            let entries = Self::entries(log, next, within.last, piece).await?;
             let Some(reached) = entries.last().map(|entry| entry.id.index) else { break };
             entries.iter().for_each(|entry| collector.offer(entry));
             next = reached.next();
@@ -101,14 +122,14 @@ impl PartitionRead for PartitionReader {
 
     async fn read(&self, from: Offset, limit: ReadLimit) -> Result<Vec<Bytes>, PartitionError> {
         let high_watermark = self.check_range(from)?;
-        let Some(range) = self.state.range(from) else { return Ok(Vec::new()) };
-        let read = self.collect(from, limit, high_watermark, range).await;
+        let (Some(log), Some(range)) = (&self.log, self.state.range(from)) else { return Ok(Vec::new()) };
+        let read = self.collect(log, from, limit, high_watermark, range).await;
         // The records may have been deleted meanwhile. The log then begins with later ones.
         self.check_range(from)?;
         read.map_err(|error| match error {
             ReadError::UnknownGroup { .. } => PartitionError::Absent,
             other => {
-                tracing::error!(group = %self.log.group(), error = %other, "fetch: cannot read the log");
+                tracing::error!(group = %log.group(), error = %other, "fetch: cannot read the log");
                 PartitionError::Storage
             }
         })
@@ -123,7 +144,18 @@ impl PartitionRead for PartitionReader {
     }
 
     fn end_of_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
-        self.state.end_of_epoch(epoch)
+        match self.log {
+            Some(_) => self.state.end_of_epoch(epoch),
+            None => (epoch <= self.view.borrow().serving().ok()?).then_some((epoch, Offset::ZERO)),
+        }
+    }
+
+    fn latest_from(&self, from: Offset) -> Option<Offset> {
+        self.state.latest_from(from)
+    }
+
+    fn search_range(&self, from: Offset, timestamp_ms: i64) -> Option<Range<Offset>> {
+        self.state.block_from(from, timestamp_ms).map(|block| block.start.max(from)..block.end)
     }
 
     fn search_hint(&self, timestamp_ms: i64) -> Offset {

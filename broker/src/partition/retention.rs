@@ -32,7 +32,8 @@ impl Retention {
     /// The offset at which the partition should start at the time `now`, in milliseconds since 1970. `None` if nothing
     /// should go.
     ///
-    /// A record without a timestamp is older than the next one that has a timestamp, and goes with that.
+    /// A block without a timestamp, which no seal has dated yet, is older than the next one that has a timestamp, and goes
+    /// with that.
     pub(super) fn start(&self, now: i64, blocks: impl Iterator<Item = Block>) -> Option<Offset> {
         let oldest = self.ms.and_then(|ms| now.checked_sub(i64::try_from(ms).ok()?));
         let mut start = None;

@@ -8,9 +8,10 @@ use raft_core::{LogId, LogIndex, NodeId, RoleKind, SoftState, Term};
 use raft_net::{Body, LogMachine, Prepared};
 
 use super::answer::{Answer, BatchRefusal};
-use super::command::Command;
+use super::command::{Command, Seal};
 use super::machine::PartitionMachine;
 use super::producers::{is_after, sequence_plus};
+use super::retention::Retention;
 use crate::record::sample::{self, Sample};
 use crate::record::{BatchHeader, LeaderEpoch, Offset};
 use crate::service::Leadership;
@@ -78,17 +79,17 @@ impl Twin {
         all
     }
 
-    /// Counts an early batch. `true` if the client has sent it five times, and none before it.
-    fn insists(&mut self, batch: Sent) -> bool {
+    /// Counts an early batch. `true` if the client has sent it `enough` times, and none before it.
+    fn insists(&mut self, batch: Sent, enough: usize) -> bool {
         let early = self.early.entry(batch.producer).or_default();
         early.retain(|other| other.epoch == batch.epoch);
         early.push(batch);
         let times = early.iter().filter(|other| other.base_sequence == batch.base_sequence).count();
         let is_first = early.iter().all(|other| !is_after(batch.base_sequence, other.base_sequence));
-        if times == 5 && is_first {
+        if times >= enough && is_first {
             self.early.remove(&batch.producer);
         }
-        times == 5 && is_first
+        times >= enough && is_first
     }
 
     fn expect(&mut self, batch: Sent) -> Expected {
@@ -129,7 +130,7 @@ impl Twin {
             append
         } else if last.is_some() && !is_after(found, expected) {
             refused(BatchRefusal::OutOfOrderSequence { producer, expected, found })
-        } else if !self.insists(batch) {
+        } else if !self.insists(batch, if last.is_some() { 5 } else { 4 }) {
             refused(BatchRefusal::Early { producer, expected, found })
         } else if last.is_some() {
             refused(BatchRefusal::OutOfOrderSequence { producer, expected, found })
@@ -503,7 +504,7 @@ fn the_second_batch_of_a_producer_is_not_appended_if_the_first_one_was_lost() {
 fn a_client_that_insists_on_its_first_batch_is_believed() {
     let mut replica = Replica::new();
     // The topic was deleted and created again while the producer was running, so no batch comes before this one.
-    for _ in 1..5 {
+    for _ in 1..4 {
         assert_eq!(answered(replica.produce(sent(50, 1))), early(0, 50));
         assert_eq!(answered(replica.produce(sent(51, 1))), early(0, 51));
     }
@@ -548,7 +549,82 @@ fn a_partition_starts_where_a_command_says_and_its_producers_go_on() {
 fn the_snapshot_of_a_newer_version_is_refused() {
     let mut machine = PartitionMachine::new(CAPACITY);
     let mut state = snapshot(&machine);
-    state[0] += 1;
+    state[0] = 3;
     assert!(machine.restore(&mut state.as_slice()).is_err());
     assert!(machine.restore(&mut &[][..]).is_err());
+}
+
+#[test]
+fn an_admitted_producer_begins_with_exactly_the_admitted_batch() {
+    let mut replica = Replica::new();
+    let (state, header) =
+        (replica.machine.state(), BatchHeader::parse(&sent(50, 1).bytes()).expect("a batch"));
+    assert!(state.lacks_predecessor(&header));
+    state.admit(&header);
+    assert!(!state.lacks_predecessor(&BatchHeader { base_sequence: 51, ..header }), "it follows");
+    assert_eq!(answered(replica.produce(sent(51, 1))), early(0, 51));
+    assert!(matches!(replica.produce(sent(50, 1)), Prepared::Append(_)));
+    assert!(matches!(replica.produce(sent(51, 1)), Prepared::Append(_)));
+}
+
+#[test]
+fn a_producer_without_an_epoch_may_leave_gaps_and_its_retries_are_recognised() {
+    let mut replica = Replica::new();
+    let batch = |sequence| Sent { epoch: -1, ..sent(sequence, 1) };
+    for sequence in [9, 3, 20] {
+        assert!(matches!(replica.produce(batch(sequence)), Prepared::Append(_)));
+    }
+    while replica.apply_one().is_some() {}
+    assert_eq!(answered(replica.restored().produce(batch(3))), Some(Answer::Appended { base_offset: 1 }));
+}
+
+impl Replica {
+    fn commit(&mut self, timestamp: i64) {
+        let batch = sample::batch(&Sample { timestamps: vec![timestamp], ..Sample::default() });
+        let Prepared::Append(batch) = self.machine.prepare(self.next_id(), batch) else { panic!("refused") };
+        self.append(Body::Batch(batch), None);
+        self.apply_one();
+    }
+
+    fn command(&mut self, command: Bytes) {
+        self.append(Body::Command(command), None);
+        self.apply_one();
+    }
+
+    /// Where the partition starts at `now` with a `retention.ms` of 10.
+    fn start_at(&self, now: i64) -> Option<i64> {
+        self.machine.state().start_for(Retention { bytes: None, ms: Some(10) }, now).map(Offset::as_i64)
+    }
+}
+
+#[test]
+fn records_without_timestamps_expire_after_their_seal_also_on_a_restored_replica() {
+    let mut replica = Replica::new();
+    replica.commit(-1);
+    assert_eq!(
+        (replica.start_at(i64::MAX), snapshot(&replica.machine)[0]),
+        (None, 1),
+        "the format of level 4"
+    );
+    replica.command(Seal { time_ms: 100 }.to_bytes());
+    replica.command(Seal { time_ms: 150 }.to_bytes());
+    replica.commit(-1);
+    replica.command(Seal { time_ms: 200 }.to_bytes());
+    replica.commit(-1);
+    for replica in [replica.restored(), replica.replayed()] {
+        let starts = [110, 111, 210, 211, 9999].map(|now| replica.start_at(now));
+        assert_eq!(starts, [None, Some(1), Some(1), Some(2), Some(2)]);
+    }
+}
+
+#[test]
+fn a_seal_lets_old_records_and_their_entries_go_before_a_block_is_full() {
+    let mut replica = Replica::new();
+    replica.commit(100);
+    replica.command(Seal { time_ms: 9999 }.to_bytes());
+    let mut replica = replica.restored();
+    replica.commit(500);
+    assert_eq!(replica.start_at(111), Some(1));
+    replica.command(Command::StartAt(Offset::new(1)).to_bytes());
+    assert_eq!(replica.machine.needs_from(), Some(LogIndex::new(3)));
 }

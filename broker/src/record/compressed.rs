@@ -5,10 +5,11 @@
 //! The check stops after [`CHECKED_BYTES`] decompressed bytes, and accepts the rest unseen. So a small batch that
 //! decompresses to gigabytes of zeros costs little, and no batch is refused for being large.
 
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read, Write};
 
 use super::compression::Compression;
 use super::error::BatchError;
+use super::scan::{Bounds, Scanned};
 use super::walk::varlong;
 
 /// The largest number of decompressed bytes that are checked. Clients fill batches up to about 1 MB, before or after
@@ -22,22 +23,25 @@ const SNAPPY_JAVA_HEADER: usize = 16;
 const SNAPPY_EXPANSION: usize = 32;
 const BLOCK_TOO_LARGE: io::ErrorKind = io::ErrorKind::FileTooLarge;
 
-/// Checks that `bytes` decompress to exactly `count` records with the offset deltas 0, 1, 2 and so on. Stops after
-/// `most` decompressed bytes; `false` means that there are more.
+/// Checks that `bytes` decompress to exactly `count` valid records, and passes each to `visit`. Their timestamps are
+/// relative to `base`. `false` means that it has stopped at its bounds.
 ///
 /// # Errors
-/// [`BatchError::Decompress`], [`BatchError::Records`].
-pub(super) fn check(
+/// [`BatchError::Decompress`], [`BatchError::Records`], [`BatchError::RecordTooLarge`].
+pub(super) fn scan(
     compression: Compression,
     bytes: &[u8],
     count: u32,
-    most: u64,
+    base: i64,
+    bounds: Bounds,
+    visit: impl FnMut(Scanned),
 ) -> Result<bool, BatchError> {
     let mut rest = bytes;
+    let walk = Walk { count, base, bounds, visit };
     let checked = match compression {
-        Compression::None => walk(&mut rest, count, most),
-        Compression::Gzip => walk(BufReader::new(flate2::bufread::GzDecoder::new(&mut rest)), count, most),
-        Compression::Snappy => walk(Snappy::new(std::mem::take(&mut rest), CHECKED_BYTES), count, most),
+        Compression::None => walk.over(&mut rest),
+        Compression::Gzip => walk.over(BufReader::new(flate2::bufread::GzDecoder::new(&mut rest))),
+        Compression::Snappy => walk.over(Snappy::new(std::mem::take(&mut rest), CHECKED_BYTES)),
         Compression::Lz4 if has_linked_blocks(bytes) => Err((
             0,
             Stop::Decompressor(io::Error::other(
@@ -45,10 +49,10 @@ pub(super) fn check(
             )),
         )),
         Compression::Lz4 => {
-            walk(BufReader::new(lz4_flex::frame::FrameDecoder::new((&mut rest).chain(CutOff))), count, most)
+            walk.over(BufReader::new(lz4_flex::frame::FrameDecoder::new((&mut rest).chain(CutOff))))
         }
         Compression::Zstd => match zstd::Decoder::with_buffer(&mut rest) {
-            Ok(decoder) => walk(BufReader::new(decoder.single_frame()), count, most),
+            Ok(decoder) => walk.over(BufReader::new(decoder.single_frame())),
             Err(why) => Err((0, Stop::Decompressor(why))),
         },
     };
@@ -58,6 +62,9 @@ pub(super) fn check(
         Ok(()) => Ok(true),
         Err((_, Stop::Enough)) => Ok(false),
         Err((position, Stop::Record)) => Err(BatchError::Records { position }),
+        Err((position, Stop::TooLarge(size))) => {
+            Err(BatchError::RecordTooLarge { position, size, limit: bounds.record })
+        }
         Err((_, Stop::Decompressor(why))) => {
             Err(BatchError::Decompress { compression, why: why.to_string() })
         }
@@ -86,6 +93,27 @@ pub(super) fn decompress(compression: Compression, bytes: &[u8], most: u64) -> R
     }
 }
 
+/// Compresses records that the broker has rewritten.
+///
+/// # Errors
+/// [`BatchError::Decompress`].
+pub(super) fn compress(compression: Compression, plain: Vec<u8>) -> Result<Vec<u8>, BatchError> {
+    let compressed = match compression {
+        Compression::None => Ok(plain),
+        Compression::Gzip => {
+            let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
+            encoder.write_all(&plain).and_then(|()| encoder.finish())
+        }
+        Compression::Snappy => snap::raw::Encoder::new().compress_vec(&plain).map_err(io::Error::from),
+        Compression::Lz4 => {
+            let mut encoder = lz4_flex::frame::FrameEncoder::new(Vec::new());
+            encoder.write_all(&plain).and_then(|()| encoder.finish().map_err(io::Error::from))
+        }
+        Compression::Zstd => zstd::encode_all(&plain[..], zstd::DEFAULT_COMPRESSION_LEVEL),
+    };
+    compressed.map_err(|why| BatchError::Decompress { compression, why: why.to_string() })
+}
+
 /// Whether the blocks of an lz4 frame may refer to earlier ones. Its flags follow the magic number.
 fn has_linked_blocks(frame: &[u8]) -> bool {
     const INDEPENDENT: u8 = 1 << 5;
@@ -107,6 +135,8 @@ enum Stop {
     Enough,
     /// A record is invalid or does not match the header.
     Record,
+    /// A record declares this size, which is too large.
+    TooLarge(u64),
     /// The bytes cannot be decompressed.
     Decompressor(io::Error),
 }
@@ -121,20 +151,27 @@ impl From<io::Error> for Stop {
     }
 }
 
-/// Walks over the records. An error comes with the position of the record.
-fn walk(plain: impl BufRead, count: u32, most: u64) -> Result<(), (u32, Stop)> {
-    let mut plain = Plain { bytes: plain, taken: 0, most, end: u64::MAX };
-    for position in 0..count {
-        match plain.record() {
-            Ok(offset_delta) if offset_delta == i64::from(position) => {}
-            Ok(_) => return Err((position, Stop::Record)),
-            Err(stop) => return Err((position, stop)),
+/// The arguments of [`scan`].
+struct Walk<F> {
+    count: u32,
+    base: i64,
+    bounds: Bounds,
+    visit: F,
+}
+
+impl<F: FnMut(Scanned)> Walk<F> {
+    /// Walks over the records. An error comes with the position of the record.
+    fn over(mut self, plain: impl BufRead) -> Result<(), (u32, Stop)> {
+        let (most, largest) = (self.bounds.total.min(CHECKED_BYTES), self.bounds.record);
+        let mut plain = Plain { bytes: plain, taken: 0, most, largest, end: u64::MAX };
+        for position in 0..self.count {
+            (self.visit)(plain.record(position, self.base).map_err(|stop| (position, stop))?);
         }
-    }
-    match plain.bytes.fill_buf() {
-        Ok([]) => Ok(()),
-        Ok(_) => Err((count, Stop::Record)),
-        Err(error) => Err((count, error.into())),
+        match plain.bytes.fill_buf() {
+            Ok([]) => Ok(()),
+            Ok(_) => Err((self.count, Stop::Record)),
+            Err(error) => Err((self.count, error.into())),
+        }
     }
 }
 
@@ -145,20 +182,26 @@ struct Plain<R> {
     taken: u64,
     /// The walk stops after this many bytes.
     most: u64,
+    /// The largest size of a record.
+    largest: u64,
     /// Where the current record ends.
     end: u64,
 }
 
 impl<R: BufRead> Plain<R> {
-    /// Reads a record to its end. Returns its offset delta.
-    fn record(&mut self) -> Result<i64, Stop> {
+    /// Reads a record to its end.
+    fn record(&mut self, position: u32, base: i64) -> Result<Scanned, Stop> {
         self.end = u64::MAX;
         let length = self.length()?.ok_or(Stop::Record)?;
+        if length > self.largest {
+            return Err(Stop::TooLarge(length));
+        }
         self.end = self.taken + length;
         self.skip(1)?; // The attributes.
-        self.number(10)?; // The timestamp.
+        let timestamp = base.saturating_add(self.number(10)?);
         let offset_delta = self.number(5)?;
-        self.skip_bytes()?; // The key.
+        let key = self.length()?;
+        self.skip(key.unwrap_or(0))?;
         self.skip_bytes()?; // The value.
         let headers = self.length()?.ok_or(Stop::Record)?;
         for _ in 0..headers {
@@ -166,7 +209,8 @@ impl<R: BufRead> Plain<R> {
             self.skip(name)?;
             self.skip_bytes()?;
         }
-        if self.taken == self.end { Ok(offset_delta) } else { Err(Stop::Record) }
+        let record = Scanned { position, offset_delta, timestamp, has_key: key.is_some() };
+        if self.taken == self.end { Ok(record) } else { Err(Stop::Record) }
     }
 
     /// Reads a zigzag number of up to `longest` bytes: 5 for 32 bits, 10 for 64 bits.
@@ -298,7 +342,7 @@ mod tests {
         [(1, Compression::Gzip), (2, Compression::Snappy), (3, Compression::Lz4), (4, Compression::Zstd)];
 
     fn check(compression: Compression, bytes: &[u8], count: u32) -> Result<bool, BatchError> {
-        super::check(compression, bytes, count, CHECKED_BYTES)
+        scan(compression, bytes, count, 0, Bounds::WIDEST, drop)
     }
 
     fn three_records() -> Vec<u8> {
@@ -416,7 +460,11 @@ mod tests {
         for (codec, compression) in CODECS {
             // A snappy block is always decompressed as a whole.
             let bytes = sample::compressed(codec, &plain[..if codec == 2 { 256 << 10 } else { plain.len() }]);
-            assert_eq!(super::check(compression, &bytes, 1, 1_000), Ok(false), "{compression}");
+            assert_eq!(
+                scan(compression, &bytes, 1, 0, Bounds::total(1_000), drop),
+                Ok(false),
+                "{compression}"
+            );
         }
     }
 

@@ -101,6 +101,25 @@ pub enum BatchError {
         /// The broker's time.
         now: i64,
     },
+    /// Records break the rules of their topic.
+    #[error("record {position} of the batch is invalid: {why}", position = first.0, why = first.1)]
+    Rejected {
+        /// The record that decides the error code, with its position in the batch: the first one with an invalid
+        /// timestamp, or else the first one.
+        first: (u32, RecordError),
+        /// The first invalid records, with their positions.
+        records: Vec<(u32, RecordError)>,
+    },
+    /// A record of a compressed batch is too large.
+    #[error("record {position} decompresses to {size} bytes, and max.decompressed.message.bytes is {limit}")]
+    RecordTooLarge {
+        /// Its position in the batch, from 0.
+        position: u32,
+        /// Its size in bytes, without its length field.
+        size: u64,
+        /// The largest size allowed, in bytes.
+        limit: u64,
+    },
     /// The compression codec is unknown.
     #[error("unknown compression codec {codec}: use 0 to 4 (none, gzip, snappy, lz4, zstd)")]
     Codec {
@@ -127,5 +146,27 @@ pub enum BatchError {
         size: usize,
         /// The largest size allowed, in bytes.
         limit: usize,
+    },
+}
+
+/// Why a topic refuses a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RecordError {
+    /// The topic is compacted, and the record has no key.
+    #[error("a compacted topic accepts no record without a key")]
+    NoKey,
+    /// The timestamp is too far from the broker's clock.
+    #[error(
+        "the timestamp {timestamp} is outside {earliest}..={latest}, the range that the topic's \
+         message.timestamp.before.max.ms and message.timestamp.after.max.ms allow"
+    )]
+    Timestamp {
+        /// The record's timestamp, in milliseconds since 1970.
+        timestamp: i64,
+        /// The smallest valid one.
+        earliest: i64,
+        /// The largest valid one.
+        latest: i64,
     },
 }

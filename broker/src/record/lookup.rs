@@ -1,15 +1,14 @@
 //! Finds the records of one batch by time.
 //!
-//! In an uncompressed batch the result is exact. A compressed batch is not decompressed, so the result is an estimate:
+//! The result comes from the records, not from the largest timestamp in the header, which is wrong in some batches that
+//! earlier versions stored. A compressed batch is decompressed for that, which can take milliseconds.
 //!
-//! - For the first record at or after a time it is the batch's *first* record. That may be too early by less than a
-//!   batch, but never too late, so a consumer that starts there misses nothing.
-//! - For the newest record it is the batch's *last* record. Kafka did the same for a long time.
+//! Records beyond 64 MiB of decompressed bytes are not read. They count as having the timestamp in the header, so a
+//! consumer that starts at the result misses nothing.
 
-use super::compression::Compression;
 use super::position::{LeaderEpoch, Offset};
 use super::run::Batch;
-use super::walk::Records;
+use super::scan::{Bounds, scan};
 
 /// A record that was found by its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,42 +23,59 @@ pub struct Located {
 
 /// Finds the first record of `batch` whose timestamp is `timestamp_ms` or later. `None` if there is none.
 pub fn first_at_or_after(batch: &Batch, timestamp_ms: i64) -> Option<Located> {
-    let header = batch.header();
-    if header.max_timestamp < timestamp_ms {
-        return None;
-    }
-    let is_stamped = header.is_log_append_time();
-    let whole = located(batch, 0, if is_stamped { header.max_timestamp } else { header.base_timestamp });
-    if header.compression() != Ok(Compression::None) || is_stamped {
-        return Some(whole);
-    }
-    let mut times = record_times(batch);
-    Some(times.find(|found| found.timestamp_ms >= timestamp_ms).unwrap_or(whole))
+    first_from(batch, Offset::ZERO, timestamp_ms)
+}
+
+/// Like [`first_at_or_after`], but ignores the records before `from`.
+pub(crate) fn first_from(batch: &Batch, from: Offset, timestamp_ms: i64) -> Option<Located> {
+    let mut first = None;
+    visit(batch, from, |record| {
+        if record.timestamp_ms >= timestamp_ms {
+            first.get_or_insert(record);
+        }
+    });
+    first
 }
 
 /// Finds the record of `batch` with the largest timestamp, or the first of several.
 pub fn newest(batch: &Batch) -> Located {
+    newest_from(batch, Offset::ZERO).unwrap_or(located(batch, 0, batch.header().max_timestamp))
+}
+
+/// Like [`newest`], but ignores the records before `from`. `None` if there are no others.
+pub(crate) fn newest_from(batch: &Batch, from: Offset) -> Option<Located> {
+    let mut newest: Option<Located> = None;
+    visit(batch, from, |record| {
+        if newest.is_none_or(|newest| record.timestamp_ms > newest.timestamp_ms) {
+            newest = Some(record);
+        }
+    });
+    newest
+}
+
+/// Shows the records at `from` and later to `look`. Of those that have the header's timestamp, it shows the first.
+fn visit(batch: &Batch, from: Offset, mut look: impl FnMut(Located)) {
     let header = batch.header();
-    if header.is_log_append_time() {
-        return located(batch, 0, header.max_timestamp);
+    let skipped = u32::try_from(from.since(batch.base_offset())).unwrap_or(u32::MAX);
+    let mut unread = 0;
+    if !header.is_log_append_time() {
+        // After an error, the remaining records are unread, too.
+        let _ = scan(header, batch.records(), Bounds::WIDEST, |record| {
+            unread = record.position + 1;
+            if record.position >= skipped {
+                look(located(batch, record.position, record.timestamp));
+            }
+        });
     }
-    let last = located(batch, header.last_offset_delta, header.max_timestamp);
-    if header.compression() != Ok(Compression::None) {
-        return last;
+    let next = unread.max(skipped);
+    if batch.base_offset().plus(next) < batch.end_offset() {
+        look(located(batch, next, header.max_timestamp));
     }
-    record_times(batch).find(|found| found.timestamp_ms >= header.max_timestamp).unwrap_or(last)
 }
 
-fn record_times(batch: &Batch) -> impl Iterator<Item = Located> + '_ {
-    let base = batch.header().base_timestamp;
-    Records::new(batch.records())
-        .map_while(Result::ok)
-        .map(move |record| located(batch, record.offset_delta, base.saturating_add(record.timestamp_delta)))
-}
-
-fn located(batch: &Batch, delta: i32, timestamp_ms: i64) -> Located {
-    let last = batch.header().last_offset_delta.max(0);
-    let offset = batch.base_offset().plus(delta.clamp(0, last).unsigned_abs());
+fn located(batch: &Batch, position: u32, timestamp_ms: i64) -> Located {
+    let last = batch.header().last_offset_delta.max(0).unsigned_abs();
+    let offset = batch.base_offset().plus(position.min(last));
     Located { offset, timestamp_ms, leader_epoch: batch.leader_epoch() }
 }
 
@@ -81,12 +97,17 @@ mod tests {
     }
 
     #[test]
-    fn in_an_uncompressed_batch_the_result_is_exact() {
-        assert_eq!(first_at_or_after(&batch(0), 0), Some(at(50, 100)));
-        assert_eq!(first_at_or_after(&batch(0), 101), Some(at(51, 300)));
-        assert_eq!(first_at_or_after(&batch(0), 300), Some(at(51, 300)));
-        assert_eq!(first_at_or_after(&batch(0), 301), None);
-        assert_eq!(newest(&batch(0)), at(51, 300));
+    fn the_result_is_exact_in_every_codec_whatever_the_header_says() {
+        for (codec, claimed) in (0..=4).flat_map(|codec| [-1i64, 100, 300, 999].map(|time| (codec, time))) {
+            let mut bytes = batch(codec).bytes().to_vec();
+            bytes[35..43].copy_from_slice(&claimed.to_be_bytes());
+            let batch = Batches::new(bytes.into()).next().expect("one").expect("whole");
+            assert_eq!(first_at_or_after(&batch, 0), Some(at(50, 100)));
+            assert_eq!(first_at_or_after(&batch, 101), Some(at(51, 300)));
+            assert_eq!(first_at_or_after(&batch, 300), Some(at(51, 300)));
+            assert_eq!(first_at_or_after(&batch, 301), None);
+            assert_eq!(newest(&batch), at(51, 300));
+        }
     }
 
     #[test]
@@ -98,9 +119,13 @@ mod tests {
     }
 
     #[test]
-    fn in_a_compressed_batch_the_result_is_never_too_late() {
-        assert_eq!(first_at_or_after(&batch(4), 250), Some(at(50, 100)));
-        assert_eq!(first_at_or_after(&batch(4), 301), None);
-        assert_eq!(newest(&batch(4)), at(53, 300));
+    fn deleted_records_are_not_found() {
+        for codec in 0..=4 {
+            assert_eq!(first_from(&batch(codec), Offset::new(52), 0), Some(at(52, 200)));
+            assert_eq!(first_from(&batch(codec), Offset::new(52), 250), Some(at(53, 300)));
+            assert_eq!(newest_from(&batch(codec), Offset::new(52)), Some(at(53, 300)));
+            assert_eq!(newest_from(&batch(codec), Offset::new(54)), None);
+        }
+        assert_eq!(first_from(&batch(8), Offset::new(52), 0), Some(at(52, 300)));
     }
 }

@@ -6,9 +6,11 @@
 //!
 //! - `header`: reads the 61 bytes before the records.
 //! - `checked`: checks a batch from a client before it may enter a log.
+//! - `rules`: what a topic demands of each record.
 //! - `patch`: writes offset and leader epoch into a batch.
 //! - `run`: splits bytes of a log into batches.
 //! - `walk`: reads the records of an uncompressed batch.
+//! - `scan`: visits the records of a batch in any codec.
 //! - `lookup`: finds records by time.
 //! - `content`: reads keys and values, for HTTP and for our client.
 
@@ -23,24 +25,28 @@ mod lookup;
 pub(crate) mod nonsense;
 mod patch;
 mod position;
+mod rules;
 mod run;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod sample;
+mod scan;
 mod walk;
 
 pub use checked::CheckedBatch;
-pub(crate) use checked::now_ms;
+pub(crate) use checked::{Validated, now_ms};
 pub use compression::Compression;
 pub use content::{Content, contents};
-pub use error::BatchError;
+pub use error::{BatchError, RecordError};
 pub use header::{BatchHeader, HEADER_BYTES, MAGIC};
 pub use lookup::{Located, first_at_or_after, newest};
+pub(crate) use lookup::{first_from, newest_from};
 pub use patch::patch;
 pub use position::{LeaderEpoch, Offset};
+pub use rules::RecordRules;
 pub use run::{Batch, Batches};
 
 /// The largest batch that a partition accepts by default, in bytes: that of Kafka's `max.message.bytes`.
 pub const DEFAULT_MAX_BATCH_BYTES: usize = 1_048_588;
 
 /// The largest batch that a topic can be set to accept, in bytes: what a node takes as one entry.
-pub const MAX_BATCH_BYTES: usize = 8 << 20;
+pub const MAX_BATCH_BYTES: usize = 15 << 20;

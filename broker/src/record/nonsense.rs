@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::compressed::CHECKED_BYTES;
 use super::{
-    Batch, Batches, CheckedBatch, HEADER_BYTES, LeaderEpoch, MAX_BATCH_BYTES, Offset, contents,
-    first_at_or_after, newest, patch, sample,
+    Batch, Batches, CheckedBatch, HEADER_BYTES, LeaderEpoch, MAX_BATCH_BYTES, Offset, RecordRules, Validated,
+    contents, first_at_or_after, newest, patch, sample,
 };
 use crate::nonsense::edited;
 
@@ -44,7 +44,8 @@ pub fn batch(input: &[u8]) {
     let Some(bytes) = built(input).map(Bytes::from) else { return };
     Batches::new(bytes.clone()).flatten().for_each(|batch| drop(read(&batch)));
     let Ok(checked) = CheckedBatch::parse(bytes, MAX_BATCH_BYTES) else { return };
-    let Ok(true) = checked.check_compressed(CHECKED_BYTES) else { return };
+    let validated = checked.validate(RecordRules::default(), false, i64::MAX, CHECKED_BYTES - 1);
+    let Ok(Validated::Ready(checked)) = validated else { return };
     let count = checked.header().record_count;
     let stamped = checked.clone().stamped(7).into_bytes();
     let patched = patch(checked.into_bytes(), Offset::new(50), LeaderEpoch::from_wire(1).expect("positive"));

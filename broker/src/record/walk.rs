@@ -1,6 +1,4 @@
-//! Reads the records in an uncompressed batch: their offsets and timestamps and, if wanted, their keys and values.
-
-use super::error::BatchError;
+//! Reads the records in an uncompressed batch: their offsets, timestamps, keys and values.
 
 /// A record's offset and timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,16 +42,15 @@ fn take_bytes<'a>(body: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     Some(Some(found))
 }
 
-/// Iterates over the records after a batch's header. Ends after the first invalid one.
+/// Reads the records after a batch's header, one by one.
 pub(crate) struct Records<'a> {
     rest: &'a [u8],
-    position: u32,
 }
 
 impl<'a> Records<'a> {
     /// Starts at the first record.
     pub(crate) fn new(records: &'a [u8]) -> Self {
-        Self { rest: records, position: 0 }
+        Self { rest: records }
     }
 
     /// The bytes after the last record that was read.
@@ -61,8 +58,7 @@ impl<'a> Records<'a> {
         self.rest
     }
 
-    /// Takes the next record if all of it is valid: its key, its value and its headers. The iterator looks only at its
-    /// beginning.
+    /// Takes the next record if all of it is valid: its key, its value and its headers.
     pub(super) fn next_whole(&mut self) -> Option<WholeRecord<'a>> {
         let mut body = self.body()?;
         let head = take_head(&mut body)?;
@@ -84,21 +80,32 @@ impl<'a> Records<'a> {
     }
 }
 
-impl Iterator for Records<'_> {
-    type Item = Result<Record, BatchError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.rest.is_empty() {
-            return None;
-        }
-        let position = self.position;
-        self.position = position.saturating_add(1);
-        let record = self.body().and_then(|mut body| take_head(&mut body));
-        if record.is_none() {
-            self.rest = &[];
-        }
-        Some(record.ok_or(BatchError::Records { position }))
+/// Rewrites valid records with the offset deltas 0, 1, 2 and so on.
+pub(super) fn renumbered(records: &[u8]) -> Vec<u8> {
+    let (mut walk, mut out, mut delta) =
+        (Records::new(records), Vec::with_capacity(records.len()), Vec::new());
+    for position in 0.. {
+        let Some(body) = walk.body() else { break };
+        let mut rest = body.get(1..).unwrap_or_default();
+        varlong(&mut rest);
+        let before = &body[..body.len() - rest.len()];
+        varlong(&mut rest);
+        delta.clear();
+        put_count(&mut delta, position);
+        put_count(&mut out, before.len() + delta.len() + rest.len());
+        [before, &delta, rest].into_iter().for_each(|part| out.extend_from_slice(part));
     }
+    out
+}
+
+/// Writes a zigzag number that is not negative.
+fn put_count(out: &mut Vec<u8>, count: usize) {
+    let mut raw = count << 1;
+    while raw >= 0x80 {
+        out.push(raw as u8 | 0x80);
+        raw >>= 7;
+    }
+    out.push(raw as u8);
 }
 
 /// Reads a zigzag number of up to five bytes. `None` if there is no valid one.
@@ -142,7 +149,8 @@ mod tests {
     #[test]
     fn offsets_and_timestamps_are_read_in_order() {
         let batch = sample::batch(&Sample { timestamps: vec![1000, 900, 70_000], ..Sample::default() });
-        let records: Vec<_> = Records::new(&batch[HEADER_BYTES..]).map(|r| r.expect("a record")).collect();
+        let mut walk = Records::new(&batch[HEADER_BYTES..]);
+        let records: Vec<_> = std::iter::from_fn(|| Some(walk.next_whole()?.head)).collect();
         let found: Vec<_> = records.iter().map(|r| (r.offset_delta, r.timestamp_delta)).collect();
         assert_eq!(found, [(0, 0), (1, -100), (2, 69_000)]);
     }
@@ -161,7 +169,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_bytes_cause_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
-            prop_assert!(Records::new(&bytes).count() <= bytes.len());
+            renumbered(&bytes);
             Records::new(&bytes).next_whole();
         }
     }

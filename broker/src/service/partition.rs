@@ -1,6 +1,7 @@
 //! One partition, as its readers see it.
 
 use std::future::Future;
+use std::ops::Range;
 
 use bytes::Bytes;
 use raft_core::{NodeId, RoleKind, SoftState, Term};
@@ -107,6 +108,19 @@ pub trait PartitionRead: Send + Sync + 'static {
         let _ = timestamp_ms;
         self.watch().borrow().log_start
     }
+
+    /// The next offsets from `from` on that may have a timestamp of `timestamp_ms` or later; never an empty range. `None` if
+    /// no record has one.
+    fn search_range(&self, from: Offset, timestamp_ms: i64) -> Option<Range<Offset>> {
+        let range = self.search_hint(timestamp_ms).max(from)..self.watch().borrow().high_watermark;
+        (!range.is_empty()).then_some(range)
+    }
+
+    /// Base offset of a batch at `from` or later with a large timestamp: where to begin a search for the largest one, if
+    /// the batch of [`latest`](Self::latest) is deleted.
+    fn latest_from(&self, from: Offset) -> Option<Offset> {
+        self.latest().filter(|latest| *latest >= from)
+    }
 }
 
 /// Why a partition did not append or return records. Nothing was appended, except perhaps after
@@ -124,8 +138,11 @@ pub enum PartitionError {
     #[error("no topic has this id")]
     AbsentId,
     /// The partition belongs to an internal topic, which holds no records.
-    #[error("the topic is internal: clients cannot write to it or read it")]
+    #[error("the topic is internal: clients cannot change it")]
     Internal,
+    /// The topic is only compacted, so its records must not be deleted by offset.
+    #[error("the topic's cleanup.policy is compact: add delete to it before you delete records")]
+    Compacted,
     /// Another broker leads the partition, or there is no leader.
     #[error("this broker does not lead the partition")]
     NotLeader {

@@ -9,7 +9,7 @@ use manager::metadata::TimestampType;
 use serde::{Deserialize, Serialize};
 
 use super::partition::{PartitionError, PartitionRead};
-use crate::record::{CheckedBatch, DEFAULT_MAX_BATCH_BYTES, Offset};
+use crate::record::{CheckedBatch, DEFAULT_MAX_BATCH_BYTES, Offset, RecordRules};
 
 /// A committed batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,8 +105,9 @@ pub trait Partitions: Send + Sync + 'static {
     /// record that is left. Changes nothing if the partition starts there or later already.
     ///
     /// # Errors
-    /// [`PartitionError::OffsetOutOfRange`] if the offset is above the high watermark. After
-    /// [`PartitionError::Unknown`] the records may be gone. See [`PartitionError`] for the others.
+    /// [`PartitionError::OffsetOutOfRange`] if the offset is above the high watermark,
+    /// [`PartitionError::Compacted`]. After [`PartitionError::Unknown`] the records may be gone. See [`PartitionError`] for
+    /// the others.
     fn delete_records(
         &self,
         topic: &str,
@@ -115,7 +116,7 @@ pub trait Partitions: Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Result<Offset, PartitionError>> + Send;
 
-    /// The producers that a partition remembers: the 1,000 that have written last, newest first. Only the leader answers.
+    /// The producers that a partition remembers: the 1,000 that have written last, newest first. Every replica answers.
     ///
     /// # Errors
     /// See [`PartitionError`].
@@ -127,4 +128,33 @@ pub trait Partitions: Send + Sync + 'static {
 
     /// The rules of a topic for new batches. The default ones if there is no such topic.
     fn batch_rules(&self, topic: TopicKey<'_>) -> BatchRules;
+
+    /// The rules of a topic for each new record. The default ones if there is no such topic.
+    fn record_rules(&self, topic: TopicKey<'_>) -> RecordRules {
+        let _ = topic;
+        RecordRules::default()
+    }
+
+    /// Waits until a majority has confirmed that this broker still leads a partition (ReadIndex). Its view then has every
+    /// record that was acknowledged before this call. Without it, a leader that was paused may have been replaced.
+    ///
+    /// # Errors
+    /// Those of [`partition`](Self::partition), and [`PartitionError::NotLeader`], also if `timeout` passes first.
+    fn confirm_leader(
+        &self,
+        topic: TopicKey<'_>,
+        partition: i32,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<(), PartitionError>> + Send {
+        let _ = timeout;
+        let view = self.partition(topic, partition).map(|partition| *partition.watch().borrow());
+        std::future::ready(view.and_then(|view| view.serving()).map(drop))
+    }
+
+    /// What this broker remembers of one producer in all partitions that have had this topic name and number, also in
+    /// deleted ones.
+    fn producer_history(&self, topic: &str, partition: i32, producer: i64) -> Vec<ActiveProducer> {
+        let _ = (topic, partition, producer);
+        Vec::new()
+    }
 }

@@ -1,17 +1,20 @@
 //! The partitions that this broker hosts, as a service: appending, reading and deleting records.
 
+mod unknown_producer;
+
 use std::time::Duration;
 
 use bytes::Bytes;
 use manager::PartitionId;
-use manager::metadata::{Setting, Topic, TopicKind};
+use manager::metadata::{FeatureLevel, Setting, Topic, TopicKind};
 use raft_core::GroupId;
-use raft_net::Consistency;
+use raft_net::{Consistency, Outcome};
+use tokio::time::Instant;
 
 use super::ClusterBackend;
 use crate::cluster::{catalog, leaders, produce};
 use crate::partition::{Command, PartitionReader, producers_of};
-use crate::record::{CheckedBatch, MAX_BATCH_BYTES, Offset};
+use crate::record::{CheckedBatch, MAX_BATCH_BYTES, Offset, RecordRules};
 use crate::service::{
     ActiveProducer, BatchRules, Leadership, PartitionError, PartitionRead, PartitionView, Partitions,
     Pending, TopicKey,
@@ -19,6 +22,15 @@ use crate::service::{
 
 /// How long the state machine of a partition may take to answer.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// A query that a partition answers with nothing.
+const BARRIER: Bytes = Bytes::from_static(b"barrier");
+
+/// What a request does to a partition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Usage {
+    Read,
+    Write,
+}
 
 impl ClusterBackend {
     fn not_leader(&self, group: GroupId) -> PartitionError {
@@ -29,11 +41,13 @@ impl ClusterBackend {
         PartitionError::NotLeader { leader: leader.map(|(node, _)| node) }
     }
 
-    /// The group of a partition, and its reader if this broker hosts it.
+    /// The group of a partition, and its reader if this broker hosts it. To readers, a partition of the internal topic is
+    /// one without records.
     fn hosted(
         &self,
         topic: TopicKey<'_>,
         partition: i32,
+        usage: Usage,
     ) -> Result<(GroupId, PartitionReader), PartitionError> {
         let metadata = self.metadata();
         let number = PartitionId::from_kafka(partition).ok_or(PartitionError::Absent)?;
@@ -43,11 +57,40 @@ impl ClusterBackend {
         };
         let topic = catalog::find(&metadata, topic).ok_or(absent)?;
         let group = topic.partition(number).ok_or(PartitionError::Absent)?.group;
-        if topic.kind == TopicKind::ConsumerOffsets {
-            return Err(PartitionError::Internal);
-        }
-        let reader = self.registry.get(group).ok_or_else(|| self.not_leader(group))?;
-        Ok((group, reader))
+        let reader = match topic.kind {
+            TopicKind::Records(_) => self.registry.get(group),
+            TopicKind::ConsumerOffsets if usage == Usage::Write => return Err(PartitionError::Internal),
+            TopicKind::ConsumerOffsets => {
+                self.registry.coordinator(group).map(|it| PartitionReader::clone(&it.records))
+            }
+        };
+        Ok((group, reader.ok_or_else(|| self.not_leader(group))?))
+    }
+
+    /// See [`Partitions::confirm_leader`].
+    async fn confirm(
+        &self,
+        group: GroupId,
+        reader: &PartitionReader,
+        timeout: Duration,
+    ) -> Result<(), PartitionError> {
+        let mut view = reader.watch();
+        let deposed = view.wait_for(|view| matches!(view.leadership, Leadership::Elsewhere { .. }));
+        let is_confirmed = tokio::select! {
+            biased;
+            _ = deposed => false,
+            outcome = self.handle().query(group, BARRIER, Consistency::Linearizable, timeout) => {
+                matches!(outcome, Outcome::Done(_))
+            }
+        };
+        if is_confirmed { view.borrow().serving().map(drop) } else { Err(self.not_leader(group)) }
+    }
+
+    fn is_only_compacted(&self, topic: &str) -> bool {
+        self.metadata().topic(topic).is_some_and(|topic| match &topic.kind {
+            TopicKind::Records(configs) => configs.compacts() && !configs.deletes(),
+            TopicKind::ConsumerOffsets => false,
+        })
     }
 }
 
@@ -59,7 +102,7 @@ impl Partitions for ClusterBackend {
         topic: impl Into<TopicKey<'a>>,
         partition: i32,
     ) -> Result<PartitionReader, PartitionError> {
-        self.hosted(topic.into(), partition).map(|(_, reader)| reader)
+        self.hosted(topic.into(), partition, Usage::Read).map(|(_, reader)| reader)
     }
 
     fn batch_rules(&self, topic: TopicKey<'_>) -> BatchRules {
@@ -67,17 +110,54 @@ impl Partitions for ClusterBackend {
         catalog::find(&metadata, topic).map_or_else(BatchRules::default, |topic| batch_rules(topic))
     }
 
+    fn record_rules(&self, topic: TopicKey<'_>) -> RecordRules {
+        let metadata = self.metadata();
+        let Some(TopicKind::Records(configs)) = catalog::find(&metadata, topic).map(|topic| &topic.kind)
+        else {
+            return RecordRules::default();
+        };
+        RecordRules {
+            needs_key: configs.compacts(),
+            before_max_ms: configs.timestamp_before_max_ms(),
+            after_max_ms: configs.timestamp_after_max_ms(),
+            max_decompressed_bytes: configs.max_decompressed_message_bytes(),
+            allows_no_epoch: metadata.level() >= FeatureLevel::KAFKA_PARITY,
+        }
+    }
+
+    async fn confirm_leader(
+        &self,
+        topic: TopicKey<'_>,
+        partition: i32,
+        timeout: Duration,
+    ) -> Result<(), PartitionError> {
+        let (group, reader) = self.hosted(topic, partition, Usage::Read)?;
+        self.confirm(group, &reader, timeout).await
+    }
+
+    fn producer_history(&self, topic: &str, partition: i32, producer: i64) -> Vec<ActiveProducer> {
+        self.registry.producers.find(topic, partition, producer)
+    }
+
     async fn start_produce(
         &self,
         topic: &str,
         partition: i32,
         batch: CheckedBatch,
-        timeout: Duration,
+        mut timeout: Duration,
     ) -> Result<Pending, PartitionError> {
-        let (group, reader) = self.hosted(topic.into(), partition)?;
+        let (group, reader) = self.hosted(topic.into(), partition, Usage::Write)?;
         let view = reader.watch();
         if let Leadership::Elsewhere { .. } = view.borrow().leadership {
             return Err(self.not_leader(group));
+        }
+        if reader.state().lacks_predecessor(batch.header()) {
+            let begun = Instant::now();
+            // Boxed, so that this rare path does not enlarge the future of every batch.
+            if Box::pin(self.may_begin(topic, partition, batch.header(), timeout / 2)).await {
+                reader.state().admit(batch.header());
+            }
+            timeout = timeout.saturating_sub(begun.elapsed());
         }
         self.producing.start(group, view, batch.into_bytes(), timeout).await
     }
@@ -89,12 +169,13 @@ impl Partitions for ClusterBackend {
         before: Option<Offset>,
         timeout: Duration,
     ) -> Result<Offset, PartitionError> {
-        let (group, reader) = self.hosted(topic.into(), partition)?;
-        let view = *reader.watch().borrow();
-        if let Leadership::Elsewhere { .. } = view.leadership {
-            return Err(self.not_leader(group));
+        let (group, reader) = self.hosted(topic.into(), partition, Usage::Write)?;
+        let begun = Instant::now();
+        self.confirm(group, &reader, timeout).await?;
+        if self.is_only_compacted(topic) {
+            return Err(PartitionError::Compacted);
         }
-        view.serving()?;
+        let (view, timeout) = (*reader.watch().borrow(), timeout.saturating_sub(begun.elapsed()));
         let before = before.unwrap_or(view.high_watermark);
         if before > view.high_watermark {
             let PartitionView { log_start, high_watermark, .. } = view;
@@ -111,8 +192,10 @@ impl Partitions for ClusterBackend {
     }
 
     async fn producers(&self, topic: &str, partition: i32) -> Result<Vec<ActiveProducer>, PartitionError> {
-        let (group, reader) = self.hosted(topic.into(), partition)?;
-        reader.watch().borrow().serving()?;
+        let (group, _) = self.hosted(topic.into(), partition, Usage::Read)?;
+        if self.registry.coordinator(group).is_some() {
+            return Ok(Vec::new());
+        }
         // Like a fetch, this needs no round to a majority.
         let answer = self.handle().query(group, Bytes::new(), Consistency::Local, QUERY_TIMEOUT).await;
         producers_of(&produce::done(answer)?).ok_or(PartitionError::Storage)

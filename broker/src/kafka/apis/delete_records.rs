@@ -1,5 +1,7 @@
 //! DeleteRecords: deletes the records of a partition before an offset (KIP-107).
 
+use std::time::Duration;
+
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest};
 use kafka_protocol::messages::delete_records_response::{
@@ -29,10 +31,12 @@ const PARTITION: &[Field] =
 
 /// How many partitions of a topic are changed at the same time.
 const AT_ONCE: usize = 16;
+/// The least time for a request. Some clients send the timeout 0, with which Kafka still deletes the records.
+const LEAST_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn answer<B: Partitions>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: DeleteRecordsRequest = call.decode().await?;
-    let deadline = Instant::now() + client_timeout(request.timeout_ms);
+    let deadline = Instant::now() + client_timeout(request.timeout_ms).max(LEAST_TIMEOUT);
     let backend = call.backend();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
@@ -60,11 +64,8 @@ async fn delete<B: Partitions>(
         _ if timeout.is_zero() => Err(PartitionError::Overloaded),
         (_, -1) => backend.delete_records(topic, number, None, timeout).await,
         (_, 0..) => backend.delete_records(topic, number, Some(Offset::new(requested.offset)), timeout).await,
-        _ => Err(PartitionError::OffsetOutOfRange {
-            requested: requested.offset,
-            log_start: Offset::ZERO,
-            high_watermark: Offset::ZERO,
-        }),
+        // No partition has this offset either. So the errors of the partition come first, as in Kafka.
+        _ => backend.delete_records(topic, number, Some(Offset::new(i64::MAX)), timeout).await,
     };
     let result = DeleteRecordsPartitionResult::default().with_partition_index(number);
     match deleted {
@@ -88,7 +89,6 @@ pub(super) fn full_request(_version: i16) -> DeleteRecordsRequest {
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
-    use std::time::Duration;
 
     use bytes::BytesMut;
     use kafka_protocol::messages::delete_records_request::DeleteRecordsTopic;

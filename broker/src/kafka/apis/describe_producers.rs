@@ -1,4 +1,4 @@
-//! DescribeProducers: the idempotent producers that a partition remembers (KIP-664). Its leader answers.
+//! DescribeProducers: the idempotent producers that a partition remembers (KIP-664). Every replica answers.
 //!
 //! There are no transactions, so none is ever open. A partition does not know when a producer wrote, so the timestamps
 //! are -1.
@@ -9,6 +9,7 @@ use kafka_protocol::messages::describe_producers_request::DescribeProducersReque
 use kafka_protocol::messages::describe_producers_response::{
     DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
+use manager::TopicName;
 use manager::metadata::access::Operation;
 
 use super::call::{Call, CallError};
@@ -16,6 +17,7 @@ use crate::kafka::answer_budget::Answer;
 use crate::kafka::error_code;
 use crate::kafka::rights::Need;
 use crate::kafka::wire::{Api, Field, Shape, text};
+use crate::partition::HISTORY_TAG;
 use crate::service::{ActiveProducer, PartitionError, Partitions};
 
 pub(super) const API: Api = Api {
@@ -33,21 +35,27 @@ const ENOUGH: usize = 50_000;
 pub(super) async fn answer<B: Partitions>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: DescribeProducersRequest = call.decode().await?;
     let backend = call.backend();
+    let history_of = request.unknown_tagged_fields.get(&HISTORY_TAG);
+    let history_of = history_of.and_then(|id| id[..].try_into().ok()).map(i64::from_be_bytes);
     let mut listed = 0;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         let allowed = call.rights().topic(Operation::Read, &topic.name);
+        let is_invalid = TopicName::new(topic.name.as_str()).is_err();
         for &partition in &topic.partition_indexes {
             let result = PartitionResponse::default().with_partition_index(partition);
             partitions.push(if listed >= ENOUGH {
                 result
                     .with_error_code(ResponseError::InvalidRequest.code())
                     .with_error_message(Some(text("the response is full: ask for fewer partitions")))
+            } else if is_invalid {
+                result.with_error_code(ResponseError::InvalidTopicException.code()).with_error_message(None)
             } else {
-                let producers = match allowed {
-                    Ok(()) => backend.producers(topic.name.as_str(), partition).await,
-                    Err(denied) => Err(denied.into()),
+                let producers = match (allowed, history_of) {
+                    (Ok(()), None) => backend.producers(topic.name.as_str(), partition).await,
+                    (Ok(()), Some(id)) => Ok(backend.producer_history(topic.name.as_str(), partition, id)),
+                    (Err(denied), _) => Err(denied.into()),
                 };
                 listed += producers.as_ref().map_or(0, Vec::len);
                 described(result, producers)

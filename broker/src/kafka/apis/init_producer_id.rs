@@ -29,6 +29,10 @@ pub(super) async fn answer<B: ProducerIds>(mut call: Call<'_, B>) -> Result<Answ
     let request: InitProducerIdRequest = call.decode().await?;
     // A client may send the id that it had before (KIP-360). That matters only to transactions, so it gets a new one.
     let identity = match request.transactional_id {
+        _ if (request.producer_id.0 == -1) != (request.producer_epoch == -1) => {
+            Err(ResponseError::InvalidRequest)
+        }
+        Some(id) if id.is_empty() => Err(ResponseError::InvalidRequest),
         // The only error after which every client stops trying; see `find_coordinator`.
         Some(_) => Err(ResponseError::TransactionalIdAuthorizationFailed),
         None => match call.rights().idempotent_producer() {

@@ -1,9 +1,12 @@
 //! ListOffsets: the first and the last offset of a partition, or the first record at or after a point in time.
 //!
-//! Only the leader answers, from its committed batches. The response has the leader epoch under which the found record
-//! was written. Compressed batches are not decompressed; see [`crate::record::first_at_or_after`] for the consequence.
+//! Only the leader answers, from its committed batches, and only after a majority has confirmed that it still leads. The
+//! response has the leader epoch under which the found record was written.
+
+mod search;
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
@@ -12,15 +15,18 @@ use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
 use manager::metadata::access::Operation;
+use tokio::time::Instant;
 
+use self::search::{Search, first_batch};
 use super::call::{Call, CallError};
 use super::leader_epoch::check_leader_epoch;
 use crate::kafka::answer_budget::Answer;
-use crate::kafka::error_code;
+use crate::kafka::edge::Edge;
 use crate::kafka::rights::Need;
 use crate::kafka::wire::{Api, Field, Shape};
-use crate::record::{Batch, Batches, LeaderEpoch, Located, Offset, first_at_or_after, newest};
-use crate::service::{PartitionError, PartitionRead, PartitionView, Partitions, ReadLimit};
+use crate::kafka::{error_code, gather};
+use crate::record::{LeaderEpoch, Located, Offset};
+use crate::service::{PartitionError, PartitionRead, PartitionView, Partitions, TopicKey};
 
 pub(super) const API: Api = Api {
     key: ApiKey::ListOffsets,
@@ -40,8 +46,10 @@ const PARTITION: &[Field] = &[
     Field::new("timestamp", Shape::Fixed(8)),
 ];
 
-/// A search by time reads this many bytes at once.
-const SCAN_BYTES: usize = 1 << 20;
+/// How long all confirmations of one request may take together.
+const CONFIRM_TIME: Duration = Duration::from_secs(5);
+/// How many partitions wait for their confirmations at the same time.
+const CONFIRMED_AT_ONCE: usize = 256;
 /// How often a request may name a partition, since each search reads the log. Kafka allows one search. The queue over HTTP
 /// asks for both ends at once.
 const SEARCHES_MAX: usize = 2;
@@ -85,25 +93,66 @@ struct Found {
 pub(super) async fn answer<B: Partitions>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: ListOffsetsRequest = call.decode().await?;
     let version = call.request.version;
-    let mut topics = Vec::with_capacity(request.topics.len());
     let mut searches: HashMap<_, HashMap<i32, usize>> = HashMap::new();
-    for topic in request.topics {
-        let searches = searches.entry(topic.name.clone()).or_default();
+    let (mut admitted, mut wanted) = (Vec::new(), Vec::new());
+    for topic in &request.topics {
+        let searches = searches.entry(&topic.name).or_default();
         let allowed = call.rights().topic(Operation::Describe, &topic.name);
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let count = searches.entry(partition.partition_index).or_default();
             *count += 1;
-            let found = match allowed {
+            let admission = match allowed {
                 Ok(()) if *count > SEARCHES_MAX => Err(ResponseError::InvalidRequest),
-                Ok(()) => find(call.backend(), topic.name.as_str(), partition, version).await,
+                Ok(()) => Wanted::from_timestamp(partition.timestamp, version)
+                    .ok_or(ResponseError::UnsupportedVersion),
                 Err(denied) => Err(error_code::of_denied(denied)),
+            };
+            wanted.extend(
+                admission.is_ok().then_some((TopicKey::Name(&topic.name), partition.partition_index)),
+            );
+            admitted.push(admission);
+        }
+    }
+    let mut confirmed = confirm_leaders(call.backend(), &wanted).await.into_iter();
+    let mut admitted = admitted.into_iter();
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in &request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for (partition, admission) in topic.partitions.iter().zip(&mut admitted) {
+            let found = match admission {
+                Ok(wanted) => match confirmed.next().unwrap_or(Ok(())) {
+                    Ok(()) => find(call.edge, &topic.name, partition, wanted).await,
+                    Err(error) => Err(error),
+                }
+                .map_err(|error| error_code::of_partition(&error)),
+                Err(error) => Err(error),
             };
             partitions.push(response(partition, found, version));
         }
-        topics.push(ListOffsetsTopicResponse::default().with_name(topic.name).with_partitions(partitions));
+        topics.push(
+            ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions),
+        );
     }
     call.answer(&ListOffsetsResponse::default().with_topics(topics))
+}
+
+/// Confirms that this broker still leads each partition: see [`Partitions::confirm_leader`]. The confirmations run together,
+/// so many partitions take hardly longer than one. The results have the order of the partitions.
+pub(super) async fn confirm_leaders<B: Partitions>(
+    backend: &B,
+    partitions: &[(TopicKey<'_>, i32)],
+) -> Vec<Result<(), PartitionError>> {
+    let deadline = Instant::now() + CONFIRM_TIME;
+    let mut results = Vec::with_capacity(partitions.len());
+    for chunk in partitions.chunks(CONFIRMED_AT_ONCE) {
+        let timeout = deadline.saturating_duration_since(Instant::now());
+        let mut confirmations = Vec::with_capacity(chunk.len());
+        for (topic, partition) in chunk {
+            confirmations.push(backend.confirm_leader(*topic, *partition, timeout));
+        }
+        results.extend(gather::all(confirmations).await);
+    }
+    results
 }
 
 /// How often to search. Old records may be deleted meanwhile, and no client expects an error because of that.
@@ -111,32 +160,28 @@ const ATTEMPTS: usize = 5;
 
 /// Finds an offset of one partition. `None` if it has no such record.
 async fn find<B: Partitions>(
-    backend: &B,
+    edge: &Edge<B>,
     topic: &str,
     requested: &ListOffsetsPartition,
-    version: i16,
-) -> Result<Option<Found>, ResponseError> {
-    let wanted =
-        Wanted::from_timestamp(requested.timestamp, version).ok_or(ResponseError::UnsupportedVersion)?;
-    let found = async {
-        let partition = backend.partition(topic, requested.partition_index)?;
-        let mut attempts = 1..=ATTEMPTS;
-        loop {
-            let view = *partition.watch().borrow();
-            let epoch = view.serving()?;
-            check_leader_epoch(epoch, requested.current_leader_epoch)?;
-            let is_last = attempts.next() == Some(ATTEMPTS);
-            match search(&partition, &view, epoch, wanted).await {
-                Err(PartitionError::OffsetOutOfRange { .. }) if !is_last => {}
-                found => return found,
-            }
+    wanted: Wanted,
+) -> Result<Option<Found>, PartitionError> {
+    let partition = edge.backend.partition(topic, requested.partition_index)?;
+    let mut attempts = 1..=ATTEMPTS;
+    loop {
+        let view = *partition.watch().borrow();
+        let epoch = view.serving()?;
+        check_leader_epoch(epoch, requested.current_leader_epoch)?;
+        let is_last = attempts.next() == Some(ATTEMPTS);
+        let search = Search { partition: &partition, start: view.log_start, turns: &edge.decompressing };
+        match look_up(search, &view, epoch, wanted).await {
+            Err(PartitionError::OffsetOutOfRange { .. }) if !is_last => {}
+            found => return found,
         }
-    };
-    found.await.map_err(|error: PartitionError| error_code::of_partition(&error))
+    }
 }
 
-async fn search<P: PartitionRead>(
-    partition: &P,
+async fn look_up<P: PartitionRead>(
+    search: Search<'_, P>,
     view: &PartitionView,
     epoch: LeaderEpoch,
     wanted: Wanted,
@@ -146,74 +191,18 @@ async fn search<P: PartitionRead>(
             Ok(Some(Found { offset: view.high_watermark, timestamp_ms: None, leader_epoch: Some(epoch) }))
         }
         Wanted::Start => {
-            let first = first_batch(partition, view.log_start).await?;
+            let first = first_batch(search.partition, view.log_start).await?;
             let leader_epoch = first.map_or(Some(epoch), |batch| batch.leader_epoch());
             Ok(Some(Found { offset: view.log_start, timestamp_ms: None, leader_epoch }))
         }
-        Wanted::Time(time) => {
-            let from = partition.search_hint(time).min(view.high_watermark).max(view.log_start);
-            let mut found = None;
-            scan(partition, from, |batch| {
-                found = first_at_or_after(batch, time);
-                if found.is_some() { Scan::Stop } else { Scan::Continue }
-            })
-            .await?;
-            Ok(found.map(|found| Found::in_view(found, view)))
-        }
-        Wanted::Newest => {
-            let Some(base_offset) = partition.latest() else { return Ok(None) };
-            let batch = first_batch(partition, base_offset.max(view.log_start)).await?;
-            Ok(batch.map(|batch| Found::in_view(newest(&batch), view)))
-        }
+        Wanted::Time(time) => Ok(search.first_at_or_after(time).await?.map(Found::from)),
+        Wanted::Newest => Ok(search.newest().await?.map(Found::from)),
     }
 }
 
-/// The batch that contains `offset`; `None` at the high watermark.
-async fn first_batch<P: PartitionRead>(
-    partition: &P,
-    offset: Offset,
-) -> Result<Option<Batch>, PartitionError> {
-    let run = partition.read(offset, ReadLimit::AtLeastOneBatch(1)).await?;
-    Ok(run.into_iter().next().and_then(|run| Batches::new(run).next()?.ok()))
-}
-
-/// Whether to look at the next batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Scan {
-    Continue,
-    Stop,
-}
-
-/// Shows the committed batches from `from` on to `look`, until it returns [`Scan::Stop`] or the high watermark is
-/// reached.
-async fn scan<P: PartitionRead>(
-    partition: &P,
-    mut from: Offset,
-    mut look: impl FnMut(&Batch) -> Scan + Send,
-) -> Result<(), PartitionError> {
-    loop {
-        let before = from;
-        for run in partition.read(from, ReadLimit::AtLeastOneBatch(SCAN_BYTES)).await? {
-            for batch in Batches::new(run) {
-                let batch = batch.map_err(|_| PartitionError::Storage)?;
-                from = from.max(batch.end_offset());
-                if look(&batch) == Scan::Stop {
-                    return Ok(());
-                }
-            }
-        }
-        if from == before {
-            return Ok(());
-        }
-        tokio::task::yield_now().await;
-    }
-}
-
-impl Found {
-    /// The log may start in the middle of a batch. Its earlier records are deleted, and a consumer could not start there.
-    fn in_view(located: Located, view: &PartitionView) -> Self {
-        let Located { offset, timestamp_ms, leader_epoch } = located;
-        Self { offset: offset.max(view.log_start), timestamp_ms: Some(timestamp_ms), leader_epoch }
+impl From<Located> for Found {
+    fn from(Located { offset, timestamp_ms, leader_epoch }: Located) -> Self {
+        Self { offset, timestamp_ms: Some(timestamp_ms), leader_epoch }
     }
 }
 

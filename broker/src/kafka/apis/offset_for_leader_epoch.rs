@@ -15,12 +15,13 @@ use manager::metadata::access::Operation;
 
 use super::call::{Call, CallError};
 use super::leader_epoch::check_leader_epoch;
+use super::list_offsets::confirm_leaders;
 use crate::kafka::answer_budget::Answer;
 use crate::kafka::error_code;
 use crate::kafka::rights::Need;
 use crate::kafka::wire::{Api, Field, Shape};
 use crate::record::{LeaderEpoch, Offset};
-use crate::service::{PartitionError, PartitionRead, Partitions};
+use crate::service::{PartitionError, PartitionRead, Partitions, TopicKey};
 
 pub(super) const API: Api = Api {
     key: ApiKey::OffsetForLeaderEpoch,
@@ -42,11 +43,20 @@ const PARTITION: &[Field] = &[
 pub(super) async fn answer<B: Partitions>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: OffsetForLeaderEpochRequest = call.decode().await?;
     let backend = call.backend();
-    let topics = request.topics.into_iter().map(|topic| {
-        let allowed = call.rights().topic(Operation::Describe, &topic.topic);
+    let allowed: Vec<_> =
+        request.topics.iter().map(|topic| call.rights().topic(Operation::Describe, &topic.topic)).collect();
+    let mut wanted = Vec::new();
+    for (topic, _) in request.topics.iter().zip(&allowed).filter(|(_, allowed)| allowed.is_ok()) {
+        wanted.extend(topic.partitions.iter().map(|it| (TopicKey::Name(&topic.topic), it.partition)));
+    }
+    // From a leader that was replaced, a consumer would hear that records are gone which it has read from the new one.
+    let mut confirmed = confirm_leaders(backend, &wanted).await.into_iter();
+    let topics = request.topics.into_iter().zip(allowed).map(|(topic, allowed)| {
         let partitions = topic.partitions.iter().map(|partition| {
             let response = EpochEndOffset::default().with_partition(partition.partition);
-            match allowed.map_err(PartitionError::from).and_then(|()| end(backend, &topic.topic, partition)) {
+            let leads =
+                allowed.map_err(PartitionError::from).and_then(|()| confirmed.next().unwrap_or(Ok(())));
+            match leads.and_then(|()| end(backend, &topic.topic, partition)) {
                 Ok(Some((epoch, end))) => {
                     response.with_leader_epoch(epoch.as_i32()).with_end_offset(end.as_i64())
                 }

@@ -215,7 +215,7 @@ impl Partitions for FakeBroker {
     }
 
     async fn producers(&self, topic: &str, partition: i32) -> Result<Vec<ActiveProducer>, PartitionError> {
-        self.partition(topic, partition)?.watch().borrow().serving()?;
+        self.partition(topic, partition)?;
         Ok((0..1000).map(|id| ActiveProducer { id, epoch: 1, last_sequence: 7 }).collect())
     }
 

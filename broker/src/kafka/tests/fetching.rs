@@ -383,8 +383,23 @@ async fn fetch_sessions_are_declined() {
     let unknown = request(&Wanted::default()).with_session_id(5).with_session_epoch(1);
     let response = client.call(11, &unknown).await;
     assert_eq!((response.error_code, response.session_id, response.responses.len()), (70, 0, 0));
-    let full = request(&Wanted::default()).with_session_epoch(0);
-    assert_eq!(client.call(11, &full).await.session_id, 0);
+    // kafka-go sends the id -1 with the epoch -1.
+    for (id, epoch) in [(0, 0), (5, 0), (-1, -1), (5, -1)] {
+        let full = request(&Wanted::default()).with_session_id(id).with_session_epoch(epoch);
+        let response = client.call(11, &full).await;
+        assert_eq!((response.error_code, response.session_id), (0, 0));
+        assert!(!records(&response.responses[0].partitions[0]).is_empty());
+    }
+}
+
+#[tokio::test]
+async fn a_fetch_that_needs_no_bytes_does_not_wait() {
+    let (server, _) = two_batches().await;
+    let mut client = server.client().await;
+    for min_bytes in [0, -1] {
+        let wanted = Wanted { offsets: vec![(0, 5)], min_bytes, wait_ms: LONG_MS, ..Wanted::default() };
+        assert_eq!(fetch(&mut client, 11, wanted).await[0].error_code, 0);
+    }
 }
 
 /// KIP-110 lets a broker refuse zstd to clients that use a version before 10. But rskafka knows zstd and speaks only
@@ -442,6 +457,29 @@ async fn a_search_finds_no_deleted_record() {
         server.broker.delete_records("lines", 0, before, Duration::ZERO).await.unwrap();
         assert_eq!(list(&mut client, 7, 0).await.1, deleted);
         assert_eq!(list(&mut client, 7, -3).await.1, newest);
+    }
+}
+
+#[tokio::test]
+async fn searches_are_exact_in_every_codec_wherever_the_partition_starts() {
+    let times = [10, 90, 20, 30, 25, 40, 40, 5];
+    for attributes in 0..=4 {
+        let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
+        let (partition, mut client) = (server.broker.lines(0), server.client().await);
+        for timestamps in [&times[..4], &times[4..6], &times[6..]].map(<[i64]>::to_vec) {
+            partition.append(sample::batch(&Sample { attributes, timestamps, ..Sample::default() }), 3);
+        }
+        partition.commit();
+        for start in 0..=8 {
+            server.broker.delete_records("lines", 0, Some(Offset::new(start)), Duration::ZERO).await.unwrap();
+            let left = || (0..).zip(times).skip(start as usize);
+            let first = |time| left().find(|(_, found)| *found >= time).unwrap_or((-1, -1));
+            let newest = left().map(|(_, time)| time).max().unwrap_or(0);
+            for (wanted, time) in [(0, 0), (21, 21), (31, 31), (50, 50), (-3, newest)] {
+                let (code, offset, timestamp, _) = list(&mut client, 7, wanted).await;
+                assert_eq!((code, (offset, timestamp)), (0, first(time)), "{attributes}, {start}, {wanted}");
+            }
+        }
     }
 }
 

@@ -223,12 +223,33 @@ async fn zstd_is_refused_from_clients_that_do_not_know_it() {
 }
 
 #[tokio::test]
-async fn transactions_are_refused() {
+async fn a_transactional_batch_is_refused_and_a_transactional_id_alone_is_ignored() {
     let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
     let mut client = server.client().await;
-    let id = Some(StrBytes::from_static_str("tx").into());
-    let request = request(-1, "lines", vec![(0, batch(1))]).with_transactional_id(id);
-    assert_eq!(produce(&mut client, 9, &request).await[0].error_code, 48);
+    for id in ["tx", ""] {
+        let id = Some(StrBytes::from_static_str(id).into());
+        let request = request(-1, "lines", vec![(0, batch(1))]).with_transactional_id(id);
+        assert_eq!(produce(&mut client, 9, &request).await[0].error_code, 0);
+    }
+    let transactional = sample::batch(&Sample { attributes: 1 << 4, ..Sample::default() });
+    assert_eq!(one_error(&mut client, 9, -1, transactional).await, 48);
+}
+
+#[tokio::test]
+async fn the_response_names_each_record_from_the_future_whatever_the_header_says() {
+    let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
+    let mut client = server.client().await;
+    let future = now_ms() + 86_400_000;
+    for (attributes, version) in (0..=4).flat_map(|codec| [(codec, 8), (codec, 10)]) {
+        let timestamps = vec![5, future, 5, future];
+        let mut sent = sample::batch(&Sample { attributes, timestamps, ..Sample::default() }).to_vec();
+        sent[35..43].copy_from_slice(&5i64.to_be_bytes());
+        sample::seal(&mut sent);
+        let partitions = vec![(0, sent.clone().into()), (9, sent.into())];
+        let found = produce(&mut client, version, &request(-1, "lines", partitions)).await;
+        let positions: Vec<i32> = found[0].record_errors.iter().map(|error| error.batch_index).collect();
+        assert_eq!((found[0].error_code, positions, found[1].error_code), (32, vec![1, 3], 3));
+    }
 }
 
 #[tokio::test]

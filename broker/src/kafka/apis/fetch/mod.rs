@@ -8,7 +8,8 @@
 //! A response has only whole batches below the high watermark. The first partition that has records returns at least
 //! one batch, whatever the limits say; otherwise a consumer could not get past a large batch.
 //!
-//! Fetch sessions (KIP-227) are declined: every response has the session id 0.
+//! Fetch sessions (KIP-227) are declined: every response has the session id 0. A request that begins a session, or ends
+//! one, names all its partitions, so it is served whatever its session id is.
 
 mod response;
 
@@ -28,6 +29,7 @@ use self::response::{Bounds, FetchedPartition, FetchedTopic, Isolation, Requeste
 use super::call::{Call, CallError};
 use super::leader_epoch::check_leader_epoch;
 use super::leader_hint::LeaderHint;
+use super::list_offsets::confirm_leaders;
 use crate::kafka::answer_budget::{Answer, Reserved};
 use crate::kafka::rights::{Need, Rights};
 use crate::kafka::throttle::ClientQuota;
@@ -87,8 +89,8 @@ pub(super) async fn answer<B: Catalog + Partitions>(mut call: Call<'_, B>) -> Re
     let mut request: FetchRequest = call.decode().await?;
     ask_once(&mut request.topics);
     let isolation = if request.isolation_level == 0 { Isolation::Uncommitted } else { Isolation::Committed };
-    if request.session_id != 0 {
-        // This broker never gives out a session.
+    if !matches!(request.session_epoch, -1 | 0) {
+        // The request continues a session, and this broker never gives out one.
         let error = Some(ResponseError::FetchSessionIdNotFound);
         let reply =
             response::write(call.request, error, isolation, Vec::new(), &[], Duration::ZERO).with_error(true);
@@ -99,18 +101,20 @@ pub(super) async fn answer<B: Catalog + Partitions>(mut call: Call<'_, B>) -> Re
     let quota = call.quota(QuotaKind::Fetch);
     let limit = edge.limits.max_fetch_bytes.min(quota.as_ref().map_or(usize::MAX, ClientQuota::fetch_limit));
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(limit);
-    let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes);
+    let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes.max(1));
     let version = call.request.version;
     let mut fetching = Fetching::open(backend, call.rights(), &request, version);
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let deadline = begun + wait.min(LONGEST_WAIT);
     loop {
         fetching.look();
-        let is_done =
-            fetching.slots.is_empty() || fetching.has_failed() || fetching.bytes() >= min_bytes.max(1);
+        let is_done = fetching.slots.is_empty() || fetching.has_failed() || fetching.bytes() >= min_bytes;
         if is_done || Instant::now() >= deadline || !fetching.wait(deadline).await {
             break;
         }
+    }
+    if fetching.slots.iter().any(Slot::is_beyond_end) {
+        Box::pin(fetching.confirm_ends(backend, &request, version)).await;
     }
     let mut memory = Reserved::default();
     if let Some(least) = fetching.least_bytes() {
@@ -249,14 +253,32 @@ impl<P: PartitionRead> Fetching<P> {
         });
         let slots = partitions.map(|(topic, allowed, largest_batch, partition)| {
             let found = allowed.and_then(|()| backend.partition(topic.key(), partition.partition));
-            let open = found.map(|partition| {
-                let watch = partition.watch();
-                Open { partition, watch, seen: false }
-            });
+            let open = found.map(Open::new);
             let requested = Requested::of(partition);
             Slot { requested, largest_batch, open, bounds: None, available: 0, records: Vec::new() }
         });
         Self { slots: slots.collect() }
+    }
+
+    /// Checks again the partitions whose offsets lie beyond their ends, once their leaders are confirmed. A leader that
+    /// was replaced has an old end, and its error would make a consumer give up its position.
+    async fn confirm_ends<B: Catalog + Partitions<Partition = P>>(
+        &mut self,
+        backend: &B,
+        request: &FetchRequest,
+        version: i16,
+    ) {
+        let topics: Vec<_> = request.topics.iter().map(|topic| requested_topic(topic, version)).collect();
+        let all = request.topics.iter().zip(&topics).flat_map(|(topic, name)| {
+            topic.partitions.iter().map(move |partition| (name.key(), partition.partition))
+        });
+        let (partitions, slots): (Vec<_>, Vec<_>) =
+            all.zip(&mut self.slots).filter(|(_, slot)| slot.is_beyond_end()).unzip();
+        let confirmed = confirm_leaders(backend, &partitions).await;
+        for (((topic, index), slot), confirmed) in partitions.into_iter().zip(slots).zip(confirmed) {
+            slot.open = confirmed.and_then(|()| backend.partition(topic, index)).map(Open::new);
+            slot.look();
+        }
     }
 
     /// Looks at every partition that has changed since the last look.
@@ -336,6 +358,11 @@ impl<P: PartitionRead> Slot<P> {
         self.open.as_ref().map_or(true, |open| !open.seen || open.watch.has_changed().unwrap_or(true))
     }
 
+    fn is_beyond_end(&self) -> bool {
+        matches!(self.open, Err(PartitionError::OffsetOutOfRange { requested, high_watermark, .. })
+            if requested > high_watermark.as_i64())
+    }
+
     fn look(&mut self) {
         self.available = 0;
         if let Ok(open) = &mut self.open {
@@ -373,6 +400,10 @@ impl<P: PartitionRead> Slot<P> {
 }
 
 impl<P: PartitionRead> Open<P> {
+    fn new(partition: P) -> Self {
+        Self { watch: partition.watch(), partition, seen: false }
+    }
+
     /// Checks whether the partition may be read. Returns its bounds, and how many bytes there are to read.
     fn look(&mut self, requested: &Requested) -> Result<(Bounds, usize), PartitionError> {
         // This marks the view as seen. A later change ends the next wait.

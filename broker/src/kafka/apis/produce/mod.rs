@@ -12,9 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
-use manager::metadata::TimestampType;
 use manager::metadata::access::{Operation, QuotaKind};
-use tokio::sync::OwnedSemaphorePermit;
+use manager::metadata::{CONSUMER_OFFSETS, TimestampType};
 use tokio::time::Instant;
 
 use self::request::{Acks, ProduceRequest, ProduceTopic};
@@ -28,7 +27,7 @@ use crate::kafka::rights::Need;
 use crate::kafka::session::Session;
 use crate::kafka::traffic::Volume;
 use crate::kafka::wire::{Api, Request};
-use crate::record::{BatchError, CheckedBatch, Compression, now_ms};
+use crate::record::{BatchError, CheckedBatch, Compression, Validated, now_ms};
 use crate::service::{Catalog, PartitionError, Partitions, Pending};
 
 /// Versions 0 to 2 are listed like the others, but answered with UNSUPPORTED_VERSION, as in Kafka 4. If the lowest
@@ -48,6 +47,10 @@ const HINTS_FROM: i16 = 10;
 /// A compressed batch is checked at once if it has at most this many bytes and decompresses to at most 32 times as
 /// many. Any other batch is checked on a thread of its own, so that it does not delay other clients.
 const CHECKED_AT_ONCE: usize = 16 * 1024;
+
+/// Kafka ignores the timeout of a request that does not wait for the replication. Here every batch waits for it, so such a
+/// request gets at least this long.
+const UNREPLICATED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A Produce request whose batches have their places in the log.
 pub(crate) struct Started {
@@ -123,13 +126,14 @@ impl Finished {
 pub(crate) async fn start<B: Partitions>(call: Call<'_, B>) -> Result<Started, CallError> {
     let (edge, request) = (call.edge, &*call.request);
     let rights = call.rights();
-    let ProduceRequest { transactional, acks, timeout_ms, topics } =
+    let ProduceRequest { acks, timeout_ms, topics } =
         ProduceRequest::parse(request).map_err(|why| CallError::malformed(request, why))?;
     let throttled =
         call.quota(QuotaKind::Produce).map_or(Duration::ZERO, |quota| quota.take(request.frame.len() as u64));
     let elements = edge.answers.elements(topics.iter().map(|topic| 1 + topic.partitions.len()).sum()).await;
-    let refused = refusal(request.version, acks, transactional);
-    let deadline = Instant::now() + client_timeout(timeout_ms);
+    let refused = refusal(request.version, acks);
+    let least = if acks == Acks::ALL { Duration::ZERO } else { UNREPLICATED_TIMEOUT };
+    let deadline = Instant::now() + client_timeout(timeout_ms).max(least);
     let mut started = Vec::with_capacity(topics.len());
     for ProduceTopic { name, partitions } in topics {
         let denied = || rights.topic(Operation::Write, &name).err();
@@ -141,7 +145,7 @@ pub(crate) async fn start<B: Partitions>(call: Call<'_, B>) -> Result<Started, C
                 Some(refused) => Err(refused.clone()),
                 None => match check(edge, request, &name, records.unwrap_or_default()).await {
                     Ok(batch) => append(edge, &name, index, batch, deadline).await,
-                    Err(error) => Err(Refused::new(error_code::of_batch(&error), &error)),
+                    Err(error) => Err(invalid(&*edge.backend, &name, index, error)),
                 },
             };
             outcomes.push((index, outcome));
@@ -177,17 +181,31 @@ pub(crate) async fn finish(started: Started) -> Finished {
 }
 
 /// Why all batches of a request are refused, if they are.
-fn refusal(version: i16, acks: Acks, transactional: bool) -> Option<Refused> {
+fn refusal(version: i16, acks: Acks) -> Option<Refused> {
     if version < SERVED_FROM {
         let message = format!("unsupported version {version} of Produce: use {SERVED_FROM} or later");
         Some(Refused::new(ResponseError::UnsupportedVersion, &message))
     } else if !acks.is_known() {
         let message = format!("invalid acks {}: use -1 (all), 1 or 0", acks.0);
         Some(Refused::new(ResponseError::InvalidRequiredAcks, &message))
-    } else if transactional {
-        Some(Refused::new(ResponseError::InvalidTxnState, &"transactions are not supported"))
     } else {
         None
+    }
+}
+
+/// The error for an invalid batch. As in Kafka, a partition that cannot take any batch says so first.
+fn invalid<B: Partitions>(backend: &B, topic: &str, partition: i32, error: BatchError) -> Refused {
+    let of_partition = match backend.partition(topic, partition) {
+        Err(PartitionError::Absent) => Some(PartitionError::Absent),
+        _ => (topic == CONSUMER_OFFSETS).then_some(PartitionError::Internal),
+    };
+    if let Some(error) = of_partition {
+        return Refused::new(error_code::of_partition(&error), &error);
+    }
+    let refused = Refused::new(error_code::of_batch(&error), &error);
+    match error {
+        BatchError::Rejected { records, .. } => Refused { records, ..refused },
+        _ => refused,
     }
 }
 
@@ -206,45 +224,44 @@ async fn check<B: Partitions>(
     if request.version < ZSTD_FROM && batch.header().compression() == Ok(Compression::Zstd) {
         return Err(BatchError::ZstdTooEarly);
     }
-    let batch = match rules.timestamps {
-        TimestampType::LogAppendTime => batch.stamped(now_ms()),
-        TimestampType::CreateTime => {
-            let batch = if batch.lacks_max_timestamp() {
-                // No one closes this semaphore.
-                let turn = edge.decompressing.clone().acquire_owned().await.ok();
-                on_thread(turn, batch, CheckedBatch::dated).await?
-            } else {
-                batch
-            };
-            batch.check_time(now_ms())?;
-            batch
-        }
-    };
-    if batch.header().compression()? == Compression::None {
-        return Ok(batch);
+    let stamps = rules.timestamps == TimestampType::LogAppendTime;
+    let batch = validate(edge, topic, batch, stamps).await?;
+    // To correct its offset deltas can enlarge a batch.
+    match batch.bytes().len() {
+        size if size > rules.max_bytes => Err(BatchError::TooLarge { size, limit: rules.max_bytes }),
+        _ => Ok(batch),
     }
-    let turn = edge.decompressing.clone().acquire_owned().await.ok();
-    if batch.bytes().len() <= CHECKED_AT_ONCE && batch.check_compressed(32 * CHECKED_AT_ONCE as u64)? {
-        return Ok(batch);
-    }
-    on_thread(turn, batch, |batch| batch.check_compressed(u64::MAX).map(|_| batch)).await
 }
 
-/// Does work that takes milliseconds.
-async fn on_thread(
-    turn: Option<OwnedSemaphorePermit>,
-    batch: CheckedBatch,
-    work: impl FnOnce(CheckedBatch) -> Result<CheckedBatch, BatchError> + Send + 'static,
+/// Checks the records of a batch. If that takes milliseconds, another thread does it.
+async fn validate<B: Partitions>(
+    edge: &Edge<B>,
+    topic: &str,
+    mut batch: CheckedBatch,
+    stamps: bool,
 ) -> Result<CheckedBatch, BatchError> {
-    let compression = batch.header().compression()?;
+    let (rules, compression) = (edge.backend.record_rules(topic.into()), batch.header().compression()?);
+    let turn = match compression {
+        Compression::None => None,
+        // No one closes this semaphore.
+        _ => edge.decompressing.clone().acquire_owned().await.ok(),
+    };
+    if compression == Compression::None || batch.bytes().len() <= CHECKED_AT_ONCE {
+        batch = match batch.validate(rules, stamps, now_ms(), 32 * CHECKED_AT_ONCE as u64)? {
+            Validated::Ready(batch) => return Ok(batch),
+            Validated::TooLong(batch) => batch,
+        };
+    }
     let working = tokio::task::spawn_blocking(move || {
         // The work goes on if the client disconnects, so the thread itself must hold the permit.
         let _turn = turn;
-        work(batch)
+        batch.validate(rules, stamps, now_ms(), u64::MAX)
     });
-    working
-        .await
-        .unwrap_or_else(|failed| Err(BatchError::Decompress { compression, why: failed.to_string() }))
+    let failed = |why: String| BatchError::Decompress { compression, why };
+    match working.await.map_err(|why| failed(why.to_string()))?? {
+        Validated::Ready(batch) => Ok(batch),
+        Validated::TooLong(_) => Err(failed("it is too long".to_owned())),
+    }
 }
 
 async fn append<B: Partitions>(

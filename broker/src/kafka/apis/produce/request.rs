@@ -18,6 +18,9 @@ impl Acks {
     /// The producer wants no response.
     pub(crate) const NONE: Acks = Acks(0);
 
+    /// The producer waits for the replication.
+    pub(crate) const ALL: Acks = Acks(-1);
+
     /// Whether Kafka knows this number. Here a batch is committed for 1 as well as for -1, so 1 promises more than in
     /// Kafka.
     pub(crate) fn is_known(self) -> bool {
@@ -28,8 +31,6 @@ impl Acks {
 /// A Produce request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ProduceRequest {
-    /// Whether the request belongs to a transaction.
-    pub(crate) transactional: bool,
     /// How many replicas the producer wants to wait for.
     pub(crate) acks: Acks,
     /// The timeout in milliseconds, unchecked.
@@ -64,15 +65,15 @@ impl ProduceRequest {
         // Limits the memory for partitions without a batch, which no client sends.
         let most = FEW.saturating_add(request.frame.len() / HEADER_BYTES * 2).min(ELEMENTS_MAX);
         let mut walk = Walk { cursor: request.body(), layout, elements: 0, most };
-        let mut transactional = false;
         if request.version >= 3 {
-            transactional = walk.cursor.text(layout, "transactional id")?.is_some();
+            // As in Kafka, only the flag in a batch makes it transactional.
+            walk.cursor.text(layout, "transactional id")?;
         }
         let acks = Acks(walk.cursor.i16("acks")?);
         let timeout_ms = walk.cursor.i32("timeout")?;
         let topics = walk.array(TOPIC_MIN, "topics", Walk::topic)?;
         walk.cursor.skip_tags(layout)?;
-        Ok(Self { transactional, acks, timeout_ms, topics })
+        Ok(Self { acks, timeout_ms, topics })
     }
 }
 
@@ -173,7 +174,7 @@ mod tests {
         for version in 3..=10 {
             let request = request(version, &encoded(version, false));
             let found = ProduceRequest::parse(&request).expect("well formed");
-            assert_eq!((found.transactional, found.acks, found.timeout_ms), (false, Acks(-1), 30_000));
+            assert_eq!((found.acks, found.timeout_ms), (Acks(-1), 30_000));
             let topics: Vec<_> =
                 found.topics.iter().map(|topic| (&*topic.name, &*topic.partitions)).collect();
             let first = (0, Some(Bytes::from_static(b"first")));
@@ -185,10 +186,10 @@ mod tests {
     }
 
     #[test]
-    fn a_transactional_request_is_recognised() {
+    fn a_transactional_id_is_skipped() {
         for version in 3..=10 {
             let request = request(version, &encoded(version, true));
-            assert!(ProduceRequest::parse(&request).expect("well formed").transactional);
+            assert_eq!(ProduceRequest::parse(&request).expect("well formed").timeout_ms, 30_000);
         }
     }
 

@@ -8,6 +8,7 @@ use kafka_protocol::ResponseError;
 use super::request::ProduceTopic;
 use crate::kafka::apis::leader_hint::LeaderHint;
 use crate::kafka::wire::{Reply, ReplyWriter, Request};
+use crate::record::RecordError;
 use crate::service::{BrokerAddress, Produced};
 
 /// Why a batch may not be committed.
@@ -19,12 +20,14 @@ pub(crate) struct Refused {
     pub(crate) message: Arc<str>,
     /// The leader, if it is another broker. Versions below 10 do not have it.
     pub(crate) leader: Option<LeaderHint>,
+    /// The invalid records, with their positions in the batch (KIP-467). Versions below 8 do not have them.
+    pub(crate) records: Vec<(u32, RecordError)>,
 }
 
 impl Refused {
     /// Combines Kafka's error with the message of our own.
     pub(crate) fn new(code: ResponseError, error: &impl std::fmt::Display) -> Self {
-        Self { code, message: error.to_string().into(), leader: None }
+        Self { code, message: error.to_string().into(), leader: None, records: Vec::new() }
     }
 }
 
@@ -84,7 +87,14 @@ fn write_partition(out: &mut ReplyWriter, version: i16, index: i32, outcome: &Re
         out.i64(produced.map_or(-1, |produced| produced.log_start.as_i64()));
     }
     if version >= 8 {
-        out.count(Some(0)); // errors of single records
+        let records = refused.map_or(&[][..], |refused| &refused.records);
+        out.count(Some(records.len()));
+        for (position, why) in records {
+            out.i32(position.cast_signed());
+            // The batch's message has the details. These are short, because there can be many.
+            out.text(Some(if *why == RecordError::NoKey { "no key" } else { "timestamp out of range" }));
+            out.no_tags();
+        }
         out.text(refused.map(|refused| &*refused.message));
     }
     LeaderHint::write(refused.and_then(|refused| refused.leader), out, 0);
