@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::Read;
 use std::sync::atomic::Ordering;
 
-use broker::partition::{Answer, BatchRefusal, Command, PRODUCERS_MAX, PartitionMachine, WINDOW};
+use broker::partition::{Answer, BatchRefusal, Command, PRODUCERS_MAX, PartitionMachine, Seal, WINDOW};
 use broker::record::{BatchHeader, HEADER_BYTES, MAGIC, Offset};
 use bytes::{BufMut, Bytes, BytesMut};
 use raft_core::{LogId, LogIndex, SoftState};
@@ -28,23 +28,25 @@ use crate::rng::Rng;
 const LOST: u64 = 5;
 /// How many batches others send before a producer repeats one whose answer was lost.
 const PAUSE: usize = 40;
+/// One in so many commands is a seal.
+const SEALS: u64 = 4;
 
-/// The real partition. Clients see the offsets of its first and next record.
+/// The real partition. Clients see the offsets of its first and next record, and retention sees its last seal.
 pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
     let real = PartitionMachine::new(PRODUCERS_MAX);
-    let bounds = real.watch();
+    let (bounds, state) = (real.watch(), real.state());
     let view = move |_: &dyn LogMachine| {
         let bounds = bounds.borrow();
-        encode(&(bounds.log_start, bounds.high_watermark))
+        encode(&(bounds.log_start, bounds.high_watermark, state.last_seal()))
     };
     match mutant {
         Some(Mutant::M95) => Hosted::new(Forgetful { real, forgets: PartitionMachine::new(0) }, view),
         Some(Mutant::M33) => {
-            let (bounds, end) = (real.watch(), End::default());
+            let (bounds, state, end) = (real.watch(), real.state(), End::default());
             let lying = Lying { real, end: end.clone(), mutant };
             Hosted::new(lying, move |_| {
                 let end = Offset::new(end.load(Ordering::Relaxed));
-                encode(&(bounds.borrow().log_start, end))
+                encode(&(bounds.borrow().log_start, end, state.last_seal()))
             })
         }
         Some(Mutant::M35) => Hosted::new(Lying { real, end: End::default(), mutant }, view),
@@ -126,8 +128,9 @@ impl Batch {
         bytes.put_u32(0); // The CRC, which is checked before.
         bytes.put_i16(0);
         bytes.put_i32(self.records - 1);
-        bytes.put_i64(i64::from(self.sequence));
-        bytes.put_i64(i64::from(self.sequence));
+        let timestamp = if self.producer % 2 == 0 { i64::from(self.sequence) } else { -1 };
+        bytes.put_i64(timestamp);
+        bytes.put_i64(timestamp);
         bytes.put_i64(self.producer);
         bytes.put_i16(0);
         bytes.put_i32(self.sequence);
@@ -156,6 +159,8 @@ pub(super) struct Producers {
     next: BTreeMap<i64, i32>,
     start: i64,
     end: i64,
+    /// The end at the last seal.
+    sealed: Option<Offset>,
 }
 
 impl Producers {
@@ -184,9 +189,12 @@ impl Model for Producers {
         Law::X7
     }
 
-    /// The oldest records go.
-    fn command(&mut self, _number: u64, rng: &mut Rng) -> Bytes {
+    /// The oldest records go, or the newest ones are sealed.
+    fn command(&mut self, number: u64, rng: &mut Rng) -> Bytes {
         let offset = self.end - rng.tailed(0, 10) as i64;
+        if number.is_multiple_of(SEALS) {
+            return Seal { time_ms: offset }.to_bytes();
+        }
         Command::StartAt(Offset::new(offset)).to_bytes()
     }
 
@@ -215,6 +223,7 @@ impl Model for Producers {
     fn applied(&mut self, effect: &Effect) -> Judged {
         match self.sent.get(&effect.number) {
             Some(batch) => self.append(*batch, &effect.change, &effect.answer)?,
+            None if Seal::from_bytes(&effect.change).is_some() => self.sealed = Some(Offset::new(self.end)),
             None => {
                 let Some(Command::StartAt(offset)) = Command::from_bytes(&effect.change) else {
                     return Err(format!("applies {:?}, which no one has sent", effect.change));
@@ -222,7 +231,7 @@ impl Model for Producers {
                 self.start = self.start.max(offset.as_i64().min(self.end));
             }
         }
-        let bounds = (Offset::new(self.start), Offset::new(self.end));
+        let bounds = (Offset::new(self.start), Offset::new(self.end), self.sealed);
         demand!(effect.view == encode(&bounds), "has other bounds than {bounds:?}");
         Ok(())
     }
