@@ -25,8 +25,8 @@ pub fn verify_log(data_dir: &Path, json: bool) -> ExitCode {
     let found = match verified {
         Ok(found) => found,
         Err(error) => {
-            eprintln!("Error: {error}");
-            eprintln!("Hint: use the directory that the program was started with (--data)");
+            let hint = "use the directory that the program was started with (--data)";
+            let _ = writeln!(io::stderr(), "Error: {error}\nHint: {hint}");
             return ExitCode::from(2);
         }
     };

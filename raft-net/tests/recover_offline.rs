@@ -421,3 +421,82 @@ fn a_crash_between_groups_leaves_each_recovered_or_as_it_was() {
     }
     assert!(partly > 0, "the command wrote all groups at once");
 }
+
+/// Adds a second, newer snapshot to the log in `dir`.
+fn add_snapshot(fs: &MemoryDisk, (dir, disk): (&str, u128), last: LogId) {
+    let (mut wal, _) = open(fs, dir, disk);
+    let state = wal.state_writer(ROOT, StateId { last, membership: founders().into() }).unwrap();
+    let mut batch = wal.batch();
+    batch.keep_state(ROOT, state.finish().unwrap());
+    wal.submit(batch).unwrap();
+    flush(&mut wal, fs);
+    wal.close().unwrap().requests.iter().for_each(|request| fs.execute(request).unwrap());
+}
+
+/// Damages the end of the `count` newest snapshots in `dir`.
+fn damage_snapshots(fs: &MemoryDisk, dir: &str, count: usize) {
+    let mut files = fs.files(Path::new(dir));
+    files.retain(|file| file.extension().is_some_and(|kind| kind == "state"));
+    files.sort();
+    for file in &files[files.len() - count..] {
+        fs.tamper(file, |bytes| *bytes.last_mut().unwrap() ^= 1);
+    }
+}
+
+#[test]
+fn a_manager_without_an_intact_snapshot_is_not_recovered_alone() {
+    for (damaged, is_recovered) in [(1, true), (2, false)] {
+        let fs = MemoryDisk::new();
+        write_log(&fs, (MANAGER, 1), &[1; 6], Some(2));
+        add_snapshot(&fs, (MANAGER, 1), entry(1, 4));
+        damage_snapshots(&fs, MANAGER, damaged);
+        for yes in [false, true] {
+            let recovery = Recovery { lost: [2, 3].map(NodeId::new).into(), yes, ..Recovery::default() };
+            match recover(&(Arc::new(fs.clone()) as Arc<dyn Fs>), Path::new(MANAGER), &recovery) {
+                Ok(done) => assert!(is_recovered && done.groups == [ROOT]),
+                Err(error) => {
+                    assert!(!is_recovered && matches!(error, RecoverError::NoSnapshot(ROOT)), "{error}")
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_of_the_broker_replaces_the_damaged_ones_and_later_entries_stay() {
+    for (broker_has, last) in [(4, 6), (6, 6), (8, 8)] {
+        let fs = MemoryDisk::new();
+        write_log(&fs, (MANAGER, 1), &[1; 6], Some(3));
+        write_log(&fs, (BROKER, 9), &vec![1; broker_has], Some(3));
+        damage_snapshots(&fs, MANAGER, 1);
+        assert_eq!(run(&fs).unwrap(), [ROOT]);
+        assert_eq!(recovered(&fs), (entry(1, 3), entry(1, last)));
+        let mut snapshot = open(&fs, MANAGER, 1).0.state(ROOT, entry(1, 3)).unwrap().open().unwrap();
+        assert_eq!(snapshot.next_chunk().unwrap(), None, "it is intact");
+    }
+}
+
+#[test]
+fn a_broker_that_ends_before_the_log_begins_does_not_replace_its_snapshots() {
+    let fs = MemoryDisk::new();
+    write_log(&fs, (MANAGER, 1), &[1; 6], Some(4));
+    write_log(&fs, (BROKER, 9), &[1; 3], Some(2));
+    damage_snapshots(&fs, MANAGER, 1);
+    assert!(matches!(run(&fs), Err(RecoverError::Follower(CatchUpError::NoSnapshot(_)))));
+}
+
+#[test]
+fn the_older_snapshot_of_the_broker_is_used_if_the_newer_one_is_damaged() {
+    let damaged = |count| {
+        let fs = MemoryDisk::new();
+        write_log(&fs, (MANAGER, 1), &[1; 2], None);
+        write_log(&fs, (BROKER, 9), &[1; 8], Some(4));
+        add_snapshot(&fs, (BROKER, 9), entry(1, 6));
+        damage_snapshots(&fs, BROKER, count);
+        fs
+    };
+    let fs = damaged(1);
+    assert_eq!(run(&fs).unwrap(), [ROOT]);
+    assert_eq!(recovered(&fs), (entry(1, 4), entry(1, 8)));
+    assert!(matches!(run(&damaged(2)), Err(RecoverError::Follower(CatchUpError::State(_)))));
+}

@@ -2,7 +2,7 @@
 //!
 //! A broker has a copy of the managers' log and never votes there. So all entries of its copy are committed, and they may
 //! replace those that this disk has in their place. That includes the entries since an earlier recovery that left them out,
-//! and those that are damaged here.
+//! and those that are damaged here. If all snapshots are damaged here, one of that copy replaces them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,6 +17,7 @@ use raft_wal::{
 use super::Recovery;
 use super::copy::{latest_membership, member_on};
 use super::hole::Hole;
+use super::snapshots::{newest_intact, replay_start};
 
 /// Why the other copy cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +57,13 @@ pub enum CatchUpError {
         /// The entry.
         index: LogIndex,
     },
+    /// All snapshots are damaged on this disk, and that copy has none, or ends before this log begins.
+    #[error(
+        "all snapshots are damaged on this disk, and {} is too old to replace them: use a newer broker, or recover a backup \
+         of a manager",
+        .0.display()
+    )]
+    NoSnapshot(PathBuf),
     /// That log has lost its end, or is in doubt. So it may lack changes that its owner has acted on.
     #[error("{} may have lost metadata after entry {last}: use another broker", .dir.display())]
     EndsEarly {
@@ -87,18 +95,27 @@ pub enum CatchUpError {
 
 /// The follower's copy of the root group, compared with the log on this disk.
 pub(super) struct OtherCopy {
-    dir: PathBuf,
     pub(super) last: LogId,
     /// Whether the log on this disk ends later, and yet lacks entries of this copy. Only a recovery leads to that.
     pub(super) was_left_out: bool,
     /// The first entry that is damaged on this disk, and that no snapshot includes.
     pub(super) damaged: Option<LogIndex>,
-    /// The last entry that this disk keeps, and the entries that it gets after that one.
-    common: Option<LogId>,
+    /// Whether this disk has no intact snapshot, and gets one of this copy.
+    pub(super) replaces_snapshots: bool,
+    /// What this disk starts from, and the entries that it gets after that. `None` if it lacks nothing.
+    base: Option<Base>,
     entries: Vec<Entry>,
     /// Where the log ends with them.
     end: LogId,
     _lock: Box<dyn Send + Sync>,
+}
+
+/// What the entries of the other copy follow.
+enum Base {
+    /// The last entry that this disk keeps.
+    Common(LogId),
+    /// A snapshot of the other copy, which replaces the whole log.
+    Snapshot(StoredState),
 }
 
 /// Reads the copy in `other`. `root` is that on this disk. Changes neither log.
@@ -122,8 +139,13 @@ pub(super) fn read_other(
         Err(why) if why.kind() == io::ErrorKind::WouldBlock => return Err(CatchUpError::Running(dir)),
         Err(why) => return Err(CatchUpError::Lock { dir, why }),
     };
+    let own_start = replay_start(wal, root);
+    let replaces_snapshots = own_start.is_none();
     // Replicas that keep their disks mend a hole later.
-    let hole = if recovery.keeps_disks { None } else { Hole::find(&**fs, wal.dir(), root)? };
+    let hole = match own_start {
+        Some(_) if recovery.keeps_disks => None,
+        start => Hole::find(&**fs, wal.dir(), root, start.unwrap_or(LogId::ZERO))?,
+    };
     let is_kept = |id: LogId| own.contains(id) && hole.as_ref().is_none_or(|hole| id <= hole.before);
     let log = dump(&**fs, other, GroupId::ROOT)?;
     let (start, mut last, durable) = (log.start(), log.start(), log.durable());
@@ -157,7 +179,8 @@ pub(super) fn read_other(
     if was_left_out && !can_go_back {
         return Err(CatchUpError::TooLate(dir));
     }
-    let (damaged, mut end) = (hole.as_ref().map(|hole| hole.before.index.next()), last);
+    let damaged = hole.as_ref().filter(|_| !replaces_snapshots).map(|hole| hole.before.index.next());
+    let mut end = last;
     if let Some(hole) = hole.filter(|hole| !was_left_out && (last <= hole.before || own.contains(last))) {
         let filled = last.max(hole.before);
         entries.extend(hole.entries_after(filled));
@@ -167,29 +190,37 @@ pub(super) fn read_other(
             return Err(CatchUpError::Hole { dir, index: end.index.next() });
         }
     }
-    Ok(OtherCopy { dir, last, was_left_out, damaged, common, entries, end, _lock: lock })
+    if replaces_snapshots && end < own.last_id() && !was_left_out {
+        return Err(CatchUpError::NoSnapshot(dir));
+    }
+    // As in an election, the later log has all committed entries (Raft §5.4.1).
+    let lacks_nothing = last <= own.last_id() && !was_left_out && damaged.is_none() && !replaces_snapshots;
+    let base = match common {
+        _ if lacks_nothing => None,
+        Some(common) => Some(Base::Common(common)),
+        None => match newest_intact(dump_states(fs, other, GroupId::ROOT)?)? {
+            Some(state) => Some(Base::Snapshot(state)),
+            None if replaces_snapshots => return Err(CatchUpError::NoSnapshot(dir)),
+            None => return Err(CatchUpError::OtherCluster(dir)),
+        },
+    };
+    Ok(OtherCopy { last, was_left_out, damaged, replaces_snapshots, base, entries, end, _lock: lock })
 }
 
 /// Adds the entries to `batch` that the other copy has and this log, with the terms `own`, lacks. Returns the last entry
 /// after that, and the membership if that copy has a later one.
 pub(super) fn catch_up(
-    fs: &Arc<dyn Fs>,
     wal: &Wal,
     batch: &mut Batch,
     own: &TermRuns,
     other: OtherCopy,
 ) -> Result<(LogId, Option<Membership>), CatchUpError> {
-    let OtherCopy { dir, last, was_left_out, damaged, common, mut entries, end, _lock } = other;
-    if last <= own.last_id() && !was_left_out && damaged.is_none() {
-        return Ok((own.last_id(), None)); // As in an election, the later log has all committed entries (Raft §5.4.1).
-    }
+    let OtherCopy { base, mut entries, end, _lock, .. } = other;
     let mut membership = None;
-    match common {
-        Some(common) => batch.truncate(GroupId::ROOT, common.index),
-        None => {
-            // The other log starts after an entry that this one lacks.
-            let state = dump_states(fs, &dir, GroupId::ROOT)?.pop();
-            let state = state.ok_or(CatchUpError::OtherCluster(dir))?;
+    match base {
+        None => return Ok((own.last_id(), None)),
+        Some(Base::Common(common)) => batch.truncate(GroupId::ROOT, common.index),
+        Some(Base::Snapshot(state)) => {
             entries.retain(|entry| entry.id > state.last());
             membership = Some(copy_state(wal, batch, &state)?);
         }

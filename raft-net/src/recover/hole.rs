@@ -5,7 +5,7 @@ use std::path::Path;
 use raft_core::{GroupId, LogId};
 use raft_wal::{CrcState, Entry, Fs, GroupState, InspectError, dump};
 
-/// Damaged entries after the newest snapshot. The only replica of a group would stop there.
+/// Damaged entries after the newest intact snapshot. The only replica of a group would stop there.
 pub(super) struct Hole {
     /// The last entry before the first damaged one.
     pub(super) before: LogId,
@@ -14,9 +14,13 @@ pub(super) struct Hole {
 }
 
 impl Hole {
-    /// Reads the log of `root` in `dir`.
-    pub(super) fn find(fs: &dyn Fs, dir: &Path, root: &GroupState) -> Result<Option<Self>, InspectError> {
-        let before = root.states.last().map_or(root.runs.before(), |state| state.last);
+    /// Reads the log of `root` in `dir` after the entry `before`. Entries before the start of the log count as damaged.
+    pub(super) fn find(
+        fs: &dyn Fs,
+        dir: &Path,
+        root: &GroupState,
+        before: LogId,
+    ) -> Result<Option<Self>, InspectError> {
         let mut hole = Self { before, later: Vec::new() };
         // What follows a file that cannot be read counts as damaged.
         for entry in dump(fs, dir, GroupId::ROOT)?.map_while(Result::ok) {

@@ -13,6 +13,7 @@ mod catch_up;
 mod copy;
 mod hole;
 mod print;
+mod snapshots;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -77,6 +78,10 @@ pub struct Recovered {
     pub goes_back: bool,
     /// The first entry of the root group that is damaged on this disk. That copy replaces it.
     pub damaged_entry: Option<LogIndex>,
+    /// Whether all snapshots of the root group are damaged on this disk. One of that copy replaces them.
+    pub replaces_snapshots: bool,
+    /// The groups that need this copy but are left out, because all their snapshots are damaged. Sorted.
+    pub without_snapshot: Vec<GroupId>,
 }
 
 /// Why nothing was recovered.
@@ -101,6 +106,12 @@ pub enum RecoverError {
     /// The group was named, and does not need this copy.
     #[error("group {0} has a majority without the lost nodes, or no usable copy here: nothing was changed")]
     NotNeeded(GroupId),
+    /// All snapshots of the group are damaged, and its log no longer has the entries that they include.
+    #[error(
+        "all snapshots of group {0} are damaged, so its replica could not start: nothing was changed. `log verify` names the \
+         files. Use another copy or a backup, or for a manager --metadata-of"
+    )]
+    NoSnapshot(GroupId),
     /// The log did not take an entry.
     #[error("cannot write to the log: {0}")]
     Refused(#[from] SubmitError),
@@ -147,7 +158,8 @@ pub fn recover(fs: &Arc<dyn Fs>, dir: &Path, recovery: &Recovery) -> Result<Reco
         let root = states.iter().find(|state| state.group == GroupId::ROOT);
         let other = root.zip(recovery.follower.as_deref());
         let other = other.map(|(root, other)| read_other(fs, &wal, root, other, recovery)).transpose()?;
-        let recovered = choose(&states, wal.identity().disk, recovery, other.as_ref())?;
+        let mut recovered = choose(&states, wal.identity().disk, recovery, other.as_ref())?;
+        leave_out_unloadable(&wal, &states, &mut recovered, recovery)?;
         if recovery.yes && !recovered.groups.is_empty() {
             if let Some(snapshot) = snapshot.filter(|_| recovered.groups.contains(&GroupId::ROOT)) {
                 let mut batch = wal.batch();
@@ -212,7 +224,32 @@ fn choose(
             follower_last: other.map(|other| other.last),
             goes_back,
             damaged_entry: other.and_then(|other| other.damaged),
+            replaces_snapshots: other.is_some_and(|other| other.replaces_snapshots),
+            without_snapshot: Vec::new(),
         }),
+    }
+}
+
+/// Leaves out the groups whose replicas would stop at their start. Fails if one of them was named, or no other is left.
+fn leave_out_unloadable(
+    wal: &Wal,
+    states: &[GroupState],
+    recovered: &mut Recovered,
+    recovery: &Recovery,
+) -> Result<(), RecoverError> {
+    let Recovered { groups, without_snapshot, replaces_snapshots, .. } = recovered;
+    let chosen = states.iter().filter(|state| groups.binary_search(&state.group).is_ok());
+    *without_snapshot = chosen
+        .filter(|state| !(*replaces_snapshots && state.group == GroupId::ROOT))
+        .filter(|state| snapshots::replay_start(wal, state).is_none())
+        .map(|state| state.group)
+        .collect();
+    groups.retain(|group| !without_snapshot.contains(group));
+    match without_snapshot.first() {
+        Some(group) if groups.is_empty() || !recovery.groups.is_empty() => {
+            Err(RecoverError::NoSnapshot(*group))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -235,7 +272,7 @@ fn write(
         lost.append(&mut lost_disks(&membership, &recovery.lost));
         let mut last = state.runs.last_id();
         if let Some(other) = other.take_if(|_| state.group == GroupId::ROOT) {
-            let (newer, membership) = catch_up(fs, wal, &mut batch, &state.runs, other)?;
+            let (newer, membership) = catch_up(wal, &mut batch, &state.runs, other)?;
             last = newer;
             if let Some(membership) = membership {
                 let is_left = |node| node != me.node && !recovery.lost.contains(&node);

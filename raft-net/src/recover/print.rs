@@ -14,17 +14,18 @@ use super::{Need, RecoverError, Recovered, Recovery, StoredCopy, recover};
 /// Shows which groups on a disk have lost their majority. With [`Recovery::yes`], they go on with the copy on this disk.
 /// `then` says what to do afterwards. The owner of the directory must be stopped.
 ///
-/// Exit codes: 0 done or shown, 1 no group needs this disk, 2 the directory cannot be used.
+/// Exit codes: 0 done or shown, 1 no group needs this disk, 2 the directory, or the copy of a group, cannot be used.
 pub fn recover_log(data_dir: &Path, recovery: &Recovery, then: &str) -> ExitCode {
     let fs: Arc<dyn Fs> = Arc::new(RealFs::new());
     match recover(&fs, data_dir, recovery) {
         Ok(recovered) => {
             // The reader of a pipe may have gone. The exit code still says what was done.
             let _ = write!(io::stdout(), "{}", Page { recovered: &recovered, recovery, then });
-            ExitCode::from(u8::from(recovered.groups.is_empty()))
+            let is_complete = recovered.without_snapshot.is_empty();
+            ExitCode::from(if is_complete { u8::from(recovered.groups.is_empty()) } else { 2 })
         }
         Err(error) => {
-            eprintln!("error: {error}");
+            let _ = writeln!(io::stderr(), "error: {error}");
             ExitCode::from(if matches!(error, RecoverError::NotNeeded(_)) { 1 } else { 2 })
         }
     }
@@ -50,7 +51,8 @@ impl Page<'_> {
 
     /// Says what the copy of the follower adds.
     fn taken_over(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Recovered { copies, groups, follower_last, goes_back, damaged_entry } = self.recovered;
+        let Recovered { copies, groups, follower_last, goes_back, damaged_entry, replaces_snapshots, .. } =
+            self.recovered;
         let own = copies.iter().find(|copy| copy.group == GroupId::ROOT && groups.contains(&copy.group));
         let (Some(own), Some(last), Some(dir)) = (own, follower_last, &self.recovery.follower) else {
             return Ok(());
@@ -58,7 +60,13 @@ impl Page<'_> {
         if let Some(damaged) = damaged_entry {
             writeln!(f, "\nEntry {damaged} is damaged on this disk.")?;
         }
-        let result = match (*last > own.last || damaged_entry.is_some(), self.recovery.yes) {
+        if *replaces_snapshots {
+            writeln!(f, "\nAll snapshots of the metadata are damaged on this disk.")?;
+        }
+        let result = match (
+            *last > own.last || damaged_entry.is_some() || *replaces_snapshots,
+            self.recovery.yes,
+        ) {
             (_, true) if *goes_back => {
                 "An earlier recovery left that out. This disk has taken it over, and given up all changes since then"
             }
@@ -105,6 +113,12 @@ impl Display for Page<'_> {
         if copies.iter().any(|copy| copy.is_unusable(&recovery.lost)) {
             writeln!(f)?;
             self.unusable(f)?;
+        }
+        for group in &self.recovered.without_snapshot {
+            writeln!(
+                f,
+                "\nGroup {group} is NOT recovered: all its snapshots are damaged. Use another copy, or a backup."
+            )?;
         }
         let is_open =
             |copy: &&&StoredCopy| matches!(copy.need, Need::OneCopy(_)) && !groups.contains(&copy.group);
@@ -205,8 +219,15 @@ mod tests {
 
     fn page(copies: Vec<StoredCopy>, named: &[GroupId]) -> String {
         let groups = named.to_vec();
-        let recovered =
-            Recovered { copies, groups, follower_last: None, goes_back: false, damaged_entry: None };
+        let recovered = Recovered {
+            copies,
+            groups,
+            follower_last: None,
+            goes_back: false,
+            damaged_entry: None,
+            replaces_snapshots: false,
+            without_snapshot: Vec::new(),
+        };
         let recovery = Recovery { groups: named.iter().copied().collect(), ..Recovery::default() };
         Page { recovered: &recovered, recovery: &recovery, then: "" }.to_string()
     }
