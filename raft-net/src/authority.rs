@@ -154,10 +154,12 @@ impl Authority {
         files: [String; 2],
         valid: std::time::Duration,
     ) -> Result<[PathBuf; 2], AuthorityError> {
-        if let Some(bad) = hosts
-            .iter()
-            .find(|host| host.parse::<IpAddr>().is_err() && HostPort::new(host.as_str(), 1).is_err())
-        {
+        // TLS clients ignore a wildcard with fewer than two labels after it.
+        let is_name = |host: &str| {
+            let domain = host.strip_prefix("*.").filter(|domain| domain.contains('.'));
+            HostPort::new(domain.unwrap_or(host), 1).is_ok()
+        };
+        if let Some(bad) = hosts.iter().find(|host| host.parse::<IpAddr>().is_err() && !is_name(host)) {
             return Err(AuthorityError::Name(bad.clone()));
         }
         let invalid =

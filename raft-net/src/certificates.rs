@@ -221,6 +221,15 @@ impl Certificates {
         TlsConnector::from(self.calling()).connect(server_name(node), stream).await
     }
 
+    /// Whether the node's current certificate is valid for this host name or IP address, as a TLS client decides it. So a
+    /// wildcard stands for one label.
+    pub fn is_valid_for(&self, host: &str) -> bool {
+        let chain = certificates(&self.current().files[1], &self.dir).unwrap_or_default();
+        let parsed = chain.first().and_then(|own| ParsedCertificate::try_from(own).ok());
+        let name = ServerName::try_from(host).ok();
+        parsed.zip(name).is_some_and(|(parsed, name)| verify_server_name(&parsed, &name).is_ok())
+    }
+
     /// How to answer a client, which may show a certificate and need not.
     pub fn for_clients(&self) -> Arc<ServerConfig> {
         self.current().for_clients.clone()
