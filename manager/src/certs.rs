@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::builder::TypedValueParser;
 use clap::{Args, Subcommand};
+use manager::{input, output};
 use raft_core::NodeId;
 use raft_net::Authority;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -19,7 +20,7 @@ pub(crate) enum Command {
         /// The id of the manager, broker or ATM.
         #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).map(NodeId::new))]
         id: NodeId,
-        /// The names and IP addresses at which clients reach the node. 127.0.0.1 and localhost need not be named.
+        /// The names and IP addresses at which clients reach the node, or wildcards such as *.example.com. 127.0.0.1 and localhost need not be named.
         #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = host)]
         host: Vec<String>,
         #[command(flatten)]
@@ -58,6 +59,7 @@ impl Validity {
 
 /// No client accepts a certificate for anything else, such as `HOST:PORT`.
 fn host(text: &str) -> Result<String, &'static str> {
+    let text = input::trim(text);
     let name = ServerName::try_from(text.strip_prefix("*.").unwrap_or(text));
     name.map(|_| text.to_owned()).map_err(|_| "use a host name or an IP address, without a port")
 }
@@ -67,17 +69,18 @@ impl Command {
         let [certificate, key] = match self {
             Self::Init(Place { dir }) => {
                 Authority::create(&dir)?;
-                println!("{} has a new authority. Next, for each node: manager certs node ID", dir.display());
+                let next = "Next, for each node: manager certs node ID";
+                output::print(format_args!("{} has a new authority. {next}\n", dir.display()))?;
                 return Ok(ExitCode::SUCCESS);
             }
             Self::Node { id, host, validity } => {
                 Authority::open(&validity.place.dir)?.node(id, &host, validity.time())?
             }
             Self::Client { name, validity } => {
-                Authority::open(&validity.place.dir)?.client(&name, validity.time())?
+                Authority::open(&validity.place.dir)?.client(input::user_of(&name), validity.time())?
             }
         };
-        println!("{} and {}", certificate.display(), key.display());
+        output::print(format_args!("{} and {}\n", certificate.display(), key.display()))?;
         Ok(ExitCode::SUCCESS)
     }
 }

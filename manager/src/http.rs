@@ -28,6 +28,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::admin::gate::{self, Gate};
 use crate::admin::refuse_foreign;
+use crate::guard::{self, AllowedHost};
 use crate::report::Facts;
 use crate::{console, metrics};
 
@@ -92,8 +93,10 @@ impl HttpServer {
         admin: Router,
         gate: Option<Gate>,
         certificates: Option<Arc<Certificates>>,
+        hosts: Vec<AllowedHost>,
     ) -> io::Result<Self> {
-        Self::serve(address, routes(facts, admin, gate), ConnectionLimits::default(), certificates).await
+        let routes = guard::with_hosts(routes(facts, admin, gate), hosts, certificates.clone());
+        Self::serve(address, routes, ConnectionLimits::default(), certificates).await
     }
 
     /// Listens on `address` (port 0 takes a free port), and serves `routes` until stopped. With `certificates`, it speaks
@@ -290,7 +293,9 @@ mod tests {
     use crate::report::tests::facts;
 
     async fn server(facts: FactsSource) -> HttpServer {
-        HttpServer::start(([127, 0, 0, 1], 0).into(), facts, Router::new(), None, None).await.unwrap()
+        HttpServer::start(([127, 0, 0, 1], 0).into(), facts, Router::new(), None, None, Vec::new())
+            .await
+            .unwrap()
     }
 
     /// Sends bytes on a connection of their own and returns everything that comes back.

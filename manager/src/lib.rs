@@ -56,7 +56,7 @@
 //! | how a node starts, and how versions mix | [`serve`], [`join`], [`upgrade`] |
 //! | what operators see | [`status`], [`report`], [`lists`], [`events`], [`metrics`], [`console`] |
 //! | what they can ask for, and who may | [`admin`], [`http`], [`login`], [`guard`] |
-//! | what the programs `manager` and `broker` share | [`process`], [`recover`], [`table`], [`trust`] |
+//! | what the programs `manager` and `broker` share | [`input`], [`output`], [`process`], [`recover`], [`table`], [`trust`] |
 #![forbid(unsafe_code)]
 
 pub mod admin;
@@ -66,6 +66,7 @@ mod cut_off;
 pub mod events;
 pub mod guard;
 pub mod http;
+pub mod input;
 pub mod join;
 pub mod lists;
 pub mod login;
@@ -73,6 +74,7 @@ pub mod machine;
 pub mod manual;
 pub mod metadata;
 pub mod metrics;
+pub mod output;
 pub mod placement;
 pub mod process;
 pub mod racks;

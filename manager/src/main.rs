@@ -15,6 +15,9 @@ use anyhow::Context;
 use clap::builder::TypedValueParser;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use manager::admin::{ask, token};
+use manager::guard::AllowedHost;
+use manager::input::http_address;
+use manager::note;
 use manager::process::{StopSignals, log_to_stderr};
 use manager::recover::RecoverArgs;
 use manager::restore::DEFAULT_RESTORE_AFTER;
@@ -115,6 +118,9 @@ enum Command {
         /// The user may do only what rules allow again.
         #[arg(long)]
         undo: bool,
+        /// Take the name exactly as typed, even if it looks like a list or starts with User:.
+        #[arg(long)]
+        literal: bool,
         #[command(flatten)]
         to: Managers,
     },
@@ -166,6 +172,7 @@ struct Managers {
         long,
         value_name = "HOST:PORT,...",
         value_delimiter = ',',
+        value_parser = http_address,
         default_value = "127.0.0.1:8101,127.0.0.1:8102,127.0.0.1:8103"
     )]
     http: Vec<HostPort>,
@@ -253,15 +260,20 @@ struct Serve {
           value_parser = clap::value_parser!(u64).range(1..))]
     restore_after: u64,
     /// HTTP addresses of brokers (`broker serve --http`). The console then shows consumer groups.
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = http_address)]
     broker_http: Vec<HostPort>,
+    /// Also accept HTTP requests for these host names, or for all names in a domain, as in *.example.com. IP addresses, names
+    /// without a dot and the names in the certificate are always accepted.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    allow_host: Vec<AllowedHost>,
     #[command(flatten)]
     trust: TrustArgs,
 }
 
-fn superuser(name: &str, undo: bool, to: Managers) -> anyhow::Result<ExitCode> {
+fn superuser(name: &str, undo: bool, literal: bool, to: Managers) -> anyhow::Result<ExitCode> {
     let name = utf8_percent_encode(name, NON_ALPHANUMERIC);
-    to.tell(&format!("{} /v1/superusers/{name}", if undo { "DELETE" } else { "PUT" }))
+    let query = if literal { "?literal" } else { "" };
+    to.tell(&format!("{} /v1/superusers/{name}{query}", if undo { "DELETE" } else { "PUT" }))
 }
 
 fn look(
@@ -300,7 +312,7 @@ fn main() -> ExitCode {
         Command::Access { state, to } => {
             to.tell(&format!("{} /v1/access", if state == "on" { "PUT" } else { "DELETE" }))
         }
-        Command::Superuser { name, undo, to } => superuser(&name, undo, to),
+        Command::Superuser { name, undo, literal, to } => superuser(&name, undo, literal, to),
         Command::Status(status) => look(status, operator::status),
         Command::Partitions { status, problems: true } => look(status, operator::problems),
         Command::Partitions { status, problems: false } => look(status, operator::partitions),
@@ -311,7 +323,7 @@ fn main() -> ExitCode {
         Command::Rebalance { status, .. } => look(status, operator::rebalance),
     };
     ended.unwrap_or_else(|error| {
-        eprintln!("error: {error:#}");
+        note!("error: {error:#}");
         ExitCode::FAILURE
     })
 }
@@ -322,7 +334,7 @@ fn serve(flags: Serve) -> ExitCode {
     match run(flags) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("error: {error:#}");
+            note!("error: {error:#}");
             let usage = error.downcast_ref::<manager::serve::ServeError>().is_some_and(|e| e.is_usage());
             ExitCode::from(if usage { 2 } else { 1 })
         }
@@ -332,8 +344,19 @@ fn serve(flags: Serve) -> ExitCode {
 #[tokio::main]
 async fn run(flags: Serve) -> anyhow::Result<()> {
     let mut stop = StopSignals::listen()?;
-    let Serve { id, listen, http, managers, data, moved, restore_after, token_file, broker_http, trust } =
-        flags;
+    let Serve {
+        id,
+        listen,
+        http,
+        managers,
+        data,
+        moved,
+        restore_after,
+        token_file,
+        broker_http,
+        allow_host,
+        trust,
+    } = flags;
     let (trust, scheme) = (trust.load(id)?, if trust.certs.is_some() { "https" } else { "http" });
     let restore_after = Duration::from_secs(restore_after);
     let raft = raft_core::Options::default();
@@ -351,19 +374,16 @@ async fn run(flags: Serve) -> anyhow::Result<()> {
         raft,
     };
     let manager = tokio::select! {
-        started = manager::serve::run(config) => started?,
+        started = manager::serve::run_with_hosts(config, allow_host, None) => started?,
         () = stop.next() => return Ok(()),
     };
     let Manager { peer_addr, http_addr, .. } = &manager;
-    eprintln!(
-        "manager {id} is ready: peers on {peer_addr}, {scheme}://{http_addr}, data in {}",
-        data.display()
-    );
+    note!("manager {id} is ready: peers on {peer_addr}, {scheme}://{http_addr}, data in {}", data.display());
     tokio::select! {
         () = stop.next() => {}
         () = manager.ended() => anyhow::bail!("manager {id} stopped by itself: the log above says why"),
     }
-    eprintln!("manager {id} is stopping");
+    note!("manager {id} is stopping");
     manager.hand_over().await;
     tokio::select! {
         () = manager.stop() => Ok(()),

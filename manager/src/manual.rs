@@ -1,11 +1,12 @@
 //! The commands `completions` and `man` of `manager` and `broker`. clap generates both from the flags.
 
-use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Command, Subcommand};
 use clap_complete::Shell;
+
+use crate::{note, output};
 
 /// The commands with which a program describes itself.
 #[derive(Debug, Subcommand)]
@@ -30,14 +31,14 @@ impl ManualCommand {
                 // The generator panics if it cannot write, so it writes to memory.
                 let (name, mut script) = (program.get_name().to_owned(), Vec::new());
                 clap_complete::generate(shell, &mut program, name, &mut script);
-                std::io::stdout().write_all(&script).map_err(|why| format!("cannot print the script: {why}"))
+                output::print(String::from_utf8_lossy(&script)).map_err(|why| why.to_string())
             }
             Self::Man { dir } => std::fs::create_dir_all(&dir)
                 .and_then(|()| clap_mangen::generate_to(program, &dir))
                 .map_err(|why| format!("cannot write to {}: {why}. Name another directory", dir.display())),
         };
         let Err(why) = written else { return ExitCode::SUCCESS };
-        eprintln!("error: {why}");
+        note!("error: {why}");
         ExitCode::FAILURE
     }
 }

@@ -12,6 +12,7 @@ use manager::events::Event;
 use manager::lists::{BrokerDetails, Brokers, MAX_ITEMS, PartitionPage};
 use manager::restore::preview::Preview;
 use manager::status::{PartitionStatus, Partitions, Status};
+use manager::{note, output};
 use raft_core::NodeId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -43,14 +44,11 @@ fn read(managers: &Managers) -> anyhow::Result<(Status, Managers)> {
 
 /// Prints a result. The reader may have enough, as in `manager partitions | head`.
 fn print(json: bool, result: &impl Serialize, text: &impl Display) -> anyhow::Result<()> {
-    let printed = match json {
-        true => writeln!(stdout(), "{}", serde_json::to_string(result)?),
-        false => write!(stdout(), "{text}"),
-    };
-    match printed {
-        Err(why) if why.kind() != ErrorKind::BrokenPipe => Err(why).context("cannot print the result"),
-        _ => Ok(()),
+    match json {
+        true => output::print(serde_json::to_string(result)? + "\n")?,
+        false => output::print(text)?,
     }
+    Ok(())
 }
 
 fn exit_code(is_good: bool) -> ExitCode {
@@ -110,7 +108,7 @@ pub(crate) fn events(managers: &Managers, json: bool, follows: bool) -> anyhow::
     loop {
         let events: Vec<Event> = match get(managers, &format!("/v1/events?after={last}")) {
             Err(why) if last > 0 => {
-                eprintln!("{why:#}");
+                note!("{why:#}");
                 sleep(INTERVAL);
                 continue;
             }
@@ -119,8 +117,9 @@ pub(crate) fn events(managers: &Managers, json: bool, follows: bool) -> anyhow::
         for event in &events {
             let line = if json { serde_json::to_string(event)? } else { event.to_string() };
             // The reader may have enough, as in `manager events --follow | head`.
-            if writeln!(stdout(), "{line}").is_err() {
-                return Ok(ExitCode::SUCCESS);
+            match writeln!(stdout(), "{line}") {
+                Err(why) if why.kind() == ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
+                printed => printed.context("cannot print the result")?,
             }
         }
         last = events.last().map_or(last, |event| event.time_us);
@@ -136,7 +135,7 @@ pub(crate) fn events(managers: &Managers, json: bool, follows: bool) -> anyhow::
 
 /// Asks for a change, and prints what the manager says.
 pub(crate) fn tell(managers: &Managers, request: &str) -> anyhow::Result<ExitCode> {
-    println!("{}", managers.ask(request)?);
+    output::print(managers.ask(request)? + "\n")?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -150,15 +149,15 @@ pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow:
         all = left.max(all);
         show(all - left, all);
         if left == 0 {
-            println!(
-                "broker {broker} holds no partition. Stop it for a while, or run: manager decommission {broker}"
-            );
+            output::print(format_args!(
+                "broker {broker} holds no partition. Stop it for a while, or run: manager decommission {broker}\n"
+            ))?;
             return Ok(ExitCode::SUCCESS);
         }
         let (status, _) = read(managers)?;
         let problem = status.problems.iter().find(|problem| problem.contains("is draining"));
         if let Some(problem) = problem.filter(|problem| **problem != last_problem) {
-            eprintln!("{}{problem}", if stderr().is_terminal() { "\n" } else { "" });
+            note!("{}{problem}", if stderr().is_terminal() { "\n" } else { "" });
             last_problem.clone_from(problem);
         }
         sleep(INTERVAL);

@@ -18,6 +18,7 @@ use crate::admin::token::{AdminToken, TOKEN_FILE};
 use crate::admin::{self, Shown, dev::DevControl, groups::Brokers};
 use crate::client::ManagerClient;
 use crate::events;
+use crate::guard::AllowedHost;
 use crate::http::{FactsSource, HttpServer};
 use crate::join;
 use crate::machine::{MetadataMachine, MetadataView};
@@ -138,7 +139,7 @@ impl ServeError {
 /// # Errors
 /// See [`ServeError`]. Nothing is running then.
 pub async fn run(config: ManagerConfig) -> Result<Manager, ServeError> {
-    start(config, None).await
+    run_with_hosts(config, Vec::new(), None).await
 }
 
 /// Like [`run`], for a manager of `broker dev`. Its HTTP clients can also break and repair nodes: see
@@ -147,10 +148,18 @@ pub async fn run(config: ManagerConfig) -> Result<Manager, ServeError> {
 /// # Errors
 /// See [`ServeError`]. Nothing is running then.
 pub async fn run_in_dev(config: ManagerConfig, control: DevControl) -> Result<Manager, ServeError> {
-    start(config, Some(control)).await
+    run_with_hosts(config, Vec::new(), Some(control)).await
 }
 
-async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Manager, ServeError> {
+/// Like [`run`], or [`run_in_dev`] if there is a `control`. The console and the HTTP API also accept requests for `hosts`.
+///
+/// # Errors
+/// See [`ServeError`]. Nothing is running then.
+pub async fn run_with_hosts(
+    config: ManagerConfig,
+    hosts: Vec<AllowedHost>,
+    control: Option<DevControl>,
+) -> Result<Manager, ServeError> {
     let ManagerConfig {
         id,
         listen,
@@ -205,7 +214,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
     let shown =
         Shown { facts: facts.clone(), history: history.clone(), brokers, gate: gate.clone(), control };
     let pages = admin::routes(client.clone(), shown).merge(metrics::routes(handle.clone(), facts.clone()));
-    let http = match HttpServer::start(http, facts.clone(), pages, Some(gate), certificates).await {
+    let http = match HttpServer::start(http, facts.clone(), pages, Some(gate), certificates, hosts).await {
         Ok(server) => server,
         Err(why) => {
             handle.stop().await;

@@ -14,9 +14,9 @@ impl Table {
         Self { rows: vec![heading.map(str::to_owned).to_vec()] }
     }
 
-    /// Adds a row. Clients choose some names, so control characters become `?`: a terminal would obey them.
+    /// Adds a row. Clients choose some names, so each cell is made [`printable`].
     pub fn row<const N: usize>(&mut self, cells: [String; N]) {
-        self.rows.push(cells.map(|cell| cell.replace(char::is_control, "?")).to_vec());
+        self.rows.push(cells.map(|cell| printable(&cell)).to_vec());
     }
 }
 
@@ -42,6 +42,17 @@ impl fmt::Display for Table {
         }
         Ok(())
     }
+}
+
+/// A name as it can be shown in a terminal. Control characters, and those that are invisible or change the direction of
+/// text, become `?`. A name with surrounding spaces is quoted, so that it differs from the one without.
+pub fn printable(name: &str) -> String {
+    let is_hidden = |c: char| {
+        c.is_control()
+            || matches!(c, '\u{200b}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
+    };
+    let name = name.replace(is_hidden, "?");
+    if name.trim() == name { name } else { format!("'{name}'") }
 }
 
 /// A number with its noun, such as "1 replica" or "3 replicas".
@@ -71,5 +82,13 @@ mod tests {
         let mut table = Table::new(["GROUP"]);
         table.row(["a\x1b[2J\nb".to_owned()]);
         assert_eq!(table.to_string(), "GROUP\na?[2J?b\n");
+    }
+
+    #[test]
+    fn names_that_differ_look_different() {
+        assert_eq!(
+            ["ann", "ann ", "\u{feff}ann", "a\u{202e}nn"].map(printable),
+            ["ann", "'ann '", "?ann", "a?nn"]
+        );
     }
 }

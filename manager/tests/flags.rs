@@ -160,3 +160,22 @@ fn log_verify_refuses_a_directory_that_is_none_of_ours() {
     assert_eq!(output.status.code(), Some(2));
     assert!(stderr(&output).contains("--data"), "{}", stderr(&output));
 }
+
+#[test]
+fn closed_pipes_do_not_change_the_exit_code() {
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    for (line, code) in [
+        ("certs init", 0),
+        ("certs node 1 --host *.queue.example", 0),
+        ("certs client ann", 0),
+        ("completions bash", 0),
+        ("certs node 1 --dir absent", 1),
+        ("log verify absent", 2),
+        ("log recover absent --lost 1 --no-broker", 2),
+    ] {
+        let closed = || std::io::pipe().expect("a pipe").1;
+        let mut command = Command::new(env!("CARGO_BIN_EXE_manager"));
+        command.args(line.split(' ')).current_dir(&dir).stdout(closed()).stderr(closed());
+        assert_eq!(command.status().expect("it runs").code(), Some(code), "{line}");
+    }
+}

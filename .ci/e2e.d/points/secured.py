@@ -111,11 +111,11 @@ def _pages(report, cluster, certs, let_bob_alter):
         return connection.getresponse().status
 
     found = {user: status(user) for user in (None, "bob", "root")}
-    report.check("the pages of managers ask for a login", found == {None: 401, "bob": 401, "root": 200}, str(found))
+    report.check("the pages of managers ask for a login", found == {None: 401, "bob": 403, "root": 200}, str(found))
     let_bob_alter()
     found = [status("bob", ("PUT", f"/v1/{what}")) for what in ("brokers/1/draining", "superusers/bob")]
     status("root", ("DELETE", "/v1/brokers/1/draining"))
-    report.check("who may alter the cluster cannot make itself a superuser", found == [200, 401], str(found))
+    report.check("who may alter the cluster cannot make itself a superuser", found == [200, 403], str(found))
 
 
 def _librdkafka(report, cluster, certs):

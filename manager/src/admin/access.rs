@@ -1,10 +1,13 @@
 //! `manager access` and `manager superuser`: who must log in, and who may do everything then.
 
+use std::sync::Arc;
+
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 
 use crate::client::{ManagerClient, RequestError};
+use crate::input::{self, AmbiguousName};
 use crate::metadata::access::{Access, AccessChange, UserName};
 
 pub(super) async fn require(State(client): State<ManagerClient>) -> Response {
@@ -17,22 +20,73 @@ pub(super) async fn open(State(client): State<ManagerClient>) -> Response {
     change(&client, AccessChange::Required(false), text.to_owned()).await
 }
 
-pub(super) async fn promote(State(client): State<ManagerClient>, Path(name): Path<String>) -> Response {
-    let text = promoted(client.view().current().access(), &name);
-    superuser(&client, &name, true, text).await
+pub(super) async fn promote(
+    State(client): State<ManagerClient>,
+    Path(typed): Path<String>,
+    uri: Uri,
+) -> Response {
+    let access = match current(&client).await {
+        Ok(access) => access,
+        Err(why) => return unavailable(&why),
+    };
+    match user_to_promote(&access, &typed, is_literal(&uri)) {
+        Ok(name) => superuser(&client, name, true, promoted(&access, name)).await,
+        Err(why) => (StatusCode::BAD_REQUEST, format!("{why}\n")).into_response(),
+    }
+}
+
+fn is_literal(uri: &Uri) -> bool {
+    uri.query() == Some("literal")
+}
+
+/// The users and ACLs, with all changes that were committed before this call.
+async fn current(client: &ManagerClient) -> Result<Arc<Access>, String> {
+    Ok(client.read_current().await.map_err(|why| why.to_string())?.access().clone())
+}
+
+fn unavailable(why: &str) -> Response {
+    (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response()
+}
+
+fn has_password(access: &Access, name: &str) -> bool {
+    access.credentials().any(|(user, ..)| user.as_str() == name)
+}
+
+/// The user that the operator means. One that has exactly the typed name comes first.
+fn user_to_promote<'a>(access: &Access, typed: &'a str, is_literal: bool) -> Result<&'a str, AmbiguousName> {
+    if is_literal || has_password(access, typed) {
+        return Ok(typed);
+    }
+    let name = input::user_of(typed);
+    if has_password(access, name) { Ok(name) } else { input::check_user(name).map(|()| name) }
 }
 
 /// A user with a certificate or a token needs no password, so an unknown name is no error.
 fn promoted(access: &Access, name: &str) -> String {
-    let hint = match access.credentials().any(|(user, ..)| user.as_str() == name) {
+    let hint = match has_password(access, name) {
         true => "",
         false => ", but has no password. If it needs one, or the name is wrong, use --undo first",
     };
     format!("user {name} may do everything{hint}\n")
 }
 
-pub(super) async fn demote(State(client): State<ManagerClient>, Path(name): Path<String>) -> Response {
-    superuser(&client, &name, false, format!("user {name} may do only what rules allow\n")).await
+pub(super) async fn demote(
+    State(client): State<ManagerClient>,
+    Path(typed): Path<String>,
+    uri: Uri,
+) -> Response {
+    let access = match current(&client).await {
+        Ok(access) => access,
+        Err(why) => return unavailable(&why),
+    };
+    let name = if is_literal(&uri) || access.is_superuser(&typed) { &typed } else { input::user_of(&typed) };
+    if !access.is_superuser(name) {
+        let all: Vec<String> = access.superusers().map(|user| format!("'{user}'")).collect();
+        let all = if all.is_empty() { "none".to_owned() } else { all.join(", ") };
+        let why = format!("{name:?} is not a superuser, so nothing was changed. Superusers: {all}\n");
+        return (StatusCode::NOT_FOUND, why).into_response();
+    }
+    superuser(&client, name, false, format!("user {name} may do only what rules allow\n")).await
 }
 
 async fn superuser(client: &ManagerClient, name: &str, is_superuser: bool, text: String) -> Response {
@@ -51,7 +105,7 @@ async fn change(client: &ManagerClient, change: AccessChange, text: String) -> R
         Err(why @ (RequestError::Refused(_) | RequestError::TooNew { .. })) => {
             (StatusCode::CONFLICT, format!("{why}\n")).into_response()
         }
-        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
+        Err(why) => unavailable(&why.to_string()),
     }
 }
 
@@ -63,5 +117,12 @@ mod tests {
     #[test]
     fn a_superuser_without_a_password_gets_a_hint() {
         assert!(promoted(&Access::default(), "rot").contains("has no password"));
+    }
+
+    #[test]
+    fn a_superuser_is_one_user_however_it_is_typed() {
+        let user = |typed, is_literal| user_to_promote(&Access::default(), typed, is_literal).ok();
+        assert_eq!(["User:root", "root "].map(|typed| user(typed, false)), [Some("root"); 2]);
+        assert_eq!([user("ann,bob", false), user("Doe, Jo", true)], [None, Some("Doe, Jo")]);
     }
 }

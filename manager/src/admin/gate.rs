@@ -39,6 +39,15 @@ enum Need {
     Rule,
 }
 
+/// Why a request is refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Denied {
+    /// It has no valid credentials: status 401.
+    Unauthenticated,
+    /// Its user is known, but not authorized: status 403.
+    Forbidden(UserName),
+}
+
 /// Decides about each request.
 #[derive(Clone)]
 pub(crate) struct Gate {
@@ -70,18 +79,24 @@ impl Gate {
         Self { is_for_rules: true, ..self.clone() }
     }
 
-    async fn allows(&self, need: Need, headers: &HeaderMap, from: SocketAddr, peer: Peer) -> bool {
+    async fn authorize(
+        &self,
+        need: Need,
+        headers: &HeaderMap,
+        from: SocketAddr,
+        peer: Peer,
+    ) -> Result<(), Denied> {
         // In this order: a manager that becomes current learns of the rules first.
         let is_current = *self.is_current.borrow();
         let access = self.view.current().access().clone();
         let is_open = is_current && !access.is_on();
         if self.token.is_in(headers) || need == Need::See && (is_open || peer.owner == Some(Owner::Node)) {
-            return true;
+            return Ok(());
         }
         if !access.is_on() {
-            return false;
+            return Err(Denied::Unauthenticated);
         }
-        let Some(user) = self.user(headers, from, peer, &access).await else { return false };
+        let user = self.user(headers, from, peer, &access).await.ok_or(Denied::Unauthenticated)?;
         let operation = if need == Need::See { Operation::Describe } else { Operation::Alter };
         let is_allowed = match need {
             Need::Rule => access.is_superuser(user.as_str()),
@@ -89,8 +104,9 @@ impl Gate {
         };
         if !is_allowed {
             self.audit.denied(Some(&user), from, operation, &Resource::Cluster);
+            return Err(Denied::Forbidden(user));
         }
-        is_allowed
+        Ok(())
     }
 
     /// The user of the certificate or, without one, of the login. A wrong login is answered late.
@@ -153,10 +169,19 @@ pub(crate) async fn check(
         true => Need::See,
         false => Need::Change,
     };
-    if gate.allows(need, request.headers(), from, peer.clone()).await {
-        return next.run(request).await;
+    match gate.authorize(need, request.headers(), from, peer.clone()).await {
+        Ok(()) => next.run(request).await,
+        Err(Denied::Unauthenticated) => gate.refusal(from, &peer),
+        Err(Denied::Forbidden(user)) => {
+            let needed = match need {
+                Need::See => "an ACL that allows describe on the cluster",
+                Need::Change => "an ACL that allows alter on the cluster",
+                Need::Rule => "a superuser",
+            };
+            let why = format!("user {user} is not authorized: this needs {needed}, or the manager's token\n");
+            (StatusCode::FORBIDDEN, why).into_response()
+        }
     }
-    gate.refusal(from, &peer)
 }
 
 #[cfg(test)]
@@ -243,7 +268,7 @@ mod tests {
             (&closed, rules, &token, Peer::default(), true),
             (&closed, sees, &login("ann"), encrypted(None), false),
         ] {
-            let seen = gate.allows(need, headers, HERE, peer.clone()).await;
+            let seen = gate.authorize(need, headers, HERE, peer.clone()).await.is_ok();
             assert_eq!(seen, is_allowed, "{need:?} with {headers:?} and {peer:?}");
         }
     }
@@ -254,12 +279,26 @@ mod tests {
         let [open, _] = gates();
         let (current, is_current) = watch::channel(false);
         let gate = Gate { is_current, ..open };
-        let sees = async |headers: &HeaderMap| gate.allows(Need::See, headers, HERE, Peer::default()).await;
+        let sees = async |headers: &HeaderMap| {
+            gate.authorize(Need::See, headers, HERE, Peer::default()).await.is_ok()
+        };
         let token = format!("Bearer {}", gate.token.secret()).parse().unwrap();
         assert!(
             !sees(&HeaderMap::new()).await && sees(&HeaderMap::from_iter([(AUTHORIZATION, token)])).await
         );
         current.send(true).unwrap();
         assert!(sees(&HeaderMap::new()).await);
+    }
+
+    #[tokio::test]
+    async fn only_an_authenticated_user_is_forbidden() {
+        let [_, closed] = gates();
+        let denied = async |login: &str| {
+            let value = format!("Basic {}", to_base64(login)).parse().unwrap();
+            let peer = Peer { is_encrypted: true, owner: None };
+            closed.authorize(Need::See, &HeaderMap::from_iter([(AUTHORIZATION, value)]), HERE, peer).await
+        };
+        assert_eq!(denied("ann:secret").await, Err(Denied::Forbidden(UserName::new("ann").unwrap())));
+        assert_eq!(denied("ann:wrong").await, Err(Denied::Unauthenticated));
     }
 }

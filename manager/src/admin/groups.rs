@@ -53,7 +53,7 @@ impl Brokers {
 
 async fn get(broker: &HostPort, page: &str, certificates: Option<&Certificates>) -> io::Result<String> {
     let stream = TcpStream::connect(broker.to_string()).await?;
-    // Brokers refuse names with a dot, which a foreign web page could use.
+    // Brokers may refuse a name with a dot, but never an IP address.
     let host = stream.peer_addr()?;
     match certificates {
         None => exchange(stream, host, page).await,

@@ -96,9 +96,9 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .layer(from_fn(refuse_foreign))
 }
 
-/// Refuses requests that [`guard::check`] refuses.
+/// Refuses requests that [`guard::check_request`] refuses.
 pub(crate) async fn refuse_foreign(request: Request, next: Next) -> Response {
-    match guard::check(request.headers()) {
+    match guard::check_request(&request) {
         Ok(()) => next.run(request).await,
         Err(why) => (StatusCode::FORBIDDEN, why + "\n").into_response(),
     }

@@ -14,6 +14,8 @@ use axum::http::header::AUTHORIZATION;
 use subtle::ConstantTimeEq;
 use uuid::Uuid;
 
+use crate::input;
+
 /// The name of the file in the data directory of a manager.
 pub const TOKEN_FILE: &str = "admin-token";
 /// The header in which a manager names its file to commands on the same machine.
@@ -71,7 +73,8 @@ fn draw(file: &Path) -> io::Result<()> {
 /// If it cannot be read, or holds no token.
 pub fn read(file: &Path) -> io::Result<String> {
     let size = fs::metadata(file)?.len();
-    let text = if size <= MAX_BYTES { fs::read_to_string(file)? } else { String::new() };
+    let bytes = if size <= MAX_BYTES { fs::read(file)? } else { Vec::new() };
+    let text = input::decode(&bytes).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
     let token = text.trim();
     if token.len() < MIN_LENGTH || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         let why = format!("it must hold one word of at least {MIN_LENGTH} letters and digits");
@@ -136,5 +139,15 @@ mod tests {
         }
         fs::write(&file, "  a-chosen-secret-word\n").unwrap();
         assert_eq!(*AdminToken::open(&file).unwrap().token, *"a-chosen-secret-word");
+    }
+
+    #[test]
+    fn a_bom_is_not_part_of_the_token() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, text) = (dir.path().join("chosen"), "\u{feff}a-chosen-secret-word\r\n");
+        for bytes in [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+            fs::write(&file, bytes).unwrap();
+            assert_eq!(read(&file).unwrap(), "a-chosen-secret-word");
+        }
     }
 }
