@@ -151,7 +151,13 @@ impl Client {
             Err(error) => return Err(error),
         }
         client = Self::open(address, timeout, tls)?;
-        client.log_in(credentials, Mechanism::ScramSha256).map(|()| client)
+        match (client.log_in(credentials, Mechanism::ScramSha256), credentials.normalized()) {
+            // `broker user create` drops `User:` and spaces, so the same typed name must work here.
+            (Err(ClientError::Login { why: LoginError::Refused(_), .. }), login @ Some(_)) => {
+                Self::connect_as(address, timeout, &Security { tls: security.tls.clone(), login })
+            }
+            (result, _) => result.map(|()| client),
+        }
     }
 
     /// Whether a broker answers at this address within `timeout`. One that hangs still accepts connections.

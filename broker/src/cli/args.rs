@@ -6,6 +6,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use clap::{Args, Parser, Subcommand};
+use manager::guard::AllowedHost;
 use manager::metadata::Rack;
 use manager::metadata::access::UserName;
 use manager::recover::RecoverArgs;
@@ -26,6 +27,7 @@ mod records;
 mod tokens;
 mod users;
 
+pub(super) use acl::pattern;
 pub use acl::{AclCommand, RightArgs};
 pub use checks::{BenchArgs, VerifyArgs};
 pub(crate) use dev::DEFAULT_HTTP;
@@ -99,6 +101,10 @@ pub struct ServeArgs {
     /// nowhere. Without --certs, use a loopback address unless you trust the network.
     #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<SocketAddr>,
+    /// Also accept HTTP requests for these host names, or for all names in a domain, as in *.example.com. IP addresses, names
+    /// without a dot and the names in the certificate are always accepted.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub allow_host: Vec<AllowedHost>,
     /// The address that Kafka clients should connect to, if it is not the one of --kafka.
     #[arg(long, value_name = "HOST:PORT")]
     pub advertise: Option<HostPort>,
@@ -280,7 +286,7 @@ impl FromStr for Target {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
+        match text.to_ascii_lowercase().as_str() {
             "earliest" => Ok(Self::Earliest),
             "latest" => Ok(Self::Latest),
             _ => match text.parse() {
@@ -295,7 +301,7 @@ impl FromStr for Target {
 #[derive(Clone, Debug, Args)]
 pub struct Bootstrap {
     /// Kafka address of any broker. If you give several, separated by commas, the first that answers is used.
-    #[arg(long, value_name = "HOST:PORT,...", default_value = "127.0.0.1:9092")]
+    #[arg(long, alias = "bootstrap-server", value_name = "HOST:PORT,...", default_value = "127.0.0.1:9092")]
     pub bootstrap: String,
     /// The folder with the certificate of the brokers' authority (ca.pem), if they were started with --certs.
     #[arg(long, value_name = "DIR", value_parser = authority)]
@@ -424,6 +430,7 @@ mod tests {
             "broker dev --base-port 20000",
             "broker dev --brokers 1",
             "broker dev --verify",
+            "broker dev --allow-host queue.example.com,*.localhost",
             "broker dev kill 2",
             "broker dev start 101 --http 127.0.0.1:20009,127.0.0.1:20010",
         ];

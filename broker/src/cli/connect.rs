@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
+use manager::TopicName;
 
 use super::args::Bootstrap;
 use super::failure::Failure;
@@ -34,8 +35,14 @@ pub(super) const PATIENCE: Patience = Patience::For(Duration::from_secs(60));
 
 /// Finds a topic through the first broker in the list that answers.
 pub(super) fn find_topic(name: &str, if_absent: IfAbsent, at: &Bootstrap) -> Result<Topic, Failure> {
+    check_topic_name(name)?;
     let bootstrap: Vec<String> = at.bootstrap.split(',').map(|address| address.trim().to_owned()).collect();
     Ok(Topic::find(&bootstrap, at.security(), name, if_absent, &PATIENCE)?)
+}
+
+/// Fails with the part of Kafka's rule for names that this one breaks.
+pub(super) fn check_topic_name(name: &str) -> Result<(), Failure> {
+    TopicName::new(name).map(drop).map_err(|why| Failure::new(format!("invalid topic {name:?}: {why}")))
 }
 
 /// Connects to one broker, as the user that `at` names.
@@ -46,14 +53,34 @@ pub(super) fn connect_to(address: &str, at: &Bootstrap) -> Result<Client, Client
 /// Fails if a response has an error: with the broker's message, or else with the name of the error.
 pub(super) fn check(what: &str, code: i16, message: Option<&str>) -> Result<(), Failure> {
     let Some(error) = ResponseError::try_from_code(code) else { return Ok(()) };
-    let why = message.map_or_else(|| error.to_string(), str::to_owned);
-    let failure = Failure::new(format!("{what}: {why}"));
+    let failure = Failure::new(format!("{what}: {}", reason(error, message)));
     Err(if error.is_retriable() { failure.hint("try again in a moment") } else { failure })
+}
+
+/// The broker's message or, without one, what the error means.
+pub(super) fn reason(error: ResponseError, message: Option<&str>) -> String {
+    let meaning = match error {
+        ResponseError::TopicAuthorizationFailed => {
+            "this user is not authorized for the topic: see `broker acl`"
+        }
+        ResponseError::ClusterAuthorizationFailed => {
+            "this user is not authorized for the cluster: see `broker acl`"
+        }
+        ResponseError::UnknownTopicOrPartition => "the topic or the partition does not exist",
+        ResponseError::InvalidTopicException => "the topic is internal, or its name is invalid",
+        ResponseError::LeaderNotAvailable => "the topic has no leaders yet",
+        ResponseError::CoordinatorNotAvailable => "no coordinator is available: see `manager status`",
+        _ => &error.to_string(),
+    };
+    message.filter(|message| !message.is_empty()).unwrap_or(meaning).to_owned()
 }
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         let hint = match &error {
+            ClientError::Unreachable { why, .. } if why.kind() == std::io::ErrorKind::InvalidInput => {
+                "write each address of --bootstrap as HOST:PORT, such as localhost:9092"
+            }
             ClientError::Unreachable { .. } => {
                 "start a broker with `broker dev`, or choose another one with --bootstrap HOST:PORT"
             }
@@ -85,7 +112,9 @@ impl From<TopicError> for Failure {
                 Failure::new(format!("you lack the right to do this with topic '{topic}'"))
                     .hint("a superuser gives it to you with `broker acl allow`")
             }
-            TopicError::Refused { .. } => Failure::new(text),
+            TopicError::Refused { topic, why } => {
+                Failure::new(format!("topic '{topic}': {}", reason(why, None)))
+            }
         }
     }
 }

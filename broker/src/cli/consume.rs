@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use manager::note;
 use manager::process::StopSignals;
 use serde_json::{Map, Value, json};
 
@@ -25,13 +26,13 @@ const COMMIT_EVERY: Duration = Duration::from_secs(1);
 pub(super) fn run(args: ConsumeArgs) -> Result<(), Failure> {
     let is_stopping = Arc::new(AtomicBool::new(false));
     if args.group.is_none() {
-        return read(&args, &is_stopping);
+        return read(&args, &is_stopping, io::stdout().lock());
     }
     super::on_runtime(async move {
         let mut stop = StopSignals::listen()?;
         let mut reading = tokio::task::spawn_blocking({
             let is_stopping = is_stopping.clone();
-            move || read(&args, &is_stopping)
+            move || read(&args, &is_stopping, io::stdout().lock())
         });
         let ended = tokio::select! {
             ended = &mut reading => ended,
@@ -47,19 +48,20 @@ pub(super) fn run(args: ConsumeArgs) -> Result<(), Failure> {
     })
 }
 
-fn read(args: &ConsumeArgs, is_stopping: &AtomicBool) -> Result<(), Failure> {
-    let mut out = BufWriter::with_capacity(1 << 16, io::stdout().lock());
+/// Prints records to `out` until the end that was asked for, or until `is_stopping` is set.
+fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result<(), Failure> {
+    let mut out = BufWriter::with_capacity(1 << 16, out);
     let mut topic = find_topic(&args.topic, IfAbsent::Fail, &args.at)?;
     let is_follower = args.follow || !args.from_beginning && args.group.is_none();
     let from = if args.from_beginning || args.group.is_some() { Edge::Start } else { Edge::End };
     let mut positions = topic.offsets(from, &PATIENCE)?;
     let ends = if is_follower { BTreeMap::new() } else { topic.offsets(Edge::End, &PATIENCE)? };
     let mut share = match &args.group {
-        Some(group) => Some(Share::join(Member::new(group, &args.topic, &args.at), args, &mut positions)?),
+        Some(group) => Some(Share::join(Member::new(group, &args.topic, &args.at), &mut positions)?),
         None => None,
     };
     if is_follower && io::stderr().is_terminal() {
-        eprintln!("Waiting for new records. Ctrl-C ends.");
+        note!("Waiting for new records. Ctrl-C ends.");
     }
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut consumer = Consumer::new(topic, positions, PATIENCE);
@@ -77,28 +79,36 @@ fn read(args: &ConsumeArgs, is_stopping: &AtomicBool) -> Result<(), Failure> {
                 Fetched::Batch(batch) => batch,
                 Fetched::Deleted { partition, offsets } => {
                     let last = offsets.end - 1;
-                    eprintln!(
-                        "Partition {partition}: the records from {} to {last} are deleted.",
-                        offsets.start
-                    );
+                    note!("Partition {partition}: the records from {} to {last} are deleted.", offsets.start);
                     continue;
                 }
             };
             for record in batch.records()?.take(usize::try_from(left).unwrap_or(usize::MAX)) {
                 let record = record?;
-                write_record(&mut out, batch.partition, &record, args.at.json)?;
+                if let Err(why) = write_record(&mut out, batch.partition, &record, args.at.json) {
+                    return Err(abandon(share, why));
+                }
                 left -= 1;
                 if let Some(share) = &mut share {
                     share.read.insert(batch.partition, record.offset.as_i64() + 1);
                 }
             }
         }
-        out.flush()?;
+        if let Err(why) = out.flush() {
+            return Err(abandon(share, why));
+        }
         if let Some(share) = &mut share {
             share.keep(&mut consumer)?;
         }
     }
     share.map_or(Ok(()), Share::leave)
+}
+
+/// Leaves the group without a commit, because the last records may not have reached the reader.
+fn abandon(share: Option<Share>, why: io::Error) -> Failure {
+    // If this fails, the group notices after the session timeout.
+    let _ = share.map(|share| share.member.leave());
+    why.into()
 }
 
 /// The partitions that a group has given to this process.
@@ -113,13 +123,10 @@ struct Share {
 
 impl Share {
     /// Joins the group. Leaves only its own partitions in `positions`, at the offsets where the group continues.
-    fn join(member: Member, args: &ConsumeArgs, positions: &mut BTreeMap<i32, i64>) -> Result<Self, Failure> {
+    fn join(member: Member, positions: &mut BTreeMap<i32, i64>) -> Result<Self, Failure> {
         let starts = positions.clone();
         let mut share = Self { member, starts, read: BTreeMap::new(), committed_at: Instant::now() };
         *positions = share.positions()?;
-        if args.from_beginning {
-            positions.iter_mut().for_each(|(partition, position)| *position = share.start(*partition));
-        }
         Ok(share)
     }
 
@@ -173,6 +180,12 @@ fn write_record(out: &mut impl Write, partition: i32, record: &Content, is_json:
         let headers = record.headers();
         let headers: Map<String, Value> =
             headers.map(|(name, value)| (String::from_utf8_lossy(name).into_owned(), text(value))).collect();
+        // An object keeps only the last header of each name.
+        if headers.len() < record.headers().count() {
+            let all =
+                record.headers().map(|(name, value)| json!({"key": text(Some(name)), "value": text(value)}));
+            shown["all_headers"] = all.collect();
+        }
         shown["headers"] = headers.into();
     }
     writeln!(out, "{shown}")

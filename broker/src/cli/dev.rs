@@ -24,12 +24,14 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
         Some(DevCommand::Node { id, cluster }) => {
             let data = cluster.data.clone().unwrap_or_default();
             return on_runtime(async {
-                run_node(&config(&cluster, data), NodeId::new(id)).await.map_err(|error| match error {
-                    // The supervisor writes the node's name before each line.
-                    DevError::Broker { why, .. } => Failure::new(why.to_string()),
-                    DevError::Manager { why, .. } => Failure::new(why.to_string()),
-                    error => error.into(),
-                })
+                run_node(&config(&cluster, data), NodeId::new(id), cluster.allow_host.clone()).await.map_err(
+                    |error| match error {
+                        // The supervisor writes the node's name before each line.
+                        DevError::Broker { why, .. } => Failure::new(why.to_string()),
+                        DevError::Manager { why, .. } => Failure::new(why.to_string()),
+                        error => error.into(),
+                    },
+                )
             });
         }
         Some(DevCommand::Kill(node)) => ("kill", node),

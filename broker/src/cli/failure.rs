@@ -3,6 +3,8 @@
 use std::process::ExitCode;
 use std::{fmt, io};
 
+use manager::input::AmbiguousName;
+use manager::note;
 use manager::process::SignalError;
 
 /// Why a command failed.
@@ -38,9 +40,9 @@ impl Failure {
         if self.quiet {
             return ExitCode::SUCCESS;
         }
-        eprintln!("Error: {}", self.what);
+        note!("Error: {}", self.what);
         if let Some(hint) = self.hint {
-            eprintln!("Hint: {hint}");
+            note!("Hint: {hint}");
         }
         ExitCode::FAILURE
     }
@@ -63,6 +65,12 @@ impl From<io::Error> for Failure {
 
 impl From<SignalError> for Failure {
     fn from(error: SignalError) -> Self {
+        Self::new(error.to_string())
+    }
+}
+
+impl From<AmbiguousName> for Failure {
+    fn from(error: AmbiguousName) -> Self {
         Self::new(error.to_string())
     }
 }

@@ -13,6 +13,7 @@ mod dump;
 mod failure;
 mod group;
 mod password;
+mod principal;
 mod produce;
 mod quota;
 mod serve;

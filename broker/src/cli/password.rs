@@ -2,8 +2,10 @@
 //! argument, which other users of the machine could see.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 
+use manager::input::{self, EncodingError};
+use manager::note;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
 use super::failure::Failure;
@@ -22,6 +24,9 @@ pub enum PasswordError {
     /// It could not be read.
     #[error("cannot read the password: {0}")]
     Io(#[from] io::Error),
+    /// It is not text.
+    #[error("cannot read the password: {0}")]
+    Encoding(#[from] EncodingError),
     /// No client could use it.
     #[error("invalid password: use one line of 1 to {MAX_BYTES} bytes without control characters")]
     Invalid,
@@ -36,12 +41,17 @@ impl Password {
         Self::read(BufReader::new(File::open(path)?))
     }
 
-    /// Reads the first line.
+    /// Reads the first line, without a byte order mark.
     fn read(from: impl BufRead) -> Result<Self, PasswordError> {
-        let mut line = String::new();
-        // With room for the end of the line.
-        from.take(MAX_BYTES as u64 + 2).read_line(&mut line)?;
-        let line = line.strip_suffix('\n').unwrap_or(&line);
+        // Enough for the longest password in UTF-16, with a byte order mark and the end of the line.
+        let (mut from, mut bytes) = (from.take(2 * (MAX_BYTES as u64 + 3)), Vec::new());
+        from.read_until(b'\n', &mut bytes)?;
+        if input::is_utf16(&bytes) {
+            // There, that byte may be half of any character.
+            from.read_to_end(&mut bytes)?;
+        }
+        let text = input::decode(&bytes)?;
+        let line = text.split('\n').next().unwrap_or_default();
         let line = line.strip_suffix('\r').unwrap_or(line);
         let is_valid = (1..=MAX_BYTES).contains(&line.len()) && !line.contains(char::is_control);
         if is_valid { Ok(Self(line.to_owned())) } else { Err(PasswordError::Invalid) }
@@ -74,7 +84,7 @@ pub(super) fn read_new(user: &str) -> Result<Password, Failure> {
     let password = Password::read(io::stdin().lock());
     eprint!("\nThe same again: ");
     let again = Password::read(io::stdin().lock());
-    eprintln!();
+    note!("");
     let password = password?;
     if again? == password {
         Ok(password)
@@ -113,7 +123,7 @@ mod tests {
         }
         let longest = "x".repeat(MAX_BYTES);
         assert!(Password::read(format!("{longest}\r\n").as_bytes()).is_ok());
-        for input in ["", "\n", "a\0b", &format!("{longest}x\n"), &longest.repeat(3)] {
+        for input in ["", "\n", "a\tb", &format!("{longest}x\n"), &longest.repeat(3)] {
             assert!(matches!(Password::read(input.as_bytes()), Err(PasswordError::Invalid)));
         }
     }
@@ -121,5 +131,16 @@ mod tests {
     #[test]
     fn a_password_is_never_printed() {
         assert_eq!(format!("{:?}", Password::read("secret".as_bytes()).unwrap()), "Password");
+    }
+
+    #[test]
+    fn a_bom_is_not_part_of_the_password() {
+        let text = "\u{feff}上 secret\r\nmore";
+        let utf16 = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+        for bytes in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+            assert_eq!(Password::read(&bytes[..]).unwrap().as_str(), "上 secret");
+        }
+        assert!(matches!(Password::read("\u{feff}\n".as_bytes()), Err(PasswordError::Invalid)));
+        assert!(matches!(Password::read(&b"gr\xf6\xdfe"[..]), Err(PasswordError::Encoding(_))));
     }
 }

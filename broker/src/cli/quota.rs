@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use kafka_protocol::protocol::StrBytes;
-use manager::metadata::access::{ByteRate, QuotaEntity, QuotaKind};
+use manager::input::{check_single, trim};
+use manager::metadata::access::{ByteRate, ClientId, EntityName, QuotaEntity, QuotaKind, UserName, Who};
+use manager::note;
 use manager::table::Table;
 use serde::Serialize;
 use serde_json::json;
 
-use super::args::{Bootstrap, QuotaCommand};
-use super::connect::connect;
+use super::args::{Bootstrap, QuotaCommand, WhoseArgs};
+use super::connect::{check, connect};
 use super::failure::Failure;
+use super::principal;
 use crate::client::Client;
 use crate::kafka::client_quota::{CLIENT, USER, parts, to_wire};
 
@@ -31,47 +33,105 @@ pub(super) fn run(command: QuotaCommand, out: &mut impl Write) -> Result<(), Fai
         QuotaCommand::Set { whose, write, read, at } => {
             let changes = [(QuotaKind::Produce, write), (QuotaKind::Fetch, read)];
             let changes = changes.into_iter().filter(|(_, rate)| rate.is_some());
-            change(whose.entity(), changes, &at, out)
+            let mut client = connect(&at)?;
+            change(&to_limit(whose, &mut client)?, changes, &mut client, &at, out)
         }
         QuotaCommand::Remove { whose, at } => {
-            change(whose.entity(), QuotaKind::ALL.into_iter().map(|kind| (kind, None)), &at, out)
+            let mut client = connect(&at)?;
+            let changes = QuotaKind::ALL.into_iter().map(|kind| (kind, None));
+            change(&to_remove(whose, &mut client)?, changes, &mut client, &at, out)
         }
     }
 }
 
+fn typed(whose: WhoseArgs) -> Result<QuotaEntity, Failure> {
+    whose.entity().ok_or_else(|| Failure::new("name a user or a client id"))
+}
+
+/// The entity of a new quota. Refuses names that would limit no one.
+fn to_limit(whose: WhoseArgs, client: &mut Client) -> Result<QuotaEntity, Failure> {
+    if whose.literal {
+        return typed(whose);
+    }
+    let entity = normalized(typed(whose)?, |user| principal::resolve_checked(user, client))?;
+    if let QuotaEntity::Client(EntityName::Exactly(id))
+    | QuotaEntity::UserAndClient(_, EntityName::Exactly(id)) = &entity
+    {
+        check_single(id.as_str())?;
+    }
+    Ok(entity)
+}
+
+/// The entity of an existing quota. One that is stored with the names exactly as typed comes first.
+fn to_remove(whose: WhoseArgs, client: &mut Client) -> Result<QuotaEntity, Failure> {
+    catch_up("cannot change the quota", client)?;
+    let is_literal = whose.literal;
+    let mut entity = typed(whose)?;
+    if !is_literal && !exists(&entity, client)? {
+        entity = normalized(entity, principal::normalized)?;
+    }
+    if !exists(&entity, client)? {
+        return Err(Failure::new("there is no such quota").hint("`broker quota list` shows all quotas"));
+    }
+    Ok(entity)
+}
+
+/// Drops the spaces around the client id, and lets `resolve` find the user.
+fn normalized(
+    entity: QuotaEntity,
+    resolve: impl FnOnce(&UserName) -> Result<Who, Failure>,
+) -> Result<QuotaEntity, Failure> {
+    let user = |name: EntityName<UserName>| -> Result<_, Failure> {
+        let EntityName::Exactly(typed) = name else { return Ok(EntityName::Default) };
+        Ok(match resolve(&typed)? {
+            Who::User(user) => EntityName::Exactly(user),
+            Who::Everyone => EntityName::Default,
+        })
+    };
+    let client_id = |name: EntityName<ClientId>| match &name {
+        EntityName::Exactly(id) => ClientId::new(trim(id.as_str())).map_or(name.clone(), EntityName::Exactly),
+        EntityName::Default => EntityName::Default,
+    };
+    Ok(match entity {
+        QuotaEntity::User(name) => QuotaEntity::User(user(name)?),
+        QuotaEntity::UserAndClient(name, id) => QuotaEntity::UserAndClient(user(name)?, client_id(id)),
+        QuotaEntity::Client(id) => QuotaEntity::Client(client_id(id)),
+    })
+}
+
+/// Whether there is a quota for exactly this entity.
+pub(super) fn exists(entity: &QuotaEntity, client: &mut Client) -> Result<bool, Failure> {
+    Ok(!quotas_of(entity, client)?.is_empty())
+}
+
+fn quotas_of(entity: &QuotaEntity, client: &mut Client) -> Result<Vec<Quota>, Failure> {
+    let wanted = Quota::of(parts(entity).into_iter().map(|(kind, name)| (kind, name.map(str::to_owned))));
+    Ok(list(client)?.into_iter().filter(|quota| quota.is_for_the_same(&wanted)).collect())
+}
+
 /// Sets limits, or removes those without a rate. Prints what holds then.
 fn change(
-    entity: Option<QuotaEntity>,
+    entity: &QuotaEntity,
     changes: impl Iterator<Item = (QuotaKind, Option<ByteRate>)>,
+    client: &mut Client,
     at: &Bootstrap,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let entity = entity.ok_or_else(|| Failure::new("name a user or a client id"))?;
-    let mut client = connect(at)?;
-    let wanted = Quota::of(parts(&entity).into_iter().map(|(kind, name)| (kind, name.map(str::to_owned))));
-    let is_same = |quota: &Quota| quota.is_for_the_same(&wanted);
     let change = |(kind, rate): (QuotaKind, Option<ByteRate>)| {
         let op = OpData::default().with_key(StrBytes::from_static_str(kind.name()));
         rate.map_or_else(|| op.clone().with_remove(true), |rate| op.clone().with_value(rate.as_u64() as f64))
     };
     let changes: Vec<_> = changes.map(change).collect();
-    if changes.iter().all(|change| change.remove) {
-        catch_up("cannot change the quota", &mut client)?;
-        if !list(&mut client)?.iter().any(is_same) {
-            return Err(Failure::new("there is no such quota").hint("`broker quota list` shows all quotas"));
-        }
-    }
-    let parts = parts(&entity).into_iter().map(to_wire);
+    let parts = parts(entity).into_iter().map(to_wire);
     let parts = parts.map(|(kind, name)| EntityData::default().with_entity_type(kind).with_entity_name(name));
     let entry = EntryData::default().with_entity(parts.collect()).with_ops(changes);
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
     for result in client.call(&request, VERSION)?.entries {
         check("cannot change the quota", result.error_code, result.error_message.as_deref())?;
     }
-    let mut quotas = list(&mut client)?;
-    quotas.retain(is_same);
+    let quotas = quotas_of(entity, client)?;
     if quotas.is_empty() && !at.json {
-        eprintln!("The quota is removed.");
+        note!("The quota is removed.");
         return Ok(());
     }
     print(&quotas, at, out)
@@ -104,12 +164,6 @@ fn list(client: &mut Client) -> Result<Vec<Quota>, Failure> {
         quota
     });
     Ok(quotas.collect())
-}
-
-fn check(what: &str, code: i16, message: Option<&str>) -> Result<(), Failure> {
-    let Some(error) = ResponseError::try_from_code(code) else { return Ok(()) };
-    let why = message.map_or_else(|| error.to_string(), str::to_owned);
-    Err(Failure::new(format!("{what}: {why}")))
 }
 
 /// A quota in the output. The field names are those in JSON, which scripts use: add new ones, and don't rename old ones.
@@ -151,7 +205,7 @@ fn print(quotas: &[Quota], at: &Bootstrap, out: &mut impl Write) -> Result<(), F
         return Ok(());
     }
     if quotas.is_empty() {
-        eprintln!("There is no quota.");
+        note!("There is no quota.");
         return Ok(());
     }
     let mut table = Table::new(["USER", "CLIENT ID", "WRITES/S", "READS/S"]);

@@ -22,7 +22,8 @@ pub(super) async fn run(args: ServeArgs) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
     let trust = args.trust.load(NodeId::new(args.id)).map_err(|why| Failure::new(why.to_string()))?;
     let tokens = args.tokens.load().map_err(|why| Failure::new(why.to_string()))?;
-    let broker = Broker::start(config(args, trust, tokens)).await?;
+    let hosts = args.allow_host.clone();
+    let broker = Broker::start_with_hosts(config(args, trust, tokens), hosts).await?;
     tracing::info!(
         id = %broker.handle().id(), kafka = %broker.kafka(), peer = %broker.peer(), data, "serve: started, joining"
     );

@@ -9,6 +9,7 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -19,12 +20,14 @@ use kafka_protocol::messages::{
     IncrementalAlterConfigsRequest, MetadataRequest, MetadataResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
+use manager::metadata::CONSUMER_OFFSETS;
+use manager::note;
 use manager::table::{Table, count};
 use serde::Serialize;
 use serde_json::json;
 
 use super::args::{Bootstrap, TopicCommand};
-use super::connect::{TIMEOUT, connect};
+use super::connect::{TIMEOUT, check_topic_name, connect, reason};
 use super::failure::Failure;
 use crate::client::{Client, ClientError};
 
@@ -73,8 +76,7 @@ pub(super) fn topic_name(name: &str) -> TopicName {
 /// The error of a response, if it has one: with the broker's message, or else with the name of the error.
 fn refusal(what: &str, code: i16, message: Option<&str>) -> Option<Failure> {
     let error = ResponseError::try_from_code(code)?;
-    let why = message.map_or_else(|| error.to_string(), str::to_owned);
-    let failure = Failure::new(format!("{what}: {why}"));
+    let failure = Failure::new(format!("{what}: {}", reason(error, message)));
     Some(match error {
         ResponseError::TopicAlreadyExists => {
             failure.hint("choose another name, or delete it first: broker topic delete NAME")
@@ -114,7 +116,7 @@ pub(super) fn create_new(name: &str, partitions: i32, at: &Bootstrap) -> Result<
 /// Deletes the topic of a test. If that fails, prints a line.
 pub(super) fn delete_quietly(name: &str, at: &Bootstrap) {
     if let Err(failure) = request_deletion(name, at) {
-        eprintln!("{failure}");
+        note!("{failure}");
     }
 }
 
@@ -133,8 +135,18 @@ fn request_new(name: &str, topic: CreatableTopic, at: &Bootstrap) -> Result<Crea
 }
 
 fn create(name: &str, topic: CreatableTopic, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    let configs = topic.configs.clone();
     let result = request_new(name, topic, at)?;
     let (partitions, replicas) = (result.num_partitions, result.replication_factor);
+    if replicas == 2 {
+        note!(
+            "Warning: a topic with 2 replicas survives no failure, because each write needs a majority, which is both. \
+             Use 3 replicas to survive the loss of a broker."
+        );
+    }
+    warn_of_compaction(
+        configs.iter().map(|config| (config.name.as_str(), config.value.as_deref().unwrap_or_default())),
+    );
     if at.json {
         let topic = json!({"topic": name, "id": result.topic_id.to_string(), "partitions": partitions, "replicas": replicas});
         writeln!(out, "{topic}")?;
@@ -147,6 +159,16 @@ fn create(name: &str, topic: CreatableTopic, at: &Bootstrap, out: &mut impl Writ
         )?;
     }
     Ok(())
+}
+
+/// Prints a warning if these configs ask for compaction.
+fn warn_of_compaction<'a>(mut configs: impl Iterator<Item = (&'a str, &'a str)>) {
+    if configs.any(|(name, value)| name == "cleanup.policy" && value.to_ascii_lowercase().contains("compact"))
+    {
+        note!(
+            "Warning: cleanup.policy=compact is stored, but nothing is compacted yet: older records of a key stay."
+        );
+    }
 }
 
 fn grow(name: &str, partitions: u32, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
@@ -202,6 +224,7 @@ fn alter(
     if let Some(failure) = refusal(&format!("cannot alter topic '{name}'"), result.error_code, message) {
         return Err(failure);
     }
+    warn_of_compaction(config.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     if at.json {
         let chosen: BTreeMap<_, _> = config.iter().cloned().collect();
         writeln!(out, "{}", json!({"topic": name, "chosen": chosen, "reset": reset}))?;
@@ -213,15 +236,25 @@ fn alter(
     Ok(())
 }
 
-/// The settings that were chosen for a topic.
-fn settings(name: &str, client: &mut Client) -> Result<BTreeMap<String, String>, ClientError> {
+/// All configs of a topic. Empty if the user may not see them.
+fn configs(name: &str, client: &mut Client) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
     let topic = DescribeConfigsResource::default()
         .with_resource_type(TOPIC_RESOURCE)
         .with_resource_name(StrBytes::from_string(name.to_owned()))
         .with_configuration_keys(None);
     let response = client.call(&DescribeConfigsRequest::default().with_resources(vec![topic]), 4)?;
-    let configs = response.results.into_iter().flat_map(|result| result.configs);
-    let chosen = configs.filter(|config| config.config_source == CHOSEN_FOR_TOPIC);
+    Ok(response.results.into_iter().flat_map(|result| result.configs).collect())
+}
+
+/// The topic's `max.message.bytes`, if it can be found out.
+pub(super) fn max_message_bytes(name: &str, at: &Bootstrap) -> Option<usize> {
+    let configs = configs(name, &mut connect(at).ok()?).ok()?;
+    configs.into_iter().find(|config| config.name.as_str() == "max.message.bytes")?.value?.trim().parse().ok()
+}
+
+/// The settings that were chosen for a topic.
+fn settings(name: &str, client: &mut Client) -> Result<BTreeMap<String, String>, ClientError> {
+    let chosen = configs(name, client)?.into_iter().filter(|config| config.config_source == CHOSEN_FOR_TOPIC);
     Ok(chosen.map(|config| (config.name.to_string(), config.value.unwrap_or_default().to_string())).collect())
 }
 
@@ -259,7 +292,7 @@ fn list(internal: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
         return Ok(());
     }
     if topics.is_empty() {
-        eprintln!("{}", at.none("topics"));
+        note!("{}", at.none("topics"));
         return Ok(());
     }
     let mut table = Table::new(["TOPIC", "PARTITIONS", "REPLICAS", "LEADERLESS"]);
@@ -277,6 +310,7 @@ fn list(internal: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
 }
 
 fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    check_topic_name(name)?;
     let mut client = connect(at)?;
     let MetadataResponse { brokers, topics, .. } = metadata(Some(vec![name]), &mut client)?;
     let Some(topic) = topics.into_iter().next() else {
@@ -287,9 +321,11 @@ fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
     }
     // A broker that is cut off from most others closes the connection after that answer.
     let settings = settings(name, &mut connect(at)?)?;
+    warn_of_compaction(settings.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     let damaged = damaged_replicas(name, &topic, &brokers, at);
+    let live = brokers.iter().map(|broker| broker.node_id.0).collect();
     let mut partitions: Vec<Described> =
-        topic.partitions.iter().map(|partition| Described::of(partition, &damaged)).collect();
+        topic.partitions.iter().map(|partition| Described::of(partition, &live, &damaged)).collect();
     partitions.sort_by_key(|partition| partition.partition);
     if at.json {
         writeln!(out, "{}", json!({"topic": name, "settings": settings, "partitions": partitions}))?;
@@ -319,7 +355,7 @@ fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
     }
     write!(out, "{table}")?;
     if !damaged.is_empty() {
-        eprintln!(
+        note!(
             "Hint: the log of that broker says what is wrong, and whether the partition's leader can repair it"
         );
     }
@@ -346,15 +382,21 @@ struct Described {
 }
 
 impl Described {
-    fn of(partition: &MetadataResponsePartition, damaged: &BTreeSet<(i32, i32)>) -> Self {
+    /// `live` are the brokers that the Metadata response lists.
+    fn of(
+        partition: &MetadataResponsePartition,
+        live: &BTreeSet<i32>,
+        damaged: &BTreeSet<(i32, i32)>,
+    ) -> Self {
         let index = partition.partition_index;
         let (damaged, whole): (Vec<i32>, Vec<i32>) = partition
             .replica_nodes
             .iter()
             .map(|node| node.0)
             .partition(|node| damaged.contains(&(index, *node)));
-        let (away, there): (_, Vec<i32>) =
-            whole.into_iter().partition(|node| partition.offline_replicas.contains(&BrokerId(*node)));
+        let (away, there): (_, Vec<i32>) = whole
+            .into_iter()
+            .partition(|node| !live.contains(node) || partition.offline_replicas.contains(&BrokerId(*node)));
         let (in_sync, behind) =
             there.into_iter().partition(|node| partition.isr_nodes.contains(&BrokerId(*node)));
         Self {
@@ -395,6 +437,17 @@ fn damaged_replicas(
 }
 
 fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    if name == CONSUMER_OFFSETS {
+        note!(
+            "Warning: {name} is internal, and holds the committed offsets of all consumer groups. Without it, each group reads \
+             records again or skips them."
+        );
+        if !yes && !std::io::stdin().is_terminal() {
+            return Err(Failure::new("nothing was deleted").hint(
+                "`broker group delete NAME` deletes one group. To delete the offsets of all, add --yes",
+            ));
+        }
+    }
     if !yes && std::io::stdin().is_terminal() && !confirmed(&format!("topic {name} and all its records"))? {
         return Err(Failure::new("nothing was deleted"));
     }
@@ -421,10 +474,10 @@ fn request_deletion(name: &str, at: &Bootstrap) -> Result<(), Failure> {
 
 /// Asks in the terminal whether to delete something.
 pub(super) fn confirmed(what: &str) -> Result<bool, Failure> {
-    eprint!("Delete {what} for good? [y/N] ");
+    let _ = write!(std::io::stderr(), "Delete {what} for good? [y/N] ");
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;
-    Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
+    Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }
 
 #[cfg(test)]
@@ -439,15 +492,15 @@ mod tests {
             .with_partition_index(4)
             .with_leader_id(BrokerId(1))
             .with_leader_epoch(7)
-            .with_replica_nodes(ids(&[1, 2, 3, 4]))
+            .with_replica_nodes(ids(&[1, 2, 3, 4, 5]))
             .with_isr_nodes(ids(&[1, 3]))
             .with_offline_replicas(ids(&[2]));
         let described = |damaged: &[(i32, i32)]| {
-            let shown = Described::of(&partition, &damaged.iter().copied().collect());
+            let shown = Described::of(&partition, &[1, 2, 3, 4].into(), &damaged.iter().copied().collect());
             serde_json::to_value(shown).expect("it is JSON")
         };
-        let expected = json!({"partition": 4, "leader": 1, "epoch": 7, "replicas": [1, 2, 3, 4],
-                              "in-sync": [1], "behind": [4], "away": [2], "damaged": [3]});
+        let expected = json!({"partition": 4, "leader": 1, "epoch": 7, "replicas": [1, 2, 3, 4, 5],
+                              "in-sync": [1], "behind": [4], "away": [2, 5], "damaged": [3]});
         assert_eq!(described(&[(4, 3), (5, 1)]), expected);
         assert_eq!(described(&[])["in-sync"], json!([1, 3]));
     }

@@ -8,18 +8,20 @@ use kafka_protocol::messages::describe_user_scram_credentials_response::Describe
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use kafka_protocol::protocol::StrBytes;
 use manager::login::scram::mechanism_in_kafka;
-use manager::metadata::access::{Mechanism, UserName};
-use manager::table::Table;
+use manager::metadata::access::{EntityName, Mechanism, QuotaEntity, UserName, Who};
+use manager::note;
+use manager::table::{Table, count};
 use serde_json::json;
 
 use super::args::{Bootstrap, UserCommand};
 use super::connect::{check, connect};
 use super::failure::Failure;
 use super::password::{self, Password};
-use super::quota::catch_up;
+use super::quota::{self, catch_up};
 use super::topic::confirmed;
-use crate::client::Client;
+use super::{acl, principal};
 use crate::client::login::Credentials;
+use crate::client::{Client, ClientError};
 
 /// Runs one of the commands of `broker user`.
 pub(super) fn run(command: UserCommand, out: &mut impl Write) -> Result<(), Failure> {
@@ -36,8 +38,14 @@ pub(super) fn run(command: UserCommand, out: &mut impl Write) -> Result<(), Fail
     }
 }
 
-fn create(name: &UserName, password: &Password, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+fn create(
+    typed: &UserName,
+    password: &Password,
+    at: &Bootstrap,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
     let mut client = connect(at)?;
+    let name = &one_user(typed, &mut client)?;
     let is_new = mechanisms(name, &mut client)?.is_empty();
     // With one for each mechanism, the user can log in with any client.
     let credentials = Credentials::new(name.as_str(), password.as_str());
@@ -55,29 +63,70 @@ fn create(name: &UserName, password: &Password, at: &Bootstrap, out: &mut impl W
     Ok(())
 }
 
-fn delete(name: &UserName, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    if !yes && std::io::stdin().is_terminal() && !confirmed(&format!("user {name}"))? {
+fn delete(typed: &UserName, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    if !yes && std::io::stdin().is_terminal() && !confirmed(&format!("user {typed}"))? {
         return Err(Failure::new("nothing was deleted"));
     }
     let mut client = connect(at)?;
-    catch_up(&format!("cannot change user '{name}'"), &mut client)?;
+    catch_up(&format!("cannot change user '{typed}'"), &mut client)?;
+    let name = &one_user(typed, &mut client)?;
     let mechanisms = mechanisms(name, &mut client)?;
     if mechanisms.is_empty() {
         return Err(
             Failure::new(format!("there is no user '{name}'")).hint("`broker user list` shows all users")
         );
     }
+    // A user that deletes itself may not be able to ask afterwards.
+    let left_behind = left_behind(name, &mut client);
     let deletion =
         |mechanism| ScramCredentialDeletion::default().with_name(wire(name)).with_mechanism(mechanism);
     let request = AlterUserScramCredentialsRequest::default()
         .with_deletions(mechanisms.into_iter().map(deletion).collect());
     alter(name, &request, &mut client)?;
+    for line in left_behind {
+        note!("Note: {line}");
+    }
     if at.json {
         writeln!(out, "{}", json!({"user": name.as_str(), "deleted": true}))?;
     } else {
         writeln!(out, "deleted user {name}")?;
     }
     Ok(())
+}
+
+/// What still applies to a deleted user's name, and to a later user with it. Leaves out what this client may not see.
+fn left_behind(name: &UserName, client: &mut Client) -> Vec<String> {
+    let acls = acl::describe(Some(&Who::User(name.clone())), client).map_or(0, |acls| acls.len());
+    let has_quota =
+        quota::exists(&QuotaEntity::User(EntityName::Exactly(name.clone())), client).unwrap_or(false);
+    let acls = (acls > 0).then(|| {
+        format!(
+            "{name} still has {} (rules), which a new user, certificate or token with this name gets: see `broker acl list` \
+             and `broker acl remove`",
+            count(acls, "ACL")
+        )
+    });
+    acls.into_iter()
+        .chain(has_quota.then(|| format!("{name} still has a quota: see `broker quota remove`")))
+        .collect()
+}
+
+fn one_user(typed: &UserName, client: &mut Client) -> Result<UserName, Failure> {
+    match principal::resolve(typed, client)? {
+        Who::User(name) => Ok(name),
+        Who::Everyone => Err(Failure::new("'*' stands for everyone: name one user")),
+    }
+}
+
+/// Whether a user with exactly this name has a password. `false` also if this client may not know.
+pub(super) fn exists(name: &UserName, client: &mut Client) -> Result<bool, ClientError> {
+    let response = client.call(&describing(Some(name)), 0)?;
+    Ok(response.results.iter().any(|user| !user.credential_infos.is_empty()))
+}
+
+fn describing(name: Option<&UserName>) -> DescribeUserScramCredentialsRequest {
+    let users = name.map(|name| vec![WireName::default().with_name(wire(name))]);
+    DescribeUserScramCredentialsRequest::default().with_users(users)
 }
 
 fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
@@ -92,7 +141,7 @@ fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
         return Ok(());
     }
     if users.is_empty() {
-        eprintln!("There are no users yet.");
+        note!("There are no users yet.");
         return Ok(());
     }
     let mut table = Table::new(["USER", "MECHANISMS"]);
@@ -118,8 +167,7 @@ fn describe(
     name: Option<&UserName>,
     client: &mut Client,
 ) -> Result<Vec<DescribeUserScramCredentialsResult>, Failure> {
-    let users = name.map(|name| vec![WireName::default().with_name(wire(name))]);
-    let response = client.call(&DescribeUserScramCredentialsRequest::default().with_users(users), 0)?;
+    let response = client.call(&describing(name), 0)?;
     check("cannot list users", response.error_code, response.error_message.as_deref())?;
     Ok(response.results)
 }

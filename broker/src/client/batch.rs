@@ -39,8 +39,17 @@ pub struct Sequence {
 
 /// Encodes records as one uncompressed batch with the current time.
 pub fn encode(sequence: Sequence, records: &[NewRecord]) -> Bytes {
+    encode_with_headers(sequence, records, &[])
+}
+
+/// The key and the value of a record header.
+pub(crate) type Header = (String, Option<Vec<u8>>);
+
+/// Like [`encode`]. Each record gets these headers.
+pub(crate) fn encode_with_headers(sequence: Sequence, records: &[NewRecord], headers: &[Header]) -> Bytes {
+    let headers = encode_headers(headers);
     let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
-    let size = HEADER_BYTES + records.iter().map(NewRecord::size).sum::<usize>();
+    let size = HEADER_BYTES + records.iter().map(|record| record.size() + headers.len()).sum::<usize>();
     let now = now_ms();
     let mut bytes = BytesMut::with_capacity(size);
     bytes.put_i64(0); // The broker sets the offset.
@@ -57,7 +66,7 @@ pub fn encode(sequence: Sequence, records: &[NewRecord]) -> Bytes {
     bytes.put_i32(sequence.first);
     bytes.put_i32(count);
     for (delta, record) in records.iter().enumerate() {
-        put_record(&mut bytes, delta as i64, record);
+        put_record(&mut bytes, delta as i64, record, &headers);
     }
     let length = i32::try_from(bytes.len() - 12).unwrap_or(i32::MAX);
     bytes[8..12].copy_from_slice(&length.to_be_bytes());
@@ -66,11 +75,24 @@ pub fn encode(sequence: Sequence, records: &[NewRecord]) -> Bytes {
     bytes.freeze()
 }
 
-fn put_record(bytes: &mut BytesMut, delta: i64, record: &NewRecord) {
+/// The end of a record: the number of headers, and each of them.
+fn encode_headers(headers: &[Header]) -> BytesMut {
+    let mut bytes = BytesMut::new();
+    put_number(&mut bytes, headers.len() as i64);
+    for (key, value) in headers {
+        put_number(&mut bytes, key.len() as i64);
+        bytes.put_slice(key.as_bytes());
+        put_number(&mut bytes, value.as_ref().map_or(-1, |value| value.len() as i64));
+        bytes.put_slice(value.as_deref().unwrap_or_default());
+    }
+    bytes
+}
+
+fn put_record(bytes: &mut BytesMut, delta: i64, record: &NewRecord, headers: &[u8]) {
     let key = record.key.as_ref().map_or(-1, |key| key.len() as i64);
     let value = record.value.len() as i64;
-    // Attributes, timestamp and the number of headers take a byte each.
-    let length = 3 + width(delta) + width(key) + width(value) + key.max(0) + value;
+    // Attributes and timestamp take a byte each.
+    let length = 2 + width(delta) + width(key) + width(value) + key.max(0) + value + headers.len() as i64;
     put_number(bytes, length);
     bytes.put_u8(0);
     put_number(bytes, 0);
@@ -79,7 +101,7 @@ fn put_record(bytes: &mut BytesMut, delta: i64, record: &NewRecord) {
     bytes.put_slice(record.key.as_deref().unwrap_or_default());
     put_number(bytes, value);
     bytes.put_slice(&record.value);
-    put_number(bytes, 0);
+    bytes.put_slice(headers);
 }
 
 const fn zigzag(number: i64) -> u64 {

@@ -60,6 +60,12 @@ impl Credentials {
         Self { user: user.into(), password: password.into() }
     }
 
+    /// The same for the user without `User:` and surrounding spaces. `None` if the name has neither.
+    pub(super) fn normalized(&self) -> Option<Self> {
+        let user = manager::input::user_of(&self.user);
+        (user != self.user).then(|| Self::new(user, self.password.as_str()))
+    }
+
     /// The part of an AlterUserScramCredentials request that gives the user this password. It contains a hash with which
     /// one can log in, and not the password itself. Takes milliseconds.
     ///

@@ -4,6 +4,8 @@ use std::sync::{Arc, OnceLock};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use manager::note;
+
 /// The first pause between two attempts. Each further one is twice as long.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 /// The longest pause between two attempts.
@@ -45,7 +47,7 @@ impl Attempts {
         }
         let has_end = matches!(self.patience, Patience::For(_));
         if has_end && !self.has_told && self.began.elapsed() >= TOLD_AFTER {
-            eprintln!(
+            note!(
                 "waiting: a majority of brokers or managers may be down, or disks may be full. See: manager status"
             );
             self.has_told = true;

@@ -50,6 +50,8 @@ pub struct Producer {
     topic: Topic,
     patience: Patience,
     identity: Option<Identity>,
+    /// The message that came with the last refusal of a batch.
+    refusal: Option<String>,
 }
 
 #[derive(Debug)]
@@ -68,7 +70,7 @@ struct InFlight {
 impl Producer {
     /// A producer for a topic.
     pub fn new(topic: Topic, patience: Patience) -> Self {
-        Self { topic, patience, identity: None }
+        Self { topic, patience, identity: None, refusal: None }
     }
 
     /// The topic.
@@ -76,10 +78,16 @@ impl Producer {
         &self.topic
     }
 
+    /// What the broker said when it refused a batch of the last [`Producer::send`], if it said anything.
+    pub fn refusal(&self) -> Option<&str> {
+        self.refusal.as_deref()
+    }
+
     /// Sends at most one batch to each partition, and returns when the outcome of each is known or it is time to give
-    /// up. The records of a batch must fit: see [`super::batch::MAX_BATCH_SIZE`].
+    /// up. A batch must fit the topic's `max.message.bytes`: see [`super::batch::MAX_BATCH_SIZE`] for the default.
     pub fn send(&mut self, batches: BTreeMap<i32, Vec<NewRecord>>) -> Vec<Delivery> {
         let mut deliveries = Vec::new();
+        self.refusal = None;
         let identity = match self.identity() {
             Ok(identity) => identity,
             Err(why) => {
@@ -153,9 +161,15 @@ impl Producer {
             .iter()
             .flat_map(|response| &response.responses)
             .flat_map(|topic| &topic.partition_responses);
-        answers
-            .filter_map(|answer| Some((answer.index, judge(answer.error_code, answer.base_offset)?)))
-            .collect()
+        let mut outcomes = Vec::new();
+        for answer in answers {
+            let Some(outcome) = judge(answer.error_code, answer.base_offset) else { continue };
+            if matches!(outcome, Outcome::Refused(_)) {
+                self.refusal = answer.error_message.as_ref().map(ToString::to_string);
+            }
+            outcomes.push((answer.index, outcome));
+        }
+        outcomes
     }
 
     fn identity(&mut self) -> Result<&mut Identity, ResponseError> {

@@ -189,7 +189,8 @@ impl Topic {
         let address = |host: &str, port| {
             if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
         };
-        self.brokers = response.brokers.iter().map(|b| (b.node_id, address(&b.host, b.port))).collect();
+        // A broker that is cut off lists only itself, and the others are the way out.
+        self.brokers.extend(response.brokers.iter().map(|b| (b.node_id, address(&b.host, b.port))));
         let leader = |id: BrokerId| (id.0 >= 0).then_some(id);
         self.leaders = found.partitions.iter().map(|p| (p.partition_index, leader(p.leader_id))).collect();
         Ok(())

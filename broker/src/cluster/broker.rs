@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use manager::guard::AllowedHost;
 use manager::http::HttpServer;
 use manager::metadata::{FeatureLevel, Introduction, RegisterBrokerRefused};
 use manager::{ManagerClient, MetadataMachine, MetadataView};
@@ -57,6 +58,17 @@ impl Broker {
     /// # Errors
     /// See [`StartBrokerError`]. Nothing is left running.
     pub async fn start(config: BrokerConfig) -> Result<Self, StartBrokerError> {
+        Self::start_with_hosts(config, Vec::new()).await
+    }
+
+    /// Like [`Broker::start`]. The HTTP API also accepts requests for these host names.
+    ///
+    /// # Errors
+    /// See [`StartBrokerError`]. Nothing is left running.
+    pub async fn start_with_hosts(
+        config: BrokerConfig,
+        hosts: Vec<AllowedHost>,
+    ) -> Result<Self, StartBrokerError> {
         let (listeners, kafka) = listen(&config).await?;
         let (client, introduction) = start_node(&config, kafka).await?;
         let certificates = config.trust.certificates().cloned();
@@ -90,7 +102,7 @@ impl Broker {
             refused: refused.clone(),
             is_serving: is_serving.clone(),
         });
-        let http = match serve_http(config.http, queue, pages, certificates).await {
+        let http = match serve_http(config.http, queue, pages, certificates, hosts).await {
             Ok(http) => http,
             Err(error) => {
                 client.handle().stop().await;
@@ -260,9 +272,10 @@ async fn serve_http(
     queue: Queue<ClusterBackend>,
     pages: Router,
     certificates: Option<Arc<Certificates>>,
+    hosts: Vec<AllowedHost>,
 ) -> Result<Option<HttpServer>, StartBrokerError> {
     let Some(address) = address else { return Ok(None) };
-    let server = http::serve(address, queue, pages, certificates).await;
+    let server = http::serve(address, queue, pages, certificates, hosts).await;
     server.map(Some).map_err(|why| StartBrokerError::Http { address, why })
 }
 

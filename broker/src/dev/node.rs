@@ -5,6 +5,7 @@ use std::io;
 use std::os::fd::AsFd;
 
 use manager::admin::dev::{Asked, DevAnswer, DevControl, Role};
+use manager::guard::AllowedHost;
 use manager::process::StopSignals;
 use manager::serve::Manager;
 use raft_core::NodeId;
@@ -19,7 +20,7 @@ use crate::cluster::Broker;
 ///
 /// # Errors
 /// See [`DevError`]. The node has stopped then.
-pub(crate) async fn run(config: &DevConfig, id: NodeId) -> Result<(), DevError> {
+pub(crate) async fn run(config: &DevConfig, id: NodeId, hosts: Vec<AllowedHost>) -> Result<(), DevError> {
     end_with_parent();
     let no_pipe = |why| DevError::Process { node: format!("node {id}"), why };
     let orders = io::stdin().as_fd().try_clone_to_owned().and_then(pipes::read_from).map_err(no_pipe)?;
@@ -31,9 +32,10 @@ pub(crate) async fn run(config: &DevConfig, id: NodeId) -> Result<(), DevError> 
     // A broker has no use for the control, but as long as it exists, `asked` stays open.
     let (control, asked) = DevControl::new();
     let node = match role {
-        Role::Broker => Node::Broker(start_broker(config, position).await?),
+        Role::Broker => Node::Broker(start_broker(config, position, hosts).await?),
         Role::Manager => {
-            let started = manager::serve::run_in_dev(config.manager(position)?, control.clone()).await;
+            let started =
+                manager::serve::run_with_hosts(config.manager(position)?, hosts, Some(control.clone())).await;
             Node::Manager(started.map_err(|why| DevError::Manager { id: id.as_u64(), why })?)
         }
     };
@@ -43,10 +45,14 @@ pub(crate) async fn run(config: &DevConfig, id: NodeId) -> Result<(), DevError> 
 }
 
 /// Starts the broker at this position.
-pub(super) async fn start_broker(config: &DevConfig, position: usize) -> Result<Broker, DevError> {
+pub(super) async fn start_broker(
+    config: &DevConfig,
+    position: usize,
+    hosts: Vec<AllowedHost>,
+) -> Result<Broker, DevError> {
     let config = config.broker(position)?;
     let id = config.id.as_u64();
-    Broker::start(config).await.map_err(|why| DevError::Broker { id, why })
+    Broker::start_with_hosts(config, hosts).await.map_err(|why| DevError::Broker { id, why })
 }
 
 /// Waits until a node is connected to all of these.

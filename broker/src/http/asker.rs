@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::error::HttpError;
 use super::queue::Queue;
+use super::shares::ClientKey;
 use crate::kafka::sasl::{Decoys, LoginError, Logins, PlainLogin};
 use crate::kafka::session::Session;
 use crate::service::Backend;
@@ -43,6 +44,14 @@ pub(super) enum Asker {
     Node,
     /// A client. It has no user if it did not have to log in.
     Client(Arc<Session>),
+}
+
+impl Asker {
+    /// Whose share of the limits the request uses.
+    pub(super) fn client(&self) -> ClientKey {
+        let Self::Client(session) = self else { return ClientKey::Node };
+        session.user().cloned().map_or_else(|| ClientKey::of_address(session.peer.ip()), ClientKey::Principal)
+    }
 }
 
 impl<B: Backend> Queue<B> {
@@ -144,6 +153,13 @@ pub(super) async fn identify<B: Backend>(
     let accepts_tokens = queue.door.logins.tokens.is_some();
     match queue.asker(request.headers(), from, peer).await {
         Ok(asker) => {
+            // The server limits the connections of each address, but a principal can use many addresses.
+            let client = asker.client();
+            let lease = queue.requests.try_acquire(&client, 1);
+            if lease.is_none() && matches!(client, ClientKey::Principal(_)) {
+                let why = "this user has too many open requests on this broker: use another one, or try again later";
+                return HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why).into_response();
+            }
             request.extensions_mut().insert(asker);
             next.run(request).await
         }

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use axum::Extension;
 use axum::body::Bytes;
-use axum::extract::rejection::BytesRejection;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
@@ -20,7 +19,6 @@ use kafka_protocol::protocol::StrBytes;
 use manager::TopicId;
 use manager::metadata::access::{Operation, Resource};
 use serde::{Deserialize, Serialize};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -30,8 +28,11 @@ use super::error::{HttpError, json};
 use super::message::Message;
 use super::offsets::{Positions, consumer};
 use super::query::Query;
-use super::queue::{Failed, PATIENCE, PAUSE, Queue, persist, repeatable, unavailable};
-use super::topics::body;
+use super::queue::{
+    Failed, PATIENCE, PAUSE, Queue, SMALL_BYTES, UNSENT_BYTES, persist, repeatable, unavailable,
+};
+use super::response::{self, Page};
+use super::shares::{ClientKey, Lease};
 use crate::kafka::gather;
 use crate::record::{Batches, contents};
 use crate::service::{Backend, TopicInfo};
@@ -48,6 +49,8 @@ const ANSWER_BYTES: usize = 4 << 20;
 const FETCH_BYTES: usize = 1 << 20;
 /// How much of a compressed batch is decompressed.
 const PLAIN_BYTES: u64 = 16 << 20;
+/// The largest response, in bytes. As JSON, values can be 6 times as long, and headers 12 times.
+const RESPONSE_BYTES: usize = UNSENT_BYTES as usize / 2;
 /// The version of Fetch requests.
 const FETCH: i16 = 11;
 
@@ -55,7 +58,7 @@ pub(super) async fn register<B: Backend>(
     State(queue): State<Arc<Queue<B>>>,
     Extension(asker): Extension<Asker>,
     uri: Uri,
-    sent: Result<Bytes, BytesRejection>,
+    request: Request,
 ) -> Result<Response, HttpError> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
@@ -69,7 +72,8 @@ pub(super) async fn register<B: Backend>(
         topic: &'a str,
     }
     Query::parse(&uri, &[])?;
-    let wanted: Wanted = body(sent, r#"{"topic": "lines", "consumer": "reader"}"#)?;
+    let wanted: Wanted =
+        queue.receive_json(&asker, request, r#"{"topic": "lines", "consumer": "reader"}"#).await?;
     let name = wanted.consumer.unwrap_or_else(|| Uuid::new_v4().to_string());
     let name = consumer(Some(&name))?;
     queue.check_reader(&asker, &wanted.topic, name)?;
@@ -112,11 +116,6 @@ pub(super) async fn messages<B: Backend>(
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    #[derive(Serialize)]
-    struct Answer {
-        messages: Vec<Message>,
-        ack: String,
-    }
     let query = Query::parse(&uri, &["consumer", "ack", "wait_ms", "partition", "max"])?;
     let consumer = consumer(query.text("consumer"))?;
     let wait = query.number("wait_ms", 0..=LONGEST_WAIT.as_millis() as u64)?.unwrap_or(0);
@@ -130,16 +129,28 @@ pub(super) async fn messages<B: Backend>(
     let mut positions = queue.positions(&name, count, consumer).await?;
     queue.acknowledge(&topic, consumer, &mut positions, acknowledged).await?;
     positions.retain(|number, _| partition.is_none_or(|partition| partition == *number));
-    let (messages, turn) = queue.read(&topic, positions, most, deadline).await?;
-    // The rules or the topic may have changed during the wait.
-    queue.check_reader(&asker, &name, consumer)?;
-    queue.check_same(&topic)?;
-    let ack = ack::after(&messages, topic.id);
-    let text = serde_json::to_string(&Answer { messages, ack });
-    let text = text.map_err(|why| HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, why))?;
-    let body = queue.unsent(text + "\n").await;
-    drop(turn);
-    Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
+    let client = asker.client();
+    let mut reserved: Option<(usize, Lease)> = None;
+    loop {
+        let (messages, turn) = queue.read(&client, &topic, positions.clone(), most, deadline).await?;
+        // The rules or the topic may have changed during the wait.
+        queue.check_reader(&asker, &name, consumer)?;
+        queue.check_same(&topic)?;
+        let limit = reserved.as_ref().map_or(RESPONSE_BYTES, |(bytes, _)| *bytes);
+        let (page, bytes) = Page::within(messages, topic.id, limit)?;
+        if let Some(first) = page.first().filter(|_| bytes > RESPONSE_BYTES) {
+            return Err(too_large(topic.id, first.partition, first.content.offset.as_i64()));
+        }
+        let lease = reserved.take().filter(|(reserved, _)| bytes <= *reserved).map(|(_, lease)| lease);
+        let lease = lease.or_else(|| queue.unsent.try_acquire(&client, bytes));
+        if lease.is_some() || bytes <= SMALL_BYTES {
+            let body = response::body(&page, bytes, lease)?;
+            return Ok(([(CONTENT_TYPE, "application/json")], body).into_response());
+        }
+        // A request that waits for memory holds none, and keeps no one from reading. It reads again afterwards.
+        drop((page, turn));
+        reserved = Some((bytes, queue.unsent.acquire(&client, bytes).await));
+    }
 }
 
 impl<B: Backend> Queue<B> {
@@ -182,11 +193,12 @@ impl<B: Backend> Queue<B> {
     /// caller keeps the permit, these messages count as being read.
     async fn read(
         &self,
+        client: &ClientKey,
         topic: &TopicInfo,
         mut positions: Positions,
         most: usize,
         deadline: Instant,
-    ) -> Result<(Vec<Message>, Option<OwnedSemaphorePermit>), HttpError> {
+    ) -> Result<(Vec<Message>, Option<Lease>), HttpError> {
         let patience = deadline.max(Instant::now()) + PATIENCE;
         loop {
             let bounds = persist(|| self.bounds(&topic.name, positions.keys().copied())).await?;
@@ -197,7 +209,7 @@ impl<B: Backend> Queue<B> {
             let mut unread = positions.clone();
             unread.retain(|partition, from| bounds.get(partition).is_some_and(|bounds| *from < bounds.end));
             if !unread.is_empty() {
-                match self.read_now(topic, unread, most).await {
+                match self.read_now(client, topic, unread, most).await {
                     Ok((found, turn)) => return Ok((found, Some(turn))),
                     Err(Failed::Refused(error)) => return Err(error),
                     // A leader changed, or messages were deleted.
@@ -213,7 +225,7 @@ impl<B: Backend> Queue<B> {
             if Instant::now() >= deadline {
                 return Ok((Vec::new(), None));
             }
-            let _place = self.waiting.try_acquire().map_err(|_| {
+            let _place = self.waiting.try_acquire(client, 1).ok_or_else(|| {
                 let message = "too many consumers wait on this broker: use another one, or wait_ms=0";
                 HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message)
             })?;
@@ -224,12 +236,12 @@ impl<B: Backend> Queue<B> {
     /// Reads the messages of partitions that have some.
     async fn read_now(
         &self,
+        client: &ClientKey,
         topic: &TopicInfo,
         unread: Positions,
         most: usize,
-    ) -> Result<(Vec<Message>, OwnedSemaphorePermit), Failed> {
-        let turn = self.reading.clone().acquire_owned().await;
-        let turn = turn.map_err(|closed| Failed::Again(closed.to_string()))?;
+    ) -> Result<(Vec<Message>, Lease), Failed> {
+        let turn = self.reading.acquire(client, 1).await;
         let mut fetched = self.fetch(&topic.name, &unread, FETCH_BYTES, Duration::ZERO).await?;
         fetched.retain(|(_, run)| !run.is_empty());
         let Some((first, _)) = fetched.first() else {
@@ -251,7 +263,7 @@ impl<B: Backend> Queue<B> {
                 }
             }
             let found = merge(found, most);
-            if found.is_empty() { Err(unreadable) } else { Ok((found, turn)) }
+            if found.is_empty() { Err(Failed::Refused(unreadable)) } else { Ok((found, turn)) }
         });
         reading.await.unwrap_or_else(|failed| Err(Failed::Again(failed.to_string())))
     }
@@ -356,13 +368,13 @@ fn merge(mut partitions: Vec<VecDeque<Message>>, most: usize) -> Vec<Message> {
     merged
 }
 
-fn too_large(topic: TopicId, partition: i32, offset: i64) -> Failed {
+fn too_large(topic: TopicId, partition: i32, offset: i64) -> HttpError {
     let ack = ack::to(&[(partition, offset + 1)].into(), topic);
     let message = format!(
         "message {offset} of partition {partition} is too large for HTTP: read it with a Kafka client, or skip it with \
          ack={ack}"
     );
-    Failed::Refused(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message))
+    HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
 }
 
 #[cfg(test)]
@@ -373,7 +385,7 @@ mod tests {
     #[test]
     fn the_ack_that_skips_a_large_message_counts_only_in_its_topic() {
         let [topic, later] = [1, 2].map(|id: u128| TopicId::new(Uuid::from_u128(id << 96)));
-        let Failed::Refused(error) = too_large(topic, 0, 2) else { panic!("it is refused") };
+        let error = too_large(topic, 0, 2);
         let (_, ack) = error.message.split_once("ack=").expect("an ack");
         assert_eq!(ack::parse(ack, topic), Ok([(0, 3)].into()));
         assert_eq!(ack::parse(ack, later), Ok(Positions::new()));

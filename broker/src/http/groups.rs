@@ -65,7 +65,7 @@ pub(super) async fn list<B: Backend>(
     Query::parse(&uri, &[])?;
     queue.ready().await?;
     // The offsets of many groups can take as much memory as messages.
-    let _turn = queue.reading.acquire().await;
+    let _turn = queue.reading.acquire(&asker.client(), 1).await;
     let coordinators = queue.coordinators();
     let mut asked = JoinSet::new();
     for broker in queue.backend.cluster().brokers {

@@ -10,10 +10,12 @@
 //! - `topics`, `producing`, `consuming`, `groups`: the pages.
 //! - `asker`: who sends a request, and what it may do.
 //! - `queue`: finds topics and leaders, and repeats what is safe to repeat.
+//! - `shares`, `body`, `response`: keep one client from taking the memory of all.
 //! - `peers`: sends one request to one broker.
 
 mod ack;
 mod asker;
+mod body;
 mod consuming;
 mod error;
 mod groups;
@@ -22,6 +24,8 @@ mod offsets;
 mod producing;
 mod query;
 mod queue;
+mod response;
+mod shares;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -32,17 +36,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request};
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
+use manager::guard::{self, AllowedHost};
 use manager::http::{ConnectionLimits, HttpServer};
 use raft_net::Certificates;
 
 use self::error::HttpError;
 pub(crate) use self::queue::Queue;
-use crate::record::DEFAULT_MAX_BATCH_BYTES;
 use crate::service::Backend;
 
 /// Clients have this long for a request and its response. It is longer than [`consuming::LONGEST_WAIT`] and all retries.
@@ -54,7 +58,7 @@ The queue over HTTP. The body of a message is the message itself; all other bodi
 GET    /topics
 POST   /topics                       {\"name\": \"lines\", \"partitions\": 6, \"replicas\": 3}
 DELETE /topics/TOPIC
-POST   /topics/TOPIC/messages        ?partition=  ?partition=&producer=&sequence=
+POST   /topics/TOPIC/messages        ?key=  ?header=NAME=VALUE  ?partition=  ?partition=&producer=&sequence=
 POST   /consumers                    {\"topic\": \"lines\", \"consumer\": \"reader\"}
 GET    /topics/TOPIC/messages        ?consumer=  &ack=  &wait_ms=  &partition=  &max=
 GET    /topics/TOPIC/size            ?consumer=
@@ -77,13 +81,15 @@ pub(crate) async fn serve<B: Backend>(
     queue: Queue<B>,
     pages: Router,
     certificates: Option<Arc<Certificates>>,
+    hosts: Vec<AllowedHost>,
 ) -> io::Result<HttpServer> {
-    HttpServer::serve(address, routes(Arc::new(queue)).merge(pages), LIMITS, certificates).await
+    let routes = guard::with_hosts(routes(Arc::new(queue)).merge(pages), hosts, certificates.clone());
+    HttpServer::serve(address, routes, LIMITS, certificates).await
 }
 
 /// Refuses requests that a foreign web page sends through a user's browser.
 async fn refuse_foreign(request: Request, next: Next) -> Response {
-    match manager::guard::check(request.headers()) {
+    match guard::check_request(&request) {
         Ok(()) => next.run(request).await,
         Err(why) => HttpError::new(StatusCode::FORBIDDEN, why).into_response(),
     }
@@ -105,6 +111,5 @@ fn routes<B: Backend>(queue: Arc<Queue<B>>) -> Router {
             HttpError::new(StatusCode::METHOD_NOT_ALLOWED, "this page has other methods: GET / lists them")
         })
         .fallback(async || HttpError::new(StatusCode::NOT_FOUND, "no such page: GET / lists all pages"))
-        .layer(DefaultBodyLimit::max(DEFAULT_MAX_BATCH_BYTES))
         .layer(from_fn(refuse_foreign))
 }

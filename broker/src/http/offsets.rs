@@ -73,7 +73,8 @@ impl<B: Backend> Queue<B> {
         Ok((0..count as i32).map(position).collect())
     }
 
-    /// The committed offsets of a consumer, without the partitions that have none.
+    /// The committed offsets of a consumer, without the partitions that have none. A negative offset is no position, but
+    /// shows that the consumer exists, so it reads from the first message. The protocol cannot tell -1 from no offset.
     pub(super) async fn committed(
         &self,
         topic: &str,
@@ -97,8 +98,8 @@ impl<B: Backend> Queue<B> {
             if let Some(failed) = Failed::from_code(partition.error_code, None) {
                 return Err(failed);
             }
-            if partition.committed_offset >= 0 {
-                committed.insert(partition.partition_index, partition.committed_offset);
+            if partition.committed_offset != -1 {
+                committed.insert(partition.partition_index, partition.committed_offset.max(0));
             }
         }
         Ok(committed)

@@ -1,6 +1,5 @@
 //! The parameters after the `?` of a URL.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
@@ -9,8 +8,13 @@ use percent_encoding::percent_decode_str;
 
 use super::error::HttpError;
 
-/// Parameters by name.
-pub(super) struct Query(BTreeMap<String, String>);
+/// The parameters whose values may be any bytes. All others are UTF-8.
+const BINARY: [&str; 2] = ["key", "header"];
+/// The parameters that may appear more than once.
+const REPEATABLE: [&str; 2] = ["header", "header_base64"];
+
+/// The names and the decoded values of the parameters, in their order.
+pub(super) struct Query(Vec<(String, Vec<u8>)>);
 
 impl Query {
     /// Reads the parameters of a URL. `known` are the names that this page has.
@@ -18,24 +22,38 @@ impl Query {
     /// # Errors
     /// If a parameter is unknown or appears twice.
     pub(super) fn parse(uri: &Uri, known: &[&str]) -> Result<Self, HttpError> {
-        let mut found = BTreeMap::new();
+        let mut found = Self(Vec::new());
         for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let (name, value) = (decode(name)?, decode(value)?);
+            let (name, encoded) = pair.split_once('=').unwrap_or((pair, ""));
+            let (name, value) = (String::from_utf8_lossy(&decode(name)).into_owned(), decode(encoded));
             if !known.contains(&name.as_str()) {
                 let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
                 return Err(HttpError::invalid(format!("unknown parameter '{name}': this page has {known}")));
             }
-            if found.insert(name.clone(), value).is_some() {
+            if !BINARY.contains(&name.as_str()) && std::str::from_utf8(&value).is_err() {
+                return Err(HttpError::invalid(format!("'{encoded}' is not UTF-8")));
+            }
+            if !REPEATABLE.contains(&name.as_str()) && found.bytes(&name).is_some() {
                 return Err(HttpError::invalid(format!("parameter '{name}' appears twice: use it once")));
             }
+            found.0.push((name, value));
         }
-        Ok(Self(found))
+        Ok(found)
+    }
+
+    /// All parameters, in their order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_slice()))
+    }
+
+    /// The value of a parameter that may be any bytes.
+    pub(super) fn bytes(&self, name: &str) -> Option<&[u8]> {
+        self.iter().find(|(found, _)| *found == name).map(|(_, value)| value)
     }
 
     /// The value of a parameter.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str)
+        std::str::from_utf8(self.bytes(name)?).ok()
     }
 
     /// The value of a parameter that is a number.
@@ -54,10 +72,8 @@ impl Query {
     }
 }
 
-fn decode(text: &str) -> Result<String, HttpError> {
-    let spaced = text.replace('+', " ");
-    let decoded = percent_decode_str(&spaced).decode_utf8();
-    decoded.map(Into::into).map_err(|_| HttpError::invalid(format!("'{text}' is not UTF-8")))
+fn decode(text: &str) -> Vec<u8> {
+    percent_decode_str(&text.replace('+', " ")).collect()
 }
 
 #[cfg(test)]

@@ -8,17 +8,17 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 use manager::TopicName;
 use raft_core::NodeId;
 use raft_net::Certificates;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::asker::Door;
 use super::error::HttpError;
+use super::shares::Pool;
 use crate::kafka::sasl::Logins;
 use crate::peers::{PeerError, Peers};
 use crate::service::{Backend, TopicError, TopicInfo};
@@ -27,13 +27,20 @@ use crate::service::{Backend, TopicError, TopicInfo};
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 /// The pause between two attempts.
 pub(super) const PAUSE: Duration = Duration::from_millis(50);
-/// The largest number of requests that wait for messages.
-const WAITING_MAX: usize = 128;
-/// The largest number of requests that read messages or list groups at the same time. Each needs some megabytes.
-const READING_MAX: usize = 8;
+/// The largest number of requests that wait for messages. One client gets half.
+const WAITING_MAX: u32 = 128;
+/// The largest number of requests that read messages or list groups at the same time. Each needs some megabytes. One client
+/// gets half.
+const READING_MAX: u32 = 8;
+/// The largest number of requests of one principal. It is below the connections of one address, which users may share.
+const REQUESTS_OF_PRINCIPAL: u32 = 96;
 
-/// The size of all messages in answers that are not sent yet, in KiB.
-const UNSENT_KIB_MAX: usize = 256 << 10;
+/// The size of all responses with messages that are not sent yet, in bytes. One client gets a quarter.
+pub(super) const UNSENT_BYTES: u32 = 256 << 20;
+/// The size of all request bodies in memory, in bytes. One client gets a quarter.
+const BODY_BYTES: u32 = 128 << 20;
+/// Bodies and responses up to this size never wait for memory. The number of connections bounds them.
+pub(super) const SMALL_BYTES: usize = 64 << 10;
 
 /// The queue, as the HTTP pages see it.
 pub(crate) struct Queue<B> {
@@ -44,24 +51,16 @@ pub(crate) struct Queue<B> {
     /// Chooses the partition of the next message whose producer does not care.
     pub(super) turn: AtomicUsize,
     pub(super) door: Door,
-    /// One permit for each request that may wait for messages.
-    pub(super) waiting: Semaphore,
-    /// One permit for each request that may read messages or list groups.
-    pub(super) reading: Arc<Semaphore>,
-    /// One permit for each KiB of answers that their clients have not read yet.
-    unsent: Arc<Semaphore>,
-}
-
-/// The body of an answer, and its room.
-struct Unsent {
-    text: String,
-    _room: Option<OwnedSemaphorePermit>,
-}
-
-impl AsRef<[u8]> for Unsent {
-    fn as_ref(&self) -> &[u8] {
-        self.text.as_bytes()
-    }
+    /// Requests of authenticated clients.
+    pub(super) requests: Pool,
+    /// Requests that wait for messages.
+    pub(super) waiting: Pool,
+    /// Requests that read messages or list groups.
+    pub(super) reading: Pool,
+    /// Bytes of responses that their clients have not read yet.
+    pub(super) unsent: Pool,
+    /// Bytes of request bodies.
+    pub(super) bodies: Pool,
 }
 
 /// Why an attempt failed.
@@ -171,18 +170,12 @@ impl<B: Backend> Queue<B> {
             door: Door::new(logins),
             is_serving,
             turn: AtomicUsize::default(),
-            waiting: Semaphore::new(WAITING_MAX),
-            reading: Arc::new(Semaphore::new(READING_MAX)),
-            unsent: Arc::new(Semaphore::new(UNSENT_KIB_MAX)),
+            requests: Pool::new(super::LIMITS.connections as u32, REQUESTS_OF_PRINCIPAL),
+            waiting: Pool::new(WAITING_MAX, WAITING_MAX / 2),
+            reading: Pool::new(READING_MAX, READING_MAX / 2),
+            unsent: Pool::new(UNSENT_BYTES, UNSENT_BYTES / 4),
+            bodies: Pool::new(BODY_BYTES, BODY_BYTES / 4),
         }
-    }
-
-    /// Waits until there is room for a large answer. The room is free again when the client has read it.
-    pub(super) async fn unsent(&self, text: String) -> Bytes {
-        let kib = (text.len() / 1024 + 1).min(UNSENT_KIB_MAX) as u32;
-        // No one closes this semaphore.
-        let room = self.unsent.clone().acquire_many_owned(kib).await.ok();
-        Bytes::from_owner(Unsent { text, _room: room })
     }
 
     /// Waits until this broker knows the topics. Otherwise it would deny that they exist.

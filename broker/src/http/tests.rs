@@ -1,5 +1,8 @@
 //! Tests the HTTP pages over TCP, with a broker in memory behind them and behind its Kafka port.
 
+mod limits;
+mod records;
+
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +16,7 @@ use manager::metadata::access::{
 use raft_net::{Authority, Certificates};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -52,9 +55,15 @@ impl Server {
         tokio::spawn(port.serve(listeners, stopping));
         let (serving, is_serving) = watch::channel(true);
         let queue = Queue::new(broker_in_memory.clone(), broker(1), kafka, certificates, logins, is_serving);
-        let http = serve(SocketAddr::from(([127, 0, 0, 1], 0)), queue, Router::new(), None)
-            .await
-            .expect("a free port");
+        let http = serve(
+            SocketAddr::from(([127, 0, 0, 1], 0)),
+            queue,
+            Router::new(),
+            None,
+            vec!["*.allowed.example".parse().expect("a domain")],
+        )
+        .await
+        .expect("a free port");
         Self { http, broker: broker_in_memory, is_serving: serving, _stop: stop }
     }
 
@@ -68,6 +77,16 @@ impl Server {
         authority.node(broker(1), &[], Duration::from_secs(3600)).expect("a certificate");
         let certificates = Arc::new(Certificates::load(dir, broker(1)).expect("a certificate"));
         Self::start_with(FakeBroker::with_lines(Commits::AtOnce), Some(certificates)).await
+    }
+
+    /// Connects from this loopback address, and sends the bytes of a request.
+    async fn open_from(&self, last: u8, request: &[u8]) -> TcpStream {
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket.set_recv_buffer_size(4096).expect("a small buffer");
+        socket.bind(([127, 0, 0, last], 0).into()).expect("a loopback address");
+        let mut stream = socket.connect(self.http.address()).await.expect("connects");
+        stream.write_all(request).await.expect("the server reads all of it");
+        stream
     }
 
     /// Sends a request; returns the status and the JSON body.

@@ -4,15 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::body::Bytes;
-use axum::extract::rejection::BytesRejection;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use manager::TopicName;
 use manager::metadata::access::{Operation, Resource};
 use manager::metadata::{TopicRef, TopicSettings};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::asker::Asker;
@@ -46,16 +43,6 @@ impl Topic {
     }
 }
 
-/// Reads a JSON body. `example` shows a valid one.
-pub(super) fn body<T: DeserializeOwned>(
-    sent: Result<Bytes, BytesRejection>,
-    example: &str,
-) -> Result<T, HttpError> {
-    let sent = sent.map_err(|why| HttpError::new(why.status(), why.body_text()))?;
-    let invalid = |why| HttpError::invalid(format!("invalid body: {why}. Send JSON such as {example}"));
-    serde_json::from_slice(&sent).map_err(invalid)
-}
-
 pub(super) async fn list<B: Backend>(
     State(queue): State<Arc<Queue<B>>>,
     Extension(asker): Extension<Asker>,
@@ -79,10 +66,11 @@ pub(super) async fn create<B: Backend>(
     State(queue): State<Arc<Queue<B>>>,
     Extension(asker): Extension<Asker>,
     uri: Uri,
-    sent: Result<Bytes, BytesRejection>,
+    request: Request,
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
-    let Wanted { name, partitions, replicas } = body(sent, r#"{"name": "lines", "partitions": 6}"#)?;
+    let Wanted { name, partitions, replicas } =
+        queue.receive_json(&asker, request, r#"{"name": "lines", "partitions": 6}"#).await?;
     if !queue.may(&asker, Operation::Create, &Resource::Cluster) {
         queue.check(&asker, Operation::Create, Resource::Topic(&name))?;
     }

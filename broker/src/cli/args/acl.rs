@@ -1,9 +1,11 @@
 //! The commands of `broker acl`.
 
-use std::net::IpAddr;
+use std::ffi::OsStr;
+use std::net::{AddrParseError, IpAddr};
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
+use manager::input::trim;
 use manager::metadata::access::{Operation, Pattern, PatternError, UserName, UserNameError, Who};
 
 use super::Bootstrap;
@@ -50,31 +52,38 @@ pub enum AclCommand {
 /// Who does what. There is a rule for each operation on each resource.
 #[derive(Clone, Debug, Args)]
 pub struct RightArgs {
-    /// The user, or '*' for everyone.
+    /// The user, as NAME or User:NAME, or '*' for everyone.
     #[arg(value_name = "USER", value_parser = who)]
     pub who: Who,
     /// What the user does. Separate several by commas.
-    #[arg(value_name = "OPERATION,...", required = true, value_delimiter = ',', value_parser = operations())]
+    #[arg(value_name = "OPERATION,...", required = true, value_delimiter = ',', value_parser = OperationParser)]
     pub operations: Vec<Operation>,
-    /// A topic. 'team-*' stands for all whose names begin like that, and '*' for all. May be repeated.
+    /// A topic. 'team-*' stands for all whose names begin like that, and '*' for all. May be repeated, or be a
+    /// list with commas.
     #[arg(long, value_name = "NAME", value_parser = pattern, required_unless_present_any = ["group", "cluster"])]
     pub topic: Vec<Pattern>,
-    /// A consumer group, or several, as for --topic. May be repeated.
+    /// A consumer group, or several with '*' as for --topic. May be repeated.
     #[arg(long, value_name = "NAME", value_parser = pattern)]
     pub group: Vec<Pattern>,
     /// The cluster itself.
     #[arg(long)]
     pub cluster: bool,
     /// Only for clients with this IP address. Default: all.
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", value_parser = address)]
     pub from: Option<IpAddr>,
+    /// Take the names of the user and the groups exactly as typed, even if they look like lists or patterns. A '*' at the end
+    /// of a group's name is still a wildcard.
+    #[arg(long)]
+    pub literal: bool,
 }
 
 fn who(text: &str) -> Result<Who, UserNameError> {
+    let text = text.trim_matches(char::is_control);
     if text == "*" { Ok(Who::Everyone) } else { UserName::new(text).map(Who::User) }
 }
 
-fn pattern(text: &str) -> Result<Pattern, PatternError> {
+/// Parses a name, which stands for a prefix if it ends with `*`.
+pub(in crate::cli) fn pattern(text: &str) -> Result<Pattern, PatternError> {
     match text.strip_suffix('*') {
         Some("") => Ok(Pattern::Any),
         Some(start) => Pattern::prefix(start),
@@ -82,9 +91,36 @@ fn pattern(text: &str) -> Result<Pattern, PatternError> {
     }
 }
 
-fn operations() -> impl TypedValueParser<Value = Operation> {
-    PossibleValuesParser::new(Operation::ALL.map(operation_name)).try_map(|name| {
-        let named = Operation::ALL.into_iter().find(|operation| operation_name(*operation) == name);
-        named.ok_or("unknown operation")
-    })
+fn address(text: &str) -> Result<IpAddr, AddrParseError> {
+    let text = trim(text);
+    text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text).parse()
+}
+
+/// Accepts an operation in our spelling and in Kafka's: `describe-configs`, `DescribeConfigs` and `DESCRIBE_CONFIGS`.
+#[derive(Clone)]
+struct OperationParser;
+
+impl TypedValueParser for OperationParser {
+    type Value = Operation;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<Operation, clap::Error> {
+        let letters = |text: &str| trim(text).replace(['-', '_'], "").to_ascii_lowercase();
+        let typed = letters(&value.to_string_lossy());
+        let found = Operation::ALL.into_iter().find(|operation| letters(operation_name(*operation)) == typed);
+        found.ok_or_else(|| {
+            // clap's own error lists the operations and suggests one.
+            let refused =
+                PossibleValuesParser::new(Operation::ALL.map(operation_name)).parse_ref(command, arg, value);
+            refused.err().unwrap_or_else(|| clap::Error::new(clap::error::ErrorKind::InvalidValue))
+        })
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        Some(Box::new(Operation::ALL.into_iter().map(operation_name).map(PossibleValue::new)))
+    }
 }

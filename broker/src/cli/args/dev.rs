@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 use clap::builder::RangedI64ValueParser;
 use clap::{Args, Subcommand};
+use manager::guard::AllowedHost;
+use manager::input::http_address;
 use raft_net::HostPort;
 
 use crate::dev::MAX_BROKERS;
@@ -59,7 +61,7 @@ pub struct DevNodeArgs {
     /// Brokers have the ids 1, 2 and so on, managers 101 to 103.
     pub id: u64,
     /// The HTTP addresses of the managers, if `broker dev` does not use its usual ports.
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = DEFAULT_HTTP)]
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = http_address, default_value = DEFAULT_HTTP)]
     pub http: Vec<HostPort>,
 }
 
@@ -97,6 +99,10 @@ pub struct ClusterArgs {
     /// Partitions of a topic whose creator does not choose a number.
     #[arg(long, value_name = "N", default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub default_partitions: u32,
+    /// Also accept HTTP requests for these host names, or for all names in a domain, as in *.example.com: for a proxy or a
+    /// tunnel to this machine. Anyone who reaches the console through it can kill nodes.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub allow_host: Vec<AllowedHost>,
 }
 
 impl ClusterArgs {
@@ -117,9 +123,11 @@ impl ClusterArgs {
             .map(|(flag, port)| (flag, port.into()))
             .chain([("--brokers", self.brokers.into()), ("--default-partitions", self.default_partitions)]);
         let data = self.data.iter().flat_map(|data| ["--data".into(), data.into()]);
+        let hosts = self.allow_host.iter().map(|host| format!("--allow-host={}", host.as_str()).into());
         numbers
             .flat_map(|(flag, number): (_, u32)| [flag.into(), number.to_string().into()])
             .chain(data)
+            .chain(hosts)
             .collect()
     }
 }
@@ -149,7 +157,7 @@ mod tests {
         for line in [
             "broker dev",
             "broker dev --data DIR --brokers 5 --default-partitions 1 --kafka-port 1000 --http-port 2000",
-            "broker dev --base-port 20000",
+            "broker dev --base-port 20000 --allow-host a.example,*.b.example",
         ] {
             let cluster = parse(line.split(' ').map(OsString::from)).cluster;
             let words =

@@ -45,13 +45,16 @@ pub enum QuotaCommand {
 /// Whom a quota limits.
 #[derive(Clone, Debug, Args)]
 pub struct WhoseArgs {
-    /// The user, or '*' for each one without a quota of its own.
+    /// The user, as NAME or User:NAME, or '*' for each one without a quota of its own.
     #[arg(value_name = "USER", value_parser = user, required_unless_present = "client_id")]
     limited: Option<EntityName<UserName>>,
     /// Only clients that give themselves this id, or '*' for each id without a quota of its own. Without USER, their user does
     /// not matter.
     #[arg(long, value_name = "NAME", value_parser = client_id)]
     client_id: Option<EntityName<ClientId>>,
+    /// Take the names exactly as typed, even if they look like lists or patterns.
+    #[arg(long)]
+    pub(in crate::cli) literal: bool,
 }
 
 impl WhoseArgs {
@@ -66,6 +69,7 @@ impl WhoseArgs {
 }
 
 fn user(text: &str) -> Result<EntityName<UserName>, UserNameError> {
+    let text = text.trim_matches(char::is_control);
     if text == "*" { Ok(EntityName::Default) } else { UserName::new(text).map(EntityName::Exactly) }
 }
 
@@ -74,13 +78,19 @@ fn client_id(text: &str) -> Result<EntityName<ClientId>, ClientIdError> {
 }
 
 fn rate(text: &str) -> Result<ByteRate, String> {
-    let (number, unit) = match text.strip_suffix(['k', 'K', 'M', 'G']) {
-        Some(number) if text.ends_with('G') => (number, 1_000_000_000),
-        Some(number) if text.ends_with('M') => (number, 1_000_000),
-        Some(number) => (number, 1_000),
-        None => (text, 1),
+    let text = text.trim().to_ascii_lowercase();
+    let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len()));
+    let unit = match unit.strip_suffix('b').unwrap_or(unit) {
+        "" => Some(1),
+        "k" => Some(1_000),
+        "m" => Some(1_000_000),
+        "g" => Some(1_000_000_000),
+        "ki" => Some(1 << 10),
+        "mi" => Some(1 << 20),
+        "gi" => Some(1 << 30),
+        _ => None,
     };
-    let bytes = number.parse().ok().and_then(|number: u64| number.checked_mul(unit));
+    let bytes = number.trim_end().parse().ok().and_then(|number: u64| number.checked_mul(unit?));
     let rate = bytes.filter(|bytes| *bytes <= 1 << 62).and_then(ByteRate::new);
     rate.ok_or_else(|| "use a whole number of bytes a second, such as 500k, 10M or 1G".to_owned())
 }
@@ -93,6 +103,7 @@ mod tests {
     fn rates_have_units() {
         let bytes = |text| rate(text).map(ByteRate::as_u64).ok();
         assert_eq!(["7", "500k", "10M", "1G"].map(bytes), [7, 500_000, 10_000_000, 1_000_000_000].map(Some));
+        assert_eq!(["1MB", "1 mb", "1MiB"].map(bytes), [1_000_000, 1_000_000, 1 << 20].map(Some));
         assert_eq!(["0", "", "k", "-1", "1.5M", "5T", "99999999999999G"].map(bytes), [None; 7]);
     }
 }

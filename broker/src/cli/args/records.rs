@@ -29,7 +29,8 @@ pub struct ProduceArgs {
 pub struct ConsumeArgs {
     /// The topic.
     pub topic: String,
-    /// Print all records that the topic has, and end.
+    /// Print all records that the topic has, and end. With --group, this applies only to partitions in which the group has no
+    /// offset; `broker group reset-offsets` moves a group back.
     #[arg(long)]
     pub from_beginning: bool,
     /// Share the partitions with the other consumers of this group, and continue where the group has stopped. A new

@@ -166,7 +166,7 @@ impl Member {
         let group = self.group.clone();
         let all = self.with_cluster(|cluster| committed(&group, cluster))?;
         let mine = all.into_iter().filter(|((topic, _), _)| *topic == self.topic);
-        Ok(mine.map(|((_, partition), offset)| (partition, offset)).collect())
+        Ok(mine.filter_map(|((_, partition), offset)| Some((partition, offset?))).collect())
     }
 
     /// Tells the coordinator every two seconds that this member is alive.

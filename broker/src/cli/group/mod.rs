@@ -18,7 +18,8 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use manager::metadata::TopicName;
-use manager::table::{Table, count};
+use manager::note;
+use manager::table::{Table, count, printable};
 use serde::Serialize;
 use serde_json::json;
 
@@ -80,7 +81,7 @@ fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
             Ok(answer) => answer,
             Err(error) if are_known => return Err(unknown(error.to_string())),
             Err(_) => {
-                eprintln!("Hint: broker {} does not answer, so groups may be missing", id.0);
+                note!("Hint: broker {} does not answer, so groups may be missing", id.0);
                 continue;
             }
         };
@@ -103,7 +104,7 @@ fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
         return Ok(());
     }
     if groups.is_empty() {
-        eprintln!("{}", at.none("groups"));
+        note!("{}", at.none("groups"));
         return Ok(());
     }
     let mut table = Table::new(["GROUP", "STATE", "TYPE"]);
@@ -127,15 +128,15 @@ fn described(name: &str, cluster: &mut Cluster) -> Result<DescribedGroup, Failur
     group.ok_or_else(|| Failure::new("the broker's response does not mention the group"))
 }
 
-/// Reads all committed offsets of a group.
-fn committed(name: &str, cluster: &mut Cluster) -> Result<BTreeMap<Place, i64>, Failure> {
+/// Reads all committed offsets of a group. A negative one, such as clients commit to reset a partition, is no position: `None`.
+fn committed(name: &str, cluster: &mut Cluster) -> Result<BTreeMap<Place, Option<i64>>, Failure> {
     let request = OffsetFetchRequest::default().with_group_id(group_id(name)).with_topics(None);
     let response = cluster.ask(name, &request, 7, |response| response.error_code)?;
     let offsets = response.topics.iter().flat_map(|topic| {
         let place = |number| (topic.name.to_string(), number);
         topic.partitions.iter().map(move |p| (place(p.partition_index), p.committed_offset))
     });
-    Ok(offsets.filter(|(_, offset)| *offset >= 0).collect())
+    Ok(offsets.map(|(place, offset)| (place, (offset >= 0).then_some(offset))).collect())
 }
 
 /// A partition of a group in the output. The field names are those in JSON, which scripts use: add new ones, and don't
@@ -145,11 +146,11 @@ fn committed(name: &str, cluster: &mut Cluster) -> Result<BTreeMap<Place, i64>, 
 struct Progress {
     topic: String,
     partition: i32,
-    /// The offset at which the group continues; null if it has not committed one.
+    /// The offset at which the group continues; null if it has committed none, or a negative one.
     committed: Option<i64>,
     /// The offset after the last record; null if the partition has no leader.
     end: Option<i64>,
-    /// Records that the group has not read.
+    /// Records that the group has not read, without those that are deleted.
     lag: Option<i64>,
     /// The member that reads the partition.
     member: Option<String>,
@@ -172,11 +173,13 @@ fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
         .collect();
     let places: BTreeSet<Place> = committed.keys().chain(readers.keys()).cloned().collect();
     let ends = cluster.offsets(&places, LATEST, &DESCRIBE_PATIENCE)?;
+    let starts = cluster.offsets(&ends.keys().cloned().collect(), EARLIEST, &DESCRIBE_PATIENCE)?;
     let partitions: Vec<Progress> = places
         .into_iter()
         .map(|place| {
-            let (committed, end) = (committed.get(&place).copied(), ends.get(&place).copied());
-            let lag = committed.zip(end).map(|(committed, end)| (end - committed).max(0));
+            let (committed, end) = (committed.get(&place).copied().flatten(), ends.get(&place).copied());
+            let start = starts.get(&place).copied().unwrap_or(0);
+            let lag = committed.zip(end).map(|(committed, end)| (end - committed.max(start)).max(0));
             let member = readers.get(&place).cloned();
             Progress { topic: place.0, partition: place.1, committed, end, lag, member }
         })
@@ -196,7 +199,7 @@ fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
     }
     let members = count(group.members.len(), "member");
     let or_more = if is_complete { "" } else { " or more" };
-    writeln!(out, "{name}: {}, {members}, lag {lag}{or_more}", group.group_state.as_str())?;
+    writeln!(out, "{}: {}, {members}, lag {lag}{or_more}", printable(name), group.group_state.as_str())?;
     let mut table = Table::new(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"]);
     let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     for Progress { topic, partition, committed, end, lag, member } in partitions {
@@ -266,7 +269,7 @@ fn reset(
 
 fn print_reset(
     name: &str,
-    before: &BTreeMap<Place, i64>,
+    before: &BTreeMap<Place, Option<i64>>,
     after: BTreeMap<Place, i64>,
     at: &Bootstrap,
     out: &mut impl Write,
@@ -280,7 +283,8 @@ fn print_reset(
     }
     let mut table = Table::new(["TOPIC", "PARTITION", "BEFORE", "AFTER"]);
     for (place, offset) in after {
-        let before = before.get(&place).map_or_else(|| "-".to_owned(), i64::to_string);
+        let before =
+            before.get(&place).copied().flatten().map_or_else(|| "-".to_owned(), |offset| offset.to_string());
         table.row([place.0, place.1.to_string(), before, offset.to_string()]);
     }
     write!(out, "{table}")?;

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, ListOffsetsRequ
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::super::args::Bootstrap;
-use super::super::connect::{TIMEOUT, connect, connect_to};
+use super::super::connect::{TIMEOUT, connect, connect_to, reason};
 use super::super::failure::Failure;
 use super::super::topic::{metadata, name_of, topic_name};
 use crate::client::patience::Patience;
@@ -183,6 +183,6 @@ fn refusal(group: &str, code: i16) -> Failure {
                 .hint(format!("an admin can give it: broker acl allow USER read --group '{group}'"))
                 .lasting()
         }
-        _ => Failure::new(format!("group '{group}': {error}")),
+        _ => Failure::new(format!("group '{group}': {}", reason(error, None))),
     }
 }

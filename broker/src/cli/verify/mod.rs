@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use manager::note;
 use manager::process::StopSignals;
 use manager::table::count;
 use serde_json::{Value, json};
@@ -69,7 +70,7 @@ pub(super) async fn run(args: VerifyArgs) -> Result<(), Failure> {
     });
     let threads = starting.await.unwrap_or_else(|_| Err(Failure::new(THREAD_FAILED)))?;
     let run = threads.run.clone();
-    eprintln!(
+    note!(
         "Sending to {name} and reading it: {}. Break things now. The test ends {}.",
         count(i32::try_from(run.ledgers().len()).unwrap_or(i32::MAX), "partition"),
         args.seconds.map_or_else(|| "with Ctrl-C".to_owned(), |seconds| format!("after {seconds} s")),
@@ -88,12 +89,14 @@ pub(super) async fn run(args: VerifyArgs) -> Result<(), Failure> {
     };
     let report = Report { longest_wait_ms, ..run.report() };
     let verdict = verdict(&report, &problems);
-    print_report(&report, elapsed, &problems, verdict.is_ok(), args.at.json)?;
+    // A closed pipe must not hide the verdict.
+    let printed = print_report(&report, elapsed, &problems, verdict.is_ok(), args.at.json);
     if is_new && verdict.is_ok() {
         let _ = tokio::task::spawn_blocking(move || delete_quietly(&name, &args.at)).await;
-        return Ok(());
+        return printed;
     }
-    verdict.map_err(|failure| failure.hint(format!("topic {name} is kept, so that you can examine it")))
+    verdict.map_err(|failure| failure.hint(format!("topic {name} is kept, so that you can examine it")))?;
+    printed
 }
 
 /// Shows the progress until the time is over, a signal comes or a thread has failed.

@@ -1,0 +1,231 @@
+//! The commands of `broker` against a cluster in this process, typed as users of Kafka type them.
+
+mod support;
+
+use std::io::{Seek, Write};
+use std::process::{Command, Output};
+
+use kafka_protocol::messages::CreateAclsRequest;
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::protocol::StrBytes;
+use serde_json::{Value, json};
+use support::{Cluster, client, delete_records, until};
+
+/// A cluster of one broker.
+struct Shell(Cluster);
+
+impl Shell {
+    fn start() -> Self {
+        let shell = Self(Cluster::start_with_one_broker());
+        until("the cluster can have users and quotas", || {
+            shell.run("quota set --client-id ready --read 1G").status.success().then_some(())
+        });
+        shell.ok("quota remove --client-id ready");
+        shell
+    }
+
+    /// `~` stands for a space within an argument.
+    fn command(&self, line: &str, input: &[u8]) -> Command {
+        let mut stdin = tempfile::tempfile().expect("a temporary file");
+        stdin.write_all(input).and_then(|()| stdin.rewind()).expect("written");
+        let mut command = Command::new(env!("CARGO_BIN_EXE_broker"));
+        command.args(line.split(' ').map(|word| word.replace('~', " ")));
+        command.args(["--bootstrap", &self.0.kafka(1)]).stdin(stdin);
+        command
+    }
+
+    fn run(&self, line: &str) -> Output {
+        self.command(line, b"").output().expect("it runs")
+    }
+
+    /// Returns standard output and standard error of a command that must succeed.
+    fn ok_with(&self, line: &str, input: &[u8]) -> (String, String) {
+        let output = self.command(line, input).output().expect("it runs");
+        assert!(output.status.success(), "{line}: {}", text(&output.stderr));
+        (text(&output.stdout), text(&output.stderr))
+    }
+
+    fn ok(&self, line: &str) -> String {
+        self.ok_with(line, b"").0
+    }
+
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.ok(&format!("{line} --json"))).expect("JSON")
+    }
+
+    #[track_caller]
+    fn warns(&self, line: &str, expected: &str) {
+        let (_, stderr) = self.ok_with(line, b"");
+        assert!(stderr.contains(expected), "{line}: {stderr}");
+    }
+
+    #[track_caller]
+    fn fails_with(&self, line: &str, input: &[u8], expected: &str) {
+        let output = self.command(line, input).output().expect("it runs");
+        assert_eq!(output.status.code(), Some(1), "{line}: {output:?}");
+        assert!(text(&output.stderr).contains(expected), "{line}: {}", text(&output.stderr));
+    }
+
+    #[track_caller]
+    fn fails(&self, line: &str, expected: &str) {
+        self.fails_with(line, b"", expected);
+    }
+
+    /// Each ACL as `user/operation/name`.
+    fn acls(&self) -> Vec<String> {
+        let line =
+            |acl: &Value| ["user", "operation", "name"].map(|key| acl[key].as_str().unwrap_or("-")).join("/");
+        self.json("acl list").as_array().expect("a list").iter().map(line).collect()
+    }
+
+    /// Stores an ACL that denies reading a topic, with exactly these names.
+    fn store_acl(&self, principal: &'static str, topic: &'static str) {
+        let acl = AclCreation::default()
+            .with_resource_type(2)
+            .with_resource_name(StrBytes::from_static_str(topic))
+            .with_resource_pattern_type(3)
+            .with_principal(StrBytes::from_static_str(principal))
+            .with_host(StrBytes::from_static_str("*"))
+            .with_operation(3)
+            .with_permission_type(2);
+        let request = CreateAclsRequest::default().with_creations(vec![acl]);
+        assert_eq!(client(&self.0.kafka(1)).call(&request, 3).expect("a response").results[0].error_code, 0);
+    }
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+#[test]
+fn an_acl_matches_what_was_meant_or_is_refused() {
+    let shell = Shell::start();
+    shell.ok("acl deny User:ann READ,~DescribeConfigs --topic fat,~pay-* --from [0:0::01]");
+    let expected =
+        ["ann/read/fat", "ann/describe-configs/fat", "ann/read/pay-*", "ann/describe-configs/pay-*"];
+    assert_eq!(shell.acls(), expected);
+    shell.ok("acl remove ann~ read,DESCRIBE_CONFIGS --topic fat,pay-* --from ::1");
+    for (line, reason) in [
+        ("ann read --topic fat --topic *-secret", "no topic can match '*-secret'"),
+        ("ann read --topic pay.*.eu*", "no topic can match"),
+        ("ann read --topic ,", "no topic can match"),
+        ("ann,bob read --topic fat", "looks like a list"),
+        ("ann* read --topic fat", "looks like a pattern"),
+        ("User:CN=ann read --topic fat", "common name"),
+        ("ann read --group a,b", "looks like a list"),
+        ("ann read --group *-prod", "looks like a pattern"),
+        ("ann write --cluster", "would deny nothing"),
+        ("ann read --topic fat --from 0.0.0.0", "leave out --from"),
+    ] {
+        shell.fails(&format!("acl deny {line}"), reason);
+    }
+    shell.fails("acl remove ann read --topic fat", "nothing was removed");
+    shell.ok("acl deny * read --group a,b --literal");
+    shell.ok("acl deny User:* read --group c");
+    assert_eq!(shell.acls(), ["*/read/a,b", "*/read/c"]);
+    shell.warns("acl remove * read,delete --group c", "there was no ACL for * and delete on group 'c'");
+}
+
+#[test]
+fn an_acl_that_matches_nothing_is_reported_and_can_be_removed() {
+    let shell = Shell::start();
+    shell.ok("acl deny ann read --topic fat,small");
+    shell.store_acl("User:User:ann", "fat");
+    for topic in ["fat,small", "*-secret", "pay-*"] {
+        shell.store_acl("User:ann", topic);
+    }
+    shell.warns("acl list", "no topic can have the name \"*-secret\"");
+    shell.ok("acl remove User:ann read --topic fat");
+    shell.ok("acl remove ann read --topic fat,small --topic *-secret --topic pay-*");
+    assert_eq!(shell.acls(), ["ann/read/fat", "ann/read/small"], "those that match stay in force");
+}
+
+#[test]
+fn users_and_quotas_are_for_the_user_that_was_meant() {
+    let shell = Shell::start();
+    assert_eq!(shell.ok_with("user create ann~", "\u{feff}secret\r\n".as_bytes()).0, "created user ann\n");
+    let password = shell.0.dir().join("password");
+    std::fs::write(&password, "secret").expect("written");
+    for user in ["ann", "User:ann~"] {
+        shell.ok(&format!("topic list --user {user} --password-file {}", password.display()));
+    }
+    assert_eq!(shell.json("quota set User:ann --write 1MB")[0]["user"], "ann");
+    shell.fails("quota set ann,bob --write 1M", "looks like a list");
+    shell.fails("quota set --client-id app-* --write 1M", "looks like a pattern");
+    shell.ok("quota set User:ann --write 2M --literal");
+    shell.ok("quota remove User:ann");
+    assert_eq!(
+        shell.json("quota list"),
+        json!([{"user": "ann", "client_id": null, "write": 1_000_000, "read": null}])
+    );
+
+    shell.ok_with("user create Doe,Jo", b"secret");
+    shell.ok("acl allow Doe,Jo read --topic fat");
+    shell.ok("acl allow ann read,write --topic fat");
+    let (deleted, notes) = shell.ok_with("user delete User:ann", b"");
+    assert_eq!(deleted, "deleted user ann\n");
+    assert!(notes.contains("still has 2 ACLs") && notes.contains("still has a quota"), "{notes}");
+}
+
+#[test]
+fn a_group_continues_at_its_offset_and_lags_only_by_records_that_exist() {
+    let shell = Shell::start();
+    shell.ok("topic create lines --partitions 1");
+    shell.ok("produce lines a b c d");
+    assert_eq!(shell.ok("consume lines --group g --from-beginning --count 2"), "a\nb\n");
+    assert_eq!(shell.ok("consume lines --group g --from-beginning --count 1"), "c\n");
+    assert_eq!(shell.json("group describe g")["lag"], 1);
+    assert_eq!(delete_records(&shell.0.kafka(1), "lines", 0), Ok(4));
+    shell.ok("produce lines e f");
+    assert_eq!(shell.json("group describe g")["lag"], 2);
+
+    shell.fails("topic delete __consumer_offsets", "offsets of all consumer groups");
+    assert_eq!(shell.json("group describe g")["partitions"][0]["committed"], 3);
+}
+
+#[test]
+fn produce_follows_the_size_limit_of_the_topic() {
+    let shell = Shell::start();
+    shell.ok("topic create large --partitions 1 --config max.message.bytes=4000000");
+    let line = "x".repeat(3_000_000) + "\n";
+    shell.ok_with("produce large", format!("a\n{line}b\n").as_bytes());
+    assert!(shell.ok("consume large --from-beginning") == format!("a\n{line}b\n"));
+    for length in [5_000_000, 20_000_000] {
+        let input = format!("a\n{}", "x".repeat(length));
+        let expected = "line 2 is too long: topic 'large' has max.message.bytes=4000000";
+        shell.fails_with("produce large", input.as_bytes(), expected);
+    }
+
+    shell.ok("topic create small --partitions 1 --config max.message.bytes=1000");
+    let lines: String = (0..300).map(|number| format!("{number}\n")).collect();
+    shell.ok_with("produce small", lines.as_bytes());
+    assert_eq!(shell.ok("consume small --from-beginning"), lines);
+    shell.fails("produce Orders~2024 x", "must not contain ' '");
+}
+
+#[test]
+fn a_topic_that_does_less_than_it_seems_gets_a_warning() {
+    let shell = Shell(Cluster::start());
+    shell.warns("topic create pair --replicas 2", "survives no failure");
+    shell.warns("topic create table --config cleanup.policy=compact", "nothing is compacted");
+    shell.warns("topic alter pair --config cleanup.policy=compact,delete", "nothing is compacted");
+    assert_eq!(shell.ok_with("topic create plain", b"").1, "");
+}
+
+#[test]
+fn closed_pipes_do_not_change_the_exit_code() {
+    let shell = Shell::start();
+    for (line, code) in [
+        ("topic list", 0),
+        ("topic create lines --config cleanup.policy=compact,delete", 0),
+        ("produce lines --key k a", 0),
+        ("consume lines --group g", 0),
+        ("acl list", 0),
+        ("topic describe absent", 1),
+    ] {
+        let closed = || std::io::pipe().expect("a pipe").1;
+        let status = shell.command(line, b"").stdout(closed()).stderr(closed()).status();
+        assert_eq!(status.expect("it runs").code(), Some(code), "{line}");
+    }
+    assert_eq!(shell.ok("consume lines --group g"), "a\n", "what no one has read is not committed");
+}
