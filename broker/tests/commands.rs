@@ -5,8 +5,11 @@ mod support;
 use std::io::{Seek, Write};
 use std::process::{Command, Output};
 
-use kafka_protocol::messages::CreateAclsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::{CreateAclsRequest, OffsetCommitRequest};
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 use support::{Cluster, client, delete_records, until};
@@ -181,6 +184,29 @@ fn a_group_continues_at_its_offset_and_lags_only_by_records_that_exist() {
 
     shell.fails("topic delete __consumer_offsets", "offsets of all consumer groups");
     assert_eq!(shell.json("group describe g")["partitions"][0]["committed"], 3);
+}
+
+#[test]
+fn a_negative_committed_offset_is_no_position() {
+    let shell = Shell::start();
+    shell.ok("topic create lines --partitions 1");
+    shell.ok("produce lines a b");
+    shell.ok("group reset-offsets g --topic lines --to latest");
+    for offset in [-1, -2, i64::MIN] {
+        let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+        let topic = OffsetCommitRequestTopic::default()
+            .with_name(StrBytes::from_static_str("lines").into())
+            .with_partitions(vec![partition]);
+        let request = OffsetCommitRequest::default()
+            .with_group_id(StrBytes::from_static_str("g").into())
+            .with_topics(vec![topic]);
+        let response = client(&shell.0.kafka(1)).call(&request, 7).expect("a response");
+        assert_eq!(response.topics[0].partitions[0].error_code, 0);
+        let group = shell.json("group describe g");
+        let expected = json!([{"topic": "lines", "partition": 0, "committed": null, "end": 2, "lag": null, "member": null}]);
+        assert_eq!((&group["lag"], &group["partitions"]), (&json!(0), &expected));
+        assert_eq!(shell.ok("consume lines --group g"), "a\nb\n");
+    }
 }
 
 #[test]

@@ -79,7 +79,7 @@ pub(super) async fn register<B: Backend>(
     queue.check_reader(&asker, &wanted.topic, name)?;
     let topic = queue.topic(&wanted.topic).await?;
     let count = topic.partitions.len();
-    let committed = persist(|| queue.committed(&topic.name, count, name)).await?;
+    let committed = persist(|| queue.committed(&topic.name, name)).await?;
     if committed.is_empty() {
         let positions = (0..count as i32).map(|partition| (partition, 0)).collect();
         queue.commit(&topic, name, &positions).await?;

@@ -10,7 +10,7 @@ use kafka_protocol::messages::list_offsets_request::{
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequest;
 use kafka_protocol::protocol::StrBytes;
 use raft_core::NodeId;
 
@@ -62,7 +62,7 @@ impl<B: Backend> Queue<B> {
         count: usize,
         consumer: &str,
     ) -> Result<Positions, HttpError> {
-        let committed = persist(|| self.committed(topic, count, consumer)).await?;
+        let committed = persist(|| self.committed(topic, consumer)).await?;
         if committed.is_empty() {
             let message = format!(
                 "consumer '{consumer}' is not registered for topic '{topic}': register it with POST /consumers"
@@ -74,22 +74,14 @@ impl<B: Backend> Queue<B> {
     }
 
     /// The committed offsets of a consumer, without the partitions that have none. A negative offset is no position, but
-    /// shows that the consumer exists, so it reads from the first message. The protocol cannot tell -1 from no offset.
-    pub(super) async fn committed(
-        &self,
-        topic: &str,
-        count: usize,
-        consumer: &str,
-    ) -> Result<Positions, Failed> {
-        let partitions = (0..count as i32).collect();
-        let asked = OffsetFetchRequestTopic::default()
-            .with_name(text(topic).into())
-            .with_partition_indexes(partitions);
-        let request =
-            OffsetFetchRequest::default().with_group_id(text(consumer).into()).with_topics(Some(vec![asked]));
+    /// shows that the consumer is registered, so it counts as 0.
+    pub(super) async fn committed(&self, topic: &str, consumer: &str) -> Result<Positions, Failed> {
+        // For named partitions, the response would not tell a committed -1 from no offset.
+        let request = OffsetFetchRequest::default().with_group_id(text(consumer).into()).with_topics(None);
         let coordinator = self.coordinator(consumer).await?;
         let response = repeatable(self.call(coordinator, &request, OFFSET_FETCH, WITHIN).await)?;
-        let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
+        let topics = response.topics.into_iter().filter(|found| found.name.as_str() == topic);
+        let partitions = topics.flat_map(|topic| topic.partitions);
         let mut committed = Positions::new();
         if let Some(failed) = Failed::from_code(response.error_code, None) {
             return Err(failed);
@@ -98,9 +90,7 @@ impl<B: Backend> Queue<B> {
             if let Some(failed) = Failed::from_code(partition.error_code, None) {
                 return Err(failed);
             }
-            if partition.committed_offset != -1 {
-                committed.insert(partition.partition_index, partition.committed_offset.max(0));
-            }
+            committed.insert(partition.partition_index, partition.committed_offset.max(0));
         }
         Ok(committed)
     }

@@ -34,6 +34,7 @@ const DEADLINE: Duration = Duration::from_secs(20);
 /// An HTTP port, and the Kafka port of the broker in memory.
 struct Server {
     http: HttpServer,
+    kafka: SocketAddr,
     broker: Arc<FakeBroker>,
     is_serving: watch::Sender<bool>,
     _stop: watch::Sender<bool>,
@@ -64,7 +65,7 @@ impl Server {
         )
         .await
         .expect("a free port");
-        Self { http, broker: broker_in_memory, is_serving: serving, _stop: stop }
+        Self { http, kafka, broker: broker_in_memory, is_serving: serving, _stop: stop }
     }
 
     async fn with_lines() -> Self {

@@ -1,9 +1,15 @@
-//! Keys, headers and encodings.
+//! Keys, headers, encodings, and the offsets that Kafka clients commit.
 
+use kafka_protocol::messages::OffsetCommitRequest;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::RecordBatchDecoder;
 
 use super::*;
 use crate::client::partitioner::partition_of;
+use crate::peers::Peers;
 
 #[tokio::test]
 async fn keys_and_headers_of_any_bytes_are_written_and_read() {
@@ -45,4 +51,32 @@ async fn a_json_body_may_start_with_a_bom() {
     let server = Server::with_lines().await;
     assert_eq!(server.post("/topics", "\u{feff}{\"name\": \"orders\"}\r\n").await.0, 201);
     assert_eq!(server.post("/consumers", "\u{feff}{\"topic\": \"orders\"}").await.0, 201);
+}
+
+#[tokio::test]
+async fn a_consumer_with_a_negative_offset_reads_from_the_first_message() {
+    let server = Server::with_lines().await;
+    server.broker.add_topic(manager::metadata::CONSUMER_OFFSETS, 1);
+    server.post("/topics/lines/messages?partition=0", "a").await;
+    for offset in [-1, -2, i64::MIN] {
+        let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+        let topic = OffsetCommitRequestTopic::default()
+            .with_name(StrBytes::from_static_str("lines").into())
+            .with_partitions(vec![partition]);
+        let request = OffsetCommitRequest::default()
+            .with_group_id(StrBytes::from_static_str("reader").into())
+            .with_topics(vec![topic]);
+        let peers = Peers::new(broker(1), server.kafka, None);
+        peers.call(&*server.broker, broker(1), &request, 7, DEADLINE).await.expect("a response");
+        assert_eq!(server.get("/groups").await.1["groups"][0]["lag"], 0);
+        assert_eq!(server.get("/topics/lines/size?consumer=reader").await, (200, json!({ "size": 1 })));
+        assert_eq!(server.read("consumer=reader").await.0, ["a"]);
+        assert_eq!(server.read("consumer=reader&ack=0:1").await.0, [""; 0]);
+        server.register("reader").await;
+        assert_eq!(
+            server.read("consumer=reader").await.0,
+            [""; 0],
+            "registering again does not move it back"
+        );
+    }
 }
