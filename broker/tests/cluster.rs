@@ -693,7 +693,7 @@ fn the_command_line_creates_lists_describes_and_deletes_topics() {
     let (code, _, err) = alter(["--config", "min.insync.replicas=3"]);
     assert!(code == Some(1) && err.contains("a majority of 3 is 2"), "{err}");
     let (code, _, err) = broker(&["topic", "create", "bad", "--config", "retention.s=5", "--bootstrap", &at]);
-    assert!(code == Some(1) && err.contains("unknown setting 'retention.s'"), "{err}");
+    assert!(code == Some(1) && err.contains("unknown config 'retention.s'"), "{err}");
     assert_eq!(delete_topic(&at, "set"), 0);
 
     let (code, out, err) = broker(&["topic", "list", "--bootstrap", &at]);
