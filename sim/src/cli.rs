@@ -84,6 +84,12 @@ pub(crate) enum Command {
         #[arg(long)]
         trace: bool,
     },
+    /// Core tier: shows which rare paths the seeds reach, and how often
+    Marks {
+        /// The seeds, as FIRST..LAST without the last one
+        #[arg(long, value_parser = parse_seeds, default_value = "0..500")]
+        seeds: Range<u64>,
+    },
     /// Core tier: measures simulated events a second, with and without checks
     Bench {
         /// The minimum duration

@@ -51,6 +51,7 @@ fn run_command(command: Command) -> Result<Ending, Failure> {
         Command::Replay { script, html, trace } => {
             commands::replay(&script, html.as_deref(), trace, &mut print_line)?
         }
+        Command::Marks { seeds } => commands::marks(seeds, &mut print_verdict),
         Command::Bench { seconds } => commands::bench(seconds, &mut print_line),
         Command::Mutants { list: true, .. } => commands::list_mutants(&mut print_line),
         Command::Mutants { ids, restarts, max_seeds, quick, table, write, .. } => {

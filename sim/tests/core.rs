@@ -35,6 +35,12 @@ fn a_swarm_that_is_too_short_for_the_marks_fails_only_when_they_are_required() {
 }
 
 #[test]
+fn marks_counts_the_rare_paths_and_fails_if_one_is_missed() {
+    let (code, out) = sim(&["marks", "--seeds", "0..1"]);
+    assert!(code == Some(3) && out.trim_end().ends_with("were reached"), "{out}");
+}
+
+#[test]
 fn the_same_seed_has_the_same_history() {
     let run = |seed| sim(&["run", "--tier", "core", "--seed", seed]);
     assert_eq!(run("7"), run("7"));

@@ -272,6 +272,18 @@ pub fn swarm(swarm: &Swarm, say: Say<'_>) -> Ending {
     Ending::of_breach(seen.breaches > 0)
 }
 
+/// Runs seeds only to see which marks they reach.
+pub fn marks(seeds: Range<u64>, say: Say<'_>) -> Ending {
+    let mut marks = Marks::default();
+    for seed in seeds {
+        marks.add(&ScriptFile { setup: Setup::draw(seed), mutant: None }.run(Recorder::off()).marks);
+    }
+    list_marks(&marks, say);
+    let missing = marks.missing().len();
+    say(&format!("{} of {} were reached", Mark::ALL.len() - missing, Mark::ALL.len()));
+    if missing == 0 { Ending::Clean } else { Ending::NotReached }
+}
+
 fn sum_up(swarm: &Swarm, seen: &Seen, seconds: f64, say: Say<'_>) {
     let steps = seen.counts.steps();
     say(&format!(
