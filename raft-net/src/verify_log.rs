@@ -25,8 +25,11 @@ pub fn verify_log(data_dir: &Path, json: bool) -> ExitCode {
     let found = match verified {
         Ok(found) => found,
         Err(error) => {
-            let hint = "use the directory that the program was started with (--data)";
-            let _ = writeln!(io::stderr(), "Error: {error}\nHint: {hint}");
+            let _ = writeln!(io::stderr(), "Error: {error}");
+            if !matches!(error, raft_wal::InspectError::NeedsMigration { .. }) {
+                let hint = "use the directory that the program was started with (--data)";
+                let _ = writeln!(io::stderr(), "Hint: {hint}");
+            }
             return ExitCode::from(2);
         }
     };

@@ -238,6 +238,9 @@ pub(crate) fn read_rows<'a>(
 ) -> Result<(Table, Redone<'a>), InspectError> {
     let has_groups = fs.list(&dir.join(layout::GROUPS)).is_ok_and(|names| !names.is_empty());
     let mut folded = Folded::of_disk(fs, dir, disk);
+    if folded.is_err() && crate::migrate::is_needed(fs, dir) {
+        return Err(InspectError::NeedsMigration { dir: dir.to_path_buf() });
+    }
     for _ in 0..TRIES {
         if folded.is_ok() {
             break;

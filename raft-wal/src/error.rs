@@ -311,6 +311,20 @@ pub enum OpenError {
         /// The part that this version cannot read.
         damage: Damage,
     },
+    /// The directory has an earlier format, or its migration was interrupted: see [`crate::migrate`].
+    #[error("{}", needs_migration(.dir))]
+    NeedsMigration {
+        /// The log directory.
+        dir: PathBuf,
+    },
+}
+
+fn needs_migration(dir: &Path) -> String {
+    let dir = dir.display();
+    format!(
+        "{dir} has the format of an earlier version, or its migration was interrupted. Stop all nodes, and convert it with \
+         the command `log migrate {dir}` of the program that owns it"
+    )
 }
 
 /// Why a file of the rows cannot be used.
@@ -567,5 +581,11 @@ pub enum InspectError {
         path: PathBuf,
         /// The cause.
         source: io::Error,
+    },
+    /// The directory has an earlier format, or its migration was interrupted: see [`crate::migrate`].
+    #[error("{}", needs_migration(.dir))]
+    NeedsMigration {
+        /// The log directory.
+        dir: PathBuf,
     },
 }

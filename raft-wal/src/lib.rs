@@ -75,6 +75,7 @@ mod maintenance;
 mod membership;
 #[cfg(feature = "memory-disk")]
 pub mod memory_disk;
+mod migrate;
 pub mod open_files;
 mod options;
 mod payload;
@@ -106,6 +107,7 @@ pub use fs::{Birth, DiskRequest, Fs};
 pub use identity::{ClusterId, Identity, IdentityError};
 pub use maintenance::Maintenance;
 pub use membership::MAX_MEMBERSHIP_BYTES;
+pub use migrate::{Convert, MigrateError, Migration, migrate};
 pub use options::Options;
 pub use payload::Payload;
 pub use reader::LogReader;

@@ -230,7 +230,12 @@ fn identify(
 ) -> Result<(Identity, Option<Folded>), OpenError> {
     let refuse = |reason| OpenError::Identity { path: dir.join(layout::IDENTITY), reason };
     if let Some(identity) = Identity::load(fs, dir).map_err(refuse)? {
-        let folded = Folded::of_disk(fs, dir, identity.disk)?;
+        let folded = Folded::of_disk(fs, dir, identity.disk).map_err(|unusable| {
+            match crate::migrate::is_needed(fs, dir) {
+                true => OpenError::NeedsMigration { dir: dir.to_path_buf() },
+                false => unusable.into(),
+            }
+        })?;
         check_journal_lengths(fs, dir, options)?;
         return Ok((identity, Some(folded)));
     }
