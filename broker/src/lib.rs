@@ -54,6 +54,7 @@ pub mod dev;
 pub mod group;
 mod http;
 pub mod kafka;
+mod migrate;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod nonsense;
 pub mod partition;

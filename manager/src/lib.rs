@@ -74,6 +74,7 @@ pub mod machine;
 pub mod manual;
 pub mod metadata;
 pub mod metrics;
+pub mod migrate;
 pub mod output;
 pub mod placement;
 pub mod process;

@@ -148,6 +148,14 @@ enum LogCommand {
         #[arg(long)]
         json: bool,
     },
+    /// Convert a data directory of an earlier version to the current format.
+    ///
+    /// Stop all nodes of the cluster first, and migrate each directory. If the command is interrupted, run it again. Exit
+    /// codes: 0 converted or already current, 1 damaged, 2 the directory cannot be migrated.
+    Migrate {
+        /// The data directory of a stopped manager.
+        data_dir: PathBuf,
+    },
     /// Let the metadata go on with the copy on this disk, after most of the managers' disks are lost for good.
     ///
     /// What only the lost disks had is lost. Stop the manager and one broker first. Without --yes, no group changes. Exit codes: 0
@@ -293,6 +301,9 @@ fn main() -> ExitCode {
     let ended = match Cli::parse().command {
         Command::Serve(flags) => return serve(flags),
         Command::Log(LogCommand::Verify { data_dir, json }) => return raft_net::verify_log(&data_dir, json),
+        Command::Log(LogCommand::Migrate { data_dir }) => {
+            return manager::migrate::run(&data_dir, manager::migrate::Role::Manager);
+        }
         Command::Log(LogCommand::Recover { args, metadata_of, .. }) => return args.run(metadata_of),
         Command::Certs(command) => command.run(),
         Command::Manual(command) => return command.run(Cli::command()),

@@ -366,6 +366,14 @@ pub enum LogCommand {
     /// What only the lost disks had is lost. Stop the broker first. Without --yes, the command changes nothing. Exit codes: 0
     /// done or shown, 1 nothing needs this disk, 2 the directory cannot be used.
     Recover(RecoverArgs),
+    /// Convert a data directory of an earlier version to the current format.
+    ///
+    /// Stop all nodes of the cluster first, and migrate each directory. If the command is interrupted, run it again. Exit
+    /// codes: 0 converted or already current, 1 damaged, 2 the directory cannot be migrated.
+    Migrate {
+        /// The data directory of a stopped broker, or that of `broker dev --data`.
+        data_dir: PathBuf,
+    },
 }
 
 const EXAMPLES: &str = "\

@@ -54,6 +54,7 @@ fn replay(fs: &RealFs, data_dir: &Path) -> Result<Metadata, Failure> {
         InspectError::UnknownGroup { .. } => {
             Failure::new("this broker has never joined a cluster").hint(hint)
         }
+        old @ InspectError::NeedsMigration { .. } => unreadable(old),
         other => unreadable(other).hint(hint),
     })?;
     let snapshot = raft_net::read_snapshot(data_dir, GroupId::ROOT, |bytes| Metadata::decode(bytes).ok());

@@ -62,6 +62,7 @@ pub fn main() -> ExitCode {
         }
         Command::Log(LogCommand::Verify { data_dir, json }) => return raft_net::verify_log(&data_dir, json),
         Command::Log(LogCommand::Recover(args)) => return args.run(None),
+        Command::Log(LogCommand::Migrate { data_dir }) => return crate::migrate::run(&data_dir),
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
