@@ -13,6 +13,8 @@ use atm_cli::operation::{Operation, OperationId};
 use raft_core::{GroupId, LogId};
 use raft_net::{Logged, StoredGroup, read_stored};
 
+use crate::output::outln;
+
 /// Prints what each directory holds, and where their logs differ.
 ///
 /// # Errors
@@ -22,7 +24,7 @@ pub(crate) fn audit(dirs: &[PathBuf]) -> Result<()> {
     for dir in dirs {
         let stored = read_stored::<Bank>(dir, GroupId::ROOT)?;
         let book = Book::of(&stored).with_context(|| format!("{} is wrong", dir.display()))?;
-        println!("{}: {book}", dir.display());
+        outln!("{}: {book}", dir.display());
         logs.push((
             dir,
             stored.entries.into_iter().map(|(id, entry)| (id.index.as_u64(), (id, entry))).collect(),
@@ -30,7 +32,7 @@ pub(crate) fn audit(dirs: &[PathBuf]) -> Result<()> {
     }
     for (at, one) in logs.iter().enumerate() {
         for other in &logs[at + 1..] {
-            println!("{}", compare(one, other)?);
+            outln!("{}", compare(one, other)?);
         }
     }
     Ok(())

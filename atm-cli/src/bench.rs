@@ -20,6 +20,8 @@ use raft_net::{Founders, Group, NodeConfig};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
+use crate::output::outln;
+
 const ACCOUNTS: u64 = 100_000;
 const CLIENTS: [u64; 3] = [1, 100, 1_000];
 
@@ -70,8 +72,8 @@ fn measure(seconds: u64) -> Result<()> {
     let start = |id: u64| Member::start(id, &founders, home.path().join(id.to_string()));
     let mut members = [start(1)?, start(2)?, start(3)?];
 
-    println!("Three ATMs, and the clients inside them. {ACCOUNTS} accounts, {seconds} s for each row.");
-    println!("{:>9}  {:>7}  {:>8}  {:>8}  {:>8}", "", "CLIENTS", "PER s", "p50 ms", "p99 ms");
+    outln!("Three ATMs, and the clients inside them. {ACCOUNTS} accounts, {seconds} s for each row.");
+    outln!("{:>9}  {:>7}  {:>8}  {:>8}  {:>8}", "", "CLIENTS", "PER s", "p50 ms", "p99 ms");
     for (name, work) in [("transfers", Work::Transfers), ("balances", Work::Balances)] {
         for clients in CLIENTS {
             // The lowest founder leads a new group, so a single client is at the leader.
@@ -86,7 +88,7 @@ fn measure(seconds: u64) -> Result<()> {
             let percentile = |percent: usize| times[(times.len() - 1) * percent / 100] as f64 / 1_000.0;
             ensure!(!times.is_empty(), "nothing was done within {seconds} s");
             let rate = times.len() as u64 / seconds;
-            println!("{name:>9}  {clients:>7}  {rate:>8}  {:>8.2}  {:>8.2}", percentile(50), percentile(99));
+            outln!("{name:>9}  {clients:>7}  {rate:>8}  {:>8.2}  {:>8.2}", percentile(50), percentile(99));
         }
     }
     Ok(())
@@ -153,7 +155,7 @@ async fn serve(config: NodeConfig) -> Result<()> {
         while let Some(done) = running.join_next().await {
             times.extend(done??);
         }
-        println!("{}", serde_json::to_string(&times)?);
+        outln!("{}", serde_json::to_string(&times)?);
     }
     node.stop().await;
     Ok(())

@@ -3,6 +3,8 @@
 mod audit;
 mod bench;
 mod demo;
+mod migrate;
+mod output;
 
 use std::io::{IsTerminal, Write};
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -18,6 +20,7 @@ use atm_cli::timeout::Timeout;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
 use demo::Pace;
+use output::errln;
 use raft_core::{GroupId, NodeId};
 use raft_net::{Certificates, Founders, NodeConfig, Recovery, Trust};
 use tokio::runtime::Runtime;
@@ -33,8 +36,8 @@ Examples:
   atm 1 exec \"deposit alice 50.00\"     send one command to the running ATM 1
   atm 1 --peers 1=10.0.0.1:6001,2=10.0.0.2:6001,3=10.0.0.3:6001 --certs certs     the ATMs run on three machines
 
-If standard input is a pipe or a file, each line is a command. When the input ends, the ATM keeps running until SIGINT
-or SIGTERM.
+If standard input is a pipe or a file, each line is a command, and # begins a comment. When the input ends, the ATM
+keeps running until SIGINT or SIGTERM.
 
 Exit codes of exec: 0 done, 1 refused (nothing happened), 2 wrong usage, 3 unknown outcome.
 RUST_LOG sets what is logged to standard error; NO_COLOR turns colours off.";
@@ -49,6 +52,9 @@ struct Flags {
     /// The number of this ATM
     #[arg(value_name = "N")]
     number: Option<u64>,
+    /// The same as N
+    #[arg(long, value_name = "N", hide = true, conflicts_with = "number")]
+    id: Option<u64>,
     /// All ATMs of the bank, this one included
     #[arg(long, value_name = "ID=HOST:PORT,...", default_value = PEERS)]
     peers: Founders,
@@ -127,6 +133,14 @@ enum LogAction {
         /// The data directory of an ATM
         data_dir: PathBuf,
     },
+    /// Convert a data directory of an earlier version to the current format
+    ///
+    /// Stop all ATMs first, and migrate each directory. If the command is interrupted, run it again. Exit codes: 0 converted
+    /// or already current, 1 damaged, 2 the directory cannot be migrated.
+    Migrate {
+        /// The data directory of a stopped ATM
+        data_dir: PathBuf,
+    },
     /// Let the bank go on with the accounts on this disk, after most ATMs have lost their disks for good
     ///
     /// What only the lost disks had is lost. Stop the ATM first. Without --yes, the command changes nothing. Exit codes: 0
@@ -159,6 +173,9 @@ fn main() -> ExitCode {
         Some(Action::Log(LogAction::Verify { data_dir })) => {
             return raft_net::verify_log(&data_dir, flags.json);
         }
+        Some(Action::Log(LogAction::Migrate { data_dir })) => {
+            return raft_net::migrate_log(&data_dir, &migrate::BankLog, flags.json);
+        }
         Some(Action::Log(LogAction::Recover { data_dir, lost, group, keep_disks, moved, yes })) => {
             let moved = moved || flags.moved;
             let (lost, groups) = (lost.into_iter().map(NodeId::new).collect(), group.into_iter().collect());
@@ -180,10 +197,10 @@ fn main() -> ExitCode {
             // The generator panics if it cannot write, so it writes to memory.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Flags::command(), "atm", &mut script);
-            std::io::stdout()
-                .write_all(&script)
-                .context("cannot print the script")
-                .map(|()| ExitCode::SUCCESS)
+            match std::io::stdout().write_all(&script) {
+                Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
+                written => written.context("cannot print the script").map(|()| ExitCode::SUCCESS),
+            }
         }
         Some(Action::Man { dir }) => std::fs::create_dir_all(&dir)
             .and_then(|()| clap_mangen::generate_to(Flags::command(), &dir))
@@ -193,7 +210,7 @@ fn main() -> ExitCode {
         None => run(flags.config()),
     };
     result.unwrap_or_else(|error| {
-        eprintln!("error: {error:#}");
+        errln!("error: {error:#}");
         ExitCode::FAILURE
     })
 }
@@ -203,7 +220,7 @@ impl Flags {
     fn config(self) -> Config {
         let refuse =
             |why: &dyn std::fmt::Display| Self::command().error(ErrorKind::ValueValidation, why).exit();
-        let Some(id) = self.number else {
+        let Some(id) = self.number.or(self.id) else {
             refuse(&"which ATM? Start atm 1, atm 2 and atm 3, each in a terminal of its own")
         };
         let data = self.data.unwrap_or_else(|| format!("atm-data/{id}").into());

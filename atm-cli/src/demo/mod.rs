@@ -11,6 +11,7 @@ use std::time::Instant;
 use anyhow::{Result, bail, ensure};
 use atm_cli::reply::{RefusedBy, Reply};
 
+use crate::output::{errln, outln};
 use atms::{Atms, Patience};
 
 /// Who decides when the next step begins.
@@ -31,14 +32,14 @@ impl Pace {
 
 /// Tells the story. Ends early with Ctrl-C.
 pub(crate) async fn play(pace: Pace) -> Result<()> {
-    println!("Three ATMs share one bank. Each is a process of its own with its own disk.");
+    outln!("Three ATMs share one bank. Each is a process of its own with its own disk.");
     let mut story = Story { atms: Atms::start()?, pace, step: 0 };
     let told = tokio::select! {
         told = story.tell() => told,
         _ = tokio::signal::ctrl_c() => return Ok(()),
     };
     if told.is_err() {
-        eprintln!("{}", story.atms.logs());
+        errln!("{}", story.atms.logs());
     }
     told
 }
@@ -52,29 +53,25 @@ struct Story {
 impl Story {
     async fn tell(&mut self) -> Result<()> {
         let first = self.atms.leader().await?;
-        println!("They have elected ATM {first}: it leads, and the others follow.");
+        outln!("They have elected ATM {first}: it leads, and the others follow.");
 
         self.title("A deposit at one ATM shows at all of them").await;
         self.types(1, "deposit alice 50.00", "done: alice has 50.00").await?;
         self.types(2, "deposit bob 5.00", "done: bob has 5.00").await?;
         self.types(3, "balance alice", "alice has 50.00").await?;
-        println!(
+        outln!(
             "The leader writes each operation into its log and sends it to the others. When two of the three"
         );
-        println!("have it on disk, it is committed, and the customer gets the money.");
+        outln!("have it on disk, it is committed, and the customer gets the money.");
         self.draw().await?;
 
         self.title("The leading ATM is killed").await;
         let [second, third] = others(first);
         self.atms.kill(first)?;
         let killed = Instant::now();
-        println!("$ kill -9 (ATM {first})");
+        outln!("$ kill -9 (ATM {first})");
         self.settles(second, "transfer alice bob 20.00", "done: alice has 30.00, bob has 25.00").await?;
-        println!(
-            "ATM {} leads now. This took {} ms.",
-            self.atms.leader().await?,
-            killed.elapsed().as_millis()
-        );
+        outln!("ATM {} leads now. This took {} ms.", self.atms.leader().await?, killed.elapsed().as_millis());
         self.draw().await?;
 
         self.title("It returns, and gets what it has missed").await;
@@ -85,19 +82,17 @@ impl Story {
         self.title("The leading ATM is cut off, and takes a deposit").await;
         let alone = self.deposit_alone().await?;
         let [second, third] = if alone == first { [second, third] } else { others(alone) };
-        println!(
+        outln!(
             "ATM {alone} has written the deposit into its log, but cannot reach a second disk. So it does not say"
         );
-        println!(
-            "\"done\". It does not say \"refused\" either: it cannot know what will become of the entry."
-        );
+        outln!("\"done\". It does not say \"refused\" either: it cannot know what will become of the entry.");
         self.settles(second, "withdraw alice 10.00", "done: alice has 20.00").await?;
-        println!("The others have elected a new leader, in a higher term, and go on.");
+        outln!("The others have elected a new leader, in a higher term, and go on.");
         let reply = self.atms.exec(alone, "balance alice").await?;
         self.shows(alone, "balance alice", &reply);
         ensure!(!matches!(reply, Reply::Done(_)), "an ATM that is cut off must not show a balance");
         self.draw_now().await?;
-        println!("The logs differ. \"?\" marks an entry that its ATM does not know to be committed.");
+        outln!("The logs differ. \"?\" marks an entry that its ATM does not know to be committed.");
         let Some(lost) = self.atms.log(alone).await?.pop() else { bail!("the log of ATM {alone} is empty") };
 
         self.title("The network heals, and the entry is overwritten").await;
@@ -107,7 +102,7 @@ impl Story {
         let log = self.atms.log(alone).await?;
         let is_replaced = log.iter().any(|line| line.index == lost.index && line.term > lost.term);
         ensure!(is_replaced, "entry {} of term {} should be overwritten", lost.index, lost.term);
-        println!("The log of the new leader counts. So entry {} of term {} is gone.", lost.index, lost.term);
+        outln!("The log of the new leader counts. So entry {} of term {} is gone.", lost.index, lost.term);
 
         self.title("The customer tries again, and pays once").await;
         self.settles(alone, "retry", "done: alice has 120.00").await?;
@@ -115,10 +110,10 @@ impl Story {
             self.settles(id, "balance alice", "alice has 120.00").await?;
         }
         self.draw().await?;
-        println!(
+        outln!(
             "Each operation has an id. Had the first attempt survived, the retry would have changed nothing."
         );
-        println!(
+        outln!(
             "\nThat is Raft. To try it yourself, type atm 1, atm 2 and atm 3 in three terminals, then help."
         );
         Ok(())
@@ -168,7 +163,7 @@ impl Story {
     }
 
     fn shows(&self, id: usize, line: &str, reply: &Reply) {
-        println!("atm {id}> {line}\n{reply}");
+        outln!("atm {id}> {line}\n{reply}");
     }
 
     /// Draws the logs as soon as they are the same.
@@ -182,19 +177,19 @@ impl Story {
         for id in 1..=3 {
             logs.push(self.atms.log(id).await.ok());
         }
-        println!("\n{}", picture::draw(&logs));
+        outln!("\n{}", picture::draw(&logs));
         Ok(())
     }
 
     /// Begins a step, when the reader is ready.
     async fn title(&mut self, title: &str) {
         if self.pace == Pace::Reader {
-            println!("\n(Enter: next step)");
+            outln!("\n(Enter: next step)");
             let read = || std::io::stdin().lock().read_line(&mut String::new());
             let _ = tokio::task::spawn_blocking(read).await;
         }
         self.step += 1;
-        println!("\n=== {}. {title}\n", self.step);
+        outln!("\n=== {}. {title}\n", self.step);
     }
 }
 
