@@ -33,7 +33,7 @@ pub enum AccountNameError {
     /// The name has a character that is not allowed.
     #[error(
         "invalid account name '{name}': use a-z, A-Z, digits, '.', '_' and '-', not '{}'",
-        .found.escape_default()
+        .found.escape_debug()
     )]
     BadCharacter {
         /// The name, escaped so that it is safe to print.
@@ -85,7 +85,7 @@ impl TryFrom<String> for AccountName {
         let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
         match name.chars().find(|&c| !allowed(c)) {
             Some(found) => {
-                Err(AccountNameError::BadCharacter { name: name.escape_default().to_string(), found })
+                Err(AccountNameError::BadCharacter { name: name.escape_debug().to_string(), found })
             }
             None => Ok(Self(name.into())),
         }
@@ -135,6 +135,7 @@ mod tests {
         assert_eq!(read(""), Err(AccountNameError::Empty));
         assert_eq!(read(&"x".repeat(65)), Err(AccountNameError::TooLong { characters: 65 }));
         assert!(matches!(read("al ice"), Err(AccountNameError::BadCharacter { found: ' ', .. })));
+        assert!(read("José").unwrap_err().to_string().contains("'José'"));
         assert!(matches!(read("álice"), Err(AccountNameError::BadCharacter { found: 'á', .. })));
         assert!(matches!(read("a\u{1b}[2J"), Err(AccountNameError::BadCharacter { found: '\u{1b}', .. })));
     }

@@ -15,7 +15,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::timeout;
 
 use crate::bank::Bank;
-use crate::command::{Command, CommandError};
+use crate::command::{Command, CommandError, commands_in};
 use crate::console::{Console, Typed, read_lines};
 use crate::control::{BindError, ControlSocket, Identity, hand_over};
 use crate::news::News;
@@ -134,8 +134,14 @@ pub async fn run(config: Config) -> Result<(), RunError> {
     let left_over: Vec<String> = unsettled.iter().map(left_over).collect();
     let session = Arc::new(Session::new(bank, config.peers.ids().collect(), unsettled));
     let control = ControlSocket::bind(&config.data)?;
-    eprintln!("ATM {} listens on {}, data in {}", config.id, handle.address(), config.data.display());
-    left_over.iter().for_each(|line| eprintln!("{line}"));
+    let announcer = Announcer::default();
+    announcer.say(format!(
+        "ATM {} listens on {}, data in {}",
+        config.id,
+        handle.address(),
+        config.data.display()
+    ));
+    left_over.into_iter().for_each(|line| announcer.say(line));
 
     let mut terminal = Terminal::open(&handle, &session)?;
     let ending = tokio::select! {
@@ -226,7 +232,7 @@ impl Terminal {
         if io::stdin().is_terminal() && io::stderr().is_terminal() {
             let mut editor = Editor::new(session.clone(), Colors::from_environment());
             tokio::spawn(report(handle.clone(), session.clone(), editor.announcer(), editor.redraw()));
-            eprintln!("Type help for the commands, quit or Ctrl-D to stop this ATM.");
+            editor.announcer().say("Type help for the commands, quit or Ctrl-D to stop this ATM.".to_owned());
             let console = Console::open(move |typing, hang_up| editor.read(&typing, hang_up))?;
             Ok(Self { console, kind: TerminalKind::Prompt })
         } else {
@@ -244,7 +250,7 @@ impl Terminal {
     async fn converse(&mut self, session: &Session, config: &Config) {
         while let Some(Typed { line, answered }) = self.console.next().await {
             let commands: Vec<Result<Command, CommandError>> = match &line {
-                Ok(line) => line.split(';').map(str::parse).collect(),
+                Ok(line) => commands_in(line).map(str::parse).collect(),
                 Err(error) => vec![Err(error.clone())],
             };
             for command in commands {

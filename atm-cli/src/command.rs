@@ -26,7 +26,7 @@ pub const HELP: &str = "Commands:
   withdraw ACCOUNT AMOUNT      take money out
   transfer FROM TO AMOUNT      move money between two open accounts
   balance ACCOUNT [--local]    show the balance of an account; --local: as this ATM knows it, which may be old
-  history [ACCOUNT] [N]        show the last N operations (default 20), of one account or of all
+  history [ACCOUNT] [N]        show the last N operations (default 20), of one account or of all; or: --last N
   accounts                     show all accounts and their balances
   retry [N]                    repeat an operation whose outcome is unknown; it takes effect at most once
   status                       show which ATMs this one sees, who leads, and how far each log is
@@ -43,8 +43,8 @@ To see what the others do when this ATM fails:
 
   help                         show this text
   quit                         stop this ATM
-Write an amount as 50.00, 50, 0.05 or 1,250.75. A single number after history is N, not an account.
-At the prompt, ; separates commands: cut; deposit alice 5";
+Write an amount as 50.00, 50, 0.05 or 1,250.75. A single number after history is an account if that exists, otherwise N.
+; separates commands, and # begins a comment: cut; deposit alice 5 # no majority";
 
 /// One typed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +64,9 @@ pub enum Command {
         /// The most operations to show, at least 1.
         last: u32,
     },
+    /// `history` with a single number: show the latest operations of the account with this name if it exists, and otherwise
+    /// this many operations of all accounts.
+    HistoryOfNumber(AccountName),
     /// Show all accounts.
     Accounts,
     /// Show what this ATM knows of the others.
@@ -117,7 +120,7 @@ pub enum CommandError {
     #[error("the command is too long: use at most {MAX_LINE_BYTES} bytes")]
     TooLong,
     /// The first word is not a command.
-    #[error("unknown command '{word}': try help")]
+    #[error("unknown command '{word}': {}", advice(.word))]
     UnknownWord {
         /// The word, escaped so that it is safe to print.
         word: String,
@@ -153,7 +156,10 @@ impl Command {
 
     /// Whether the ATM must be a member of the bank to execute it.
     pub fn needs_the_bank(&self) -> bool {
-        let reads = matches!(self, Command::Balance(_) | Command::History { .. } | Command::Accounts);
+        let reads = matches!(
+            self,
+            Command::Balance(_) | Command::History { .. } | Command::HistoryOfNumber(_) | Command::Accounts
+        );
         self.moves_money() || reads
     }
 }
@@ -165,12 +171,14 @@ impl FromStr for Command {
         if line.len() > MAX_LINE_BYTES {
             return Err(CommandError::TooLong);
         }
-        let words: Vec<&str> = line.split_whitespace().collect();
+        let words: Vec<&str> = content(line).split_whitespace().collect();
         let Some((&first, rest)) = words.split_first() else {
             return Err(CommandError::Empty);
         };
         let form = |usage| Err(CommandError::Form { usage });
-        Ok(match (first, rest) {
+        // Only account names are case-sensitive.
+        let is = |word: &str, keyword| word.eq_ignore_ascii_case(keyword);
+        Ok(match (first.to_ascii_lowercase().as_str(), rest) {
             ("deposit", [account, amount]) => {
                 Command::Operate(Operation::Deposit { account: account.parse()?, amount: amount.parse()? })
             }
@@ -185,19 +193,25 @@ impl FromStr for Command {
             }
             ("transfer", _) => return form("transfer FROM TO AMOUNT"),
             ("balance", [account]) => Command::Balance(account.parse()?),
-            ("balance", [account, "--local"] | ["--local", account]) => {
+            ("balance", [account, flag] | [flag, account]) if is(flag, "--local") => {
                 Command::LocalBalance(account.parse()?)
             }
             ("balance", _) => return form("balance ACCOUNT [--local]"),
             ("history", []) => Command::History { account: None, last: DEFAULT_HISTORY },
-            ("history", [word]) if is_number(word) => Command::History { account: None, last: number(word)? },
+            ("history", [word]) if is_number(word) => Command::HistoryOfNumber(word.parse()?),
             ("history", [account]) => {
                 Command::History { account: Some(account.parse()?), last: DEFAULT_HISTORY }
+            }
+            ("history", [flag, last]) if is(flag, "--last") => {
+                Command::History { account: None, last: number(last)? }
+            }
+            ("history", [account, flag, last] | [flag, last, account]) if is(flag, "--last") => {
+                Command::History { account: Some(account.parse()?), last: number(last)? }
             }
             ("history", [account, last]) => {
                 Command::History { account: Some(account.parse()?), last: number(last)? }
             }
-            ("history", _) => return form("history [ACCOUNT] [N]"),
+            ("history", _) => return form("history [ACCOUNT] [N], or history [ACCOUNT] --last N"),
             ("retry", []) => Command::Retry(None),
             ("retry", [ticket]) => Command::Retry(Some(Ticket::new(number(ticket)?.into()))),
             ("retry", _) => return form("retry [N]"),
@@ -211,16 +225,16 @@ impl FromStr for Command {
             ("replace", [atm]) => Command::Replace(number(atm)?.into()),
             ("replace", _) => return form("replace N"),
             ("cut", []) => Command::Fail(Failure::Cut(None, Direction::Both)),
-            ("cut", ["one-way"]) => Command::Fail(Failure::Cut(None, Direction::Outgoing)),
+            ("cut", [way]) if is(way, "one-way") => Command::Fail(Failure::Cut(None, Direction::Outgoing)),
             ("cut", [atm]) => Command::Fail(Failure::Cut(Some(number(atm)?.into()), Direction::Both)),
-            ("cut", [atm, "one-way"]) => {
+            ("cut", [atm, way]) if is(way, "one-way") => {
                 Command::Fail(Failure::Cut(Some(number(atm)?.into()), Direction::Outgoing))
             }
             ("cut", _) => return form("cut [N] [one-way]"),
             ("heal", []) => Command::Fail(Failure::Heal(None)),
             ("heal", [atm]) => Command::Fail(Failure::Heal(Some(number(atm)?.into()))),
             ("heal", _) => return form("heal [N]"),
-            ("pause", [time]) => Command::Fail(Failure::Pause(time.parse()?)),
+            ("pause", [time]) => Command::Fail(Failure::Pause(time.to_ascii_lowercase().parse()?)),
             ("pause", _) => return form("pause TIME"),
             ("crash", []) => Command::Fail(Failure::Crash),
             ("crash", _) => return form("crash"),
@@ -231,7 +245,7 @@ impl FromStr for Command {
             ("help", _) => Command::Help,
             ("quit" | "exit", []) => Command::Quit,
             ("quit" | "exit", _) => return form("quit"),
-            (word, _) => return Err(CommandError::UnknownWord { word: word.escape_default().to_string() }),
+            _ => return Err(CommandError::UnknownWord { word: first.escape_debug().to_string() }),
         })
     }
 }
@@ -245,8 +259,10 @@ impl fmt::Display for Command {
             Command::Retry(Some(ticket)) => write!(f, "retry {ticket}"),
             Command::Balance(account) => write!(f, "balance {account}"),
             Command::LocalBalance(account) => write!(f, "balance {account} --local"),
-            Command::History { account: None, last } => write!(f, "history {last}"),
-            Command::History { account: Some(account), last } => write!(f, "history {account} {last}"),
+            Command::History { account: None, last: DEFAULT_HISTORY } => f.write_str("history"),
+            Command::History { account: None, last } => write!(f, "history --last {last}"),
+            Command::HistoryOfNumber(number) => write!(f, "history {number}"),
+            Command::History { account: Some(account), last } => write!(f, "history {account} --last {last}"),
             Command::Accounts => f.write_str("accounts"),
             Command::Status => f.write_str("status"),
             Command::Log(last) => write!(f, "log {last}"),
@@ -274,13 +290,50 @@ impl fmt::Display for Failure {
     }
 }
 
-pub(crate) fn is_number(word: &str) -> bool {
+/// The commands in a line of input, which `;` separates. A blank line or a comment has none.
+pub(crate) fn commands_in(line: &str) -> impl Iterator<Item = &str> {
+    content(line).split(';').filter(|command| !command.trim().is_empty())
+}
+
+/// A line without its byte order mark and its comment.
+///
+/// A comment begins with a `#` at the start of a word. After a command, no digit may follow it: a user who types `retry #3` must
+/// get an error, and not a retry of the latest operation.
+fn content(line: &str) -> &str {
+    let line = line.trim_start_matches('\u{feff}').trim_start();
+    let begins_comment = |at: &usize| {
+        let begins_word = line[..*at].ends_with(|c: char| c.is_whitespace() || c == ';');
+        *at == 0 || (begins_word && !line[at + 1..].starts_with(|c: char| c.is_ascii_digit()))
+    };
+    line.match_indices('#').map(|(at, _)| at).find(begins_comment).map_or(line, |at| &line[..at])
+}
+
+/// What to try instead of an unknown command.
+fn advice(word: &str) -> String {
+    let word = word.to_ascii_lowercase();
+    let is_like = |known: &&str| {
+        let names = known.parse::<AccountName>().ok().zip(word.parse::<AccountName>().ok());
+        word.starts_with(known) || names.is_some_and(|(known, word)| known.is_like(&word))
+    };
+    let mut known = HELP.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    known
+        .find(is_like)
+        .map_or("try help".to_owned(), |meant| format!("did you mean {meant}? Otherwise try help"))
+}
+
+/// The command that shows the history of an account, even if it does not exist and its name is a number.
+pub(crate) fn history_of(account: &AccountName) -> String {
+    let count = if is_number(account.as_str()) { format!(" {DEFAULT_HISTORY}") } else { String::new() };
+    format!("history {account}{count}")
+}
+
+fn is_number(word: &str) -> bool {
     word.bytes().all(|b| b.is_ascii_digit())
 }
 
-fn number(word: &str) -> Result<u32, CommandError> {
+pub(crate) fn number(word: &str) -> Result<u32, CommandError> {
     let read = word.parse().ok().filter(|&number| number > 0 && is_number(word));
-    read.ok_or_else(|| CommandError::Number { word: word.escape_default().to_string() })
+    read.ok_or_else(|| CommandError::Number { word: word.escape_debug().to_string() })
 }
 
 #[cfg(test)]
@@ -325,10 +378,14 @@ mod tests {
     }
 
     #[test]
-    fn a_single_number_after_history_is_a_number_of_operations() {
+    fn history_takes_an_account_and_a_count() {
         let history = |account: Option<&str>, last| Ok(Command::History { account: account.map(name), last });
         assert_eq!(read("history"), history(None, DEFAULT_HISTORY));
-        assert_eq!(read("history 5"), history(None, 5));
+        assert_eq!(read("history 007"), Ok(Command::HistoryOfNumber(name("007"))));
+        assert_eq!(read("history 99999999999"), Ok(Command::HistoryOfNumber(name("99999999999"))));
+        assert_eq!(read("history --last 5"), history(None, 5));
+        assert_eq!(read("history 7 --last 5"), history(Some("7"), 5));
+        assert_eq!(read("history --last 5 7"), history(Some("7"), 5));
         assert_eq!(read("history alice"), history(Some("alice"), DEFAULT_HISTORY));
         assert_eq!(read("history 7 5"), history(Some("7"), 5));
     }
@@ -337,13 +394,41 @@ mod tests {
     fn an_invalid_command_is_refused_with_the_reason() {
         assert_eq!(read("  "), Err(CommandError::Empty));
         assert_eq!(read("deposit alice"), Err(CommandError::Form { usage: "deposit ACCOUNT AMOUNT" }));
-        assert!(matches!(read("Deposit alice 5"), Err(CommandError::UnknownWord { .. })));
         assert!(matches!(read("deposit alice -5"), Err(CommandError::Amount(_))));
         assert!(matches!(read("deposit al/ice 5"), Err(CommandError::Account(_))));
         assert!(matches!(read("history alice 0"), Err(CommandError::Number { .. })));
-        assert!(matches!(read("history 99999999999"), Err(CommandError::Number { .. })));
+        assert!(matches!(read("history --last 99999999999"), Err(CommandError::Number { .. })));
         assert!(matches!(read("retry +1"), Err(CommandError::Number { .. })));
         assert_eq!(read(&"x".repeat(MAX_LINE_BYTES + 1)), Err(CommandError::TooLong));
+    }
+
+    #[test]
+    fn only_account_names_are_case_sensitive() {
+        for line in
+            ["DEPOSIT 7 5", "Balance 7 --LOCAL", "History --Last 3", "Cut 2 One-Way", "PAUSE 5S", "Quit"]
+        {
+            assert_eq!(read(line), Ok(read(&line.to_lowercase()).unwrap()), "{line}");
+        }
+        assert_eq!(read("BALANCE Alice"), Ok(Command::Balance(name("Alice"))));
+    }
+
+    #[test]
+    fn a_byte_order_mark_and_comments_are_skipped() {
+        let commands = |line| commands_in(line).map(str::trim).collect::<Vec<_>>();
+        assert_eq!(commands("\u{feff}status\r"), ["status"]);
+        assert_eq!(commands("\u{feff} #1; crash"), [""; 0]);
+        assert_eq!(commands("cut; status; # then; heal"), ["cut", "status"]);
+        assert_eq!(read("\u{feff}status # now"), Ok(Command::Status));
+        assert!(matches!(read("deposit alice 5#0"), Err(CommandError::Amount(_))));
+        assert!(matches!(read("retry #3"), Err(CommandError::Number { .. })));
+    }
+
+    #[test]
+    fn a_mistyped_command_gets_a_suggestion() {
+        let error = |line| read(line).unwrap_err().to_string();
+        assert!(error("withdrawal alice 1").contains("did you mean withdraw?"));
+        assert!(error("Depsoit alice 1").contains("did you mean deposit?"));
+        assert_eq!(error("dance"), "unknown command 'dance': try help");
     }
 
     proptest! {
@@ -366,6 +451,7 @@ mod tests {
                 Command::Log(last),
                 Command::History { account: Some(name(&a)), last },
                 Command::History { account: None, last },
+                Command::HistoryOfNumber(name(&cents.to_string())),
                 Command::Retry(Some(Ticket::new(last.into()))),
                 Command::Fail(Failure::Cut(None, Direction::Outgoing)),
                 Command::Fail(Failure::Cut(Some(last.into()), Direction::Both)),

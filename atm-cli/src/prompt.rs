@@ -47,7 +47,8 @@ impl Write for LogLines {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
         match LOG.get() {
             Some(announcer) => announcer.say(String::from_utf8_lossy(lines).trim_end().to_owned()),
-            None => io::stderr().write_all(lines)?,
+            // The reader of a pipe may have gone.
+            None => drop(io::stderr().write_all(lines)),
         }
         Ok(lines.len())
     }

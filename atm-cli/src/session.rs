@@ -16,8 +16,8 @@ use raft_net::{Group, Refusal, RequestError, UnknownReason};
 use tokio::sync::Notify;
 
 use crate::account::AccountName;
-use crate::bank::{self, Applied, Bank, Order};
-use crate::command::{Command, DEFAULT_HISTORY, is_number};
+use crate::bank::{self, Applied, Bank, HistoryPage, Order};
+use crate::command::{Command, CommandError, DEFAULT_HISTORY, history_of, number};
 use crate::members::members;
 use crate::operation::{Operation, OperationId, Ticket};
 use crate::reply::{Balance, RefusedBy, Reply, Report};
@@ -30,6 +30,9 @@ const GRACE: Duration = Duration::from_secs(2);
 
 /// How often the ATM makes sure that it has the newest state.
 const FRESH: Duration = Duration::from_secs(1);
+
+/// How old the state of an ATM may be when it says, by itself, that an account does not exist.
+const RECENT: Duration = Duration::from_secs(3);
 
 /// The most operations, accounts or entries in one reply, inclusive.
 pub const MAX_PAGE: usize = 1000;
@@ -78,6 +81,15 @@ impl Session {
                 let last = MAX_PAGE.min(last as usize);
                 let page = self.read(timeout, |bank| bank.history(account.as_ref(), last)).await;
                 page.map_or_else(not_read, |page| Reply::Done(page.into()))
+            }
+            Command::HistoryOfNumber(word) => {
+                match self.read(timeout, |bank| history_of_number(bank, &word)).await {
+                    Ok(Ok(page)) => Reply::Done(page.into()),
+                    Ok(Err(error)) => {
+                        Reply::usage(format_args!("there is no account {word}; as a count: {error}"))
+                    }
+                    Err(error) => not_read(error),
+                }
             }
             Command::Accounts => {
                 let page = self.read(timeout, |bank| bank.accounts(MAX_PAGE)).await;
@@ -213,7 +225,15 @@ impl Session {
                 let balance = Balance { account, balance };
                 Reply::Done(Report::LocalBalance { balance, age_ms })
             }
-            Ok(Err(refusal)) => self.refused(&refusal),
+            Ok(Err(refusal)) => match why_outdated(&self.view(), fresh_at.map(|at| at.elapsed())) {
+                None => self.refused(&refusal),
+                Some(why) => Reply::refused(
+                    RefusedBy::Atm,
+                    format_args!(
+                        "refused: this ATM cannot tell the balance of {account}: {why}; ask another ATM"
+                    ),
+                ),
+            },
             Err(error) => not_read(error),
         }
     }
@@ -253,6 +273,24 @@ impl Session {
             Ok(result) => result,
             Err(panic) => std::panic::resume_unwind(panic.into_panic()),
         }
+    }
+}
+
+/// The history of the account named `word` if it exists, and otherwise that many operations of all accounts.
+fn history_of_number(bank: &Bank, word: &AccountName) -> Result<HistoryPage, CommandError> {
+    Ok(match bank.balance(word) {
+        Ok(_) => bank.history(Some(word), DEFAULT_HISTORY as usize),
+        Err(_) => bank.history(None, MAX_PAGE.min(number(word.as_str())? as usize)),
+    })
+}
+
+/// Why this ATM may lack accounts that exist. `age` is the time since it last had the newest state for certain.
+fn why_outdated(view: &View, age: Option<Duration>) -> Option<&'static str> {
+    match age {
+        _ if view.replica.as_ref().is_some_and(|replica| replica.stopped) => Some("its replica has stopped"),
+        _ if view.has_new_disk => Some("it has lost its data"),
+        None => Some("it has not caught up since its start"),
+        Some(age) => (age > RECENT).then_some("it has lost contact with the majority"),
     }
 }
 
@@ -329,20 +367,22 @@ fn refused_by_group(refusal: &Refusal) -> Reply {
 }
 
 fn unknown_operation(sentence: String, ticket: Ticket, operation: &Operation) -> Reply {
-    let account = operation.account();
-    // A number alone would be read as the count.
-    let count = if is_number(account.as_str()) { format!(" {DEFAULT_HISTORY}") } else { String::new() };
+    let history = history_of(operation.account());
     let hint = format!(
-        "\"retry {ticket}\" repeats it here, and it takes effect at most once; \"history {account}{count}\" shows whether it did"
+        "\"retry {ticket}\" repeats it here, and it takes effect at most once; \"{history}\" shows whether it did"
     );
     Reply::Unknown { sentence, ticket: Some(ticket), hint }
 }
 
 #[cfg(test)]
 mod tests {
+    use raft_core::{DiskId, ReplicaId};
+    use raft_net::{GroupStatus, NodeStatus};
+
     use super::*;
     use crate::amount::Cents;
     use crate::bank::Bank;
+    use crate::view::Replica;
 
     fn deposit() -> Operation {
         Operation::Deposit { account: "alice".parse().unwrap(), amount: Cents::new(5000) }
@@ -400,5 +440,18 @@ mod tests {
     fn a_read_that_is_not_confirmed_is_refused_or_unknown() {
         assert_eq!(not_read(Refusal::NoMajority.into()).to_string(), "no majority: nothing was done");
         assert_eq!(not_read(UnknownReason::LeaderChanged.into()).exit_code(), 3);
+    }
+
+    #[test]
+    fn an_outdated_atm_does_not_deny_an_account() {
+        let view = |stopped| {
+            let replica = Replica { stopped, ..Replica::from(&GroupStatus::default()) };
+            let me = ReplicaId::new(NodeId::new(1), DiskId::new(1));
+            View { replica: Some(replica), ..View::of(me, &BTreeSet::new(), &NodeStatus::default()) }
+        };
+        assert_eq!(why_outdated(&view(false), Some(FRESH)), None);
+        assert_eq!(why_outdated(&view(true), Some(FRESH)), Some("its replica has stopped"));
+        assert!(why_outdated(&view(false), None).is_some());
+        assert!(why_outdated(&view(false), Some(2 * RECENT)).is_some());
     }
 }

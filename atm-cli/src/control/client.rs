@@ -8,7 +8,7 @@ use tokio::net::UnixStream;
 use tokio::time;
 
 use super::{FRAME_TIME, Identity, MAX_REPLY_BYTES, Request, read_frame, socket_path, write_frame};
-use crate::command::Command;
+use crate::command::{Command, history_of};
 use crate::reply::{RefusedBy, Reply};
 use crate::timeout::Timeout;
 
@@ -61,8 +61,8 @@ fn silence(to: Identity, command: &Command, why: &str) -> Reply {
     let hint = match command {
         Command::Operate(operation) => {
             format!(
-                "start the ATM again: it says how to repeat the operation safely; \"history {}\" shows whether it was done",
-                operation.account()
+                "start the ATM again: it says how to repeat the operation safely; \"{}\" shows whether it was done",
+                history_of(operation.account())
             )
         }
         Command::Retry(_) => "repeat the retry: the operation takes effect at most once".to_owned(),

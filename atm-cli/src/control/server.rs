@@ -1,8 +1,10 @@
 //! The server: the running ATM executes the commands of `exec`.
 //!
-//! It serves at most [`MAX_AT_ONCE`] connections; further ones wait in the kernel's backlog. It drops a client that
-//! does not send its request, or does not read its reply, within [`FRAME_TIME`].
+//! It executes at most [`MAX_AT_ONCE`] commands; further ones wait. A connection that has not sent its request yet does
+//! not count, so idle clients delay no one. The server drops a client that does not send its request, or does not read its
+//! reply, within [`FRAME_TIME`].
 
+use std::collections::VecDeque;
 use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -12,6 +14,7 @@ use std::time::Duration;
 
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use super::{FRAME_TIME, Identity, MAX_REQUEST_BYTES, Request, read_frame, socket_path, write_frame};
@@ -19,7 +22,10 @@ use crate::reply::Reply;
 use crate::session::Session;
 use crate::timeout::Timeout;
 
-/// The most connections served at the same time.
+/// The most connections that have not sent their request yet. A further one closes the oldest.
+const MAX_IDLE: usize = 128;
+
+/// The most commands executed at the same time.
 const MAX_AT_ONCE: usize = 32;
 
 /// How long to wait after `accept` fails, for example because too many files are open.
@@ -58,22 +64,35 @@ impl ControlSocket {
 
     /// Executes commands until the future is dropped.
     pub async fn serve(&self, me: Identity, session: Arc<Session>) -> ! {
-        let places = Arc::new(Semaphore::new(MAX_AT_ONCE));
+        let permits = Arc::new(Semaphore::new(MAX_AT_ONCE));
+        let mut reading: JoinSet<io::Result<(UnixStream, Vec<u8>)>> = JoinSet::new();
+        // The tasks of `reading`, oldest first.
+        let mut idle: VecDeque<AbortHandle> = VecDeque::new();
         loop {
-            let place = places.clone().acquire_owned().await;
-            match self.listener.accept().await {
-                Ok((stream, _)) => {
-                    let session = session.clone();
+            tokio::select! {
+                biased;
+                Some(read) = reading.join_next() => {
+                    let Ok(Ok((stream, request))) = read else { continue };
+                    let (permit, session) = (permits.clone().acquire_owned().await, session.clone());
                     tokio::spawn(async move {
-                        if let Err(error) = converse(stream, me, &session).await {
+                        if let Err(error) = respond(stream, &request, me, &session).await {
                             tracing::debug!(%error, "dropped a control connection");
                         }
-                        drop(place);
+                        drop(permit);
                     });
                 }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a control connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                accepted = self.listener.accept() => {
+                    idle.retain(|task| !task.is_finished());
+                    if (idle.len() >= MAX_IDLE || accepted.is_err()) && let Some(oldest) = idle.pop_front() {
+                        oldest.abort();
+                    }
+                    match accepted {
+                        Ok((stream, _)) => idle.push_back(reading.spawn(read_request(stream))),
+                        Err(error) => {
+                            tracing::warn!(%error, "cannot accept a control connection");
+                            tokio::time::sleep(ACCEPT_PAUSE).await;
+                        }
+                    }
                 }
             }
         }
@@ -97,14 +116,17 @@ fn open(path: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-async fn converse(stream: UnixStream, me: Identity, session: &Session) -> io::Result<()> {
-    let (reader, writer) = stream.into_split();
-    let request = timeout(FRAME_TIME, read_frame(reader, MAX_REQUEST_BYTES)).await??;
-    let reply = match serde_json::from_slice(&request) {
+async fn read_request(mut stream: UnixStream) -> io::Result<(UnixStream, Vec<u8>)> {
+    let request = timeout(FRAME_TIME, read_frame(&mut stream, MAX_REQUEST_BYTES)).await??;
+    Ok((stream, request))
+}
+
+async fn respond(stream: UnixStream, request: &[u8], me: Identity, session: &Session) -> io::Result<()> {
+    let reply = match serde_json::from_slice(request) {
         Ok(request) => answer(request, me, session).await,
         Err(error) => Reply::usage(format_args!("invalid request: {error}")),
     };
-    let sent = timeout(FRAME_TIME, write_frame(writer, reply.to_json().into_bytes())).await;
+    let sent = timeout(FRAME_TIME, write_frame(stream, reply.to_json().into_bytes())).await;
     session.delivered(&reply);
     sent?
 }

@@ -212,7 +212,8 @@ impl Atms {
         (identity, self.data(id))
     }
 
-    fn atm(&self, id: usize) -> Command {
+    /// The command that runs an ATM.
+    pub(crate) fn atm(&self, id: usize) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_atm"));
         let peers = [1, 2, 3].map(|id| format!("{id}={}", self.address(id))).join(",");
         command.args([id.to_string().as_str(), "--listen", &self.address(id), "--peers", &peers]);
