@@ -11,6 +11,7 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
+import migration
 import replicas
 from cluster import Cluster
 from points.atms import Bank
@@ -28,6 +29,10 @@ GROUP, PASSWORD = "readers", "the password of ann"
 
 
 def play(_, report):
+    if os.environ.get("E2E_WRITE_FIXTURE") == "v1":
+        migration.write_fixtures()
+        return
+    migration.check(report)
     if release := os.environ.get("E2E_WRITE_FIXTURE"):
         for name, write in (("queue", _write_queue), ("bank", _write_bank)):
             with Stage("fixture") as stage:
