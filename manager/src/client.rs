@@ -21,13 +21,14 @@ use crate::machine::{MetadataView, Query};
 use crate::metadata::access::AccessChange;
 use crate::metadata::configs::{ConfigChange, ConfigResource};
 use crate::metadata::{
-    AccessRefused, AddPartitionsRefused, AllocateProducerIdsRefused, AlterSettingsRefused, BrokerId,
-    BrokerRefused, BrokerState, Command, CreateTopicRefused, DeleteTopicRefused, FeatureLevel, Introduction,
-    MAX_PARTITIONS_PER_TOPIC, Metadata, NewGroups, PartitionId, ProducerIdBlock, RaiseLevelRefused,
-    RegisterBrokerRefused, Registration, ReplaceDiskRefused, Replicas, Response, SetReplicasRefused,
-    SettingChange, TooOld, TopicCreated, TopicDeleted, TopicId, TopicKind, TopicName, TopicRef,
+    AccessRefused, AddPartitionsRefused, AllocateProducerIdsRefused, AlterSettingsRefused, AssignmentChange,
+    BrokerId, BrokerRefused, BrokerState, Command, CreateTopicRefused, DeleteTopicRefused, FeatureLevel,
+    Introduction, MAX_PARTITIONS_PER_TOPIC, Metadata, NewGroups, Partition, PartitionId, ProducerIdBlock,
+    RaiseLevelRefused, RegisterBrokerRefused, Registration, ReplaceDiskRefused, Replicas, Response,
+    SetReplicasRefused, SettingChange, TooOld, TopicCreated, TopicDeleted, TopicId, TopicKind, TopicName,
+    TopicRef,
 };
-use crate::placement::{PlacementError, make_room, place};
+use crate::placement::{PlacementError, forget_loads, place};
 
 /// The timeout of a request, unless [`ManagerClient::with_timeout`] sets another.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -227,8 +228,8 @@ impl ManagerClient {
         let (seed, _) = id.as_uuid().as_u64_pair();
         let mut candidates = metadata.candidates(live);
         if !matches!(kind, TopicKind::Records(_)) {
-            // No consumer group works without this topic, so even a crowded broker has room for it.
-            make_room(&mut candidates, partitions);
+            // Coordinators are balanced among themselves, and even a crowded broker has room for them.
+            forget_loads(&mut candidates);
         }
         let partitions = place(partitions, replicas, &candidates, seed)?;
         let command = Command::CreateTopic { name, id, kind, partitions };
@@ -312,6 +313,85 @@ impl ManagerClient {
         replicas: Replicas,
     ) -> Result<u64, RequestError<SetReplicasRefused>> {
         self.submit(Command::SetReplicas { group, epoch, replicas }, pick!(SetReplicas)).await
+    }
+
+    /// Creates a topic on the brokers that a user has chosen, and pins its partitions. Call [`Self::check_followers`] first.
+    /// Below level 5, which cannot store that, the partitions are not pinned.
+    ///
+    /// # Errors
+    /// [`RequestError`].
+    pub async fn create_assigned_topic(
+        &self,
+        name: TopicName,
+        kind: TopicKind,
+        partitions: Vec<Replicas>,
+    ) -> Result<TopicCreated, RequestError<CreateTopicRefused>> {
+        let id = TopicId::random();
+        let command = match self.stores_assignments().await {
+            true => Command::Assign(AssignmentChange::CreateTopic { name, id, kind, partitions }),
+            false => Command::CreateTopic { name, id, kind, partitions },
+        };
+        self.submit(command, pick!(CreateTopic)).await
+    }
+
+    /// Like [`Self::add_partitions`], but pins the new partitions from level 5 on.
+    ///
+    /// # Errors
+    /// [`RequestError`].
+    pub async fn add_assigned_partitions(
+        &self,
+        topic: TopicId,
+        first: PartitionId,
+        partitions: Vec<Replicas>,
+    ) -> Result<NewGroups, RequestError<AddPartitionsRefused>> {
+        if !self.stores_assignments().await {
+            return self.add_partitions(topic, first, partitions).await;
+        }
+        let change = AssignmentChange::AddPartitions { topic, first, partitions };
+        self.submit(Command::Assign(change), pick!(AddPartitions)).await
+    }
+
+    /// Starts a user's reassignment of a partition: see [`AssignmentChange::Reassign`]. Below level 5 it only sets the
+    /// replicas, and cannot be cancelled. Returns the new epoch.
+    ///
+    /// # Errors
+    /// [`RequestError`]. It is safe to repeat the call.
+    pub async fn reassign(
+        &self,
+        partition: &Partition,
+        replicas: Replicas,
+    ) -> Result<u64, RequestError<SetReplicasRefused>> {
+        let group = partition.group;
+        if !self.stores_assignments().await {
+            return self.set_replicas(group, partition.epoch, replicas).await;
+        }
+        self.submit(Command::Assign(AssignmentChange::Reassign { group, replicas }), pick!(SetReplicas)).await
+    }
+
+    /// Cancels the reassignment of a partition: see [`AssignmentChange::Cancel`]. Returns the new epoch.
+    ///
+    /// # Errors
+    /// [`RequestError`].
+    pub async fn cancel_reassignment(&self, group: GroupId) -> Result<u64, RequestError<SetReplicasRefused>> {
+        self.submit(Command::Assign(AssignmentChange::Cancel { group }), pick!(SetReplicas)).await
+    }
+
+    /// Completes the reassignment of a partition: see [`AssignmentChange::Complete`]. Returns the epoch.
+    ///
+    /// # Errors
+    /// [`RequestError`].
+    pub async fn complete_reassignment(
+        &self,
+        group: GroupId,
+        epoch: u64,
+    ) -> Result<u64, RequestError<SetReplicasRefused>> {
+        self.submit(Command::Assign(AssignmentChange::Complete { group, epoch }), pick!(SetReplicas)).await
+    }
+
+    /// Whether the cluster has the level for [`Command::Assign`], or reaches it in a moment.
+    async fn stores_assignments(&self) -> bool {
+        self.await_level(FeatureLevel::KAFKA_PARITY).await;
+        self.view.current().level() >= FeatureLevel::KAFKA_PARITY
     }
 
     /// Deletes a topic and, permanently, the data of its partitions.

@@ -182,10 +182,9 @@ pub fn check_total_room(
     }
 }
 
-/// Lets each broker take `partitions` more, however many it holds.
-pub(crate) fn make_room(candidates: &mut [Candidate], partitions: usize) {
-    let most = MAX_REPLICAS_PER_BROKER.saturating_sub(partitions as u64);
-    candidates.iter_mut().for_each(|it| it.load.replicas = it.load.replicas.min(most));
+/// Ignores the partitions that the brokers already hold.
+pub(crate) fn forget_loads(candidates: &mut [Candidate]) {
+    candidates.iter_mut().for_each(|it| it.load = Load::default());
 }
 
 fn check_room(sets: &[Vec<usize>], brokers: &[Candidate]) -> Result<(), PlacementError> {
@@ -340,7 +339,7 @@ mod tests {
         let mut brokers = equal(3);
         brokers.iter_mut().for_each(|it| it.load.replicas = MAX_REPLICAS_PER_BROKER + 7);
         assert!(place(50, 3, &brokers, 0).is_err());
-        make_room(&mut brokers, 50);
+        forget_loads(&mut brokers);
         assert_eq!(place(50, 3, &brokers, 0).map(|placed| placed.len()), Ok(50));
     }
 

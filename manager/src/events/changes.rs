@@ -214,12 +214,23 @@ impl Changes {
     /// The moves of replicas, with their reasons.
     fn replicas(&mut self, before: &Seen, after: &Seen) {
         let mut moves: Vec<(String, (NodeId, NodeId))> = Vec::new();
+        let mut reassigned = Vec::new();
         for topic in after.metadata.topics() {
             let Some(last) = before.metadata.topic_by_id(topic.id).filter(|last| !Arc::ptr_eq(last, topic))
             else {
                 continue;
             };
             for ((id, now), last) in topic.numbered().zip(&last.partitions) {
+                let is_reassigned = |seen: &Seen| seen.metadata.reassignment(now.group).is_some();
+                if now.replicas != last.replicas && (is_reassigned(before) || is_reassigned(after)) {
+                    let brokers: Vec<_> = now.replicas.as_slice().iter().map(ToString::to_string).collect();
+                    reassigned.push(format!(
+                        "{}/{id} is reassigned to brokers [{}]",
+                        topic.name,
+                        brokers.join(", ")
+                    ));
+                    continue;
+                }
                 let (now, last) = (&now.replicas, &last.replicas);
                 let gone = last.as_slice().iter().filter(|broker| !now.contains(**broker));
                 let new = now.as_slice().iter().filter(|broker| !last.contains(**broker));
@@ -227,6 +238,7 @@ impl Changes {
                 moves.extend(gone.zip(new).map(|(from, to)| (name.clone(), (*from, *to))));
             }
         }
+        self.one_by_one(Kind::Replicas, reassigned, |count| format!("{count} partitions are reassigned"));
         let reason = |from: NodeId| match after.metadata.broker(from) {
             _ if after.away.contains(&from) || after.lost.contains(&from) => format!("broker {from} is lost"),
             Some(broker) if broker.state == BrokerState::Draining => format!("broker {from} is draining"),

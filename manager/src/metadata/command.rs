@@ -9,6 +9,7 @@ use raft_net::HostPort;
 use serde::{Deserialize, Serialize};
 
 use super::access::AccessChange;
+use super::assignments::AssignmentChange;
 use super::configs::{ConfigChange, ConfigResource};
 use super::level::FeatureLevel;
 use super::model::{BrokerState, ProducerIdBlock, TopicKind};
@@ -124,6 +125,8 @@ pub enum Command {
         /// The changes, in their order.
         changes: Vec<ConfigChange>,
     },
+    /// Puts partitions on the brokers that a user has chosen.
+    Assign(AssignmentChange),
 }
 
 /// What a broker says about itself at each start.
@@ -286,6 +289,7 @@ impl Command {
             Self::ChangeAccess(AccessChange::OrdinaryPassword { .. }) => {
                 ("change a password", FeatureLevel::ORDINARY_PASSWORD)
             }
+            Self::Assign(_) => ("assign replicas", FeatureLevel::KAFKA_PARITY),
             Self::ChangeAccess(_) => ("change users or their rights", FeatureLevel::ACCESS),
             Self::ConfirmRecovery { .. } => ("confirm a recovery", FeatureLevel::RECOVERY),
         }

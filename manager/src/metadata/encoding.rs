@@ -11,6 +11,7 @@ use raft_core::{Configuration, GroupId, LogIndex, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
 use super::access::Access;
+use super::assignments::Assignments;
 use super::command::{from_bytes, to_bytes};
 use super::configs::DynamicConfigs;
 use super::level::FeatureLevel;
@@ -48,7 +49,7 @@ pub enum DecodeError {
 }
 
 /// The state at level 1, after the level itself. From level 2 on, [`Access`] follows it, from level 3 on
-/// [`LastRecovery`], and from level 5 on [`DynamicConfigs`].
+/// [`LastRecovery`], and from level 5 on [`DynamicConfigs`] and [`Assignments`].
 #[derive(Serialize, Deserialize)]
 struct State {
     managers: Vec<(NodeId, FeatureLevel)>,
@@ -106,7 +107,13 @@ impl Metadata {
             FeatureLevel::RECOVERY | FeatureLevel::ORDINARY_PASSWORD => {
                 to_bytes(&(self.level, state, &*self.access, &*self.recovery))
             }
-            _ => to_bytes(&(self.level, state, &*self.access, &*self.recovery, &*self.dynamic_configs)),
+            _ => to_bytes(&(
+                self.level,
+                state,
+                &*self.access,
+                &*self.recovery,
+                (&*self.dynamic_configs, &*self.assignments),
+            )),
         }
     }
 
@@ -124,15 +131,15 @@ impl Metadata {
         let added = match level {
             FeatureLevel::FIRST => rest.is_empty().then(Default::default),
             FeatureLevel::ACCESS => {
-                from_sorted(rest).map(|access| (access, LastRecovery::default(), DynamicConfigs::default()))
+                from_sorted(rest).map(|access| (access, LastRecovery::default(), Default::default()))
             }
             FeatureLevel::RECOVERY | FeatureLevel::ORDINARY_PASSWORD => {
-                from_sorted(rest).map(|(access, recovery)| (access, recovery, DynamicConfigs::default()))
+                from_sorted(rest).map(|(access, recovery)| (access, recovery, Default::default()))
             }
             _ => from_sorted(rest),
         };
-        let (access, recovery, configs) = added.ok_or_else(malformed)?;
-        let metadata = state.restore(level, access, recovery, configs).ok_or_else(malformed)?;
+        let (access, recovery, (configs, assignments)) = added.ok_or_else(malformed)?;
+        let metadata = state.restore(level, access, recovery, configs, assignments).ok_or_else(malformed)?;
         metadata.check_invariants().map_err(|rule| DecodeError::Invalid { rule })?;
         Ok(metadata)
     }
@@ -186,6 +193,7 @@ impl State {
         access: Access,
         recovery: LastRecovery,
         configs: DynamicConfigs,
+        assignments: Assignments,
     ) -> Option<Metadata> {
         let founders = self.founders;
         let topics = self.topics.into_iter().map(|topic| topic.restore(&founders).map(Arc::new));
@@ -211,6 +219,7 @@ impl State {
             dynamic_configs: Arc::new(configs),
             access: Arc::new(access),
             recovery: Arc::new(recovery),
+            assignments: Arc::new(assignments),
             changed_at: self.changed_at,
         })
     }

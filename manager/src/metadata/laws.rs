@@ -21,6 +21,8 @@ impl Metadata {
     pub fn check_invariants(&self) -> Result<(), &'static str> {
         self.check_nodes()?;
         self.check_access()?;
+        let mut assigned = self.assignments.groups();
+        rule(assigned.all(|group| self.partition(group).is_some()), "only existing partitions are assigned")?;
         let (mut groups, mut runs) = (BTreeSet::new(), 0);
         for (name, topic) in self.topics.iter() {
             rule(*name == topic.name, "a topic is stored under its own name")?;

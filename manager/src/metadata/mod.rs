@@ -14,6 +14,7 @@
 
 pub mod access;
 mod apply;
+mod assignments;
 pub(crate) mod command;
 pub mod configs;
 mod encoding;
@@ -28,6 +29,7 @@ mod settings;
 mod state;
 
 pub use apply::Unreadable;
+pub use assignments::{AssignmentChange, Reassignment};
 pub use command::{
     Command, CommandError, Introduction, NewGroups, Registration, Response, TopicCreated, TopicDeleted,
     TopicRef,

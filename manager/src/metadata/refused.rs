@@ -283,6 +283,9 @@ pub enum SetReplicasRefused {
     /// The brokers cannot hold the partition.
     #[error(transparent)]
     Placement(PlacementRefused),
+    /// There is no reassignment to cancel or to complete.
+    #[error("no reassignment of the partition is in progress")]
+    NoReassignment,
 }
 
 /// Why a broker got no producer ids.

@@ -56,6 +56,11 @@ impl Replicas {
         self.0.contains(&broker)
     }
 
+    /// Those of them that are not in `others`, in their order.
+    pub(super) fn without(&self, others: &Self) -> impl Iterator<Item = BrokerId> {
+        self.0.iter().copied().filter(|broker| !others.contains(*broker))
+    }
+
     /// How many of them must have a record before it is acknowledged: more than half.
     pub fn majority(&self) -> usize {
         self.0.len() / 2 + 1

@@ -9,6 +9,7 @@ use raft_core::{Configuration, GroupId, LogIndex, NodeId, ReplicaId};
 use rpds::RedBlackTreeMapSync;
 
 use super::access::Access;
+use super::assignments::Assignments;
 use super::configs::DynamicConfigs;
 use super::level::FeatureLevel;
 use super::model::{Broker, BrokerState, Partition, Topic};
@@ -42,6 +43,7 @@ pub struct Metadata {
     pub(super) dynamic_configs: Arc<DynamicConfigs>,
     pub(super) access: Arc<Access>,
     pub(super) recovery: Arc<LastRecovery>,
+    pub(super) assignments: Arc<Assignments>,
     pub(super) changed_at: LogIndex,
 }
 
@@ -62,6 +64,7 @@ impl Default for Metadata {
             dynamic_configs: Arc::default(),
             access: Arc::default(),
             recovery: Arc::default(),
+            assignments: Arc::default(),
             changed_at: LogIndex::ZERO,
         }
     }
@@ -116,6 +119,17 @@ impl Metadata {
     /// The topic with this id.
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.by_id.get(&id)
+    }
+
+    /// The topics that have a group with a higher number than this one, each once. Costs nothing for older topics.
+    pub fn topics_after(&self, number: u32) -> impl Iterator<Item = &Arc<Topic>> {
+        let runs = self.by_group.iter().rev().filter_map(|(_, (topic, _))| self.topic_by_id(*topic));
+        // The run that contains `number` may go on after it.
+        let count = self.by_group.range(number..).count() + 1;
+        let is_newer =
+            move |topic: &&Arc<Topic>| topic.partitions.last().is_some_and(|it| it.group.number() > number);
+        let mut seen = BTreeSet::new();
+        runs.take(count).filter(is_newer).filter(move |topic| seen.insert(topic.id))
     }
 
     /// The partition with this group, and its topic. `None` for a group that is unknown or deleted.

@@ -106,6 +106,14 @@ fn replicas_move_for_a_reason() {
     assert!(said(&before, &after)[0].ends_with("because broker 3 is lost"));
 }
 
+#[test]
+fn a_reassignment_is_not_taken_for_balancing() {
+    let change =
+        crate::metadata::AssignmentChange::Reassign { group: group(1), replicas: replicas(&[1, 2, 4]) };
+    let said = said(&cluster(&[]), &cluster(&[Command::Assign(change)]));
+    assert_eq!(said, ["lines/0 is reassigned to brokers [1, 2, 4]"]);
+}
+
 /// A broker with thousands of partitions dies. One event for each would push all others out.
 #[test]
 fn many_new_leaders_at_once_are_one_event_for_each_broker() {

@@ -3,6 +3,7 @@
 //! Each function checks everything before it changes anything, so a refused command has no effect.
 
 mod access;
+mod assignments;
 mod configs;
 mod nodes;
 mod topics;
@@ -82,6 +83,7 @@ impl Metadata {
                 Response::SetReplicas(self.set_replicas(at, group, epoch, replicas))
             }
             Command::RaiseLevel { to, managers } => Response::RaiseLevel(self.raise_level(at, to, &managers)),
+            Command::Assign(change) => self.assign(at, change),
             Command::ChangeAccess(change) => Response::ChangeAccess(self.change_access(at, change)),
             Command::ConfirmRecovery { broker, term } => {
                 self.confirm_recovery(at, broker, term);

@@ -99,7 +99,7 @@ impl Metadata {
     }
 
     /// Whether these brokers can hold a partition that is on the brokers `held` now.
-    fn check_replicas(
+    pub(super) fn check_replicas(
         &self,
         replicas: &Replicas,
         held: Option<&Replicas>,
@@ -128,6 +128,7 @@ impl Metadata {
         let Some(found) = found.cloned() else { return Err(DeleteTopicRefused::Unknown { topic }) };
         self.topics.remove_mut(&found.name);
         self.by_id.remove_mut(&found.id);
+        self.forget_assignments(&found);
         for (number, _) in found.runs() {
             self.by_group.remove_mut(&number);
         }
@@ -224,13 +225,23 @@ impl Metadata {
         if partition.replicas == replicas {
             return Ok(epoch);
         }
+        Ok(self.put_replicas(at, Topic::clone(topic), id, replicas))
+    }
+
+    /// Stores a topic with other replicas for one of its partitions. Returns their epoch.
+    pub(super) fn put_replicas(
+        &mut self,
+        at: LogIndex,
+        mut topic: Topic,
+        id: PartitionId,
+        replicas: Replicas,
+    ) -> u64 {
+        let partition = &mut topic.partitions[id.as_usize()];
         // Counting one by one never gets there.
-        let epoch = epoch.saturating_add(1);
-        let mut changed = Topic::clone(topic);
-        let partition = &mut changed.partitions[id.as_usize()];
+        let epoch = partition.epoch.saturating_add(1);
         (partition.replicas, partition.epoch) = (replicas, epoch);
-        self.put_topic(at, changed);
-        Ok(epoch)
+        self.put_topic(at, topic);
+        epoch
     }
 }
 

@@ -1,6 +1,7 @@
 //! Every command and every refusal, and the invariants after any sequence of commands.
 
 mod access;
+mod assignments;
 mod configs;
 mod encoding;
 mod levels;
@@ -55,7 +56,7 @@ pub(crate) fn create(name: &str, id: u128, brokers: &[&[u64]]) -> Command {
     create_with(name, id, TopicKind::Records(TopicSettings::default()), brokers)
 }
 
-fn create_with(topic: &str, id: u128, kind: TopicKind, brokers: &[&[u64]]) -> Command {
+pub(crate) fn create_with(topic: &str, id: u128, kind: TopicKind, brokers: &[&[u64]]) -> Command {
     let partitions = brokers.iter().map(|ids| replicas(ids)).collect();
     Command::CreateTopic { name: name(topic), id: topic_id(id), kind, partitions }
 }
