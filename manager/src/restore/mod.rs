@@ -9,6 +9,7 @@
 
 pub mod level;
 pub mod memory;
+pub mod offsets;
 pub mod plan;
 pub mod preview;
 mod targets;
@@ -23,6 +24,7 @@ use tokio::time::Instant;
 
 use self::level::Reorder;
 use self::memory::{Answers, Leader, Memory};
+use self::offsets::Growth;
 use self::plan::{Move, Plan};
 use crate::client::ManagerClient;
 use crate::metadata::{BrokerId, Metadata, Replicas};
@@ -121,7 +123,8 @@ impl Restorer {
         self.memory.has_leaders(&metadata, is_led);
         let plan = self.memory.plan(&metadata);
         let report = self.report(&plan, leader);
-        if leader == Leader::Me {
+        // The plan does not know the new replicas, so it waits for the next round.
+        if leader == Leader::Me && !self.grow_offsets(&metadata, &live).await {
             self.begin(&metadata, plan.moves).await;
             self.reorder(plan.orders).await;
         }
@@ -146,6 +149,28 @@ impl Restorer {
         let said = handle.ask_replicas(behind, ANSWER_TIME).await;
         let copies = said.into_iter().filter(|(_, progress)| !progress.votes);
         self.memory.resume(copies.map(|(replica, _)| replica));
+    }
+
+    /// Adds replicas to `__consumer_offsets` if it has too few. Returns whether the metadata has changed.
+    async fn grow_offsets(&self, metadata: &Metadata, live: &BTreeSet<BrokerId>) -> bool {
+        let growths = self.client.handle().read_status(|status| {
+            offsets::grow(metadata, |broker| {
+                live.contains(&broker)
+                    && !status.full.contains(&broker)
+                    && !status.is_behind(GroupId::ROOT, broker)
+            })
+        });
+        let mut has_grown = false;
+        for Growth { group, epoch, replicas } in growths {
+            let count = replicas.as_slice().len();
+            if let Err(why) = self.client.set_replicas(group, epoch, replicas).await {
+                tracing::debug!(%group, %why, "restore: a partition of the consumer offsets keeps its replicas");
+                break;
+            }
+            tracing::info!(%group, replicas = count, "restore: a partition of the consumer offsets gets more replicas");
+            has_grown = true;
+        }
+        has_grown
     }
 
     /// Writes the moves into the metadata.

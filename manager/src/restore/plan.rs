@@ -11,7 +11,7 @@ use raft_core::{GroupId, NodeId};
 
 use crate::metadata::{BrokerId, BrokerState, Metadata, Partition, Replicas};
 use crate::placement::Candidate;
-use crate::restore::level::Reorder;
+use crate::restore::level::{Class, Reorder};
 use crate::restore::targets::Targets;
 use crate::table;
 
@@ -99,14 +99,24 @@ impl Situation<'_> {
         }
         let room = MOVES_AT_ONCE.saturating_sub(self.moving.len());
         let brokers = self.targets();
-        let mut targets = Targets::new(&brokers, self.metadata.racks(), self.moving.values().copied());
+        let new_targets =
+            |brokers| Targets::new(brokers, self.metadata.racks(), self.moving.values().copied());
+        let mut targets = new_targets(&brokers);
         if !leaving.is_empty() || !self.stuck.is_empty() {
             self.empty(&leaving, room, &mut targets, &mut plan);
         }
         if is_whole && plan.moves.is_empty() {
-            plan.moves = self.level_replicas(room, targets);
+            // Coordinators go first, because their moves change the load that the other partitions even out.
+            let coordinators = self.coordinator_loads(&brokers);
+            plan.moves = self.level_replicas(Class::Coordinators, room, new_targets(&coordinators));
+            if plan.moves.is_empty() {
+                plan.moves = self.level_replicas(Class::Records, room, targets);
+            }
             if plan.moves.is_empty() && self.moving.is_empty() {
-                plan.orders = self.level_leaders(ORDERS_AT_ONCE, &brokers);
+                plan.orders = self.level_leaders(Class::Coordinators, ORDERS_AT_ONCE, &coordinators);
+                if plan.orders.is_empty() {
+                    plan.orders = self.level_leaders(Class::Records, ORDERS_AT_ONCE, &brokers);
+                }
             }
         }
         plan

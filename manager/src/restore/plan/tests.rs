@@ -5,7 +5,11 @@ use raft_core::{DiskId, LogIndex, ReplicaId, RoleKind, Term};
 use raft_net::{HostPort, Progress};
 
 use super::*;
-use crate::metadata::{Command, FeatureLevel, Introduction, TopicId, TopicKind, TopicName, TopicSettings};
+use crate::metadata::tests::create_with;
+use crate::metadata::{
+    AssignmentChange, CONSUMER_OFFSETS, Command, FeatureLevel, Introduction, TopicId, TopicKind, TopicName,
+    TopicSettings,
+};
 use crate::restore::memory::{Leader, Memory};
 
 const AFTER: Duration = Duration::from_secs(300);
@@ -331,6 +335,40 @@ fn a_new_broker_gets_its_share_of_replicas_and_leaders() {
     assert_eq!(loads(&metadata), [(12, 4), (12, 4), (12, 4), (0, 0)]);
     level(&mut metadata);
     assert_eq!(loads(&metadata), [(9, 3); 4]);
+}
+
+fn offsets(metadata: &Metadata) -> Vec<Vec<u64>> {
+    metadata.topic(CONSUMER_OFFSETS).unwrap().partitions.iter().map(|it| ids(&it.replicas)).collect()
+}
+
+#[test]
+fn other_topics_do_not_move_coordinators() {
+    let even = [&[1, 2, 3][..], &[2, 3, 4], &[3, 4, 1], &[4, 1, 2]];
+    let mut metadata = cluster(4, &[&[1, 2, 3][..]; 12]);
+    apply(&mut metadata, create_with(CONSUMER_OFFSETS, 8, TopicKind::ConsumerOffsets, &even));
+    level(&mut metadata);
+    assert_eq!(offsets(&metadata), even);
+    assert_eq!(loads(&metadata)[3], (11, 3), "the other topic has moved instead");
+}
+
+#[test]
+fn coordinators_are_balanced_among_themselves() {
+    let mut metadata = cluster(3, &[&[2, 3, 1][..], &[3, 1, 2]].repeat(3));
+    apply(&mut metadata, create_with(CONSUMER_OFFSETS, 8, TopicKind::ConsumerOffsets, &[&[1, 2, 3][..]; 3]));
+    level(&mut metadata);
+    let leaders: BTreeSet<u64> = offsets(&metadata).iter().map(|replicas| replicas[0]).collect();
+    assert_eq!(leaders, [1, 2, 3].into());
+}
+
+#[test]
+fn pinned_partitions_are_repaired_but_not_balanced() {
+    let mut metadata = cluster(4, &[&[1, 2, 3][..]; 6]);
+    for partition in &metadata.clone().topic("lines").unwrap().partitions {
+        let (group, replicas) = (partition.group, partition.replicas.clone());
+        apply(&mut metadata, Command::Assign(AssignmentChange::Reassign { group, replicas }));
+    }
+    assert_eq!(plan(&metadata, &away(&[])), Plan::default());
+    assert_eq!(plan(&metadata, &away(&[(3, 300)])).moves.len(), 6);
 }
 
 /// A rack that was lost took two of three copies with it, and the partition stopped.
