@@ -248,3 +248,25 @@ def _kafkas_tools(stage, report, cluster, tools):
     elected = tool(elect, "--election-type", "preferred", "--topic", name, "--partition", "0")
     led = until("Metadata knows the leader", lambda: cluster.leaders(name)[0], 30)
     check("kafka-leader-election.sh waits for the preferred leader", led == others[0], elected)
+
+    name = "throttled"
+    tool(topics, "--create", "--topic", name, "--replica-assignment", "1")
+    producer = Producer({"bootstrap.servers": cluster.bootstrap})
+    for _ in range(20):
+        producer.produce(name, bytes(500_000))
+    report.check("a topic with a replica assignment takes records", producer.flush(30) == 0)
+    wanted.write_text(json.dumps({"version": 1, "partitions": [{"topic": name, "partition": 0, "replicas": [2]}]}))
+    begun = tool(reassign, "--reassignment-json-file", wanted, "--execute", "--throttle", "20000")
+    check("kafka-reassign-partitions.sh sets a throttle", "Successfully started" in begun, begun)
+    cluster.brokers[3].kill()
+    until("Metadata leaves the dead broker out", lambda: len(cluster.metadata(cluster.kafka(1))["brokers"]) == 2, 30)
+    listed = tool(reassign, "--list")
+    is_right = listed.splitlines()[1:] == [f"{name}-0: replicas: 2,1. adding: 2. removing: 1."]
+    check("and lists only the throttled reassignment while a broker is down", is_right, listed)
+    cancelled = tool(reassign, "--reassignment-json-file", wanted, "--cancel")
+    check("and cancels it", "Successfully cancelled" in cancelled and "Clearing" in cancelled, cancelled)
+    described = tool(topics, "--describe", "--topic", name)
+    check("which restores the topic", "Replicas: 1\t" in described and "throttled.rep" not in described, described)
+    described = tool(topics, "--describe", "--under-replicated-partitions", "--topic", "by-kafka-python")
+    expected = len(cluster.leaders("by-kafka-python", cluster.kafka(1)))
+    check("kafka-topics.sh shows all under-replicated partitions", described.count("\n") == expected, described)

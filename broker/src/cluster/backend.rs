@@ -6,13 +6,13 @@ mod quorum;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use manager::client::RequestError;
 use manager::metadata::access::{Access, AccessChange};
 use manager::metadata::{Metadata, Topic, TopicRef};
-use manager::{ManagerClient, PartitionId, TopicId, TopicName};
+use manager::{ManagerClient, PartitionId, TopicId, TopicName, rounds};
 use raft_core::{GroupId, NodeId};
 use raft_net::{Founders, GroupStatus, HostPort, NodeHandle, Queue};
 use raft_wal::{Fs, RealFs};
@@ -21,10 +21,12 @@ use tokio::time::{Instant, sleep};
 use super::catalog;
 use super::coordinator::CoordinatorPartition;
 use super::hearsay::Hearsay;
+use super::history::{self, History};
 use super::leaders;
 use super::placement;
 use super::produce::Producing;
 use super::producer_ids::ProducerIdPool;
+use super::reassignments;
 use super::registry::Registry;
 use super::topic_changes::TopicChanges;
 use super::topic_defaults::TopicDefaults;
@@ -37,6 +39,8 @@ use crate::service::{
 
 /// How long clients of a broker that has just started wait for its first answers, at most.
 const CATCH_UP: Duration = Duration::from_secs(1);
+/// How long a Metadata request waits for the first leaders of new partitions.
+const FIRST_LEADERS: Duration = Duration::from_millis(500);
 /// The pause before the managers are asked again.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -45,6 +49,7 @@ pub struct ClusterBackend {
     client: ManagerClient,
     registry: Arc<Registry>,
     hearsay: Hearsay,
+    history: Mutex<History>,
     producing: Producing,
     producer_ids: ProducerIdPool,
     topic_changes: TopicChanges,
@@ -70,6 +75,7 @@ impl ClusterBackend {
             client,
             registry,
             hearsay: Hearsay::default(),
+            history: Mutex::default(),
             producing,
             producer_ids: ProducerIdPool::default(),
             topic_changes,
@@ -105,6 +111,27 @@ impl ClusterBackend {
         leaders::wait_for_leaders(self.handle(), &groups, deadline).await;
     }
 
+    /// Updates the history as long as it is polled. Start it after [`Self::catch_up`]: earlier, all partitions would be new.
+    pub(super) async fn keep_history(&self) {
+        let mut ticks = rounds::every(history::ROUND);
+        loop {
+            ticks.tick().await;
+            let (metadata, live) = (self.metadata(), leaders::live(self.handle()));
+            let terms: Vec<_> = self.handle().read_status(|status| {
+                status.leaders.iter().map(|(group, (term, _))| (*group, *term)).collect()
+            });
+            let mut history = self.history();
+            history.round(&metadata, &live);
+            for (group, term) in terms {
+                history.saw_leader(group, LeaderEpoch::from_term(term));
+            }
+        }
+    }
+
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn registry(&self) -> &Registry {
         &self.registry
     }
@@ -138,12 +165,19 @@ impl ClusterBackend {
 
     /// A topic as clients see it, also with the leaders that only other brokers reach.
     fn described(&self, topic: &Topic, live: &[NodeId]) -> Arc<TopicInfo> {
-        let mut info = catalog::topic(self.handle(), topic, live);
+        let mut info = catalog::topic(&self.metadata(), self.handle(), topic, live);
         for (shown, partition) in info.partitions.iter_mut().zip(&topic.partitions) {
             if shown.leader.is_none()
                 && let Some(heard) = self.hearsay.of(partition.group, self.handle(), live)
             {
                 (shown.leader, shown.in_sync) = (Some((heard.leader, heard.epoch)), heard.in_sync);
+            }
+        }
+        let mut history = self.history();
+        history.saw_topic(topic);
+        for (shown, partition) in info.partitions.iter().zip(&topic.partitions) {
+            if let Some((_, epoch)) = shown.leader {
+                history.saw_leader(partition.group, epoch);
             }
         }
         Arc::new(info)
@@ -153,6 +187,35 @@ impl ClusterBackend {
 impl Catalog for ClusterBackend {
     fn cluster(&self) -> ClusterInfo {
         catalog::cluster(&self.metadata(), self.handle())
+    }
+
+    fn is_fenced(&self, broker: NodeId) -> bool {
+        if !self.history().is_long_down(broker) {
+            return false;
+        }
+        let live = leaders::live(self.handle());
+        !live.contains(&broker)
+            && !self.hearsay.names(broker)
+            && catalog::is_connected(&self.metadata(), self.handle(), &live)
+    }
+
+    fn published(&self, info: Arc<TopicInfo>) -> Option<Arc<TopicInfo>> {
+        if info.partitions.iter().all(|partition| partition.leader.is_some()) {
+            return Some(info);
+        }
+        let metadata = self.metadata();
+        let topic = metadata.topic_by_id(info.id)?;
+        let count = Some(self.history().published(topic)).filter(|count| *count > 0)?;
+        // The history may know leaders that were elected after `info` was made.
+        let mut info = self.described(topic, &leaders::live(self.handle()));
+        Arc::make_mut(&mut info).partitions.truncate(count);
+        Some(info)
+    }
+
+    fn last_leader_epoch(&self, topic: TopicId, partition: i32) -> Option<LeaderEpoch> {
+        let group = self.metadata().topic_by_id(topic)?.partition(PartitionId::from_kafka(partition)?)?.group;
+        let announced = self.handle().leader(group).map(|(term, _)| LeaderEpoch::from_term(term));
+        self.history().last_epoch(group).max(announced)
     }
 
     fn is_cut_off(&self) -> bool {
@@ -215,7 +278,17 @@ impl TopicAdmin for ClusterBackend {
         intent: Intent,
         timeout: Duration,
     ) -> Result<CreatedTopic, TopicError> {
-        self.topic_changes.create(topic, intent, timeout).await
+        self.topic_changes.create(topic, None, intent, timeout).await
+    }
+
+    async fn create_assigned_topic(
+        &self,
+        topic: NewTopic,
+        assignment: Vec<Vec<NodeId>>,
+        intent: Intent,
+        timeout: Duration,
+    ) -> Result<CreatedTopic, TopicError> {
+        self.topic_changes.create(topic, Some(assignment), intent, timeout).await
     }
 
     async fn grow_topic(
@@ -225,7 +298,30 @@ impl TopicAdmin for ClusterBackend {
         intent: Intent,
         timeout: Duration,
     ) -> Result<(), TopicError> {
-        self.topic_changes.grow(name, partitions, intent, timeout).await
+        self.topic_changes.grow(name, partitions, None, intent, timeout).await
+    }
+
+    async fn grow_assigned_topic(
+        &self,
+        name: TopicName,
+        partitions: u32,
+        assignment: Vec<Vec<NodeId>>,
+        intent: Intent,
+        timeout: Duration,
+    ) -> Result<(), TopicError> {
+        self.topic_changes.grow(name, partitions, Some(assignment), intent, timeout).await
+    }
+
+    async fn wait_for_new_partitions(&self, is_wanted: impl Fn(&str, TopicId) -> bool + Send) {
+        let groups: Vec<GroupId> = {
+            let (metadata, history) = (self.metadata(), self.history());
+            let topics = metadata.topics_after(history.awaited_after());
+            let wanted = topics.filter(|topic| is_wanted(topic.name.as_str(), topic.id));
+            wanted.flat_map(|topic| history.awaited(topic)).collect()
+        };
+        if !groups.is_empty() {
+            leaders::wait_for_leaders(self.handle(), &groups, Instant::now() + FIRST_LEADERS).await;
+        }
     }
 
     async fn delete_topic(&self, topic: TopicRef, timeout: Duration) -> Result<Arc<TopicInfo>, TopicError> {
@@ -241,11 +337,19 @@ impl Placement for ClusterBackend {
         brokers: Vec<NodeId>,
         timeout: Duration,
     ) -> Result<(), TopicError> {
-        placement::move_partition(&self.client, topic, partition, brokers, timeout).await
+        reassignments::start(&self.client, topic, partition, brokers, timeout).await
+    }
+
+    async fn cancel_move(&self, topic: &str, partition: i32, timeout: Duration) -> Result<(), TopicError> {
+        reassignments::cancel(&self.client, topic, partition, timeout).await
     }
 
     async fn moving(&self) -> Vec<MovingPartition> {
-        placement::moving(&self.client).await
+        reassignments::list(&self.client).await
+    }
+
+    fn removing(&self, topic: &str, partition: i32) -> Vec<NodeId> {
+        reassignments::removing(&self.metadata(), topic, partition)
     }
 
     async fn wait_for_preferred_leaders(&self, partitions: &[(Arc<str>, i32)], timeout: Duration) {

@@ -25,6 +25,7 @@ use super::hearsay;
 use super::join;
 use super::members;
 use super::monitor::{self, Monitor};
+use super::reassignments;
 use super::reconcile::Reconciler;
 use super::registry::Registry;
 use super::retention;
@@ -125,6 +126,7 @@ impl Broker {
             tokio::spawn(retention::run(client.clone(), registry)),
             tokio::spawn(super::throttles::run(client.clone())),
             tokio::spawn(members::run(client.clone())),
+            tokio::spawn(reassignments::complete(client.clone())),
             tokio::spawn(balance::run(client.clone())),
             tokio::spawn(hearsay::run(backend.clone(), peers)),
             tokio::spawn(manager::join::prefer_registered_disks(client.clone())),
@@ -328,10 +330,7 @@ async fn serve_once_known(
         _ = stopped.wait_for(|stop| *stop) => return,
     }
     is_serving.send_replace(true);
-    let preparing = tokio::spawn({
-        let backend = backend.clone();
-        async move { backend.prepare().await }
-    });
+    let background = tokio::spawn(async move { tokio::join!(backend.keep_history(), backend.prepare()) });
     port.serve(listeners, stop).await;
-    preparing.abort();
+    background.abort();
 }

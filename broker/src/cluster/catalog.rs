@@ -10,8 +10,7 @@ use super::leaders::{leader, live};
 use crate::partition::Retention;
 use crate::service::{BrokerAddress, ClusterInfo, PartitionInfo, TopicInfo, TopicKey};
 
-/// The cluster with all its registered brokers, also those that are down. librdkafka forgets a partition's new leader
-/// for a second if the answer that names this leader no longer lists the old one, and most brokers come back soon.
+/// The cluster with all its registered brokers, also those that are down.
 pub(super) fn cluster(metadata: &Metadata, handle: &NodeHandle) -> ClusterInfo {
     let brokers = metadata.brokers().map(|broker| BrokerAddress {
         id: broker.id(),
@@ -34,6 +33,14 @@ pub(super) fn is_cut_off(metadata: &Metadata, handle: &NodeHandle) -> bool {
         && !handle.read_status(|node_status| node_status.groups.iter().any(leads))
 }
 
+/// Whether this broker reaches the leading manager or most brokers. If not, it cannot tell who is down, and its clients need
+/// the addresses of all others. `live` are the nodes from [`live()`].
+pub(super) fn is_connected(metadata: &Metadata, handle: &NodeHandle, live: &[NodeId]) -> bool {
+    let manager = handle.status(GroupId::ROOT).and_then(|root| root.leader);
+    let seen = metadata.brokers().filter(|broker| live.contains(&broker.id())).count();
+    manager.is_some_and(|manager| live.contains(&manager)) || 2 * seen > metadata.brokers().len()
+}
+
 /// The topic that a request names.
 pub(super) fn find<'a>(metadata: &'a Metadata, topic: TopicKey<'_>) -> Option<&'a Arc<Topic>> {
     match topic {
@@ -43,21 +50,28 @@ pub(super) fn find<'a>(metadata: &'a Metadata, topic: TopicKey<'_>) -> Option<&'
 }
 
 /// A topic with the leader and the replicas of each partition. `live` are the nodes from [`live()`].
-pub(super) fn topic(handle: &NodeHandle, topic: &Topic, live: &[NodeId]) -> TopicInfo {
+pub(super) fn topic(metadata: &Metadata, handle: &NodeHandle, topic: &Topic, live: &[NodeId]) -> TopicInfo {
     let partition = |partition: &Partition| {
-        let replicas: Vec<NodeId> = partition.replicas.as_slice().to_vec();
+        let (replicas, adding) = match metadata.reassignment(partition.group) {
+            Some(reassignment) => (reassignment.replicas, reassignment.adding),
+            None => (partition.replicas.as_slice().to_vec(), Vec::new()),
+        };
         let is_damaged = handle.status(partition.group).is_some_and(|status| is_damaged(&status));
         let behind = handle.read_status(|status| status.behind.get(&partition.group).cloned());
         let leader = leader(handle, partition, live);
         // A leader whose metadata has stopped does not hear of a move, so it has copied nothing.
         let has_stopped = |node| handle.read_status(|status| status.is_behind(GroupId::ROOT, node));
-        let is_stuck = leader.is_some_and(|(node, _)| !replicas.contains(&node) && has_stopped(node));
+        let is_stuck =
+            leader.is_some_and(|(node, _)| !partition.replicas.contains(node) && has_stopped(node));
         let is_behind = |node: &NodeId| is_stuck || behind.iter().flatten().any(|behind| behind == node);
         let is_offline =
             |node: &NodeId| live.binary_search(node).is_err() || (is_damaged && *node == handle.id());
         let (offline, mut in_sync): (Vec<NodeId>, Vec<NodeId>) =
             replicas.iter().copied().partition(is_offline);
-        in_sync.retain(|node| !is_behind(node));
+        // A leader lists a new replica as behind only once it has heard of the reassignment.
+        let is_added =
+            |node: &NodeId| adding.contains(node) && leader.is_none_or(|(leader, _)| leader != *node);
+        in_sync.retain(|node| !is_behind(node) && !is_added(node));
         PartitionInfo { leader, replicas, in_sync, offline }
     };
     TopicInfo {

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use manager::metadata::{TopicKind, TopicSettings};
+use manager::metadata::{BrokerState, TopicKind, TopicSettings};
+use manager::restore::offsets::OFFSETS_REPLICAS;
 use manager::{ManagerClient, TopicName};
 use tokio::time::Instant;
 
@@ -55,12 +56,11 @@ impl FirstUse {
     }
 
     async fn run(self, name: TopicName) {
-        let (partitions, kind) = if name.is_consumer_offsets() {
-            (self.defaults.coordinators, TopicKind::ConsumerOffsets)
+        let (partitions, replicas, kind) = if name.is_consumer_offsets() {
+            (self.defaults.coordinators, self.offsets_replicas().await, TopicKind::ConsumerOffsets)
         } else {
-            (self.defaults.partitions, TopicKind::Records(TopicSettings::default()))
+            (self.defaults.partitions, self.defaults.replicas, TopicKind::Records(TopicSettings::default()))
         };
-        let replicas = self.defaults.replicas;
         let live = leaders::live(self.client.handle());
         let created =
             self.client.create_topic(name.clone(), kind, partitions as usize, replicas.into(), &live);
@@ -76,6 +76,15 @@ impl FirstUse {
             }
         }
         self.state().busy.remove(&name);
+    }
+
+    /// The replication factor of `__consumer_offsets`: lower than usual if the cluster has too few brokers, live or not. The
+    /// managers add replicas when brokers join.
+    async fn offsets_replicas(&self) -> u16 {
+        let wanted = self.defaults.replicas.max(OFFSETS_REPLICAS as u16);
+        let Ok(metadata) = self.client.read_current().await else { return wanted };
+        let in_service = metadata.brokers().filter(|broker| broker.state == BrokerState::InService);
+        in_service.count().clamp(1, wanted.into()) as u16
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -52,6 +52,11 @@ impl Hearsay {
         let is_old = own.is_some_and(|(term, _)| LeaderEpoch::from_term(term) > heard.epoch);
         (!is_old && !live.contains(&heard.leader)).then_some(heard)
     }
+
+    /// Whether a witness has seen this broker lead a partition.
+    pub(super) fn names(&self, broker: NodeId) -> bool {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).values().any(|heard| heard.leader == broker)
+    }
 }
 
 /// Asks the witnesses until the node stops.

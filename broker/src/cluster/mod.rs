@@ -8,6 +8,7 @@
 //! A broker removes the data of a partition only after a committed delete of its topic, or once the partition has
 //! committed that it goes on with other brokers (`moved`).
 
+mod assignment;
 mod backend;
 mod balance;
 mod broker;
@@ -17,6 +18,7 @@ mod coordinator;
 mod first_use;
 mod groups;
 mod hearsay;
+mod history;
 mod join;
 mod leaders;
 mod members;
@@ -26,6 +28,7 @@ mod placement;
 mod plan;
 mod produce;
 mod producer_ids;
+mod reassignments;
 mod reconcile;
 mod recovered;
 mod registry;

@@ -5,20 +5,22 @@ use std::time::Duration;
 
 use manager::client::RequestError;
 use manager::metadata::{
-    CONSUMER_OFFSETS, DeleteTopicRefused, MAX_PARTITIONS_PER_TOPIC, TopicKind, TopicRef, TopicSettings,
+    CONSUMER_OFFSETS, DeleteTopicRefused, MAX_PARTITIONS_PER_TOPIC, NewGroups, TopicKind, TopicRef,
+    TopicSettings,
 };
 use manager::placement::{check_total_room, place};
 use manager::{ManagerClient, PartitionId, TopicName};
-use raft_core::GroupId;
+use raft_core::{GroupId, NodeId};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::assignment;
 use super::catalog;
 use super::first_use::FirstUse;
 use super::leaders;
 use super::topic_defaults::TopicDefaults;
 use super::topic_errors::{creation_error, growth_error, placement_error, read_error, request_error};
-use crate::service::{CreatedTopic, Intent, NewTopic, TopicError, TopicInfo};
+use crate::service::{CreatedTopic, Intent, NewTopic, TopicError, TopicInfo, parse_assignment};
 
 /// How many topics this broker creates, changes or deletes at the same time; further requests wait. Without a limit, a
 /// burst of requests would fill the node's queue, which then refuses some.
@@ -29,6 +31,15 @@ const CHANGES_AT_ONCE: usize = 64;
 fn turns_for(partitions: u32) -> u32 {
     let turns = (partitions as usize * CHANGES_AT_ONCE).div_ceil(MAX_PARTITIONS_PER_TOPIC);
     turns.clamp(1, CHANGES_AT_ONCE) as u32
+}
+
+/// Logs the creation of a topic, and its warning.
+fn logged(name: &str, created: CreatedTopic) -> CreatedTopic {
+    tracing::info!(topic = %name, partitions = created.partitions, replicas = created.replicas, "create topic");
+    if let Some(warning) = created.warning() {
+        tracing::warn!(topic = %name, "create topic: {warning}");
+    }
+    created
 }
 
 /// Creates, changes and deletes topics.
@@ -66,6 +77,7 @@ impl TopicChanges {
     pub(super) async fn create(
         &self,
         topic: NewTopic,
+        assignment: Option<Vec<Vec<NodeId>>>,
         intent: Intent,
         timeout: Duration,
     ) -> Result<CreatedTopic, TopicError> {
@@ -73,6 +85,9 @@ impl TopicChanges {
         let name = topic.name.to_string();
         if self.client.view().current().topic(&name).is_some() {
             return Err(TopicError::Exists { name });
+        }
+        if let Some(assignment) = assignment {
+            return self.create_assigned(topic, assignment, intent, timeout).await;
         }
         let (partitions, replicas) = self.defaults.counts(&topic)?;
         if intent == Intent::Validate {
@@ -88,12 +103,53 @@ impl TopicChanges {
             .await
             .map_err(|error| creation_error(&name, timeout, error))?;
         drop(turn);
-        let groups: Vec<GroupId> = created.groups.iter().collect();
-        if !leaders::wait_for_leaders(client.handle(), &groups, deadline).await {
-            return Err(TopicError::Unknown { waited: timeout });
+        let result = logged(&name, CreatedTopic { id: Some(created.id), partitions, replicas });
+        self.wait_for_leaders(created.groups, deadline, timeout).await.map(|()| result)
+    }
+
+    async fn create_assigned(
+        &self,
+        topic: NewTopic,
+        assignment: Vec<Vec<NodeId>>,
+        intent: Intent,
+        timeout: Duration,
+    ) -> Result<CreatedTopic, TopicError> {
+        let deadline = Instant::now() + timeout;
+        let name = topic.name.to_string();
+        let (count, factor) = (assignment.len(), assignment.first().map_or(0, Vec::len));
+        if !(1..=MAX_PARTITIONS_PER_TOPIC).contains(&count) {
+            let limit = MAX_PARTITIONS_PER_TOPIC as u32;
+            return Err(TopicError::InvalidPartitions { requested: count as i64, limit });
         }
-        tracing::info!(topic = %name, partitions, replicas, "create topic");
-        Ok(CreatedTopic { id: Some(created.id), partitions, replicas })
+        let placed = parse_assignment(assignment, count, factor)?;
+        let (partitions, replicas) = (count as u32, factor as u16);
+        let turn = self.turns.acquire_many(turns_for(partitions)).await;
+        let client = self.client.with_timeout(deadline.saturating_duration_since(Instant::now()));
+        let metadata = client.read_current().await.map_err(|error| read_error(&error))?;
+        client.check_followers(&metadata).map_err(placement_error)?;
+        assignment::check(&metadata, &leaders::live(client.handle()), &placed)?;
+        topic.settings.check_majority(&placed[0])?;
+        if intent == Intent::Validate {
+            return Ok(CreatedTopic { id: None, partitions, replicas });
+        }
+        let created =
+            client.create_assigned_topic(topic.name, TopicKind::Records(topic.settings), placed).await;
+        let created = created.map_err(|error| creation_error(&name, timeout, error.into()))?;
+        drop(turn);
+        let result = logged(&name, CreatedTopic { id: Some(created.id), partitions, replicas });
+        self.wait_for_leaders(created.groups, deadline, timeout).await.map(|()| result)
+    }
+
+    /// Waits until new partitions have leaders. `deadline` is the end of the request's `timeout`.
+    async fn wait_for_leaders(
+        &self,
+        groups: NewGroups,
+        deadline: Instant,
+        timeout: Duration,
+    ) -> Result<(), TopicError> {
+        let groups: Vec<GroupId> = groups.iter().collect();
+        let are_led = leaders::wait_for_leaders(self.client.handle(), &groups, deadline).await;
+        if are_led { Ok(()) } else { Err(TopicError::Unknown { waited: timeout }) }
     }
 
     /// Checks whether the brokers have room for a topic, and whether its replicas suffice for the settings, as far as this
@@ -116,6 +172,7 @@ impl TopicChanges {
         &self,
         name: TopicName,
         partitions: u32,
+        assignment: Option<Vec<Vec<NodeId>>>,
         intent: Intent,
         timeout: Duration,
     ) -> Result<(), TopicError> {
@@ -133,24 +190,34 @@ impl TopicChanges {
         let added = (partitions as usize).checked_sub(has).filter(|added| *added > 0);
         let added = added.ok_or(TopicError::NotMore { partitions: has })?;
         client.check_followers(&metadata).map_err(placement_error)?;
-        let candidates = metadata.candidates(&leaders::live(client.handle()));
-        let replicas = topic.partitions.iter().map(|partition| partition.replicas.as_slice().len()).max();
-        let (seed, _) = topic.id.as_uuid().as_u64_pair();
-        let placed = place(added, replicas.unwrap_or(1), &candidates, seed.wrapping_add(has as u64))
-            .map_err(placement_error)?;
+        let (live, is_assigned) = (leaders::live(client.handle()), assignment.is_some());
+        let mut factors = topic.partitions.iter().map(|partition| partition.replicas.as_slice().len());
+        let placed = if let Some(assignment) = assignment {
+            let placed = parse_assignment(assignment, added, factors.next().unwrap_or(1))?;
+            assignment::check(&metadata, &live, &placed)?;
+            placed
+        } else {
+            let (seed, _) = topic.id.as_uuid().as_u64_pair();
+            place(
+                added,
+                factors.max().unwrap_or(1),
+                &metadata.candidates(&live),
+                seed.wrapping_add(has as u64),
+            )
+            .map_err(placement_error)?
+        };
         if intent == Intent::Validate {
             return Ok(());
         }
         let first = PartitionId::new(has as u32);
-        let groups = client
-            .add_partitions(topic.id, first, placed)
-            .await
-            .map_err(|error| growth_error(name.as_str(), timeout, error))?;
+        let groups = if is_assigned {
+            client.add_assigned_partitions(topic.id, first, placed).await
+        } else {
+            client.add_partitions(topic.id, first, placed).await
+        };
+        let groups = groups.map_err(|error| growth_error(name.as_str(), timeout, error))?;
         drop(turn);
-        let groups: Vec<GroupId> = groups.iter().collect();
-        if !leaders::wait_for_leaders(client.handle(), &groups, deadline).await {
-            return Err(TopicError::Unknown { waited: timeout });
-        }
+        self.wait_for_leaders(groups, deadline, timeout).await?;
         tracing::info!(topic = %name, partitions, added, "add partitions");
         Ok(())
     }
@@ -172,7 +239,12 @@ impl TopicChanges {
             TopicRef::Id(id) => metadata.topic_by_id(*id),
         };
         let known = known.map(|topic| {
-            Arc::new(catalog::topic(self.client.handle(), topic, &leaders::live(self.client.handle())))
+            Arc::new(catalog::topic(
+                &metadata,
+                self.client.handle(),
+                topic,
+                &leaders::live(self.client.handle()),
+            ))
         });
         let absent = match &topic {
             TopicRef::Name(name) => TopicError::Absent { name: name.to_string() },

@@ -3,6 +3,8 @@
 use kafka_protocol::messages::BrokerId;
 use raft_core::NodeId;
 
+use crate::service::AssignmentError;
+
 /// Kafka's number for "no broker".
 pub(crate) const NO_BROKER: BrokerId = BrokerId(-1);
 
@@ -10,6 +12,13 @@ pub(crate) const NO_BROKER: BrokerId = BrokerId(-1);
 /// above [`manager::metadata::MAX_BROKER_ID`]. Other nodes appear as [`NO_BROKER`].
 pub(crate) fn broker_id(node: NodeId) -> BrokerId {
     i32::try_from(node.as_u64()).map_or(NO_BROKER, BrokerId)
+}
+
+/// The brokers that a request chooses for a partition.
+pub(crate) fn assigned_brokers(ids: &[BrokerId]) -> Result<Vec<NodeId>, AssignmentError> {
+    let node =
+        |id: &BrokerId| u64::try_from(id.0).map(NodeId::new).map_err(|_| AssignmentError::NegativeId(id.0));
+    ids.iter().map(node).collect()
 }
 
 #[cfg(test)]

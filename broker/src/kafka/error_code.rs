@@ -100,6 +100,9 @@ pub(crate) fn of_topic(error: &TopicError) -> ResponseError {
         | TopicError::RepeatedBroker { .. }
         | TopicError::TooFewBrokers { .. }
         | TopicError::TooFewLive { .. } => ResponseError::InvalidReplicationFactor,
+        TopicError::InvalidAssignment(_) => ResponseError::InvalidReplicaAssignment,
+        TopicError::NoReassignment => ResponseError::NoReassignmentInProgress,
+        TopicError::ReplicationFactorChange { .. } => ResponseError::InvalidReplicationFactor,
         TopicError::Unsupported { .. } => ResponseError::InvalidRequest,
         TopicError::NoManagers | TopicError::Stopping => ResponseError::NotController,
         TopicError::OutdatedBroker | TopicError::OutdatedNodes => ResponseError::UnsupportedVersion,

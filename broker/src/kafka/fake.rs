@@ -262,6 +262,32 @@ impl TopicAdmin for FakeBroker {
         Ok(())
     }
 
+    async fn create_assigned_topic(
+        &self,
+        topic: NewTopic,
+        assignment: Vec<Vec<NodeId>>,
+        intent: Intent,
+        timeout: Duration,
+    ) -> Result<CreatedTopic, TopicError> {
+        let (count, factor) = (assignment.len(), assignment.first().map_or(0, Vec::len));
+        parse_assignment(assignment, count, factor)?;
+        let topic = NewTopic { partitions: Some(count as u32), replicas: Some(factor as u16), ..topic };
+        self.create_topic(topic, intent, timeout).await
+    }
+
+    async fn grow_assigned_topic(
+        &self,
+        name: TopicName,
+        partitions: u32,
+        assignment: Vec<Vec<NodeId>>,
+        intent: Intent,
+        timeout: Duration,
+    ) -> Result<(), TopicError> {
+        self.grow_topic(name.clone(), partitions, Intent::Validate, timeout).await?;
+        parse_assignment(assignment, partitions as usize - self.partition_count(Some(name.as_str())), 2)?;
+        self.grow_topic(name, partitions, intent, timeout).await
+    }
+
     async fn delete_topic(&self, topic: TopicRef, _timeout: Duration) -> Result<Arc<TopicInfo>, TopicError> {
         let found = match &topic {
             TopicRef::Name(name) => {
@@ -274,7 +300,7 @@ impl TopicAdmin for FakeBroker {
     }
 }
 
-/// Broker 1 leads all partitions, and partition 0 of each topic moves to brokers 2 and 1.
+/// Broker 1 leads all partitions, and partition 0 of each topic moves from brokers 1 and 3 to 2 and 1.
 impl Placement for FakeBroker {
     async fn move_partition(
         &self,
@@ -286,6 +312,15 @@ impl Placement for FakeBroker {
         self.partition(topic, partition).map_err(|_| TopicError::Absent { name: topic.to_owned() })?;
         let unknown = brokers.into_iter().find(|id| ![broker(1), broker(2)].contains(id));
         unknown.map_or(Ok(()), |broker| Err(PlacementRefused::UnknownBroker { broker }.into()))
+    }
+
+    async fn cancel_move(&self, topic: &str, partition: i32, _timeout: Duration) -> Result<(), TopicError> {
+        self.partition(topic, partition).map_err(|_| TopicError::Absent { name: topic.to_owned() })?;
+        if partition == 0 { Ok(()) } else { Err(TopicError::NoReassignment) }
+    }
+
+    fn removing(&self, _topic: &str, partition: i32) -> Vec<NodeId> {
+        if partition == 0 { vec![broker(3)] } else { Vec::new() }
     }
 
     async fn moving(&self) -> Vec<MovingPartition> {

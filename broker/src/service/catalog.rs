@@ -59,7 +59,8 @@ impl TopicInfo {
 pub struct PartitionInfo {
     /// The leader and its epoch. `None` until the winner of an election has announced itself: it is never a guess.
     pub leader: Option<(NodeId, LeaderEpoch)>,
-    /// The brokers that hold a replica, in the order of the metadata.
+    /// The brokers that hold a replica, the preferred leader first. During a reassignment: the target replicas, followed by
+    /// those that are being removed.
     pub replicas: Vec<NodeId>,
     /// Those of `replicas` that are neither offline nor behind the leader.
     pub in_sync: Vec<NodeId>,
@@ -72,6 +73,22 @@ pub struct PartitionInfo {
 pub trait Catalog: Send + Sync + 'static {
     /// The cluster and its brokers.
     fn cluster(&self) -> ClusterInfo;
+
+    /// Whether a broker has been down for so long that clients should no longer be told of it. Never true of this broker, or
+    /// of a leader that it names.
+    fn is_fenced(&self, _broker: NodeId) -> bool {
+        false
+    }
+
+    /// The topic without new partitions that wait for their first leaders. `None` if the whole topic does.
+    fn published(&self, topic: Arc<TopicInfo>) -> Option<Arc<TopicInfo>> {
+        Some(topic)
+    }
+
+    /// The epoch of the last leader of a partition that this broker knows of, whether or not it still leads.
+    fn last_leader_epoch(&self, _topic: TopicId, _partition: i32) -> Option<LeaderEpoch> {
+        None
+    }
 
     /// Whether this broker leads no partition and is connected to so few brokers that it cannot know who does. Its
     /// clients should ask another broker.

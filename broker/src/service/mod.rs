@@ -17,6 +17,7 @@
 //! Brokers are [`NodeId`](raft_core::NodeId)s; topics have the names and ids of [`manager`]. Errors say what happened.
 //! `kafka` translates them into Kafka's error numbers.
 
+mod assignment;
 mod catalog;
 mod configs;
 mod disk;
@@ -29,6 +30,8 @@ mod quorum;
 mod security;
 mod topic_admin;
 
+pub use assignment::AssignmentError;
+pub(crate) use assignment::parse_assignment;
 pub use catalog::{BrokerAddress, Catalog, ClusterInfo, PartitionInfo, TopicInfo};
 pub use configs::{BrokerSettings, ConfigTarget, Configs, Listener, TopicConfigs};
 pub use disk::{DataDir, Disk};

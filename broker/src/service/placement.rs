@@ -17,7 +17,7 @@ pub struct MovingPartition {
     pub partition: i32,
     /// The brokers that should hold it, the preferred leader first.
     pub replicas: Vec<NodeId>,
-    /// Those of them that have not said that their copy is complete.
+    /// Those of them that did not hold it before.
     pub adding: Vec<NodeId>,
 }
 
@@ -36,8 +36,26 @@ pub trait Placement: Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Result<(), TopicError>> + Send;
 
-    /// The partitions that are moving, sorted by topic and number.
+    /// Cancels the reassignment of a partition, which returns to the brokers that it had before.
+    ///
+    /// # Errors
+    /// See [`TopicError`].
+    fn cancel_move(
+        &self,
+        _topic: &str,
+        _partition: i32,
+        _timeout: Duration,
+    ) -> impl Future<Output = Result<(), TopicError>> + Send {
+        async { Err(TopicError::Unsupported { feature: "cancelling a reassignment" }) }
+    }
+
+    /// The partitions that users are reassigning, sorted by topic and number. The managers' own moves are not among them.
     fn moving(&self) -> impl Future<Output = Vec<MovingPartition>> + Send;
+
+    /// The brokers that lose their replicas in the reassignment of this partition. Empty if there is none.
+    fn removing(&self, _topic: &str, _partition: i32) -> Vec<NodeId> {
+        Vec::new()
+    }
 
     /// Waits until the preferred broker leads each of these partitions, but at most `timeout`. Leaders hand partitions over
     /// by themselves, some seconds after the preferred broker is ready. Does not wait for one that is away or draining.

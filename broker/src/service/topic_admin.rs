@@ -8,6 +8,7 @@ use manager::metadata::{PlacementRefused, SettingError, TopicRef, TopicSettings}
 use manager::{TopicId, TopicName};
 use raft_core::NodeId;
 
+use super::assignment::AssignmentError;
 use super::catalog::TopicInfo;
 use super::security::Denied;
 
@@ -42,6 +43,17 @@ pub struct CreatedTopic {
     pub partitions: u32,
     /// Replicas of each partition.
     pub replicas: u16,
+}
+
+impl CreatedTopic {
+    /// What the topic's creator should know. Kafka keeps a partition with two replicas available when one fails; Raft does
+    /// not.
+    pub fn warning(&self) -> Option<&'static str> {
+        (self.replicas == 2).then_some(
+            "a topic with 2 replicas survives no failure: a partition needs a majority of its replicas, so it is \
+             unavailable while either broker is down. Use 3 replicas",
+        )
+    }
 }
 
 /// Why a topic could not be created, deleted or found. Nothing was changed, except perhaps after
@@ -121,6 +133,20 @@ pub enum TopicError {
     RepeatedBroker {
         /// The broker.
         broker: NodeId,
+    },
+    /// The brokers that a user has chosen cannot hold the partitions.
+    #[error("invalid replica assignment: {0}")]
+    InvalidAssignment(#[from] AssignmentError),
+    /// There is no reassignment to cancel.
+    #[error("no reassignment of the partition is in progress")]
+    NoReassignment,
+    /// A reassignment would change the replication factor, which its request does not allow.
+    #[error("the replication factor would change from {from} to {to}, which the request does not allow")]
+    ReplicationFactorChange {
+        /// The present number of replicas.
+        from: usize,
+        /// The requested number.
+        to: usize,
     },
     /// Fewer brokers have registered than a partition has replicas.
     #[error(
@@ -209,6 +235,45 @@ pub trait TopicAdmin: Send + Sync + 'static {
         intent: Intent,
         timeout: Duration,
     ) -> impl Future<Output = Result<(), TopicError>> + Send;
+
+    /// Like [`TopicAdmin::create_topic`], but on the brokers in `assignment`: a list for each partition, the preferred
+    /// leader first. It decides the numbers of partitions and replicas.
+    ///
+    /// # Errors
+    /// See [`TopicError`].
+    fn create_assigned_topic(
+        &self,
+        _topic: NewTopic,
+        _assignment: Vec<Vec<NodeId>>,
+        _intent: Intent,
+        _timeout: Duration,
+    ) -> impl Future<Output = Result<CreatedTopic, TopicError>> + Send {
+        async { Err(TopicError::Unsupported { feature: "a replica assignment" }) }
+    }
+
+    /// Like [`TopicAdmin::grow_topic`], but on the brokers in `assignment`: a list for each new partition.
+    ///
+    /// # Errors
+    /// See [`TopicError`].
+    fn grow_assigned_topic(
+        &self,
+        _name: TopicName,
+        _partitions: u32,
+        _assignment: Vec<Vec<NodeId>>,
+        _intent: Intent,
+        _timeout: Duration,
+    ) -> impl Future<Output = Result<(), TopicError>> + Send {
+        async { Err(TopicError::Unsupported { feature: "a replica assignment" }) }
+    }
+
+    /// Waits a moment if this broker has just learned of new partitions in the topics that `is_wanted` selects by name and
+    /// id, and does not know their leaders yet. So a client that has created a topic through another broker finds it here.
+    fn wait_for_new_partitions(
+        &self,
+        _is_wanted: impl Fn(&str, TopicId) -> bool + Send,
+    ) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 
     /// Deletes a topic. Returns once the delete is committed and applied on this broker.
     ///

@@ -1,6 +1,6 @@
 //! AlterPartitionReassignments: moves partitions to brokers of the operator's choice (KIP-455). Any broker can do it.
 //!
-//! A move cannot be cancelled. To end it, name the brokers that the partition should have.
+//! Null in place of the replicas cancels a reassignment.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
@@ -11,20 +11,24 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
     AlterPartitionReassignmentsResponse, ReassignablePartitionResponse, ReassignableTopicResponse,
 };
 use manager::metadata::access::Operation;
-use raft_core::NodeId;
 
 use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
 use crate::kafka::answer_budget::Answer;
+use crate::kafka::broker_id::assigned_brokers;
 use crate::kafka::rights::Need;
 use crate::kafka::wire::{Api, Field, Shape, text};
 use crate::kafka::{error_code, gather};
-use crate::service::{Placement, TopicError};
+use crate::service::{Catalog, Placement, TopicError, TopicInfo};
 
 pub(super) const API: Api = Api {
     key: ApiKey::AlterPartitionReassignments,
-    versions: 0..=0,
+    versions: 0..=1,
     needs: &[Need::cluster(Operation::Alter)],
-    fields: &[Field::new("timeout", Shape::Fixed(4)), Field::new("topics", Shape::Structs(TOPIC))],
+    fields: &[
+        Field::new("timeout", Shape::Fixed(4)),
+        Field::new("allow replication factor change", Shape::Fixed(1)).since(1),
+        Field::new("topics", Shape::Structs(TOPIC)),
+    ],
 };
 const TOPIC: &[Field] =
     &[Field::new("name", Shape::Text), Field::new("partitions", Shape::Structs(PARTITION))];
@@ -34,11 +38,20 @@ const PARTITION: &[Field] =
 /// More than the longest name of a topic.
 const NAME_BYTES: usize = 256;
 
-pub(super) async fn answer<B: Placement>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
+pub(super) async fn answer<B: Catalog + Placement>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: AlterPartitionReassignmentsRequest = call.decode().await?;
     if let Err(denied) = call.rights().cluster(Operation::Alter) {
+        let code = error_code::of_denied(denied).code();
+        let topics = request.topics.into_iter().map(|topic| {
+            let refused =
+                ReassignablePartitionResponse::default().with_error_code(code).with_error_message(None);
+            let partitions =
+                topic.partitions.iter().map(|it| refused.clone().with_partition_index(it.partition_index));
+            ReassignableTopicResponse::default().with_partitions(partitions.collect()).with_name(topic.name)
+        });
         let response = AlterPartitionReassignmentsResponse::default()
-            .with_error_code(error_code::of_denied(denied).code())
+            .with_responses(topics.collect())
+            .with_error_code(code)
             .with_error_message(Some(text(denied)));
         return call.answer(&response);
     }
@@ -48,11 +61,17 @@ pub(super) async fn answer<B: Placement>(mut call: Call<'_, B>) -> Result<Answer
         // The error of each partition repeats the name.
         let end = topic.name.char_indices().map(|(at, _)| at).find(|at| *at >= NAME_BYTES);
         let name = &topic.name[..end.unwrap_or(topic.name.len())];
+        let fixed = if request.allow_replication_factor_change { None } else { backend.topic(name) };
+        let fixed = fixed.as_deref();
         let results = gather::each(&topic.partitions, CHANGED_AT_ONCE, |partition| async move {
             let moved = async {
-                let brokers =
-                    brokers(partition).ok_or(TopicError::Unsupported { feature: "cancelling a move" })?;
-                backend.move_partition(name, partition.partition_index, brokers, patience.for_next()?).await
+                let (index, timeout) = (partition.partition_index, patience.for_next()?);
+                let Some(replicas) = &partition.replicas else {
+                    return backend.cancel_move(name, index, timeout).await;
+                };
+                let brokers = assigned_brokers(replicas)?;
+                fixed.map_or(Ok(()), |topic| check_factor(backend, topic, index, brokers.len()))?;
+                backend.move_partition(name, index, brokers, timeout).await
             };
             result(partition, moved.await)
         });
@@ -60,13 +79,24 @@ pub(super) async fn answer<B: Placement>(mut call: Call<'_, B>) -> Result<Answer
         topics.push(ReassignableTopicResponse::default().with_name(topic.name).with_partitions(results));
     }
     let response = AlterPartitionReassignmentsResponse::default().with_error_message(None);
+    let response = response.with_allow_replication_factor_change(request.allow_replication_factor_change);
     call.answer(&response.with_responses(topics))
 }
 
-/// The brokers that a partition should have. `None` cancels its move. A negative id becomes one that no broker has.
-fn brokers(partition: &ReassignablePartition) -> Option<Vec<NodeId>> {
-    let brokers = partition.replicas.as_ref()?.iter();
-    Some(brokers.map(|id| NodeId::new(u64::try_from(id.0).unwrap_or(u64::MAX))).collect())
+/// Checks that a partition keeps its replication factor with `to` replicas (KIP-860). That of a partition that is being
+/// reassigned is the size of its target.
+fn check_factor(
+    backend: &impl Placement,
+    topic: &TopicInfo,
+    index: i32,
+    to: usize,
+) -> Result<(), TopicError> {
+    let Some(partition) = usize::try_from(index).ok().and_then(|at| topic.partitions.get(at)) else {
+        return Ok(());
+    };
+    let removing = backend.removing(&topic.name, index);
+    let from = partition.replicas.iter().filter(|broker| !removing.contains(broker)).count();
+    if from == to || to == 0 { Ok(()) } else { Err(TopicError::ReplicationFactorChange { from, to }) }
 }
 
 fn result(
@@ -76,9 +106,7 @@ fn result(
     let result = ReassignablePartitionResponse::default().with_partition_index(partition.partition_index);
     let Err(error) = outcome else { return result.with_error_message(None) };
     let code = match error {
-        TopicError::Placement(_) | TopicError::InvalidReplicas { .. } | TopicError::RepeatedBroker { .. } => {
-            ResponseError::InvalidReplicaAssignment
-        }
+        TopicError::Placement(_) => ResponseError::InvalidReplicaAssignment,
         _ => error_code::of_topic(&error),
     };
     result.with_error_code(code.code()).with_error_message(Some(text(&error)))

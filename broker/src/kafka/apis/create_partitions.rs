@@ -9,8 +9,9 @@ use manager::TopicName;
 use manager::metadata::access::Operation;
 
 use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
-use super::repeated::repeated;
+use super::repeated::distinct;
 use crate::kafka::answer_budget::Answer;
+use crate::kafka::broker_id::assigned_brokers;
 use crate::kafka::rights::Need;
 use crate::kafka::wire::{Api, Field, Shape, text};
 use crate::kafka::{error_code, gather};
@@ -34,11 +35,10 @@ const TOPIC: &[Field] = &[
 
 pub(super) async fn answer<B: TopicAdmin>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: CreatePartitionsRequest = call.decode().await?;
-    let repeated = &repeated(request.topics.iter().map(|topic| topic.name.as_str()));
+    let topics = distinct(&request.topics, |topic| topic.name.as_str());
     let (backend, rights, request) = (call.backend(), call.rights(), &request);
     let patience = Patience::new(request.timeout_ms);
-    let results = gather::each(&request.topics, CHANGED_AT_ONCE, |topic| async move {
-        let is_repeated = repeated.contains(topic.name.as_str());
+    let results = gather::each(&topics, CHANGED_AT_ONCE, |&(topic, is_repeated)| async move {
         let grown = match rights.topic(Operation::Alter, &topic.name) {
             Ok(()) => grow(backend, request, topic, is_repeated, patience).await,
             Err(denied) => Err(denied.into()),
@@ -59,15 +59,17 @@ async fn grow<B: TopicAdmin>(
     if is_repeated {
         return Err(TopicError::Unsupported { feature: "the same topic twice in one request" });
     }
-    if topic.assignments.is_some() {
-        return Err(TopicError::Unsupported { feature: "choosing the brokers of a partition" });
-    }
     // No topic has an invalid name.
     let name = TopicName::new(topic.name.as_str())
         .map_err(|_| TopicError::Absent { name: topic.name.to_string() })?;
     let partitions = u32::try_from(topic.count).unwrap_or(0);
     let intent = if request.validate_only { Intent::Validate } else { Intent::Do };
-    backend.grow_topic(name, partitions, intent, patience.for_next()?).await
+    let Some(assignments) = &topic.assignments else {
+        return backend.grow_topic(name, partitions, intent, patience.for_next()?).await;
+    };
+    let assignment =
+        assignments.iter().map(|it| assigned_brokers(&it.broker_ids)).collect::<Result<_, _>>()?;
+    backend.grow_assigned_topic(name, partitions, assignment, intent, patience.for_next()?).await
 }
 
 fn result(topic: &CreatePartitionsTopic, outcome: Result<(), TopicError>) -> CreatePartitionsTopicResult {

@@ -1,7 +1,6 @@
 //! CreateTopics: creates topics, or only checks that they could be created. Any broker can do it.
 //!
-//! A request for something that this broker does not support is refused, and never half obeyed. That concerns the
-//! choice of brokers for a partition, and unknown settings.
+//! A successful result has a message, too, if there is something to warn of. Clients look only at the error code.
 
 use bytes::Buf;
 use kafka_protocol::ResponseError;
@@ -13,16 +12,20 @@ use kafka_protocol::messages::create_topics_response::{
 use manager::metadata::TopicSettings;
 use manager::metadata::access::{Operation, Resource};
 use manager::{TopicId, TopicName};
+use raft_core::NodeId;
 use uuid::Uuid;
 
 use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
-use super::repeated::repeated;
+use super::repeated::distinct;
 use super::{config_entries, configs};
 use crate::kafka::answer_budget::Answer;
+use crate::kafka::broker_id::assigned_brokers;
 use crate::kafka::rights::Need;
 use crate::kafka::wire::{Api, Field, Shape, encode, text};
 use crate::kafka::{error_code, gather};
-use crate::service::{CreatedTopic, Intent, NewTopic, TopicAdmin, TopicConfigs, TopicError};
+use crate::service::{
+    AssignmentError, Catalog, CreatedTopic, Intent, NewTopic, TopicAdmin, TopicConfigs, TopicError,
+};
 
 pub(super) const API: Api = Api {
     key: ApiKey::CreateTopics,
@@ -49,6 +52,8 @@ const CONFIG: &[Field] = &[Field::new("name", Shape::Text), Field::new("value", 
 /// almost nothing.
 const DESCRIBED_MAX: usize = 1_000;
 
+const KAFKA_METADATA_TOPIC: &str = "__cluster_metadata";
+
 /// Why a topic was not created.
 struct Refused {
     code: ResponseError,
@@ -61,13 +66,12 @@ impl From<TopicError> for Refused {
     }
 }
 
-pub(super) async fn answer<B: TopicAdmin>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
+pub(super) async fn answer<B: Catalog + TopicAdmin>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: CreateTopicsRequest = call.decode().await?;
-    let repeated = &repeated(request.topics.iter().map(|topic| topic.name.as_str()));
+    let topics = distinct(&request.topics, |topic| topic.name.as_str());
     let (backend, rights, request) = (call.backend(), call.rights(), &request);
     let patience = Patience::new(request.timeout_ms);
-    let results = gather::each(&request.topics, CHANGED_AT_ONCE, |topic| async move {
-        let is_repeated = repeated.contains(topic.name.as_str());
+    let results = gather::each(&topics, CHANGED_AT_ONCE, |&(topic, is_repeated)| async move {
         let created = match rights.create_topic(&topic.name) {
             Ok(()) => create(backend, request, topic, is_repeated, patience).await,
             Err(denied) => Err(TopicError::from(denied).into()),
@@ -75,7 +79,10 @@ pub(super) async fn answer<B: TopicAdmin>(mut call: Call<'_, B>) -> Result<Answe
         result(topic, created)
     });
     let mut results = results.await;
-    let created = results.iter_mut().zip(&request.topics).filter(|(result, _)| result.error_code == 0);
+    let created = results
+        .iter_mut()
+        .zip(topics.iter().map(|(topic, _)| *topic))
+        .filter(|(result, _)| result.error_code == 0);
     let described: Vec<_> = created.take(if call.request.version >= 5 { DESCRIBED_MAX } else { 0 }).collect();
     let mut memory = call.edge.answers.topics(described.len() * config_entries::ENTRIES_MAX).await;
     for (result, topic) in described {
@@ -107,7 +114,7 @@ fn configs_in_force(topic: &CreatableTopic, replicas: i16) -> Option<Vec<Creatab
     Some(described.collect())
 }
 
-async fn create<B: TopicAdmin>(
+async fn create<B: Catalog + TopicAdmin>(
     backend: &B,
     request: &CreateTopicsRequest,
     topic: &CreatableTopic,
@@ -117,26 +124,55 @@ async fn create<B: TopicAdmin>(
     if is_repeated {
         return Err(TopicError::Unsupported { feature: "the same topic twice in one request" }.into());
     }
-    let topic = checked(topic)?;
+    if topic.name.as_str() == KAFKA_METADATA_TOPIC {
+        let message = format!(
+            "the name '{KAFKA_METADATA_TOPIC}' is reserved: Kafka's tools take it for the metadata log"
+        );
+        return Err(Refused { code: ResponseError::InvalidRequest, message });
+    }
+    // As in Kafka, this error comes before all others: programs that create their topics at each start ignore it.
+    if backend.topic_id(&topic.name).is_some() {
+        return Err(TopicError::Exists { name: topic.name.to_string() }.into());
+    }
+    let (new, timeout) = (checked(topic)?, patience.for_next()?);
     let intent = if request.validate_only { Intent::Validate } else { Intent::Do };
-    Ok(backend.create_topic(topic, intent, patience.for_next()?).await?)
+    if topic.assignments.is_empty() {
+        Ok(backend.create_topic(new, intent, timeout).await?)
+    } else {
+        Ok(backend.create_assigned_topic(new, assignment(topic)?, intent, timeout).await?)
+    }
+}
+
+/// The brokers of each partition. A request may list the partitions in any order.
+fn assignment(topic: &CreatableTopic) -> Result<Vec<Vec<NodeId>>, TopicError> {
+    let mut sorted: Vec<_> = topic.assignments.iter().collect();
+    sorted.sort_by_key(|partition| partition.partition_index);
+    if (0..).zip(&sorted).any(|(number, partition)| partition.partition_index != number) {
+        return Err(AssignmentError::Numbering.into());
+    }
+    Ok(sorted
+        .into_iter()
+        .map(|partition| assigned_brokers(&partition.broker_ids))
+        .collect::<Result<_, _>>()?)
 }
 
 fn checked(topic: &CreatableTopic) -> Result<NewTopic, Refused> {
     let name = TopicName::new(topic.name.as_str()).map_err(TopicError::from)?;
-    if !topic.assignments.is_empty() {
-        return Err(TopicError::Unsupported { feature: "choosing the brokers of a partition" }.into());
-    }
     let settings = requested_configs(topic)?;
-    let partitions = match topic.num_partitions {
-        -1 => None,
-        count if count >= 1 => Some(count.unsigned_abs()),
-        count => return Err(invalid(ResponseError::InvalidPartitions, "partitions", count)),
-    };
+    if !topic.assignments.is_empty() && (topic.num_partitions, topic.replication_factor) != (-1, -1) {
+        let message =
+            "with a replica assignment, the numbers of partitions and replicas must be -1".to_owned();
+        return Err(Refused { code: ResponseError::InvalidRequest, message });
+    }
     let replicas = match topic.replication_factor {
         -1 => None,
         count if count >= 1 => Some(count.unsigned_abs()),
         count => return Err(invalid(ResponseError::InvalidReplicationFactor, "replicas", count.into())),
+    };
+    let partitions = match topic.num_partitions {
+        -1 => None,
+        count if count >= 1 => Some(count.unsigned_abs()),
+        count => return Err(invalid(ResponseError::InvalidPartitions, "partitions", count)),
     };
     Ok(NewTopic { name, partitions, replicas, settings })
 }
@@ -152,7 +188,7 @@ fn result(topic: &CreatableTopic, outcome: Result<CreatedTopic, Refused>) -> Cre
     let result = CreatableTopicResult::default().with_name(topic.name.clone());
     match outcome {
         Ok(created) => result
-            .with_error_message(None)
+            .with_error_message(created.warning().map(text))
             .with_topic_id(created.id.map_or(Uuid::nil(), TopicId::as_uuid))
             .with_num_partitions(created.partitions.try_into().unwrap_or(i32::MAX))
             .with_replication_factor(created.replicas.try_into().unwrap_or(i16::MAX)),

@@ -1,5 +1,6 @@
 //! DeleteTopics: deletes topics by name or by id. Any broker can do it.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use kafka_protocol::messages::delete_topics_request::DeleteTopicsRequest;
@@ -7,11 +8,12 @@ use kafka_protocol::messages::delete_topics_response::{DeletableTopicResult, Del
 use kafka_protocol::messages::{ApiKey, TopicName as WireTopicName};
 use kafka_protocol::protocol::StrBytes;
 use manager::metadata::TopicRef;
-use manager::metadata::access::Operation;
+use manager::metadata::access::{Operation, Resource};
 use manager::{TopicId, TopicName};
 use uuid::Uuid;
 
 use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
+use super::repeated::distinct;
 use crate::kafka::answer_budget::Answer;
 use crate::kafka::rights::{Need, Rights};
 use crate::kafka::wire::{Api, Field, Shape, text};
@@ -38,12 +40,18 @@ pub(super) async fn answer<B: Catalog + TopicAdmin>(mut call: Call<'_, B>) -> Re
         Some(name) => Requested::Both(name.0, topic.topic_id),
         None => Requested::Id(topic.topic_id),
     });
-    let topics: Vec<Requested> = by_name.chain(by_either).collect();
+    let requested: Vec<Requested> = by_name.chain(by_either).collect();
     let (backend, rights, patience) = (call.backend(), call.rights(), Patience::new(request.timeout_ms));
     let version = call.request.version;
-    let results = gather::each(&topics, CHANGED_AT_ONCE, |topic| async move {
+    let topics = distinct(&requested, |topic| topic).into_iter();
+    let mut topics: Vec<_> = topics.map(|(topic, is_repeated)| (topic.clone(), is_repeated)).collect();
+    merge_names_into_ids(backend, rights, &mut topics);
+    let results = gather::each(&topics, CHANGED_AT_ONCE, |(topic, is_repeated)| async move {
         let deleted = async {
             topic.check(backend, rights)?;
+            if *is_repeated {
+                return Err(TopicError::Unsupported { feature: "the same topic twice in one request" });
+            }
             backend.delete_topic(topic.reference()?, patience.for_next()?).await
         };
         result(version, topic, deleted.await)
@@ -52,7 +60,24 @@ pub(super) async fn answer<B: Catalog + TopicAdmin>(mut call: Call<'_, B>) -> Re
     call.answer(&DeleteTopicsResponse::default().with_responses(results))
 }
 
+/// A topic that is requested both by name and by id counts as repeated. As in Kafka, its one result has the name and the id.
+fn merge_names_into_ids<B: Catalog>(backend: &B, rights: &Rights<'_>, topics: &mut Vec<(Requested, bool)>) {
+    let by_id = |(topic, _): &(Requested, bool)| if let Requested::Id(id) = topic { Some(*id) } else { None };
+    let (ids, mut merged): (HashSet<Uuid>, _) = (topics.iter().filter_map(by_id).collect(), HashSet::new());
+    for (topic, _) in topics.iter_mut() {
+        if let Requested::Name(name) = topic
+            && let Some(id) = backend.topic_id(name).map(|(id, _)| id.as_uuid()).filter(|id| ids.contains(id))
+            && rights.may(Operation::Delete, Resource::Topic(name))
+        {
+            merged.insert(id);
+            *topic = Requested::Both(name.clone(), id);
+        }
+    }
+    topics.retain(|topic| by_id(topic).is_none_or(|id| !merged.contains(&id)));
+}
+
 /// A topic as the request names it.
+#[derive(Clone, PartialEq, Eq, Hash)]
 enum Requested {
     Name(StrBytes),
     Id(Uuid),
@@ -66,6 +91,7 @@ impl Requested {
     fn check<B: Catalog>(&self, backend: &B, rights: &Rights<'_>) -> Result<(), TopicError> {
         let name = match self {
             _ if rights.are_unlimited() => return Ok(()),
+            Self::Id(id) if id.is_nil() => return Ok(()),
             Self::Name(name) | Self::Both(name, _) => name.as_str().into(),
             Self::Id(id) => {
                 let id = TopicId::new(*id);
@@ -77,6 +103,9 @@ impl Requested {
 
     fn reference(&self) -> Result<TopicRef, TopicError> {
         match self {
+            Self::Id(id) if id.is_nil() => {
+                Err(TopicError::Unsupported { feature: "a topic with neither a name nor an id" })
+            }
             Self::Id(id) => Ok(TopicRef::Id(TopicId::new(*id))),
             Self::Both(..) => Err(TopicError::Unsupported { feature: "a topic with both a name and an id" }),
             // No topic has an invalid name.

@@ -13,11 +13,12 @@ use crate::service::Catalog;
 
 pub(super) const API: Api = Api {
     key: ApiKey::DescribeCluster,
-    versions: 0..=1,
+    versions: 0..=2,
     needs: &[], // Metadata says the same to everyone.
     fields: &[
         Field::new("include cluster authorized operations", Shape::Fixed(1)),
         Field::new("endpoint type", Shape::Fixed(1)).since(1),
+        Field::new("include fenced brokers", Shape::Fixed(1)).since(2),
     ],
 };
 
@@ -41,18 +42,25 @@ pub(super) async fn answer<B: Catalog>(mut call: Call<'_, B>) -> Result<Answer, 
         return call.answer(&response);
     }
     let cluster = call.backend().cluster();
-    let brokers = call.session.reachable(cluster.brokers).into_iter().map(|broker| {
+    let brokers = call.session.reachable(cluster.brokers).into_iter();
+    let brokers = brokers.map(|broker| (call.backend().is_fenced(broker.id), broker));
+    let brokers = brokers.filter(|(is_fenced, _)| request.include_fenced_brokers || !is_fenced);
+    let brokers = brokers.map(|(is_fenced, broker)| {
         DescribeClusterBroker::default()
+            .with_is_fenced(is_fenced)
             .with_broker_id(broker_id(broker.id))
             .with_host(text(&broker.host))
             .with_port(broker.port.into())
             .with_rack(broker.rack.as_ref().map(text))
     });
-    let response = response
+    let mut response = response
         .with_error_message(None)
         .with_cluster_id(text(&cluster.cluster_id))
         .with_controller_id(broker_id(cluster.controller))
         .with_brokers(brokers.collect());
+    if request.include_cluster_authorized_operations {
+        response.cluster_authorized_operations = call.rights().authorized_on_cluster();
+    }
     call.answer(&response)
 }
 

@@ -33,8 +33,10 @@ pub(super) const API: Api = Api {
 };
 const TOPIC: &[Field] = &[Field::new("topic", Shape::Text), Field::new("partitions", Shape::Numbers(4))];
 
-/// Kafka's number for an election of the preferred leader. The other one is an unclean election.
+/// Kafka's number for an election of the preferred leader.
 const PREFERRED: i8 = 0;
+/// Kafka's number for an unclean election.
+const UNCLEAN: i8 = 1;
 
 /// Who leads a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +63,10 @@ pub(super) async fn answer<B: Catalog + Placement>(mut call: Call<'_, B>) -> Res
     let request: ElectLeadersRequest = call.decode().await?;
     if let Err(denied) = call.rights().cluster(Operation::Alter) {
         let response = refused(&request, call.request.version, error_code::of_denied(denied));
+        return call.answer(&response);
+    }
+    if ![PREFERRED, UNCLEAN].contains(&request.election_type) {
+        let response = refused(&request, call.request.version, ResponseError::InvalidRequest);
         return call.answer(&response);
     }
     let is_preferred = request.election_type == PREFERRED;
@@ -107,11 +113,8 @@ pub(super) async fn answer<B: Catalog + Placement>(mut call: Call<'_, B>) -> Res
     call.answer_of_any_size(&ElectLeadersResponse::default().with_replica_election_results(topics)).await
 }
 
-/// The same error for the whole request. Version 0 has no place for it but the partitions.
+/// The same error for the whole request and for each of its partitions. Version 0 has no place for the former.
 fn refused(request: &ElectLeadersRequest, version: i16, error: ResponseError) -> ElectLeadersResponse {
-    if version >= 1 {
-        return ElectLeadersResponse::default().with_error_code(error.code());
-    }
     let topics = request.topic_partitions.iter().flatten().map(|topic| {
         let result = |number: &i32| {
             PartitionResult::default().with_partition_id(*number).with_error_code(error.code())
@@ -120,7 +123,8 @@ fn refused(request: &ElectLeadersRequest, version: i16, error: ResponseError) ->
             .with_topic(topic.topic.clone())
             .with_partition_result(topic.partitions.iter().map(result).collect())
     });
-    ElectLeadersResponse::default().with_replica_election_results(topics.collect())
+    let response = ElectLeadersResponse::default().with_replica_election_results(topics.collect());
+    if version >= 1 { response.with_error_code(error.code()) } else { response }
 }
 
 /// Who leads each of these partitions now. Looks each topic up once, because that takes time for each of its partitions.

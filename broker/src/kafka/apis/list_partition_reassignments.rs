@@ -1,4 +1,4 @@
-//! ListPartitionReassignments: the partitions that are moving to other brokers (KIP-455).
+//! ListPartitionReassignments: the partitions that users are moving to other brokers (KIP-455).
 
 use std::collections::HashSet;
 
@@ -45,9 +45,11 @@ pub(super) async fn answer<B: Placement>(mut call: Call<'_, B>) -> Result<Answer
     };
     let mut topics: Vec<OngoingTopicReassignment> = Vec::new();
     for moving in call.backend().moving().await.into_iter().filter(is_asked) {
+        let removing = call.backend().removing(&moving.topic, moving.partition);
         let partition = OngoingPartitionReassignment::default()
             .with_partition_index(moving.partition)
-            .with_replicas(moving.replicas.into_iter().map(broker_id).collect())
+            .with_replicas(moving.replicas.iter().chain(&removing).copied().map(broker_id).collect())
+            .with_removing_replicas(removing.into_iter().map(broker_id).collect())
             .with_adding_replicas(moving.adding.into_iter().map(broker_id).collect());
         match topics.last_mut() {
             Some(topic) if topic.name.as_str() == &*moving.topic => topic.partitions.push(partition),

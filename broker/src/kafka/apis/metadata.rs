@@ -1,7 +1,8 @@
 //! Metadata: the brokers, the topics, and who leads each partition, from this broker's own copy.
 //!
 //! A broker names a leader only after that leader has announced itself, to it or to a witness. Until then the partition has the leader -1 and
-//! the error LEADER_NOT_AVAILABLE, and clients ask again.
+//! the error LEADER_NOT_AVAILABLE, and clients ask again. A new topic has that error itself, and is not listed, until all its
+//! partitions have had a leader. Brokers that have been down for some seconds are left out.
 //!
 //! Clients ask the brokers that they are connected to, and librdkafka connects to no more than it needs. If its only
 //! broker is cut off from the others, it would never learn the new leaders. So a broker that is cut off answers, and
@@ -20,7 +21,6 @@ use kafka_protocol::messages::{ApiKey, BrokerId, TopicName as WireTopicName};
 use manager::metadata::access::{Operation, Resource};
 use manager::{TopicId, TopicName};
 use raft_core::NodeId;
-use uuid::Uuid;
 
 use super::call::{Call, CallError};
 use crate::kafka::answer_budget::Answer;
@@ -28,6 +28,7 @@ use crate::kafka::broker_id::{NO_BROKER, broker_id};
 use crate::kafka::error_code;
 use crate::kafka::rights::{Need, Rights};
 use crate::kafka::wire::{Api, ClosedAfter, Field, Shape, encode, text};
+use crate::record::LeaderEpoch;
 use crate::service::{Catalog, PartitionInfo, TopicAdmin, TopicError, TopicInfo};
 
 pub(super) const API: Api = Api {
@@ -52,27 +53,41 @@ pub(super) async fn answer<B: Catalog + TopicAdmin>(mut call: Call<'_, B>) -> Re
     let request: MetadataRequest = call.decode().await?;
     let (backend, rights, budget) = (call.backend(), call.rights(), &call.edge.answers);
     let mut memory;
-    let topics: Vec<MetadataResponseTopic> = match request.topics {
-        Some(mut topics) if call.request.version > 0 || !topics.is_empty() => {
-            // Each topic is described once. Otherwise a small request could cause a huge response.
-            let mut seen = HashSet::new();
-            // Beside a name, the id means nothing.
-            topics.retain(|topic| seen.insert(topic.name.clone().ok_or(topic.topic_id)));
-            memory = budget.topics(topics.iter().map(|topic| partition_count(backend, topic)).sum()).await;
-            let create = request.allow_auto_topic_creation;
-            topics.iter().map(|topic| one_topic(backend, rights, topic, create)).collect()
+    let mut topics: Vec<MetadataResponseTopic> = match &request.topics {
+        Some(topics) if call.request.version > 0 || !topics.is_empty() => {
+            let (topics, set) = requested(topics);
+            let is_wanted =
+                |name: &str, id| set.contains(&Requested::Name(name)) || set.contains(&Requested::Id(id));
+            backend.wait_for_new_partitions(is_wanted).await;
+            memory = budget.topics(topics.iter().map(|topic| partition_count(backend, *topic)).sum()).await;
+            let describe = |topic: &Requested<'_>| {
+                let known = lookup(backend, rights, *topic, request.allow_auto_topic_creation);
+                known.map_or_else(
+                    |error| failed(*topic, &error, call.request.version),
+                    |it| found(backend, &it),
+                )
+            };
+            topics.iter().map(describe).collect()
         }
         // Null means all topics. Version 0 has no null, so there an empty list does.
         _ => {
+            backend.wait_for_new_partitions(|_, _| true).await;
             memory = budget.topics(backend.partition_count(None)).await;
-            let topics = backend.topics();
-            let seen =
-                topics.values().filter(|it| rights.may(Operation::Describe, Resource::Topic(&it.name)));
-            seen.map(|topic| found(topic)).collect()
+            let topics = backend.topics().into_values();
+            let seen = topics.filter(|it| rights.may(Operation::Describe, Resource::Topic(&it.name)));
+            seen.filter_map(|topic| backend.published(topic)).map(|topic| found(backend, &topic)).collect()
         }
     };
+    if request.include_topic_authorized_operations {
+        let denied = ResponseError::TopicAuthorizationFailed.code();
+        for topic in topics.iter_mut().filter(|topic| topic.error_code != denied) {
+            if let Some(name) = topic.name.as_ref().filter(|name| !name.is_empty()) {
+                topic.topic_authorized_operations = rights.authorized_on_topic(name);
+            }
+        }
+    }
     let cluster = backend.cluster();
-    let brokers = cluster.brokers.iter().map(|broker| {
+    let brokers = cluster.brokers.iter().filter(|broker| !backend.is_fenced(broker.id)).map(|broker| {
         let (host, port) = call.session.address_of(broker);
         MetadataResponseBroker::default()
             .with_node_id(broker_id(broker.id))
@@ -85,43 +100,66 @@ pub(super) async fn answer<B: Catalog + TopicAdmin>(mut call: Call<'_, B>) -> Re
         |it: &MetadataResponsePartition| it.leader_id.0 >= 0 && !it.offline_replicas.contains(&it.leader_id);
     let is_led = |topic: &MetadataResponseTopic| topic.partitions.iter().any(is_reached);
     let is_useless = !topics.is_empty() && !topics.iter().any(is_led) && backend.is_cut_off();
-    let response = MetadataResponse::default()
+    let mut response = MetadataResponse::default()
         .with_brokers(brokers.collect())
         .with_cluster_id(Some(text(&cluster.cluster_id)))
         .with_controller_id(broker_id(cluster.controller))
         .with_topics(topics);
+    if request.include_cluster_authorized_operations {
+        response.cluster_authorized_operations = rights.authorized_on_cluster();
+    }
     let reply = encode(call.request, &response)?;
     memory.shrink_to(reply.remaining());
     Ok(call.answer_encoded(if is_useless { reply.closing(ClosedAfter::CutOff) } else { reply }, memory))
 }
 
-fn partition_count<B: Catalog>(backend: &B, topic: &MetadataRequestTopic) -> usize {
-    match &topic.name {
-        Some(name) => backend.partition_count(Some(name.as_str())),
-        None => backend.topic_by_id(TopicId::new(topic.topic_id)).map_or(0, |topic| topic.partitions.len()),
+/// A topic as a request names it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Requested<'a> {
+    Name(&'a str),
+    Id(TopicId),
+}
+
+/// The topics of a request, in their order and as a set. Each is there once: otherwise a small request could cause a huge
+/// response.
+///
+/// An id wins over a name, because Java's client sends an empty name with it. As in Kafka, a request with ids asks only for
+/// those.
+fn requested(topics: &[MetadataRequestTopic]) -> (Vec<Requested<'_>>, HashSet<Requested<'_>>) {
+    let has_ids = topics.iter().any(|topic| !topic.topic_id.is_nil());
+    let topics = topics.iter().filter(|topic| !has_ids || !topic.topic_id.is_nil());
+    let topics = topics.map(|topic| match &topic.name {
+        Some(name) if !has_ids => Requested::Name(name.as_str()),
+        _ => Requested::Id(TopicId::new(topic.topic_id)),
+    });
+    let mut set = HashSet::new();
+    (topics.filter(|topic| set.insert(*topic)).collect(), set)
+}
+
+fn partition_count<B: Catalog>(backend: &B, topic: Requested<'_>) -> usize {
+    match topic {
+        Requested::Name(name) => backend.partition_count(Some(name)),
+        Requested::Id(id) => backend.topic_name(id).map_or(0, |name| backend.partition_count(Some(&name))),
     }
 }
 
-fn one_topic<B: Catalog + TopicAdmin>(
+fn lookup<B: Catalog + TopicAdmin>(
     backend: &B,
     rights: &Rights<'_>,
-    requested: &MetadataRequestTopic,
+    requested: Requested<'_>,
     create: bool,
-) -> MetadataResponseTopic {
-    let Some(name) = &requested.name else {
-        let id = TopicId::new(requested.topic_id);
-        // As in Kafka, clients hear whether there is a topic with this id: no one can guess an id.
-        let known = backend.topic_by_id(id).ok_or(TopicError::AbsentId { id });
-        let known = known.and_then(|topic| {
+) -> Result<Arc<TopicInfo>, TopicError> {
+    let topic = match requested {
+        Requested::Name(name) => by_name(backend, rights, name, create)?,
+        Requested::Id(id) => {
+            // As in Kafka, clients hear whether there is a topic with this id: no one can guess an id.
+            let topic = backend.topic_by_id(id).ok_or(TopicError::AbsentId { id })?;
             rights.topic(Operation::Describe, &topic.name)?;
-            Ok(topic)
-        });
-        return known.map_or_else(|error| failed(None, id.as_uuid(), &error), |topic| found(&topic));
+            topic
+        }
     };
-    match by_name(backend, rights, name.as_str(), create) {
-        Ok(topic) => found(&topic),
-        Err(error) => failed(Some(name.clone()), Uuid::nil(), &error),
-    }
+    let name = topic.name.clone();
+    backend.published(topic).ok_or_else(|| TopicError::BeingCreated { name: name.to_string() })
 }
 
 fn by_name<B: Catalog + TopicAdmin>(
@@ -144,8 +182,12 @@ fn by_name<B: Catalog + TopicAdmin>(
     }
 }
 
-fn found(topic: &TopicInfo) -> MetadataResponseTopic {
-    let partitions = (0..).zip(&topic.partitions).map(|(index, info)| partition(index, info));
+fn found<B: Catalog>(backend: &B, topic: &TopicInfo) -> MetadataResponseTopic {
+    let partitions = (0..).zip(&topic.partitions).map(|(index, info)| {
+        let epoch =
+            info.leader.map(|(_, epoch)| epoch).or_else(|| backend.last_leader_epoch(topic.id, index));
+        partition(index, info).with_leader_epoch(epoch.map_or(0, LeaderEpoch::as_i32))
+    });
     MetadataResponseTopic::default()
         .with_name(Some(WireTopicName(text(&topic.name))))
         .with_topic_id(topic.id.as_uuid())
@@ -153,12 +195,15 @@ fn found(topic: &TopicInfo) -> MetadataResponseTopic {
         .with_partitions(partitions.collect())
 }
 
-fn failed(name: Option<WireTopicName>, id: Uuid, error: &TopicError) -> MetadataResponseTopic {
-    // Below version 12 the name must not be null. So a topic that was requested by its id gets an empty name.
-    MetadataResponseTopic::default()
-        .with_error_code(error_code::of_topic(error).code())
-        .with_name(Some(name.unwrap_or_default()))
-        .with_topic_id(id)
+fn failed(requested: Requested<'_>, error: &TopicError, version: i16) -> MetadataResponseTopic {
+    let topic = MetadataResponseTopic::default().with_error_code(error_code::of_topic(error).code());
+    match requested {
+        Requested::Name(name) => topic.with_name(Some(WireTopicName(text(name)))),
+        // Below version 12 the name must not be null.
+        Requested::Id(id) => {
+            topic.with_topic_id(id.as_uuid()).with_name((version < 12).then(WireTopicName::default))
+        }
+    }
 }
 
 fn partition(index: i32, info: &PartitionInfo) -> MetadataResponsePartition {
@@ -168,7 +213,6 @@ fn partition(index: i32, info: &PartitionInfo) -> MetadataResponsePartition {
         .with_error_code(error.map_or(0, |error| error.code()))
         .with_partition_index(index)
         .with_leader_id(info.leader.map_or(NO_BROKER, |(leader, _)| broker_id(leader)))
-        .with_leader_epoch(info.leader.map_or(-1, |(_, epoch)| epoch.as_i32()))
         .with_replica_nodes(ids(&info.replicas))
         .with_isr_nodes(ids(&info.in_sync))
         .with_offline_replicas(ids(&info.offline))

@@ -10,13 +10,17 @@ use uuid::Uuid;
 use super::Server;
 use crate::kafka::fake::{Commits, FakeBroker};
 use crate::kafka::wire::text;
+use crate::service::Catalog;
 
-/// A request named one topic 190,000 times, each time with another id. Its response took gigabytes.
+/// A request named one topic 190,000 times, each time in another way. Its response took gigabytes.
 #[tokio::test]
-async fn a_topic_is_described_once_whatever_ids_come_with_its_name() {
+async fn a_topic_is_described_once_whatever_names_come_with_its_id() {
     let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
-    let named = MetadataRequestTopic::default().with_name(Some(text("lines").into()));
-    let topics = (0..3).map(|id| named.clone().with_topic_id(Uuid::from_u128(id)));
+    let id = server.broker.topic("lines").expect("it is there").id.as_uuid();
+    let topics =
+        [("lines", Uuid::nil()), ("lines", id), ("", id), ("other", id)].into_iter().map(|(name, id)| {
+            MetadataRequestTopic::default().with_name(Some(text(name).into())).with_topic_id(id)
+        });
     let request = MetadataRequest::default().with_topics(Some(topics.collect()));
     assert_eq!(server.client().await.call(12, &request).await.topics.len(), 1);
 }

@@ -13,8 +13,10 @@ use crate::record::sample::{self, Sample};
 async fn the_cluster_is_described_in_every_served_version() {
     let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
     let mut client = server.client().await;
-    for version in 0..=1 {
-        let response = client.call(version, &DescribeClusterRequest::default()).await;
+    for version in 0..=2 {
+        let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+        let response = client.call(version, &request).await;
+        assert_eq!(response.cluster_authorized_operations, 0b1_1111_1010_0000);
         assert_eq!((response.error_code, response.cluster_id.as_str()), (0, "fake"));
         assert_eq!(response.controller_id.0, 2);
         let brokers = response.brokers.iter();

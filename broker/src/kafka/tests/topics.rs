@@ -121,13 +121,33 @@ async fn a_topic_is_found_by_its_id_from_version_10_on() {
     let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
     let mut client = server.client().await;
     let id = server.broker.topic("lines").expect("it is there").id.as_uuid();
-    for version in 10..=12 {
-        let topic = |id| MetadataRequestTopic::default().with_name(None).with_topic_id(id);
+    // Java's client sends an empty name.
+    for (version, with) in [(10, None), (11, None), (12, None), (12, Some("")), (12, Some("other"))] {
+        let topic = |id| MetadataRequestTopic::default().with_name(with.map(name)).with_topic_id(id);
         let request =
             MetadataRequest::default().with_topics(Some(vec![topic(id), topic(Uuid::from_u128(9))]));
         let response = client.call(version, &request).await;
         assert_eq!(found(&response), [("lines", 0, 2), ("", 100, 0)]);
         assert_eq!(response.topics[0].topic_id, id);
+        assert_eq!(response.topics[1].name.is_none(), version == 12);
+    }
+}
+
+#[tokio::test]
+async fn metadata_names_the_authorized_operations_on_request() {
+    let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
+    let mut client = server.client().await;
+    for (is_asked, expected) in
+        [(false, (i32::MIN, i32::MIN)), (true, (0b1101_1111_1000, 0b1_1111_1010_0000))]
+    {
+        let request = metadata(&["lines"])
+            .with_include_topic_authorized_operations(is_asked)
+            .with_include_cluster_authorized_operations(is_asked);
+        let response = client.call(8, &request).await;
+        assert_eq!(
+            (response.topics[0].topic_authorized_operations, response.cluster_authorized_operations),
+            expected
+        );
     }
 }
 
@@ -173,7 +193,7 @@ async fn an_invalid_topic_is_refused_with_a_message() {
         topic("a", 0, 1),
         topic("b", 1, 0),
         topic("c", 1, 3),
-        topic("d", -1, -1).with_assignments(vec![assigned]),
+        topic("d", 1, -1).with_assignments(vec![assigned]),
         topic("e", 1, 1).with_configs(config("cleanup.policy", "never")),
         topic("e2", 1, 1).with_configs(config("retention.s", "1")),
         topic("f", 1, 1).with_configs(config("cleanup.policy", "compact")),
@@ -184,10 +204,47 @@ async fn an_invalid_topic_is_refused_with_a_message() {
     let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(5000);
     let response = client.call(5, &request).await;
     let codes: Vec<_> = response.topics.iter().map(|topic| topic.error_code).collect();
-    assert_eq!(codes, [36, 17, 37, 38, 38, 42, 40, 40, 0, 0, 42, 42]);
+    assert_eq!(codes, [36, 17, 37, 38, 38, 42, 40, 40, 0, 0, 42]);
     let message = response.topics[7].error_message.as_deref().unwrap_or_default();
     assert!(message.starts_with("unknown config 'retention.s'"), "{message}");
     assert!(response.topics.iter().all(|topic| (topic.error_code == 0) == topic.error_message.is_none()));
+}
+
+#[tokio::test]
+async fn a_replica_assignment_is_checked_as_in_kafka() {
+    let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
+    let assigned = |name: &str, partitions: &[(i32, &[i32])]| {
+        let assignment = |(index, brokers): &(i32, &[i32])| {
+            let brokers = brokers.iter().map(|id| (*id).into()).collect();
+            CreatableReplicaAssignment::default().with_partition_index(*index).with_broker_ids(brokers)
+        };
+        topic(name, -1, -1).with_assignments(partitions.iter().map(assignment).collect())
+    };
+    let topics = vec![
+        assigned("unsorted", &[(1, &[1]), (0, &[2])]),
+        assigned("lines", &[(1, &[1])]),
+        assigned("__cluster_metadata", &[(0, &[1])]),
+        assigned("counted", &[(0, &[1])]).with_replication_factor(1),
+        assigned("gap", &[(0, &[1]), (2, &[1])]),
+        assigned("repeated", &[(0, &[1]), (0, &[1])]),
+        assigned("empty", &[(0, &[])]),
+        assigned("twice", &[(0, &[1, 1])]),
+        assigned("negative", &[(0, &[-1])]),
+        assigned("uneven", &[(0, &[1]), (1, &[1, 2])]),
+    ];
+    let response = server.client().await.call(5, &CreateTopicsRequest::default().with_topics(topics)).await;
+    let codes: Vec<_> = response.topics.iter().map(|topic| topic.error_code).collect();
+    assert_eq!(codes, [0, 36, 42, 42, 39, 39, 39, 39, 39, 39]);
+    assert_eq!((response.topics[0].num_partitions, response.topics[0].replication_factor), (2, 1));
+}
+
+#[tokio::test]
+async fn a_topic_with_two_replicas_is_created_with_a_warning() {
+    let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
+    let request = CreateTopicsRequest::default().with_topics(vec![topic("fragile", 1, 2)]);
+    let created = server.client().await.call(7, &request).await.topics.remove(0);
+    assert_eq!(created.error_code, 0);
+    assert!(created.error_message.is_some_and(|message| message.contains("survives no failure")));
 }
 
 #[tokio::test]
@@ -218,7 +275,7 @@ async fn topics_grow_in_every_served_version() {
         let response = client.call(version, &request).await;
         assert_eq!(validated, response);
         let codes: Vec<_> = response.results.iter().map(|topic| topic.error_code).collect();
-        assert_eq!(codes, [0, 3, 42, 42, 42]);
+        assert_eq!(codes, [0, 3, 3, 42]);
         assert_eq!(server.broker.partition_count(Some("lines")) as i32, count);
         assert_eq!(client.call(version, &request).await.results[0].error_code, 37, "it has that many");
     }
@@ -269,6 +326,21 @@ async fn topics_are_deleted_by_name_and_by_id() {
     assert_eq!(codes, [0, 0, 100]);
     assert_eq!(response.responses[1].name, Some(name("by-id")));
     assert!(server.broker.topics().is_empty());
+}
+
+#[tokio::test]
+async fn a_topic_that_a_request_names_twice_gets_one_error_and_is_not_deleted() {
+    let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
+    let id = server.broker.topic("lines").expect("it is there").id.as_uuid();
+    let neither = DeleteTopicState::default().with_name(None);
+    let (by_name, by_id) =
+        (neither.clone().with_name(Some(name("lines"))), neither.clone().with_topic_id(id));
+    for topics in [vec![by_name.clone(); 2], vec![by_id.clone(); 2], vec![by_id, by_name], vec![neither]] {
+        let response =
+            server.client().await.call(6, &DeleteTopicsRequest::default().with_topics(topics)).await;
+        assert_eq!(response.responses.iter().map(|topic| topic.error_code).collect::<Vec<_>>(), [42]);
+    }
+    assert!(server.broker.topic("lines").is_some());
 }
 
 /// The client meant an earlier topic of that name, and the broker deleted the present one.
@@ -362,19 +434,34 @@ async fn partitions_move_to_the_brokers_that_an_operator_names() {
         let replicas = brokers.map(|brokers| brokers.iter().map(|id| (*id).into()).collect());
         ReassignablePartition::default().with_partition_index(index).with_replicas(replicas)
     };
-    let partitions =
-        vec![to(0, Some(&[2, 1])), to(1, Some(&[3])), to(1, Some(&[-1])), to(7, Some(&[1])), to(0, None)];
+    let partitions = vec![
+        to(0, Some(&[2, 1])),
+        to(1, Some(&[3])),
+        to(1, Some(&[-1])),
+        to(7, Some(&[1])),
+        to(0, None),
+        to(1, None),
+        to(7, None),
+    ];
     let topic = ReassignableTopic::default().with_name(name("lines")).with_partitions(partitions);
     let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
     let response = client.call(0, &request).await;
     let codes: Vec<i16> = response.responses[0].partitions.iter().map(|result| result.error_code).collect();
-    assert_eq!(codes, [0, 39, 39, 3, 42]);
+    assert_eq!(codes, [0, 39, 39, 3, 0, 85, 3]);
+    let topic = ReassignableTopic::default().with_name(name("lines"));
+    let topic = topic.with_partitions(vec![to(1, Some(&[2, 1])), to(1, Some(&[2]))]);
+    let response =
+        client.call(1, &request.with_topics(vec![topic]).with_allow_replication_factor_change(false)).await;
+    let codes: Vec<i16> = response.responses[0].partitions.iter().map(|result| result.error_code).collect();
+    assert_eq!((codes, response.allow_replication_factor_change), (vec![0, 38], false));
 
     let all = ListPartitionReassignmentsRequest::default().with_topics(None);
     let moving = client.call(0, &all).await.topics;
     let partition = &moving[0].partitions[0];
     assert_eq!((moving.len(), moving[0].name.as_str(), partition.partition_index), (1, "lines", 0));
-    assert_eq!((partition.replicas.len(), &partition.adding_replicas[..]), (2, &[2.into()][..]));
+    assert_eq!(partition.replicas, [2, 1, 3]);
+    assert_eq!(partition.adding_replicas, [2]);
+    assert_eq!(partition.removing_replicas, [3]);
     let other =
         ListPartitionReassignmentsTopics::default().with_name(name("lines")).with_partition_indexes(vec![1]);
     let some = ListPartitionReassignmentsRequest::default().with_topics(Some(vec![other]));
@@ -398,4 +485,11 @@ async fn a_preferred_leader_need_not_be_elected_and_no_other_is() {
         // Each lookup takes time for all partitions. With one for each, 10,000 partitions kept a thread busy for minutes.
         assert_eq!(server.broker.lookups.swap(0, Relaxed), 4, "each request looks before and after the wait");
     }
+    let unknown =
+        ElectLeadersRequest::default().with_election_type(7).with_topic_partitions(Some(vec![some]));
+    let response = client.call(2, &unknown).await;
+    assert_eq!(
+        (response.error_code, response.replica_election_results[0].partition_result[0].error_code),
+        (42, 42)
+    );
 }
