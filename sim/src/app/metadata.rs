@@ -2,18 +2,22 @@
 //!
 //! A broker creates and removes logs as the metadata says. So the metadata must be as new as all that was answered before.
 
+mod reassignments;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use manager::machine::{MetadataMachine, Query};
+use manager::metadata::configs::{ConfigChange, ConfigOperation, ConfigResource};
 use manager::metadata::{
-    BrokerId, Command, FeatureLevel, Introduction, Metadata, Replicas, Response, Setting, SettingChange,
-    TopicId, TopicKind, TopicName, TopicRef, TopicSettings,
+    AssignmentChange, BrokerId, Command, FeatureLevel, Introduction, Metadata, Replicas, Response, Setting,
+    SettingChange, TopicId, TopicKind, TopicName, TopicRef, TopicSettings,
 };
 use raft_core::{DiskId, NodeId, ReplicaId};
 use raft_net::HostPort;
 use uuid::Uuid;
 
+use self::reassignments::Reassignments;
 use super::{Hosted, Judged, Model, demand};
 use crate::law::Law;
 use crate::machine::Effect;
@@ -44,6 +48,10 @@ enum Told {
 pub(super) struct Admins {
     sent: BTreeMap<u64, Command>,
     brokers: BTreeSet<BrokerId>,
+    has_manager: bool,
+    /// Whether the cluster has the newest feature level.
+    is_upgraded: bool,
+    reassignments: Reassignments,
     topics: BTreeMap<TopicName, Topic>,
     /// The first producer id that no broker has.
     next_producer: i64,
@@ -62,7 +70,7 @@ fn introduce(id: u64) -> Command {
         kafka: address.clone(),
         peer: address,
         rack: None,
-        knows: FeatureLevel::FIRST,
+        knows: FeatureLevel::NEWEST,
     })
 }
 
@@ -71,6 +79,17 @@ impl Admins {
         let broker = rng.between(1, 3);
         if self.brokers.len() < 3 {
             return introduce(broker);
+        }
+        let (manager, knows) = (NodeId::new(101), FeatureLevel::NEWEST);
+        // Other commands come before and after the upgrade, so snapshots have both formats.
+        if rng.below(3) == 0 {
+            if !self.has_manager {
+                return Command::RegisterManager { manager, knows };
+            } else if !self.is_upgraded {
+                return Command::RaiseLevel { to: knows, managers: vec![manager] };
+            } else if let Some(change) = self.reassignments.draw(rng) {
+                return Command::Assign(change);
+            }
         }
         let names = ["orders", "clicks", "logs", "bills", "mails"];
         let name = rng.pick(&names).and_then(|name| TopicName::new(*name).ok()).expect("a valid name");
@@ -84,10 +103,23 @@ impl Admins {
                 first: manager::PartitionId::new(topic.partitions as u32),
                 partitions: vec![replicas()],
             },
+            (8, Some(topic)) if self.is_upgraded => Command::AlterConfigs {
+                resource: ConfigResource::Topic(topic.id),
+                changes: vec![ConfigChange {
+                    name: "leader.replication.throttled.replicas".to_owned(),
+                    operation: ConfigOperation::Append(format!("0:{broker}")),
+                }],
+            },
             (7..9, Some(topic)) => Command::AlterSettings {
                 topic: topic.id,
                 changes: vec![SettingChange::Set(Setting::RetentionMs(Some(number)))],
             },
+            (9, None) if self.is_upgraded => Command::Assign(AssignmentChange::CreateTopic {
+                name,
+                id: TopicId::new(Uuid::from_u128(number.into())),
+                kind: TopicKind::Records(TopicSettings::default()),
+                partitions: vec![replicas()],
+            }),
             _ => Command::CreateTopic {
                 name,
                 id: TopicId::new(Uuid::from_u128(number.into())),
@@ -108,7 +140,16 @@ impl Admins {
                 self.brokers.insert(introduction.replica.node);
                 true
             }
-            Command::CreateTopic { name, id, partitions, .. } => {
+            Command::RegisterManager { .. } => {
+                self.has_manager = true;
+                true
+            }
+            Command::RaiseLevel { .. } => {
+                self.is_upgraded = true;
+                true
+            }
+            Command::CreateTopic { name, id, partitions, .. }
+            | Command::Assign(AssignmentChange::CreateTopic { name, id, partitions, .. }) => {
                 let is_new = !self.topics.contains_key(&name);
                 let settings = TopicSettings::default();
                 self.topics.entry(name).or_insert(Topic { id, partitions: partitions.len(), settings });
@@ -123,6 +164,11 @@ impl Admins {
                 let Some(topic) = self.topic(topic) else { return false };
                 changes.into_iter().all(|change| topic.settings.change(change).is_ok())
             }
+            Command::AlterConfigs { resource: ConfigResource::Topic(topic), changes } => {
+                let Some(topic) = self.topic(topic) else { return false };
+                topic.settings.altered(&changes).map(|altered| topic.settings = altered).is_ok()
+            }
+            Command::Assign(change) => self.reassignments.execute(change),
             _ => true,
         }
     }
@@ -137,6 +183,9 @@ fn is_done(response: &Response) -> bool {
         Response::DeleteTopic(result) => result.is_ok(),
         Response::AddPartitions(result) => result.is_ok(),
         Response::AlterSettings(result) => result.is_ok(),
+        Response::RegisterManager(result) => result.is_ok(),
+        Response::RaiseLevel(result) => result.is_ok(),
+        Response::SetReplicas(result) => result.is_ok(),
         _ => false,
     }
 }
@@ -178,7 +227,7 @@ impl Model for Admins {
         });
         let expected = self.topics.iter().map(|(name, topic)| (name.clone(), Some(topic.clone())));
         demand!(topics.eq(expected), "has other topics after {command:?} than {:?}", self.topics);
-        Ok(())
+        self.reassignments.check(&metadata)
     }
 
     fn answered(&mut self, _number: u64, answer: &[u8]) -> Judged {
