@@ -48,7 +48,12 @@ def play(stage, report):
     _done(source.create_topics([NewTopic(name, count, 3, config=configs) for name, (count, configs) in TOPICS.items()]))
     _produce(kafka.bootstrap, range(RECORDS))
     positions = [TopicPartition("plain", partition, COMMITTED) for partition in range(3)]
-    _done(source.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(GROUP, positions)]))
+
+    def committed():
+        (altered,) = _done(source.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(GROUP, positions)]))
+        return not any(it.error for it in altered.topic_partitions)
+
+    until("Kafka has a coordinator for the group", committed, WITHIN, every=1, ignoring=KafkaException)
 
     settings = stage.dir / "mirror.properties"
     settings.write_text(SETTINGS.format(source=kafka.bootstrap, target=cluster.bootstrap))

@@ -8,6 +8,8 @@ use raft_net::HostPort;
 /// The managers' group at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumState {
+    /// When the replicas responded, in milliseconds since 1970.
+    pub time_ms: i64,
     /// The manager that leads.
     pub leader: NodeId,
     /// Its term.

@@ -6,6 +6,7 @@ use manager::metadata::FeatureLevel;
 use raft_core::{GroupId, ReplicaId, RoleKind};
 
 use super::ClusterBackend;
+use crate::record::now_ms;
 use crate::service::{Quorum, QuorumReplica, QuorumState};
 
 /// How long to wait for connected nodes.
@@ -25,6 +26,7 @@ impl Quorum for ClusterBackend {
             QuorumReplica { replica, last }
         };
         Some(QuorumState {
+            time_ms: now_ms(),
             leader: *leader,
             term: led.term,
             commit: led.commit,

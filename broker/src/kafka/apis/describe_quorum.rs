@@ -18,7 +18,6 @@ use crate::kafka::broker_id::broker_id;
 use crate::kafka::error_code;
 use crate::kafka::rights::Need;
 use crate::kafka::wire::{Api, Field, Shape, text};
-use crate::record::now_ms;
 use crate::service::{Quorum, QuorumReplica, QuorumState};
 
 pub(super) const API: Api = Api {
@@ -69,9 +68,8 @@ fn refused(request: &DescribeQuorumRequest, error: ResponseError) -> DescribeQuo
 
 fn described(quorum: &QuorumState, version: i16) -> DescribeQuorumResponse {
     let offset = |index: LogIndex| i64::try_from(index.as_u64()).unwrap_or(i64::MAX);
-    let now = now_ms();
     // A replica has just responded or it has not: there is no older time to report.
-    let now_if = |holds: bool| if holds { now } else { -1 };
+    let now_if = |holds: bool| if holds { quorum.time_ms } else { -1 };
     let state = |member: &QuorumReplica| {
         let directory =
             if version >= 2 { Uuid::from_u128(member.replica.disk.as_u128()) } else { Uuid::nil() };

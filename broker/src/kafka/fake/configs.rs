@@ -70,6 +70,7 @@ impl Quorum for FakeBroker {
             last: last.map(LogIndex::new),
         };
         (!self.is_cut_off).then(|| QuorumState {
+            time_ms: 1_000,
             leader: broker(101),
             term: Term::new(4),
             commit: LogIndex::new(8),
