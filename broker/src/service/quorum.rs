@@ -16,7 +16,7 @@ pub struct QuorumState {
     pub term: Term,
     /// The last committed entry, inclusive.
     pub commit: LogIndex,
-    /// The managers that vote, sorted.
+    /// The managers, sorted.
     pub voters: Vec<QuorumReplica>,
     /// The registered brokers, which follow the group without a vote, sorted.
     pub observers: Vec<QuorumReplica>,
@@ -27,7 +27,7 @@ pub struct QuorumState {
 /// A replica of the managers' group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumReplica {
-    /// Its node and its disk.
+    /// Its node and its disk. The disk of a manager that is not connected is 0.
     pub replica: ReplicaId,
     /// The last entry of its log, inclusive. `None` if it did not respond.
     pub last: Option<LogIndex>,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use manager::metadata::FeatureLevel;
-use raft_core::{GroupId, ReplicaId, RoleKind};
+use raft_core::{DiskId, GroupId, NodeId, ReplicaId, RoleKind};
 
 use super::ClusterBackend;
 use crate::record::now_ms;
@@ -14,7 +14,13 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Quorum for ClusterBackend {
     async fn quorum(&self) -> Option<QuorumState> {
-        let voters = self.handle().membership(GroupId::ROOT)?.voters().voters().to_vec();
+        // A broker's own log does not name the first voters, so it knows only the disks of connected managers.
+        let connected = self.handle().peers(self.managers.iter().map(|(id, _)| *id).collect()).await;
+        let voter = |(id, _): &(NodeId, _)| {
+            let known = connected.iter().find(|replica| replica.node == *id);
+            known.copied().unwrap_or(ReplicaId::new(*id, DiskId::new(0)))
+        };
+        let voters: Vec<ReplicaId> = self.managers.iter().map(voter).collect();
         let observers: Vec<ReplicaId> = self.metadata().brokers().map(|broker| broker.replica).collect();
         let all = voters.iter().chain(&observers).map(|replica| (GroupId::ROOT, replica.node));
         let progress = self.handle().ask_replicas(all.collect(), TIMEOUT).await;
