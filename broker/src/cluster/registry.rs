@@ -21,6 +21,7 @@ pub struct Registry {
 
 /// A hosted partition.
 #[derive(Clone)]
+#[allow(clippy::large_enum_variant, reason = "a broker has a few thousand at most")]
 pub(super) enum Hosted {
     /// It holds records.
     Records(PartitionReader),

@@ -21,6 +21,7 @@ use crate::runtime::cuts::Cut;
 use crate::runtime::foreign::Foreign;
 use crate::runtime::group::{Group, Pending};
 use crate::runtime::inbox::{Inbox, Request, Write};
+use crate::runtime::reports::Reports;
 use crate::state_machine::StateMachine;
 
 /// How many groups [`NodeHandle::hand_over`] hands over at the same time.
@@ -56,6 +57,7 @@ pub struct NodeHandle {
     pub(crate) changes: watch::Receiver<u64>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) foreign: Arc<Foreign>,
+    pub(crate) reports: Arc<Reports>,
     pub(crate) founders: Arc<[NodeId]>,
     pub(crate) found: Arc<[FoundLog]>,
     pub(crate) removed: Arc<[GroupId]>,

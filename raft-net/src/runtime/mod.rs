@@ -32,6 +32,7 @@ mod listener;
 mod members;
 mod observe;
 mod outbox;
+mod reports;
 mod shared;
 mod stream;
 
@@ -198,7 +199,7 @@ async fn set_up(
     if let Some(certificates) = shared.certificates.clone() {
         tokio::spawn(certificates.keep_current());
     }
-    let foreign = shared.foreign.clone();
+    let (foreign, reports) = (shared.foreign.clone(), shared.reports.clone());
     let listening = tokio::spawn(listener::listen(listener, shared).instrument(span.clone()));
     let (inbox, requests) = Inbox::new();
     let (running, ended) = watch::channel(());
@@ -215,6 +216,7 @@ async fn set_up(
         changes,
         counters,
         foreign,
+        reports,
         founders,
         found,
         removed,

@@ -20,6 +20,7 @@ use crate::load::Queue;
 use crate::runtime::ClusterRole;
 use crate::runtime::event::Event;
 use crate::runtime::foreign::Foreign;
+use crate::runtime::reports::Reports;
 
 /// The most bytes of received frames that wait for the node's task, over all connections.
 const FRAME_BYTES: usize = 64 << 20;
@@ -35,6 +36,7 @@ pub(crate) struct Shared {
     pub(crate) certificates: Option<Arc<Certificates>>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) foreign: Arc<Foreign>,
+    pub(crate) reports: Arc<Reports>,
     /// Events for the node's task.
     pub(crate) events: mpsc::Sender<Event>,
     /// Room for received frames: one permit for each byte.
@@ -94,6 +96,7 @@ impl Shared {
             certificates,
             counters,
             foreign: Arc::default(),
+            reports: Arc::default(),
             events,
             frame_bytes: Arc::new(Semaphore::new(FRAME_BYTES)),
             room: Arc::new(Notify::new()),

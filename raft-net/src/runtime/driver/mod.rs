@@ -323,7 +323,10 @@ impl Driver {
             Event::Up { serial, peer, outbox } => self.connected(serial, peer, outbox),
             Event::Down { serial, node } => self.disconnected(serial, node),
             Event::Frame { serial, frame, share } => {
-                if self.connections.is_present(frame.from, serial) && !self.cuts.loses_incoming(&frame) {
+                if self.connections.is_present(frame.from, serial)
+                    && !self.cuts.loses_incoming(&frame)
+                    && let Some(frame) = self.shared.reports.filter(frame)
+                {
                     self.node.receive(self.now(), frame);
                 }
                 drop(share);

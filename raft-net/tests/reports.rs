@@ -1,0 +1,22 @@
+//! Reports of a node reach the founders without the log.
+
+mod common;
+
+use bytes::Bytes;
+use common::{Cluster, DEADLINE, id, leader};
+
+#[tokio::test]
+async fn a_founder_has_the_latest_report_of_a_peer() {
+    let cluster = Cluster::new(2);
+    let nodes = cluster.start_all().await;
+    leader(&nodes).await;
+    for report in [Bytes::from_static(b"first"), Bytes::from_static(b"second")] {
+        let delivered = async {
+            while nodes[1].peer_reports().get(&id(1)) != Some(&report) {
+                nodes[0].report_to_founders(report.clone()).await;
+            }
+        };
+        tokio::time::timeout(DEADLINE, delivered).await.expect("the report arrives");
+    }
+    assert!(nodes[0].peer_reports().is_empty());
+}
