@@ -44,7 +44,7 @@ use crate::client::ManagerClient;
 use crate::events::History;
 use crate::guard;
 use crate::http::FactsSource;
-use crate::status::Status;
+use crate::status::{Alerts, Status};
 
 /// The time for a manager to decide. The answer must be on its way before the connection is closed.
 const TIMEOUT: Duration = Duration::from_secs(4);
@@ -64,7 +64,7 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
     let Shown { facts, history, brokers, gate, control } = shown;
     let client = client.with_timeout(TIMEOUT);
     let pages = Router::new()
-        .route("/v1/status", get(status))
+        .route("/v1/status", get(status).with_state((facts.clone(), client.handle().clone())))
         .route("/v1/brokers", get(pages::brokers))
         .route("/v1/topics", get(pages::topics))
         .route("/v1/partitions", get(pages::partitions))
@@ -104,8 +104,8 @@ pub(crate) async fn refuse_foreign(request: Request, next: Next) -> Response {
     }
 }
 
-async fn status(State(facts): State<FactsSource>) -> Response {
-    json(&Status::of(&facts()))
+async fn status(State((facts, handle)): State<(FactsSource, raft_net::NodeHandle)>) -> Response {
+    json(&Status::with_alerts(&facts(), &Alerts::received(&handle)))
 }
 
 fn json(page: &impl serde::Serialize) -> Response {

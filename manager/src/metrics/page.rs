@@ -6,7 +6,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use raft_net::Times;
 
-/// The metrics of one node. Names are constants, and label values are words of ours, so nothing is escaped.
+/// The metrics of one node. Names are constants. Label values are escaped, since clients choose some of them.
 #[derive(Debug, Default)]
 pub struct Page(String);
 
@@ -54,6 +54,17 @@ impl Page {
         values.into_iter().for_each(|(of, value)| self.sample(name, &[(label, of)], value));
     }
 
+    /// Adds a gauge for each set of labels, which are pairs of a name and a value.
+    pub fn labelled_gauges<'a, const N: usize>(
+        &mut self,
+        name: &str,
+        help: &str,
+        values: impl IntoIterator<Item = ([(&'a str, &'a str); N], u64)>,
+    ) {
+        self.family("gauge", name, help);
+        values.into_iter().for_each(|(labels, value)| self.sample(name, &labels, value));
+    }
+
     /// Adds a histogram of times. Its name ends with `_seconds`.
     pub fn histogram(&mut self, name: &str, help: &str, times: &Times) {
         self.family("histogram", name, help);
@@ -97,7 +108,9 @@ impl Page {
     }
 
     fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
-        let labels: Vec<String> = labels.iter().map(|(label, of)| format!("{label}=\"{of}\"")).collect();
+        let escape = |value: &str| value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+        let labels: Vec<String> =
+            labels.iter().map(|(label, of)| format!("{label}=\"{}\"", escape(of))).collect();
         let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
         let _ = writeln!(self.0, "{name}{labels} {value}");
     }
@@ -116,6 +129,13 @@ mod tests {
     use raft_net::Histogram;
 
     use super::*;
+
+    #[test]
+    fn label_values_are_escaped() {
+        let mut page = Page::default();
+        page.labelled_gauges("x", "What x is.", [([("client", "a\"b\\c\n"), ("resource", "r")], 1)]);
+        assert_eq!(page.as_str().lines().last(), Some(r#"x{client="a\"b\\c\n",resource="r"} 1"#));
+    }
 
     #[test]
     fn each_family_has_its_help_and_type_and_buckets_add_up() {

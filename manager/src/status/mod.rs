@@ -1,8 +1,10 @@
 //! Whether the cluster is healthy, why not, and what to do: `manager status`.
 //!
 //! Any manager can tell. It sees itself which brokers are away, and the leaders of the partitions tell all nodes which
-//! copies are behind. [`Status::of`] computes the page from [`Facts`], without I/O.
+//! copies are behind. [`Status::of`] computes the page from [`Facts`], without I/O. Brokers add what only they know
+//! as [`Alerts`].
 
+mod alerts;
 mod counts;
 mod problems;
 mod text;
@@ -12,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raft_core::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
+pub use self::alerts::{Alerts, Offender};
 pub(crate) use self::counts::ClusterCounts;
 use self::problems::problems;
 pub use self::text::Partitions;
@@ -178,8 +181,13 @@ impl<'a> Copies<'a> {
 }
 
 impl Status {
-    /// The status, as one manager sees it.
+    /// The status, as one manager sees it by itself.
     pub fn of(facts: &Facts) -> Self {
+        Self::with_alerts(facts, &BTreeMap::new())
+    }
+
+    /// The status, as one manager sees it with the alerts of the brokers.
+    pub fn with_alerts(facts: &Facts, alerts: &BTreeMap<BrokerId, Alerts>) -> Self {
         let (metadata, there): (&Metadata, _) = (&facts.metadata, there(facts));
         let partitions: Vec<(&Topic, u32, Copies<'_>)> = metadata
             .topics()
@@ -204,7 +212,7 @@ impl Status {
         });
         let brokers: Vec<BrokerStatus> = brokers.collect();
         Self {
-            problems: problems(facts, &down, &brokers, &partitions),
+            problems: problems(facts, alerts, &down, &brokers, &partitions),
             manager: facts.manager.as_u64(),
             leader: facts.root.and_then(|root| root.leader).map(NodeId::as_u64),
             managers_up: number(up),

@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{GroupId, NodeId};
 
-use super::{BrokerStatus, Copies, is_there};
-use crate::metadata::Topic;
+use super::{Alerts, BrokerStatus, Copies, Offender, is_there};
+use crate::metadata::{BrokerId, BrokerState, Rack, Topic};
 use crate::report::{Facts, Unhealthy};
+use crate::table;
 
 pub(super) fn problems(
     facts: &Facts,
+    alerts: &BTreeMap<BrokerId, Alerts>,
     managers_down: &[NodeId],
     brokers: &[BrokerStatus],
     partitions: &[(&Topic, u32, Copies<'_>)],
@@ -24,6 +26,9 @@ pub(super) fn problems(
         ));
         return problems;
     }
+    let alerts = || alerts.iter().filter(|(broker, _)| facts.live.contains(broker));
+    // Waiting does not help these, so they come before all advice to wait.
+    problems.extend(alerts().filter_map(|(broker, alerts)| stopped_replicas(*broker, alerts, partitions)));
     problems.extend(without_leader(facts, partitions));
     match partitions.iter().filter(|(_, _, copies)| copies.lacks_room()).count() {
         0 => {}
@@ -39,6 +44,10 @@ pub(super) fn problems(
     problems.extend(of_managers(facts, managers_down));
     let advice = facts.restore.iter().flat_map(|restore| &restore.advice);
     problems.extend(advice.cloned());
+    problems.extend(drains_that_wait_for_racks(facts, partitions));
+    for (broker, alerts) in alerts() {
+        problems.extend(alerts.offenders.iter().map(|offender| share_exhausted(*broker, offender)));
+    }
     if !brokers.is_empty() {
         problems.extend(facts.foreign.iter().map(|node| {
             format!(
@@ -47,13 +56,100 @@ pub(super) fn problems(
             )
         }));
     }
-    let behind = partitions.iter().filter(|(_, _, copies)| copies.leader.is_some() && copies.is_copying());
+    let catches_up = |copies: &Copies<'_>, broker: &BrokerId| {
+        let has_stopped = |(id, alerts): (&BrokerId, &Alerts)| {
+            id == broker && alerts.stopped_replicas.contains(&copies.partition.group)
+        };
+        is_there(facts, *broker) && !alerts().any(has_stopped)
+    };
+    let behind = partitions.iter().filter(|(_, _, copies)| {
+        copies.leader.is_some() && copies.missing.iter().any(|broker| catches_up(copies, broker))
+    });
     match behind.count() {
         0 => {}
         count => problems.push(format!("{} not all copies yet: wait. If that lasts, check the logs and the network of the brokers that are not in sync \
              in: manager partitions --problems", partitions_have(count))),
     }
     problems
+}
+
+fn stopped_replicas(
+    broker: BrokerId,
+    alerts: &Alerts,
+    partitions: &[(&Topic, u32, Copies<'_>)],
+) -> Option<String> {
+    if alerts.stopped_replicas.is_empty() {
+        return None;
+    }
+    let mut stopped =
+        partitions.iter().filter(|(_, _, it)| alerts.stopped_replicas.contains(&it.partition.group));
+    let (topic, partition, _) = stopped.next()?;
+    let others = match stopped.count() {
+        0 => String::new(),
+        count => format!(" and of {}", table::count(count, "other partition")),
+    };
+    Some(format!(
+        "broker {broker} has stopped its replica of {}/{partition}{others}, which will not catch up: look for `this replica \
+         stops` in its log, remove the cause, and restart it. If its disk is damaged, see: manager replace --help",
+        topic.name
+    ))
+}
+
+fn share_exhausted(broker: BrokerId, offender: &Offender) -> String {
+    let Offender { client, resource, used } = offender;
+    if resource == Offender::CONNECTIONS {
+        return format!(
+            "client {client} has used up its share of the connections to broker {broker} ({used}), so further ones are \
+             closed: check whether it leaks them"
+        );
+    }
+    format!(
+        "client {client} has used up its share of the memory of broker {broker} ({} MiB of {resource}), so its requests wait: \
+         check why it does not finish its requests or read its responses",
+        used >> 20
+    )
+}
+
+/// A good replica leaves a draining broker only when no broker that is away, and not yet lost, would keep the partition in more
+/// racks. See [`crate::restore::plan`].
+fn drains_that_wait_for_racks(facts: &Facts, partitions: &[(&Topic, u32, Copies<'_>)]) -> Vec<String> {
+    let Some(restore) = &facts.restore else { return Vec::new() };
+    let (mut draining, mut targets, mut returning) = (Vec::new(), Vec::new(), Vec::new());
+    for broker in facts.metadata.brokers() {
+        match (broker.state, restore.away.get(&broker.id().as_u64())) {
+            (BrokerState::Draining, None) => draining.push(broker.id()),
+            (BrokerState::InService, None) if !facts.full.contains(&broker.id()) => targets.push(broker.id()),
+            (BrokerState::InService, Some(seconds)) if *seconds < restore.after_seconds => {
+                returning.push(broker)
+            }
+            _ => {}
+        }
+    }
+    if draining.is_empty() || returning.is_empty() {
+        return Vec::new();
+    }
+    let (racks, mut waits) = (facts.metadata.racks(), BTreeMap::<_, usize>::new());
+    for (_, _, copies) in partitions {
+        let replicas = copies.partition.replicas.as_slice();
+        let Some(from) = replicas.iter().find(|broker| draining.contains(broker)) else { continue };
+        let neighbours =
+            |to| racks.count(racks.of(to), replicas.iter().copied().filter(|other| other != from));
+        let best = targets.iter().filter(|to| !replicas.contains(to)).map(|to| neighbours(*to)).min();
+        let awaited = returning.iter().find(|broker| best.is_some_and(|best| neighbours(broker.id()) < best));
+        if let Some(awaited) = awaited.filter(|_| copies.live == replicas.len()) {
+            *waits.entry((*from, awaited.id(), awaited.rack.as_ref())).or_default() += 1;
+        }
+    }
+    let describe = |((from, awaited, rack), count): ((BrokerId, BrokerId, Option<&Rack>), usize)| {
+        format!(
+            "the drain of broker {from} waits for broker {awaited}{}, which keeps the replicas of {} in separate racks: start \
+             it. Once it has been away for {} s, other racks take them",
+            rack.map_or(String::new(), |rack| format!(" in rack {rack}")),
+            table::count(count, "partition"),
+            restore.after_seconds
+        )
+    };
+    waits.into_iter().map(describe).collect()
 }
 
 fn without_leader(facts: &Facts, partitions: &[(&Topic, u32, Copies<'_>)]) -> Vec<String> {

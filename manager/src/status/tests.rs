@@ -3,8 +3,9 @@
 use raft_core::{GroupId, Term};
 
 use super::*;
-use crate::metadata::tests::{apply_all, create, register, replicas};
-use crate::metadata::{Command, Replicas};
+use crate::metadata::tests::{apply_all, create, introduction, register, replicas};
+use crate::metadata::{Command, FeatureLevel, Introduction, Replicas};
+use crate::restore::RestoreReport;
 
 /// Three brokers and two partitions, which broker 1 leads. All nodes are there.
 fn facts() -> Facts {
@@ -316,4 +317,61 @@ fn partitions_without_a_majority_with_room_are_counted() {
     facts.full.insert(NodeId::new(3));
     facts.behind.insert(GroupId::new(1, 1), vec![NodeId::new(3)]);
     assert!(Status::of(&facts).problems[0].starts_with("2 partitions have no majority with room"));
+}
+
+#[test]
+fn a_replica_that_has_stopped_is_named_and_no_one_is_told_to_wait_for_it() {
+    let (mut facts, broker) = (facts(), NodeId::new(3));
+    facts.behind.insert(GroupId::new(2, 1), vec![broker]);
+    let alerts = [(broker, Alerts::new(Vec::new(), vec![GroupId::new(2, 1)]))].into();
+    let problems = Status::with_alerts(&facts, &alerts).problems;
+    assert_eq!(problems.len(), 1, "{problems:?}");
+    assert!(problems[0].starts_with("broker 3 has stopped its replica of lines/1, which"), "{problems:?}");
+
+    facts.behind.insert(GroupId::new(1, 1), vec![broker]);
+    let problems = Status::with_alerts(&facts, &alerts).problems;
+    assert!(problems[1].starts_with("1 partition has not all copies yet: wait."), "{problems:?}");
+}
+
+#[test]
+fn clients_that_have_used_up_a_share_are_named_while_their_broker_is_there() {
+    let offenders = vec![
+        Offender::new("User:ann".to_owned(), "kafka_fetched", 128 << 20),
+        Offender::new("10.0.0.7".to_owned(), Offender::CONNECTIONS, 2048),
+    ];
+    let alerts = [2, 9].map(|broker| (NodeId::new(broker), Alerts::new(offenders.clone(), Vec::new())));
+    let problems = Status::with_alerts(&facts(), &alerts.into()).problems;
+    let causes: Vec<&str> = problems.iter().map(|problem| problem.split(", so").next().unwrap()).collect();
+    assert_eq!(
+        causes,
+        [
+            "client User:ann has used up its share of the memory of broker 2 (128 MiB of kafka_fetched)",
+            "client 10.0.0.7 has used up its share of the connections to broker 2 (2048)",
+        ]
+    );
+}
+
+#[test]
+fn a_drain_that_waits_for_a_rack_says_so() {
+    let in_rack = |id: u64| {
+        let rack = Some(format!("r{}", id.div_ceil(2)).parse().unwrap());
+        Command::RegisterBroker(Introduction { rack, knows: FeatureLevel::NEWEST, ..introduction(id) })
+    };
+    let mut commands: Vec<Command> = (1..=6).map(in_rack).collect();
+    commands.push(create("lines", 7, &[&[1, 3, 5]]));
+    commands.push(Command::SetBrokerState { broker: NodeId::new(5), state: BrokerState::Draining });
+    let waits = |away: u64, seconds: u64| {
+        let away_for = [(away, seconds)].into();
+        let facts = Facts {
+            metadata: apply_all(&commands).into(),
+            live: (1..=6).chain([102, 103]).filter(|id| *id != away).map(NodeId::new).collect(),
+            restore: Some(RestoreReport { away: away_for, after_seconds: 300, ..RestoreReport::default() }),
+            ..facts()
+        };
+        Status::of(&facts).problems.into_iter().find(|problem| problem.starts_with("the drain"))
+    };
+    let problem = waits(6, 4).unwrap();
+    assert!(problem.starts_with("the drain of broker 5 waits for broker 6 in rack r3, which"), "{problem}");
+    assert_eq!(waits(2, 4), None, "broker 6 takes the replica");
+    assert_eq!(waits(6, 300), None, "broker 6 is lost");
 }
