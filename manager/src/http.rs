@@ -7,7 +7,7 @@
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::extract::{DefaultBodyLimit, State};
@@ -23,7 +23,7 @@ use hyper_util::service::TowerToHyperService;
 use raft_net::{Certificates, Owner, Places};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
 
 use crate::admin::gate::{self, Gate};
@@ -211,21 +211,34 @@ async fn accept(listener: TcpListener, site: Site, connections: usize, mut stopp
     let room = Arc::new(Semaphore::new(connections));
     let places = Arc::new(Places::new(connections, connections.div_ceil(2)));
     let mut connections: JoinSet<()> = JoinSet::new();
+    // The connections that have sent nothing yet, the oldest first. Each drops its address at its first byte.
+    let mut silent: Vec<(Weak<SocketAddr>, AbortHandle)> = Vec::new();
     loop {
         tokio::select! {
             _ = stopped.changed() => return,
             Some(_) = connections.join_next() => {}
             accepted = next(&listener, room.clone()) => {
                 let Some((stream, from, permit)) = accepted else { continue };
-                let Some(place) = places.take(from.ip()) else {
+                silent.retain(|(address, _)| address.strong_count() > 0);
+                let mut place = places.take(from.ip());
+                let is_neighbour = |address: &Weak<SocketAddr>| address.upgrade().is_some_and(|it| it.ip() == from.ip());
+                if place.is_none() && let Some((_, oldest)) = silent.iter().find(|it| is_neighbour(&it.0)) {
+                    tracing::info!(%from, "http: a silent connection of this address makes way for a new one");
+                    oldest.abort();
+                    while !oldest.is_finished() && connections.join_next().await.is_some() {}
+                    place = places.take(from.ip());
+                }
+                let Some(place) = place else {
                     tracing::info!(%from, "http: connection closed: its address has half of all connections");
                     continue;
                 };
-                let site = site.clone();
-                connections.spawn(async move {
-                    site.serve(stream, from).await;
+                let (site, while_silent) = (site.clone(), Arc::new(from));
+                let address = Arc::downgrade(&while_silent);
+                let task = connections.spawn(async move {
+                    site.serve(stream, from, while_silent).await;
                     drop((permit, place));
                 });
+                silent.push((address, task));
             }
         }
     }
@@ -248,10 +261,15 @@ async fn next(
 }
 
 impl Site {
-    /// Serves one request on one connection.
-    async fn serve(self, stream: TcpStream, from: SocketAddr) {
+    /// Serves one request on one connection. Drops `while_silent` when its first byte arrives.
+    async fn serve(self, stream: TcpStream, from: SocketAddr, while_silent: Arc<SocketAddr>) {
         let time = self.time;
-        match tokio::time::timeout(time, self.answer(stream, from)).await {
+        let answer = async move {
+            stream.peek(&mut [0]).await?;
+            drop(while_silent);
+            self.answer(stream, from).await
+        };
+        match tokio::time::timeout(time, answer).await {
             Ok(Ok(())) => {}
             Ok(Err(why)) => tracing::info!(%from, %why, "http: connection closed"),
             Err(_) => tracing::info!(%from, ?time, "http: connection timed out"),
@@ -386,8 +404,11 @@ mod tests {
         let routes = routes(Arc::new(facts), Router::new(), None);
         let server = HttpServer::serve(([127, 0, 0, 1], 0).into(), routes, limits, None).await.unwrap();
         let connect = async || TcpStream::connect(server.address()).await.unwrap();
-        let _idle = [connect().await, connect().await];
-        assert_eq!(get(server.address(), "/healthz").await, "", "the third is closed");
+        let mut idle = [connect().await, connect().await];
+        let answer = get(server.address(), "/healthz").await;
+        assert!(answer.starts_with("HTTP/1.1 200 "), "the oldest silent one makes way: {answer}");
+        assert_eq!(idle[0].read(&mut [0]).await.unwrap(), 0);
+        let _more = [connect().await, connect().await, connect().await];
         let elsewhere = TcpSocket::new_v4().unwrap();
         elsewhere.bind(([127, 0, 0, 2], 0).into()).unwrap();
         let mut other = elsewhere.connect(server.address()).await.unwrap();
