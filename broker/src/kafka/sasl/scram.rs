@@ -7,8 +7,8 @@
 //! server  v=SIGNATURE
 //! ```
 //!
-//! The proof signs all that was said before, with both nonces. So a recorded login is worth nothing. Extensions are
-//! refused, since Kafka's only one (`tokenauth`) is about delegation tokens, which do not exist here.
+//! The proof signs all that was said before, with both nonces. So a recorded login is worth nothing. Unknown
+//! extensions are signed and otherwise ignored (RFC 5802 §5.1). `tokenauth=true` is refused: there are no delegation tokens.
 
 use std::fmt;
 
@@ -63,8 +63,11 @@ impl ClientFirst {
         if nonce.is_empty() || !nonce.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(LoginError::Invalid("the client's nonce is malformed"));
         }
-        if attributes.next().is_some() {
-            return Err(LoginError::Invalid("extensions of SCRAM are not supported"));
+        for attribute in attributes {
+            let (key, value) = extension(attribute).ok_or(invalid)?;
+            if key == "tokenauth" && value.eq_ignore_ascii_case("true") {
+                return Err(LoginError::Invalid("delegation tokens are not supported"));
+            }
         }
         if !acts_as.is_empty() && acts_as.strip_prefix("a=") != Some(name) {
             return Err(LoginError::Invalid("a user can act only for itself"));
@@ -121,7 +124,11 @@ impl Exchange {
     pub(crate) fn finish(self, message: &[u8]) -> Result<(UserName, String), LoginError> {
         let invalid = LoginError::Invalid("the last message of SCRAM is malformed");
         let (unsigned, proof) = text(message)?.rsplit_once(",p=").ok_or(invalid)?;
-        let (binding, nonce) = unsigned.split_once(',').ok_or(invalid)?;
+        let mut attributes = unsigned.split(',');
+        let (binding, nonce) = attributes.next().zip(attributes.next()).ok_or(invalid)?;
+        if attributes.any(|attribute| extension(attribute).is_none()) {
+            return Err(invalid);
+        }
         if binding.strip_prefix("c=") != Some(&to_base64(&self.header)) {
             return Err(LoginError::Invalid("the channel binding differs from that of the first message"));
         }
@@ -142,6 +149,12 @@ impl Exchange {
         let signature = sign(self.mechanism, self.credential.server_key(), said.as_bytes());
         Ok((self.user, format!("v={}", to_base64(signature))))
     }
+}
+
+/// The key and the value of an extension. Kafka allows keys of several letters.
+fn extension(attribute: &str) -> Option<(&str, &str)> {
+    let is_key = |key: &str| !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphabetic());
+    attribute.split_once('=').filter(|(key, value)| is_key(key) && !value.is_empty())
 }
 
 impl fmt::Debug for Exchange {

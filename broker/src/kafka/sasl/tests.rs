@@ -60,6 +60,20 @@ fn an_old_librdkafka_that_repeats_its_nonce_logs_in() {
 }
 
 #[test]
+fn unknown_extensions_are_signed_and_otherwise_ignored() {
+    let first = format!("{FIRST},traceid=a=b,tokenauth=false");
+    let (exchange, challenge) = challenged(&first);
+    let unsigned = format!("{},x=1", FINAL.split_once(",p=").unwrap().0);
+    let said = format!("{},{challenge},{unsigned}", &first[3..]);
+    let salted = SaltedPassword::new(SHA256, "pencil", &from_base64(SALT).unwrap(), DEFAULT_ITERATIONS);
+    let client_key = salted.client_key();
+    let signature = sign(SHA256, stored_key(SHA256, client_key.as_ref()).as_ref(), said.as_bytes());
+    let proof = to_base64(xor(client_key.as_ref(), signature.as_ref()));
+    assert!(exchange.finish(format!("{unsigned},p={proof}").as_bytes()).is_ok());
+    assert_eq!(challenged(&first).0.finish(FINAL.as_bytes()), Err(LoginError::Wrong));
+}
+
+#[test]
 fn a_recorded_login_cannot_be_replayed() {
     let first = ClientFirst::parse(FIRST.as_bytes()).unwrap();
     let nonce = ServerNonce::random().unwrap();
@@ -85,7 +99,7 @@ fn a_changed_last_message_is_refused() {
         ("only the client's nonce", "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0", ""),
         ("another channel binding", "biws", "eSws"),
         ("no channel binding", "c=biws,", ""),
-        ("an extension", ",p=", ",x=1,p="),
+        ("a malformed extension", ",p=", ",x,p="),
         ("a truncated proof", "ndVQ=", ""),
         ("an empty proof", "dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=", ""),
         ("a proof that is not base64", "dHzb", "dH*b"),
@@ -133,6 +147,8 @@ fn a_malformed_first_message_is_refused() {
         "n,,n=ann,r=x y",
         "n,,m=must,n=ann,r=x",
         "n,,n=ann,r=x,tokenauth=true",
+        "n,,n=ann,r=x,",
+        "n,,n=ann,r=x,=1",
         "p=tls-unique,,n=ann,r=x",
         "n,a=root,n=ann,r=x",
         &long,
