@@ -138,6 +138,12 @@ fn a_token_with_a_flaw_is_refused() {
 }
 
 #[test]
+fn a_key_set_may_begin_with_a_byte_order_mark() {
+    let file = format!("\u{feff}{}\r\n", Provider::new("1").keys());
+    assert!(KeySet::parse(file.as_bytes()).is_ok());
+}
+
+#[test]
 fn a_key_set_without_a_usable_key_is_refused() {
     let provider = Provider::new("1");
     let mut for_secrets = provider.jwk();
