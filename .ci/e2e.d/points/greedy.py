@@ -4,11 +4,14 @@ Earlier idle connections could use up the usual limit of 1,024 open files. When 
 broker took the error for a broken disk and stopped.
 """
 
+import json
 import socket
+import struct
 from pathlib import Path
 
 import text
 import verify
+import wire
 from clients import PythonProducer, read_all
 from cluster import Cluster
 from until import until
@@ -28,6 +31,40 @@ def play(stage, report):
         process.argv = ["sh", "-c", f'ulimit -n {OPEN_FILES} && exec "$@"', "sh", *process.argv]
     cluster.start().wait_ready()
     _use_up_descriptors(cluster, report)
+    _leave_fetches_unread(cluster, report)
+
+
+def _leave_fetches_unread(cluster, report):
+    """One address asks for much more than a broker's memory for responses, and reads nothing."""
+    topic, batches, limit = "large", 40, 50 << 20
+    cluster.create_topic(topic, 1)
+    leader = cluster.wait_led(topic, 1)[0]
+    with wire.Connection(cluster.kafka(leader)) as connection:
+        again = connection.repeat(topic, 0, b"x" * 500_000)
+        for _ in range(batches):
+            again()
+    header = struct.pack(">hhi", 1, 4, 0) + wire.string("e2e")
+    partition = wire.string(topic) + struct.pack(">iiqi", 1, 0, 0, limit)
+    fetch = header + struct.pack(">iiiibi", -1, 0, 1, limit, 0, 1) + partition
+
+    def offenders():
+        return [line for line in json.loads(cluster.manager("status", "--json").stdout)["problems"] if "share" in line]
+
+    address, unread = ("127.0.0.1", cluster.kafka_port[leader]), []
+    try:
+        for _ in range(64):
+            unread.append(socket.create_connection(address, timeout=10, source_address=("127.0.0.2", 0)))
+            unread[-1].sendall((struct.pack(">i", len(fetch)) + fetch) * 8)
+        until("status names the offender", lambda: any("client 127.0.0.2 " in line for line in offenders()), 30)
+        read = read_all(cluster.bootstrap, topic, 1)
+        report.check(
+            "another address reads while the offender still holds its share",
+            len(read[0]) >= batches and any("client 127.0.0.2 " in line for line in offenders()),
+        )
+    finally:
+        for one in unread:
+            one.close()
+    until("status names no offender any more", lambda: not offenders(), 30)
 
 
 def _use_up_descriptors(cluster, report):

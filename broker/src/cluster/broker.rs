@@ -117,7 +117,7 @@ impl Broker {
             introduction.clone(),
             listeners,
             backend.clone(),
-            port,
+            port.clone(),
             serving_sender,
             stop,
         );
@@ -128,6 +128,8 @@ impl Broker {
             tokio::spawn(members::run(client.clone())),
             tokio::spawn(reassignments::complete(client.clone())),
             tokio::spawn(balance::run(client.clone())),
+            tokio::spawn(monitor::send_alerts(backend.clone(), port.clone())),
+            tokio::spawn(port.revoke_deleted_users(client.view().clone())),
             tokio::spawn(hearsay::run(backend.clone(), peers)),
             tokio::spawn(manager::join::prefer_registered_disks(client.clone())),
             tokio::spawn(join::confirm_recoveries(client.clone())),

@@ -1,14 +1,18 @@
-//! `GET /healthz`, `/readyz` and `/metrics`: how this broker is, for load balancers, operators and Prometheus.
+//! `GET /healthz`, `/readyz` and `/metrics`: how this broker is, for load balancers, operators and Prometheus. Also the alerts
+//! that it sends to the managers for `manager status`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use manager::metadata::RegisterBrokerRefused;
+use manager::metadata::{FeatureLevel, RegisterBrokerRefused};
 use manager::metrics::{self, Page};
 use manager::ready::has_caught_up;
+use manager::rounds;
+use manager::status::Alerts;
 use raft_core::{Fault, GroupId, NodeId};
 use raft_net::{DiskRoom, Founders, Load, Space};
 use tokio::sync::watch;
@@ -68,6 +72,24 @@ pub(super) fn routes(monitor: Monitor) -> Router {
     let metrics = async move || measured.metrics().await;
     let probes = Router::new().route("/healthz", get(healthz)).route("/readyz", get(readyz));
     metrics::readable(probes.route("/metrics", get(metrics)))
+}
+
+/// Tells the managers each second what only this broker knows, as long as there is something to tell.
+pub(super) async fn send_alerts(backend: Arc<ClusterBackend>, port: Port<ClusterBackend>) {
+    let (mut ticks, mut was_empty) = (rounds::every(Duration::from_secs(1)), true);
+    loop {
+        ticks.tick().await;
+        let stopped = backend.handle().read_status(|node| {
+            let partitions = node.groups.iter().filter(|(group, _)| **group != GroupId::ROOT);
+            partitions.filter(|(_, status)| status.fenced.is_some()).map(|(group, _)| *group).collect()
+        });
+        let alerts = Alerts::new(port.offenders(), stopped);
+        let is_empty = alerts == Alerts::default();
+        if !(is_empty && was_empty) && backend.metadata().level() >= FeatureLevel::KAFKA_PARITY {
+            backend.handle().report_to_founders(alerts.encode()).await;
+        }
+        was_empty = is_empty;
+    }
 }
 
 impl Monitor {

@@ -10,7 +10,6 @@
 //! reader stops, TCP's flow control slows the client down, and nothing is refused. It also stops for a while if the client
 //! has a quota and took more ([`super::throttle`]), and after a request that may wait for other members of a group.
 
-use std::convert::Infallible;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,18 +17,20 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::ApiKey;
-use manager::metadata::access::{Mechanism, QuotaKind};
+use manager::metadata::access::{Access, Mechanism, QuotaKind, UserName};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-use super::answer_budget::Answer;
+use super::answer_budget::{Answer, Reserved};
 use super::apis::{self, Call, CallError, produce};
+use super::authenticate;
+use super::clients::{ConnectionLimit, Slot};
 use super::edge::Edge;
 use super::limits::{Limits, time_earned};
+use super::pace::Pace;
 use super::session::Session;
-use super::traffic::Traffic;
-use super::wire::{ClosedAfter, FrameError, FrameReader, HeaderError, Request};
+use super::wire::{ClosedAfter, FrameError, FrameReader, HeaderError, Reply, Request};
 use crate::service::{Backend, Security};
 
 /// Why a connection was closed.
@@ -44,6 +45,9 @@ pub(crate) enum Closed {
     /// A request has no response.
     #[error(transparent)]
     Call(#[from] CallError),
+    /// The client has too many connections.
+    #[error(transparent)]
+    Limit(#[from] ConnectionLimit),
     /// This broker is shutting down.
     #[error("this broker is stopping")]
     Stopping,
@@ -56,9 +60,9 @@ pub(crate) enum Closed {
     /// The cluster asks for a login, and the client requests something else.
     #[error("{0:?} needs a login")]
     NeedsLogin(ApiKey),
-    /// The cluster asks for a login, and the client did not log in.
-    #[error("no login within {0:?}")]
-    LateLogin(Duration),
+    /// The client's token has expired, or the cluster has begun to ask for a login.
+    #[error("the client needs a new login")]
+    LateLogin,
     /// The client has logged in with a password, and its user has none any more.
     #[error("the user is deleted")]
     DeletedUser,
@@ -68,6 +72,9 @@ pub(crate) enum Closed {
     /// The client reads its response too slowly or not at all.
     #[error("the client read nothing for {0:?}, or less than 64 KiB a second")]
     WriteStall(Duration),
+    /// The client reads its response slowly, and other clients need its memory.
+    #[error("the client reads less than 64 KiB a second, while other clients wait for memory")]
+    SlowReader,
     /// The network failed.
     #[error("cannot write a response: {0}")]
     Write(std::io::Error),
@@ -128,16 +135,14 @@ where
     R: AsyncRead + Unpin + Send,
     W: AsyncWrite + Unpin + Send,
 {
-    let Limits { in_flight_requests, unfinished, write_stall, .. } = edge.limits;
+    let Limits { in_flight_requests, unfinished, .. } = edge.limits;
     let (queue, work) = mpsc::channel(in_flight_requests.max(1));
     let mut reader = Reader::new(edge.clone(), session.clone(), read, queue);
-    let mut writer = Box::pin(write_answers(work, write, write_stall, &edge.traffic));
-    let free = reader.bytes.clone();
+    let mut writer = Box::pin(write_answers(work, write, &edge));
     let closed = tokio::select! {
         closed = reader.run() => closed,
         () = stopped(&mut stop) => Closed::Stopping,
         closed = lacks_login(&edge, &session) => closed,
-        never = report_crowding(&edge, &session, &free) => match never {},
         written = &mut writer => return written.err().unwrap_or(Closed::Frame(FrameError::Closed)),
     };
     if matches!(closed, Closed::Frame(FrameError::Closed) | Closed::Stopping) {
@@ -154,33 +159,26 @@ fn must_log_in<B: Security>(edge: &Edge<B>, session: &Session) -> bool {
     (session.user().is_none() || has_ended()) && !session.is_node() && edge.backend.access().is_on()
 }
 
-/// Waits until a client needs a login, and has none. It looks again and again, because a login with a token ends, a user can be
-/// deleted, and the cluster can ask for logins later.
+/// Waits until a client that has been served needs a login, and has none: a login with a token ends, a user can be deleted, and
+/// the cluster can ask for logins later. A connection that has not got that far may take its time.
 async fn lacks_login<B: Security>(edge: &Edge<B>, session: &Session) -> Closed {
     loop {
         sleep(edge.limits.login).await;
-        if must_log_in(edge, session) {
-            return Closed::LateLogin(edge.limits.login);
+        let was_served = || session.has_logged_in() || session.slot().is_some_and(Slot::is_established);
+        if must_log_in(edge, session) && was_served() {
+            return Closed::LateLogin;
         }
-        let access = edge.backend.access();
-        let has_password = |user| Mechanism::ALL.iter().any(|it| access.credential(user, *it).is_some());
-        if access.is_on() && session.user_of_password().is_some_and(|user| !has_password(user)) {
+        if let Some(user) = session.user_of_password()
+            && (is_deleted(&edge.backend.access(), user) || session.slot().is_some_and(Slot::is_revoked))
+        {
             return Closed::DeletedUser;
         }
     }
 }
 
-/// Names this client in the log, again and again, while it crowds others out of the memory for requests. `free` is what the
-/// connection may still have in flight.
-async fn report_crowding<B>(edge: &Edge<B>, session: &Session, free: &Semaphore) -> Infallible {
-    loop {
-        sleep(edge.limits.unfinished).await;
-        let bytes = byte_count(&edge.limits) - free.available_permits();
-        if edge.is_crowded_by(bytes) {
-            let user = session.user().map(tracing::field::debug);
-            tracing::warn!(peer = %session.peer, user, bytes, "memory for requests is short, and this client takes much");
-        }
-    }
+/// Whether a user that has logged in with a password must lose its connections.
+pub(super) fn is_deleted(access: &Access, user: &UserName) -> bool {
+    access.is_on() && Mechanism::ALL.iter().all(|mechanism| access.credential(user, *mechanism).is_none())
 }
 
 /// Waits until `stop` holds true or its sender is dropped.
@@ -189,29 +187,42 @@ pub(crate) async fn stopped(stop: &mut watch::Receiver<bool>) {
 }
 
 /// Writes the answers in the order of the queue, until the queue is closed or an error occurs.
-async fn write_answers(
+async fn write_answers<B>(
     mut queue: mpsc::Receiver<Queued>,
     mut write: impl AsyncWrite + Unpin,
-    stall: Duration,
-    traffic: &Traffic,
+    edge: &Edge<B>,
 ) -> Result<(), Closed> {
+    let stall = edge.limits.write_stall;
     while let Some(queued) = queue.recv().await {
         let outcome = queued.work.await;
         let now = Instant::now();
         let has_failed = outcome.as_ref().map_or(true, |answer| answer.iter().any(|it| it.reply.has_error()));
-        traffic.answered(queued.api, now - queued.begun, has_failed);
+        edge.traffic.answered(queued.api, now - queued.begun, has_failed);
         if let Some(mut answer) = outcome? {
-            let mut deadline = now + stall;
+            let (mut deadline, mut pace) = (now + stall, Pace::new(now));
             while answer.reply.has_remaining() {
                 // The kernel's buffer accepts the first megabytes at once, which moves the deadline far ahead. A client
                 // that reads nothing must still be closed after `stall`.
                 let latest = deadline.min(Instant::now() + stall);
-                let written = timeout_at(latest, write.write_buf(&mut answer.reply)).await;
+                // The requests behind this response hold memory, too.
+                let is_contended = || {
+                    answer.memory.is_contended()
+                        || answer._elements.is_contended()
+                        || edge.requests.is_pool_exhausted()
+                };
+                let written = tokio::select! {
+                    biased;
+                    written = timeout_at(latest, write.write_buf(&mut answer.reply)) => written,
+                    () = pace.stalled(is_contended) => return Err(Closed::SlowReader),
+                };
                 let written = written.map_err(|_| Closed::WriteStall(stall))?.map_err(Closed::Write)?;
                 if written == 0 {
                     return Err(Closed::Write(std::io::ErrorKind::WriteZero.into()));
                 }
                 deadline += time_earned(written);
+                if answer.reply.has_remaining() {
+                    pace.advance(written);
+                }
                 answer.memory.written_down_to(answer.reply.remaining());
             }
             // An encrypted connection may still hold the last bytes.
@@ -226,6 +237,7 @@ async fn write_answers(
 }
 
 struct Reader<B, R> {
+    /// Has the shares of the client for which this connection counts.
     edge: Arc<Edge<B>>,
     session: Arc<Session>,
     frames: FrameReader<R>,
@@ -238,6 +250,8 @@ struct Reader<B, R> {
     waits_for_group: bool,
     /// The quotas whose debt this connection has waited for.
     settled: Vec<QuotaKind>,
+    /// See [`super::clients`].
+    is_established: bool,
 }
 
 impl<B: Backend, R: AsyncRead + Unpin> Reader<B, R> {
@@ -245,7 +259,7 @@ impl<B: Backend, R: AsyncRead + Unpin> Reader<B, R> {
         let Limits { max_request_bytes, unfinished, .. } = edge.limits;
         let slots = Arc::new(Semaphore::new(slot_count(&edge.limits)));
         let bytes = Arc::new(Semaphore::new(byte_count(&edge.limits)));
-        let frames = FrameReader::new(read, edge.request_budget.clone(), max_request_bytes, unfinished);
+        let frames = FrameReader::new(read, edge.requests.clone(), max_request_bytes, unfinished);
         Self {
             edge,
             session,
@@ -256,10 +270,16 @@ impl<B: Backend, R: AsyncRead + Unpin> Reader<B, R> {
             barrier: None,
             waits_for_group: false,
             settled: Vec::new(),
+            is_established: false,
         }
     }
 
     async fn run(&mut self) -> Closed {
+        self.use_own_shares();
+        let has_certificate = self.session.user().is_some() || self.session.is_node();
+        if has_certificate && let Err(closed) = self.establish() {
+            return closed;
+        }
         loop {
             if let Err(closed) = self.take_request().await {
                 return closed;
@@ -295,12 +315,15 @@ impl<B: Backend, R: AsyncRead + Unpin> Reader<B, R> {
         let waiting = Instant::now();
         let bytes = acquire(&self.bytes, length.min(byte_count(&self.edge.limits))).await?;
         self.frames.excuse(waiting.elapsed());
-        let (frame, budget) = self.frames.body(length).await?;
+        let (frame, memory) = self.frames.body(length).await?;
         let begun = Instant::now();
         let request = Request::parse(frame, self.edge.served)?;
-        let request = Request { memory: Some([bytes, budget]), ..request };
-        let api = request.api.key;
+        let request = Request { memory: Some((bytes, memory)), ..request };
+        let (api, version) = (request.api.key, request.version);
         self.check_login(api)?;
+        if !self.is_established && !is_for_login(api) {
+            self.establish()?;
+        }
         tracing::trace!(peer = %self.session.peer, api = ?request.api.key, version = request.version, "request");
         let (work, done) = match api {
             ApiKey::Produce => {
@@ -309,16 +332,64 @@ impl<B: Backend, R: AsyncRead + Unpin> Reader<B, R> {
             }
             _ => self.prepare(request),
         };
-        let queued = Queued { api, begun, work, _slot: slot, _done: done };
+        self.enqueue(Queued { api, begun, work, _slot: slot, _done: done }).await?;
+        if matches!(api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
+            // The outcome decides what the next bytes are, and whose memory they take.
+            self.await_earlier().await;
+            while (api, version) == (ApiKey::SaslHandshake, 0) && self.session.is_authenticating() {
+                Box::pin(self.take_raw_token()).await?;
+            }
+            if self.session.has_logged_in() {
+                self.establish()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Answers one SASL message after SaslHandshake version 0. That form has no errors, so a failure only closes the connection.
+    async fn take_raw_token(&mut self) -> Result<(), Closed> {
+        let slot = acquire(&self.slots, 1).await?;
+        self.await_begin().await?;
+        let length = self.frames.token_length(self.edge.limits.max_login_bytes).await?;
+        let (token, _memory) = self.frames.body(length).await?;
+        let (api, begun) = (ApiKey::SaslAuthenticate, Instant::now());
+        let Ok(message) = authenticate::step(&self.edge, &self.session, &token).await else {
+            self.edge.traffic.answered(api, begun.elapsed(), true);
+            sleep_until(begun + self.edge.limits.failed_login).await;
+            return Err(Closed::FailedLogin);
+        };
+        let reply = Reply::raw_token(message.as_bytes());
+        let answer =
+            Answer { reply, memory: Reserved::default(), _elements: Reserved::default(), _request: None };
+        let work = Box::pin(std::future::ready(Ok(Some(answer))));
+        self.enqueue(Queued { api, begun, work, _slot: slot, _done: None }).await
+    }
+
+    /// Counts this connection, and its next requests, for the client that it has turned out to be.
+    fn establish(&mut self) -> Result<(), Closed> {
+        self.is_established = true;
+        if let Some(slot) = self.session.slot() {
+            slot.establish(self.session.principal())?;
+            self.use_own_shares();
+        }
+        Ok(())
+    }
+
+    fn use_own_shares(&mut self) {
+        if let Some(shares) = self.session.slot().and_then(Slot::shares) {
+            self.frames.set_share(shares.requests.clone());
+            self.edge = Arc::new(self.edge.with_shares(shares));
+        }
+    }
+
+    async fn enqueue(&mut self, queued: Queued) -> Result<(), Closed> {
         // The queue has room for as many requests as there are slots. It is closed only after the writer has ended.
         self.queue.send(queued).await.map_err(|_| Closed::Frame(FrameError::Closed))
     }
 
     /// Refuses a request that needs a login. All requests of all clients pass here, before anything is done for them.
     fn check_login(&self, api: ApiKey) -> Result<(), Closed> {
-        let is_for_login =
-            matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
-        if is_for_login || !must_log_in(&self.edge, &self.session) {
+        if is_for_login(api) || !must_log_in(&self.edge, &self.session) {
             Ok(())
         } else {
             Err(Closed::NeedsLogin(api))
@@ -408,6 +479,10 @@ impl<B: Backend, R: AsyncRead + Unpin> Reader<B, R> {
         let work = async move { Ok(Some(apis::answer(Call::new(&edge, &session, &mut request)).await?)) };
         (Box::pin(work), Some(done))
     }
+}
+
+fn is_for_login(api: ApiKey) -> bool {
+    matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate)
 }
 
 fn slot_count(limits: &Limits) -> usize {

@@ -1,4 +1,4 @@
-//! The state that all connections of the Kafka port share.
+//! What a connection of the Kafka port works with: the state that all connections share, and the memory of its client.
 
 use std::sync::Arc;
 
@@ -7,7 +7,9 @@ use raft_net::Queue;
 use tokio::sync::Semaphore;
 
 use super::answer_budget::AnswerBudget;
+use super::clients::Shares;
 use super::limits::Limits;
+use super::pool::Share;
 use super::sasl::Logins;
 use super::throttle::Throttle;
 use super::traffic::Traffic;
@@ -22,70 +24,63 @@ pub(crate) struct Edge<B> {
     pub(crate) served: &'static [&'static Api],
     /// How much clients may request.
     pub(crate) limits: Limits,
-    /// One permit for each byte that requests in flight may still take, over all connections.
-    pub(crate) request_budget: Arc<Semaphore>,
-    /// Memory for responses.
+    /// The client's memory for requests in flight.
+    pub(crate) requests: Arc<Share>,
+    /// The client's memory for responses.
     pub(crate) answers: AnswerBudget,
     /// One permit for each batch that may be decompressed at the same time: as many as the machine has cores.
     pub(crate) decompressing: Arc<Semaphore>,
     /// Checks who clients are.
     pub(crate) logins: Logins,
     /// What clients have requested so far.
-    pub(crate) traffic: Traffic,
+    pub(crate) traffic: Arc<Traffic>,
     /// Logs what clients may not do.
-    pub(crate) audit: Audit,
+    pub(crate) audit: Arc<Audit>,
     /// Slows down clients that write or read too much.
-    pub(crate) throttle: Throttle,
+    pub(crate) throttle: Arc<Throttle>,
 }
 
 impl<B> Edge<B> {
     pub(crate) fn new(backend: Arc<B>, served: &'static [&'static Api], limits: Limits) -> Self {
-        let request_bytes =
-            limits.all_in_flight_bytes.max(limits.max_request_bytes).min(Semaphore::MAX_PERMITS);
+        let Shares { requests, answers } = Shares::new(&limits);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             backend,
             served,
-            request_budget: Arc::new(Semaphore::new(request_bytes)),
-            answers: AnswerBudget::new(&limits),
+            requests,
+            answers,
             decompressing: Arc::new(Semaphore::new(cores)),
             logins: Logins::default(),
-            traffic: Traffic::new(served),
-            audit: Audit::default(),
-            throttle: Throttle::default(),
+            traffic: Arc::new(Traffic::new(served)),
+            audit: Arc::default(),
+            throttle: Arc::default(),
             limits,
         }
     }
 
-    /// Whether the memory for requests is nearly full, and `bytes` are more than half the share of one connection. If it is full, at
-    /// least one connection has that much.
-    pub(crate) fn is_crowded_by(&self, bytes: usize) -> bool {
-        let Limits { all_in_flight_bytes: all, connections, .. } = self.limits;
-        self.request_budget.available_permits() < all / 16 && bytes > all / (2 * connections.max(1))
+    /// The memory of this edge's client.
+    pub(crate) fn shares(&self) -> Shares {
+        Shares { requests: self.requests.clone(), answers: self.answers.clone() }
     }
 
-    /// The memory that requests and responses take, with its limits.
+    /// The same edge for the client with these shares.
+    pub(crate) fn with_shares(&self, Shares { requests, answers }: Shares) -> Self {
+        Self {
+            backend: self.backend.clone(),
+            served: self.served,
+            limits: self.limits.clone(),
+            requests,
+            answers,
+            decompressing: self.decompressing.clone(),
+            logins: self.logins.clone(),
+            traffic: self.traffic.clone(),
+            audit: self.audit.clone(),
+            throttle: self.throttle.clone(),
+        }
+    }
+
+    /// The memory that the requests and responses of all clients take, with its limits.
     pub(crate) fn queues(&self) -> Vec<Queue> {
-        let limit = self.limits.all_in_flight_bytes.max(self.limits.max_request_bytes);
-        let taken = limit.saturating_sub(self.request_budget.available_permits());
-        let mut queues = vec![Queue::bytes("kafka_requests", taken, limit)];
-        queues.extend(self.answers.queues());
-        queues
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The log named a user for a slow upload while the memory was empty, and no one while finished requests had filled it.
-    #[test]
-    fn a_client_crowds_others_only_if_memory_is_short_and_it_has_much() {
-        let edge = Edge::new(Arc::new(()), &[], Limits::default());
-        assert!(!edge.is_crowded_by(32 << 20));
-        let _taken = edge.request_budget.try_acquire_many(1000 << 20).unwrap();
-        let share = (1000 << 20) / edge.limits.connections;
-        assert!(edge.is_crowded_by(share), "also if all connections have filled it together");
-        assert!(!edge.is_crowded_by(128 << 10));
+        [self.requests.pool().queue()].into_iter().chain(self.answers.queues()).collect()
     }
 }

@@ -8,9 +8,12 @@ pub(crate) fn time_earned(bytes: usize) -> Duration {
 }
 
 /// Limits on connections, requests and responses. All are inclusive.
+///
+/// A client is a principal or, without one, an address. Of `connections` and of each limit whose name begins with `all_`, a
+/// client may use half of what the other clients leave.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Open connections. Further ones are closed at once. Half of them may come from one address.
+    /// Open connections. A further one replaces one that has sent no request except for authentication, or is closed.
     pub connections: usize,
     /// Size of a request, in bytes. A larger one closes its connection before the broker allocates memory for it.
     pub max_request_bytes: usize,
@@ -18,16 +21,15 @@ pub struct Limits {
     pub in_flight_requests: usize,
     /// Size of the requests in flight on one connection, in bytes. A larger request is accepted if it is the only one.
     pub in_flight_bytes: usize,
-    /// Size of the requests in flight on all connections, in bytes. Raised to `max_request_bytes` if it is smaller.
+    /// Size of the requests in flight on all connections, in bytes. Raised to `max_request_bytes` if it is smaller, as is each share.
     /// Counted as the bytes arrive. At this limit requests wait, and a request that is not complete in time closes its
     /// connection. Each connection has 16 KiB more, so that logins and other small requests go on.
     pub all_in_flight_bytes: usize,
-    /// Time for a request from its first to its last byte, plus one second for each 64 KiB that have arrived. Also the
-    /// time for the whole first request after a client has connected.
+    /// Time for a request from its first to its last byte, plus one second for each 64 KiB that have arrived.
     pub unfinished: Duration,
-    /// Time for the login after a client has connected, if the cluster asks for one.
+    /// Time for a TLS handshake from its first byte, and the interval at which a connection checks that its login still holds.
     pub login: Duration,
-    /// Size of a request before that login, in bytes.
+    /// Size of a request before the login, if the cluster asks for one, and of a raw SASL token, in bytes.
     pub max_login_bytes: usize,
     /// Time from a wrong login to its answer, so that guessing takes long.
     pub failed_login: Duration,

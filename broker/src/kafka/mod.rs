@@ -4,6 +4,7 @@
 //! traits of [`service`](crate::service). A request passes through these modules:
 //!
 //! - `server` accepts the client, `connection` reads its requests and writes the responses in the same order.
+//! - `clients` and `pool` give each client its share of the connections and of the memory.
 //! - `wire` decodes requests and encodes responses.
 //! - `sasl` checks who a client is.
 //! - `apis` answers them. It has one file for each API; its documentation says how to add one.
@@ -15,8 +16,10 @@
 pub(crate) mod acl;
 mod answer_budget;
 mod apis;
+mod authenticate;
 mod broker_id;
 pub(crate) mod client_quota;
+mod clients;
 mod connection;
 mod edge;
 mod error_code;
@@ -29,6 +32,8 @@ mod limits;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod nonsense;
 mod outside;
+mod pace;
+mod pool;
 mod rights;
 pub(crate) mod sasl;
 mod server;

@@ -5,8 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use manager::MetadataView;
 use manager::metrics::Page;
-use raft_net::{Certificates, Owner, Places, Queue};
+use manager::status::Offender;
+use raft_net::{Certificates, Owner, Queue};
 use raft_wal::open_files;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -15,6 +17,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use super::apis::SERVED;
+use super::clients::{Clients, Evicted, Slot};
 use super::connection;
 use super::edge::Edge;
 use super::limits::Limits;
@@ -30,13 +33,13 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// The Kafka port of a broker, and what its clients have requested.
 pub struct Port<B> {
-    places: Arc<Places>,
+    clients: Arc<Clients>,
     edge: Arc<Edge<B>>,
 }
 
 impl<B> Clone for Port<B> {
     fn clone(&self) -> Self {
-        Self { places: self.places.clone(), edge: self.edge.clone() }
+        Self { clients: self.clients.clone(), edge: self.edge.clone() }
     }
 }
 
@@ -44,10 +47,9 @@ impl<B: Backend> Port<B> {
     /// A port that no client can reach yet. Clients may log in with `tokens`, if there are any.
     pub fn new(limits: Limits, backend: Arc<B>, tokens: Option<Arc<Tokens>>) -> Self {
         let limits = within_open_files(limits, open_files::limit());
-        let places = Arc::new(Places::new(limits.connections, limits.connections.div_ceil(2)));
         let mut edge = Edge::new(backend, SERVED, limits);
         edge.logins.tokens = tokens;
-        Self { places, edge: Arc::new(edge) }
+        Self { clients: Clients::new(edge.limits.connections, edge.shares()), edge: Arc::new(edge) }
     }
 
     /// Serves clients on `listeners` until `stop` holds true or its sender is dropped. Then it reads no more requests, has
@@ -73,14 +75,34 @@ impl<B: Backend> Port<B> {
         page.gauge(
             "flotilla_kafka_connections",
             "Kafka clients that are connected.",
-            self.places.taken() as u64,
+            self.clients.connections() as u64,
         );
         page.gauge(
             "flotilla_kafka_connections_limit",
             "How many Kafka clients may be connected.",
             limit as u64,
         );
+        let offenders = self.offenders();
+        page.labelled_gauges(
+            "flotilla_kafka_client_share_exhausted",
+            "1 for each client that has used up its share of a resource.",
+            offenders.iter().map(|it| ([("client", &*it.client), ("resource", &*it.resource)], 1)),
+        );
         self.edge.traffic.add_metrics(page);
+    }
+
+    /// The clients that have used up their share of the memory or of the connections.
+    pub(crate) fn offenders(&self) -> Vec<Offender> {
+        self.clients.offenders()
+    }
+
+    /// Marks the connections of deleted users at each change of the metadata, until the node stops. They close at their next
+    /// check, even if the user exists again by then.
+    pub(crate) async fn revoke_deleted_users(self, mut metadata: MetadataView) {
+        while metadata.changed().await.is_ok() {
+            let access = self.edge.backend.access();
+            self.clients.revoke(|user| connection::is_deleted(&access, user));
+        }
     }
 
     /// Checks who clients are, also for other ports.
@@ -140,17 +162,30 @@ impl<B: Backend> Server<B> {
             }
         };
         while self.connections.try_join_next().is_some() {}
-        let Port { places, edge } = self.port.clone();
-        let Some(place) = places.take(peer.ip().to_canonical()) else {
-            edge.traffic.refused_connection();
-            let limit = edge.limits.connections;
-            return tracing::warn!(%peer, limit, "close: too many open connections, of all clients or of this address");
+        let Port { clients, edge } = self.port.clone();
+        let (slot, evicted) = match clients.admit(peer) {
+            Ok(admitted) => admitted,
+            Err(reason) => {
+                edge.traffic.refused_connection();
+                return tracing::warn!(%peer, %reason, "close");
+            }
         };
-        let (stop, certificates) = (self.stop.clone(), self.certificates.clone());
-        self.connections.spawn(async move {
-            serve_one(edge, stream, peer, outside, certificates, stop).await;
-            drop(place);
-        });
+        if let Some(evicted) = evicted {
+            self.close(evicted).await;
+        }
+        let (id, stop, certificates) = (slot.id(), self.stop.clone(), self.certificates.clone());
+        let task = self.connections.spawn(serve_one(edge, stream, peer, slot, outside, certificates, stop));
+        clients.set_task(id, task);
+    }
+
+    /// Returns when the socket is closed, so that a flood of connections cannot use up the file descriptors.
+    async fn close(&mut self, Evicted { peer, task, reason }: Evicted) {
+        self.port.edge.traffic.refused_connection();
+        tracing::warn!(%peer, %reason, "close: an unused connection makes way for a new one");
+        if let Some(task) = task {
+            task.abort();
+            while !task.is_finished() && self.connections.join_next().await.is_some() {}
+        }
     }
 }
 
@@ -158,9 +193,10 @@ async fn serve_one<B: Backend>(
     edge: Arc<Edge<B>>,
     mut stream: TcpStream,
     peer: SocketAddr,
+    slot: Slot,
     outside: Option<Arc<OutsideAddresses>>,
     certificates: Option<Arc<Certificates>>,
-    stop: watch::Receiver<bool>,
+    mut stop: watch::Receiver<bool>,
 ) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%peer, %error, "cannot set TCP_NODELAY");
@@ -169,7 +205,7 @@ async fn serve_one<B: Backend>(
         Ok(listener) => listener,
         Err(reason) => return tracing::debug!(%peer, %reason, "close"), // The client is gone already.
     };
-    let session = Session::new(peer, listener).with_outside(outside);
+    let session = Session::new(peer, listener).with_outside(outside).with_slot(slot);
     tracing::debug!(%peer, listener = %session.listener, "open");
     let (session, reason) = match certificates {
         None => {
@@ -177,6 +213,15 @@ async fn serve_one<B: Backend>(
             (session.clone(), connection::serve(edge, session, read, write, stop).await)
         }
         Some(certificates) => {
+            // Some clients connect early, and begin the handshake only with their first request.
+            let mut first = [0];
+            let is_begun = tokio::select! {
+                peeked = timeout(edge.limits.idle, stream.peek(&mut first)) => peeked.is_ok(),
+                () = connection::stopped(&mut stop) => false,
+            };
+            if !is_begun {
+                return tracing::debug!(%peer, "close: no TLS handshake");
+            }
             let accepting = TlsAcceptor::from(certificates.for_clients()).accept(stream);
             let stream = match timeout(edge.limits.login, accepting).await {
                 Ok(Ok(stream)) => stream,

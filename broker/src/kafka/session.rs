@@ -11,6 +11,7 @@ use manager::metadata::access::UserName;
 use raft_net::Owner;
 use tokio::time::Instant;
 
+use super::clients::{Principal, Slot};
 use super::outside::OutsideAddresses;
 use super::sasl::{Login, LoginError};
 use crate::service::BrokerAddress;
@@ -32,6 +33,8 @@ pub(crate) struct Session {
     login_ends: Mutex<Option<Instant>>,
     paused_until: Mutex<Option<Instant>>,
     software: OnceLock<Software>,
+    /// `None` if the client did not come through the Kafka port.
+    slot: Option<Slot>,
 }
 
 /// Who a client is by its certificate.
@@ -63,6 +66,26 @@ impl Session {
             login_ends: Mutex::default(),
             paused_until: Mutex::default(),
             software: OnceLock::new(),
+            slot: None,
+        }
+    }
+
+    /// The same client, whose connection keeps this slot until the session ends.
+    pub(crate) fn with_slot(self, slot: Slot) -> Self {
+        Self { slot: Some(slot), ..self }
+    }
+
+    /// The entry of this connection among those of all clients.
+    pub(crate) fn slot(&self) -> Option<&Slot> {
+        self.slot.as_ref()
+    }
+
+    /// Whose shares this connection should use.
+    pub(crate) fn principal(&self) -> Principal {
+        match self.user() {
+            Some(user) => Principal::User(user.clone()),
+            None if self.is_node() => Principal::Node,
+            None => Principal::of_address(self.peer.ip()),
         }
     }
 
@@ -118,6 +141,11 @@ impl Session {
     /// Remembers how far the login has come.
     pub(crate) fn set_login(&self, login: Login) {
         *self.login.lock().unwrap_or_else(PoisonError::into_inner) = login;
+    }
+
+    /// Whether the client has chosen a SASL mechanism, and owes its next message.
+    pub(crate) fn is_authenticating(&self) -> bool {
+        !matches!(*self.login.lock().unwrap_or_else(PoisonError::into_inner), Login::NotBegun)
     }
 
     /// The user that has logged in or, without a login, that of the certificate.

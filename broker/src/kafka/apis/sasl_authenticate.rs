@@ -11,7 +11,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::call::{Call, CallError};
 use crate::kafka::answer_budget::Answer;
-use crate::kafka::sasl::{ClientFirst, Decoys, Exchange, Login, LoginError, Method, PlainLogin, ServerNonce};
+use crate::kafka::authenticate;
+use crate::kafka::sasl::LoginError;
 use crate::kafka::wire::{Api, ClosedAfter, Field, Shape, text};
 use crate::service::{Catalog, Security};
 
@@ -25,7 +26,7 @@ pub(super) const API: Api = Api {
 pub(super) async fn answer<B: Catalog + Security>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let begun = Instant::now();
     let request: SaslAuthenticateRequest = call.decode().await?;
-    let error = match reply(&call, &request.auth_bytes).await {
+    let error = match authenticate::step(call.edge, call.session, &request.auth_bytes).await {
         Ok(reply) => {
             let response = SaslAuthenticateResponse::default().with_auth_bytes(reply.into());
             let left = call.session.login_ends().map_or(0, |end| (end - Instant::now()).as_millis());
@@ -45,39 +46,6 @@ pub(super) async fn answer<B: Catalog + Security>(mut call: Call<'_, B>) -> Resu
     sleep_until(begun + call.edge.limits.failed_login).await;
     let answer = call.answer(&response)?;
     Ok(Answer { reply: answer.reply.closing(ClosedAfter::FailedLogin), ..answer })
-}
-
-/// The next message for the client. The last one logs it in.
-async fn reply<B: Catalog + Security>(call: &Call<'_, B>, message: &[u8]) -> Result<String, LoginError> {
-    let (backend, session) = (call.backend(), call.session);
-    let decoys = || Decoys::new(&backend.cluster().cluster_id);
-    match session.take_login() {
-        Login::NotBegun => Err(LoginError::Unexpected),
-        Login::Chosen(Method::Scram(mechanism)) => {
-            let first = ClientFirst::parse(message)?;
-            let credential = decoys().credential(&backend.access(), first.user(), mechanism);
-            let (exchange, reply) = Exchange::begin(mechanism, first, credential, &ServerNonce::random()?);
-            session.set_login(Login::Challenged(exchange));
-            Ok(reply)
-        }
-        Login::Challenged(exchange) => {
-            let (user, reply) = exchange.finish(message)?;
-            session.log_in(user);
-            Ok(reply)
-        }
-        Login::Chosen(Method::Plain) => {
-            let login = PlainLogin::parse(message)?;
-            let user = call.edge.logins.passwords.check(login, backend.access(), decoys()).await?;
-            session.log_in(user);
-            Ok(String::new())
-        }
-        Login::Chosen(Method::Token) => {
-            let tokens = call.edge.logins.tokens.as_ref().ok_or(LoginError::Unexpected)?;
-            let (user, end) = tokens.check(message).await?;
-            session.log_in_until(user, end)?;
-            Ok(String::new())
-        }
-    }
 }
 
 #[cfg(any(test, feature = "fuzzing"))]

@@ -1,8 +1,7 @@
 //! SaslHandshake: the client chooses how it will log in (KIP-43).
 //!
-//! After version 0, the client would send its messages without the header that all requests have. Only clients from before
-//! 2017 do so, and they are refused. The version is listed all the same: librdkafka skips the handshake with brokers that
-//! lack it.
+//! After version 1, the messages of the mechanism come in SaslAuthenticate requests. After version 0, they come as raw tokens,
+//! each with only its length in front, which the connection reads itself.
 //!
 //! A client with a token chooses again when that ends soon, and shows a new one on the same connection (KIP-368).
 
@@ -31,7 +30,6 @@ pub(super) async fn answer<B>(mut call: Call<'_, B>) -> Result<Answer, CallError
         .find(|method| method.name() == request.mechanism.as_str())
         .ok_or(ResponseError::UnsupportedSaslMechanism);
     let chosen = match chosen {
-        _ if call.request.version == 0 => Err(ResponseError::UnsupportedVersion),
         Ok(Method::Token) if session.login_ends().is_some() => chosen,
         _ if session.has_logged_in() => Err(ResponseError::IllegalSaslState),
         chosen => chosen,

@@ -72,7 +72,7 @@ async fn an_incomplete_frame_closes_its_connection_after_a_time() {
 
 #[tokio::test]
 async fn a_connection_without_a_request_is_closed_after_a_time() {
-    let server = server(Limits { unfinished: SHORT, ..Limits::default() }).await;
+    let server = server(Limits { unfinished: SHORT, idle: SHORT, ..Limits::default() }).await;
     server.client().await.is_closed().await;
     let mut half = server.client().await;
     half.send_bytes(b"\x00\x00").await;
@@ -99,6 +99,20 @@ async fn one_connection_too_many_is_closed() {
     // It takes the server a moment to notice that the client has closed the connection.
     let again = async { while !server.client().await.is_served().await {} };
     timeout(DEADLINE, again).await.expect("there is room again");
+}
+
+#[tokio::test]
+async fn a_silent_connection_makes_way_for_a_new_one() {
+    let server = server(Limits { connections: 4, ..Limits::default() }).await;
+    let [mut oldest, mut second] = [server.client().await, server.client().await];
+    let mut third = server.client().await;
+    third.call(9, &metadata()).await;
+    oldest.is_closed().await;
+    second.call(9, &metadata()).await;
+    let mut page = manager::metrics::Page::default();
+    server.port.add_metrics(&mut page);
+    let offender = r#"flotilla_kafka_client_share_exhausted{client="127.0.0.1",resource="connections"} 1"#;
+    assert!(page.as_str().contains(offender), "{}", page.as_str());
 }
 
 #[tokio::test]

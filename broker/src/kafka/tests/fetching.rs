@@ -247,7 +247,8 @@ async fn unread_responses_take_no_more_memory_than_their_budget() {
         broker.lines(0).append(large.clone(), 3);
     }
     broker.lines(0).commit();
-    let edge = Edge::new(broker, SERVED, Limits { all_fetched_bytes: BUDGET, ..Limits::default() });
+    // One client gets half of the limit.
+    let edge = Edge::new(broker, SERVED, Limits { all_fetched_bytes: 2 * BUDGET, ..Limits::default() });
     let all = || parsed(&request(&Wanted { max_bytes: i32::MAX, ..Wanted::default() }));
 
     let mut unread = Vec::new();

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use manager::metadata::access::{AccessChange, Mechanism, UserName};
-use tokio::io::{AsyncWriteExt, DuplexStream};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -114,6 +114,18 @@ impl Connection {
         response
     }
 
+    /// Chooses a mechanism with version 0, after which its messages are raw tokens.
+    async fn choose_raw(&mut self, mechanism: &str) -> i16 {
+        self.client.call(0, &SaslHandshakeRequest::default().with_mechanism(text(mechanism))).await.error_code
+    }
+
+    async fn say_raw(&mut self, token: impl AsRef<[u8]>) -> String {
+        self.client.send_frame(token.as_ref()).await;
+        let mut reply = vec![0; self.client.stream.read_u32().await.unwrap() as usize];
+        self.client.stream.read_exact(&mut reply).await.unwrap();
+        String::from_utf8(reply).unwrap()
+    }
+
     /// Waits until the broker closes the connection, and says why it did.
     async fn closed(mut self) -> Closed {
         self.client.is_closed().await;
@@ -206,15 +218,19 @@ async fn no_request_but_those_of_a_login_is_served_before_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_without_a_login_has_little_time_and_little_memory() {
-    let broker = broker().await;
-    let limits = Limits::default();
+async fn a_client_may_take_its_time_before_its_first_request_and_before_its_login() {
+    let (broker, pause) = (broker().await, Limits::default().idle - Duration::from_secs(1));
     let mut connection = connect(&broker, Wire::Open);
-    let begun = Instant::now();
+    tokio::time::sleep(pause).await;
     connection.client.call(3, &ApiVersionsRequest::default()).await;
-    assert!(matches!(connection.closed().await, Closed::LateLogin(_)));
-    assert_eq!(begun.elapsed(), limits.login);
+    tokio::time::sleep(pause).await;
+    assert_eq!(connection.log_in(Mechanism::ScramSha256, "ann", "secret").await.error_code, 0);
+    assert!(matches!(connect(&broker, Wire::Open).served.await.unwrap(), Closed::Idle(_)));
+}
 
+#[tokio::test(start_paused = true)]
+async fn a_client_without_a_login_has_little_memory() {
+    let (broker, limits) = (broker().await, Limits::default());
     let mut connection = connect(&broker, Wire::Open);
     let declared = limits.max_login_bytes as i32 + 1;
     connection.client.send_bytes(&declared.to_be_bytes()).await;
@@ -269,10 +285,47 @@ async fn messages_out_of_order_are_refused() {
     let mut twice = connect(&broker, Wire::Open);
     twice.log_in(Mechanism::ScramSha256, "ann", "secret").await;
     assert_eq!(twice.choose("SCRAM-SHA-256").await.0, ILLEGAL_STATE);
+}
 
-    let mut old = connect(&broker, Wire::Open);
-    let request = SaslHandshakeRequest::default().with_mechanism(text("SCRAM-SHA-256"));
-    assert_eq!(old.client.call(0, &request).await.error_code, 35, "version 0 has another form of messages");
+#[tokio::test(start_paused = true)]
+async fn after_handshake_version_0_every_mechanism_takes_raw_tokens() {
+    let (broker, dir, provider) = (broker().await, tempfile::tempdir().unwrap(), Provider::new("1"));
+    let tokens = provider.tokens(&dir.path().join("keys.json"));
+    let connect = || connect_with(&broker, Wire::Encrypted, Some(tokens.clone()));
+    for mechanism in Mechanism::ALL {
+        let mut connection = connect();
+        assert_eq!(connection.choose_raw("GSSAPI").await, 33);
+        assert_eq!(connection.choose_raw(mechanism.name()).await, 0);
+        let credentials = Credentials::new("ann", "secret");
+        let (login, first) = ScramLogin::begin(mechanism, &credentials, "nonce".to_owned());
+        let proof = login.answer(&connection.say_raw(first).await).unwrap();
+        assert_eq!(Bytes::from(connection.say_raw(proof.message).await), proof.expected);
+        assert_eq!(connection.client.call(9, &metadata()).await.topics.len(), 1);
+    }
+    for (mechanism, token) in
+        [("PLAIN", "ann\0ann\0secret".to_owned()), ("OAUTHBEARER", provider.message("ann", 600))]
+    {
+        let mut connection = connect();
+        assert_eq!(connection.choose_raw(mechanism).await, 0);
+        assert_eq!(connection.say_raw(token).await, "");
+        assert_eq!(connection.client.call(9, &metadata()).await.topics.len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wrong_raw_token_closes_the_connection_without_a_response() {
+    let broker = broker().await;
+    for token in ["\0ann\0wrong", "\0a\0b", ""] {
+        let mut connection = connect(&broker, Wire::Encrypted);
+        connection.choose_raw("PLAIN").await;
+        connection.client.send_frame(token.as_bytes()).await;
+        assert!(matches!(connection.served.await.unwrap(), Closed::FailedLogin), "{token:?}");
+        connection.client.is_closed().await;
+    }
+    let mut connection = connect(&broker, Wire::Encrypted);
+    connection.choose_raw("PLAIN").await;
+    connection.client.send_bytes(&(Limits::default().max_login_bytes as i32 + 1).to_be_bytes()).await;
+    assert!(matches!(connection.closed().await, Closed::Frame(FrameError::Length { .. })));
 }
 
 #[tokio::test(start_paused = true)]
@@ -299,7 +352,7 @@ async fn a_user_with_a_token_is_served_until_it_ends_and_may_show_another_one() 
     }
     assert_eq!(connection.choose("SCRAM-SHA-256").await.0, ILLEGAL_STATE, "a password changes nothing");
     tokio::time::sleep(Duration::from_secs(40)).await;
-    assert!(matches!(connection.closed().await, Closed::LateLogin(_)), "also if it sends nothing");
+    assert!(matches!(connection.closed().await, Closed::LateLogin), "also if it sends nothing");
 
     let mut connection = connect(Wire::Encrypted);
     for (user, code) in [("ann", 0), ("bob", ILLEGAL_STATE)] {

@@ -15,6 +15,7 @@ mod quorum;
 mod quotas;
 mod rights;
 mod settings;
+mod shares;
 mod topics;
 mod traffic;
 mod users;

@@ -34,14 +34,14 @@ fn session() -> Session {
 
 /// Sends a request that waits, and checks that it keeps neither its frame nor its share of the memory.
 async fn waits_without_memory(edge: &Edge<FakeBroker>, frame: Bytes) {
-    let budget = Arc::new(Semaphore::new(2));
-    let share = || budget.clone().try_acquire_owned().expect("it is free");
+    let in_flight = Arc::new(Semaphore::new(1));
+    let permit = in_flight.clone().try_acquire_owned().expect("it is free");
     let request = Request::parse(frame.clone(), SERVED).expect("a header");
-    let mut request = Request { memory: Some([share(), share()]), ..request };
+    let mut request = Request { memory: Some((permit, edge.requests.reserve(1).await.into())), ..request };
     let session = session();
     let mut waiting = Box::pin(apis::answer(Call::new(edge, &session, &mut request)));
     assert!(poll_once(&mut waiting).await.is_none(), "it waits");
-    assert_eq!((budget.available_permits(), frame.is_unique()), (2, true));
+    assert_eq!((in_flight.available_permits(), edge.queues()[0].length, frame.is_unique()), (1, 0, true));
 }
 
 /// Eleven members sent requests of 100 MiB, and waited for one that did not join. Meanwhile the broker read no other

@@ -1,13 +1,13 @@
 //! Cuts the bytes of a connection into frames. A frame is a 32-bit length and as many bytes.
 //!
 //! The length is checked before memory is allocated. The memory then grows with the bytes that arrive, not with the
-//! declared length, and counts against a budget that all connections share. Each frame has its own memory, so that a
+//! declared length, and counts against the client's share of a pool. Each frame has its own memory, so that a
 //! record batch in it can be patched in place.
 //!
-//! One client can fill that budget. So each connection has a small reserve, with which an operator can still log in and delete
-//! that client's user.
+//! Each connection also has a small reserve, so that logins and other small requests go on while its share is used up.
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,12 +17,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use crate::kafka::limits::time_earned;
+use crate::kafka::pace::Pace;
+use crate::kafka::pool::{Reserved, Share, Shortage};
 
 /// Small requests arrive in one read of this many bytes. Larger ones bypass this buffer.
 const READ_AHEAD_BYTES: usize = 8 * 1024;
 /// The memory of a frame starts with at most this many bytes, and doubles as bytes arrive.
 const FIRST_BYTES: usize = 64 * 1024;
-/// What the frames of one connection can take while the shared budget is full.
+/// What the frames of one connection can take while its client's share is used up.
 const RESERVE_BYTES: usize = 16 * 1024;
 /// The smallest request: API key, version and correlation id.
 const LEAST_BYTES: usize = 8;
@@ -51,31 +53,39 @@ pub(crate) enum FrameError {
         after: Duration,
     },
     /// There was no memory for the frame in time.
-    #[error("the requests of all clients together have filled their memory, so this one found no room")]
-    NoMemory,
-    /// The client connected, but sent no request.
-    #[error("the client sent no request within {after:?}")]
-    Silent {
-        /// The time that it had.
-        after: Duration,
-    },
+    #[error("no memory for a request: {0}")]
+    NoMemory(Shortage),
+    /// The frame stalled, and other clients need its memory.
+    #[error("a request arrives at less than 64 KiB a second, while other clients wait for memory")]
+    Stalled,
     /// The network failed.
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+/// The memory of one frame. Released when it is dropped.
+#[derive(Debug, Default)]
+pub(crate) struct FrameMemory {
+    shared: Reserved,
+    _reserve: Option<OwnedSemaphorePermit>,
+}
+
+impl From<Reserved> for FrameMemory {
+    fn from(shared: Reserved) -> Self {
+        Self { shared, _reserve: None }
+    }
 }
 
 /// Reads frames from a client.
 #[derive(Debug)]
 pub(crate) struct FrameReader<R> {
     from: BufReader<R>,
-    /// One permit for each byte that requests in flight may still take, over all connections.
-    budget: Arc<Semaphore>,
+    /// The client's memory for requests in flight.
+    share: Arc<Share>,
     /// One permit for each byte of [`RESERVE_BYTES`] that is free.
     reserve: Arc<Semaphore>,
     max_bytes: usize,
     unfinished: Duration,
-    /// When the first frame must be complete. `None` after it.
-    first_by: Option<Instant>,
     /// When the current frame must be complete.
     deadline: Instant,
     /// The first field of the current frame, if it was read before the rest.
@@ -83,41 +93,28 @@ pub(crate) struct FrameReader<R> {
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    /// Reads frames of at most `max_bytes`. Each must be complete within `unfinished` after its first byte, and the
-    /// first one within `unfinished` from now. Large frames get more time as they arrive. `budget` has one permit for
-    /// each byte of memory.
-    pub(crate) fn new(from: R, budget: Arc<Semaphore>, max_bytes: usize, unfinished: Duration) -> Self {
-        let deadline = Instant::now() + unfinished;
+    /// Reads frames of at most `max_bytes`. Each must be complete within `unfinished` after its first byte. Large frames get
+    /// more time as they arrive.
+    pub(crate) fn new(from: R, share: Arc<Share>, max_bytes: usize, unfinished: Duration) -> Self {
         let from = BufReader::with_capacity(READ_AHEAD_BYTES, from);
         let reserve = Arc::new(Semaphore::new(RESERVE_BYTES));
-        Self {
-            from,
-            budget,
-            reserve,
-            max_bytes,
-            unfinished,
-            first_by: Some(deadline),
-            deadline,
-            api_key: None,
-        }
+        Self { from, share, reserve, max_bytes, unfinished, deadline: Instant::now(), api_key: None }
+    }
+
+    /// Counts the next frames against another share.
+    pub(crate) fn set_share(&mut self, share: Arc<Share>) {
+        self.share = share;
     }
 
     /// Waits for the first byte of the next frame. Can be cancelled and called again.
     ///
     /// # Errors
-    /// [`FrameError::Closed`], [`FrameError::Silent`], [`FrameError::Io`].
+    /// [`FrameError::Closed`], [`FrameError::Io`].
     pub(crate) async fn begin(&mut self) -> Result<(), FrameError> {
-        let after = self.unfinished;
-        let filled = match self.first_by {
-            Some(by) => {
-                timeout_at(by, self.from.fill_buf()).await.map_err(|_| FrameError::Silent { after })?
-            }
-            None => self.from.fill_buf().await,
-        };
-        if filled?.is_empty() {
+        if self.from.fill_buf().await?.is_empty() {
             return Err(FrameError::Closed);
         }
-        self.deadline = self.first_by.unwrap_or_else(|| Instant::now() + after);
+        self.deadline = Instant::now() + self.unfinished;
         Ok(())
     }
 
@@ -125,15 +122,21 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// for all frames.
     ///
     /// # Errors
-    /// All except [`FrameError::Closed`] and [`FrameError::Silent`].
+    /// All except [`FrameError::Closed`].
     pub(crate) async fn length_within(&mut self, limit: usize) -> Result<usize, FrameError> {
-        let limit = limit.min(self.max_bytes);
+        self.length(LEAST_BYTES..=limit.min(self.max_bytes)).await
+    }
+
+    /// Like [`FrameReader::length_within`] for a raw SASL token, which can be shorter than any request.
+    pub(crate) async fn token_length(&mut self, limit: usize) -> Result<usize, FrameError> {
+        self.length(0..=limit.min(self.max_bytes)).await
+    }
+
+    async fn length(&mut self, legal: RangeInclusive<usize>) -> Result<usize, FrameError> {
         let declared = timeout_at(self.deadline, self.from.read_i32()).await;
         let declared = declared.map_err(|_| self.late())?.map_err(inside)?;
-        let legal = usize::try_from(declared).ok();
-        legal
-            .filter(|length| (LEAST_BYTES..=limit).contains(length))
-            .ok_or(FrameError::Length { declared, limit })
+        let length = usize::try_from(declared).ok().filter(|length| legal.contains(length));
+        length.ok_or(FrameError::Length { declared, limit: *legal.end() })
     }
 
     /// Reads the API key, which follows the length. It remains a part of the frame. Call it at most once for each frame.
@@ -151,51 +154,66 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.deadline += waited;
     }
 
-    /// Reads the rest of the current frame, which has `length` bytes. Also returns the permits for its memory.
+    /// Reads the rest of the current frame, which has `length` bytes. Also returns its memory.
     ///
     /// # Errors
-    /// [`FrameError::ClosedInside`], [`FrameError::Unfinished`], [`FrameError::NoMemory`], [`FrameError::Io`].
-    pub(crate) async fn body(&mut self, length: usize) -> Result<(Bytes, OwnedSemaphorePermit), FrameError> {
+    /// All except [`FrameError::Closed`] and [`FrameError::Length`].
+    pub(crate) async fn body(&mut self, length: usize) -> Result<(Bytes, FrameMemory), FrameError> {
         let mut room = length.min(FIRST_BYTES);
         let mut taken = self.take(room, length).await?;
         let mut frame = BytesMut::with_capacity(room);
         if let Some(key) = self.api_key.take() {
             frame.extend_from_slice(&key.to_be_bytes());
         }
+        // Most frames arrive in one read, and need no pace.
+        let mut pace: Option<Pace> = None;
         while frame.len() < length {
             if frame.len() == room {
                 let more = room.min(length - room);
-                taken.merge(self.take(more, length).await?);
+                let waiting = Instant::now();
+                taken.shared.merge(self.take(more, length).await?.shared);
+                pace = pace.map(|pace| pace.excused(waiting.elapsed()));
                 frame.reserve(more);
                 room += more;
             }
             let mut rest = (&mut self.from).take((room - frame.len()) as u64);
-            let read = timeout_at(self.deadline, rest.read_buf(&mut frame)).await;
+            let stalled = async {
+                let pace = *pace.get_or_insert_with(|| Pace::new(Instant::now()));
+                pace.stalled(|| self.share.is_pool_exhausted()).await;
+            };
+            let read = tokio::select! {
+                biased;
+                read = timeout_at(self.deadline, rest.read_buf(&mut frame)) => read,
+                () = stalled => return Err(FrameError::Stalled),
+            };
             let read = read.map_err(|_| self.late())??;
             if read == 0 {
                 return Err(FrameError::ClosedInside);
             }
             self.deadline += time_earned(read);
+            pace.iter_mut().for_each(|pace| pace.advance(read));
         }
-        self.first_by = None;
         Ok((frame.freeze(), taken))
     }
 
     /// Waits for memory for a frame of `length` bytes, but at most for `unfinished`. Large frames hold the memory of their first
     /// part while they wait for more. If several of them waited for each other, no memory would ever be released.
-    async fn take(&self, bytes: usize, length: usize) -> Result<OwnedSemaphorePermit, FrameError> {
-        let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
+    async fn take(&self, bytes: usize, length: usize) -> Result<FrameMemory, FrameError> {
+        if let Some(shared) = self.share.try_reserve(bytes) {
+            return Ok(shared.into());
+        }
         let latest = self.deadline.min(Instant::now() + self.unfinished);
+        let reserve = self.reserve.clone().acquire_many_owned(bytes.min(RESERVE_BYTES) as u32);
         let taking = async {
             tokio::select! {
                 biased;
-                taken = self.budget.clone().acquire_many_owned(permits) => taken,
-                taken = self.reserve.clone().acquire_many_owned(permits), if length <= RESERVE_BYTES => taken,
+                Ok(permit) = reserve, if length <= RESERVE_BYTES => {
+                    FrameMemory { shared: Reserved::default(), _reserve: Some(permit) }
+                }
+                shared = self.share.reserve(bytes) => shared.into(),
             }
         };
-        let taken = timeout_at(latest, taking).await;
-        // No one closes these semaphores.
-        taken.map_err(|_| FrameError::NoMemory)?.map_err(|_| FrameError::Closed)
+        timeout_at(latest, taking).await.map_err(|_| FrameError::NoMemory(self.share.shortage(bytes)))
     }
 
     fn late(&self) -> FrameError {
@@ -212,11 +230,19 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     use super::*;
+    use crate::kafka::clients::Principal;
+    use crate::kafka::pace::GRACE;
+    use crate::kafka::pool::Pool;
 
     const LATE: Duration = Duration::from_secs(3600);
 
+    /// A share that is the whole of its pool.
+    fn share(bytes: usize) -> Arc<Share> {
+        Pool::new("requests", bytes, bytes).share(&Principal::Node)
+    }
+
     fn reader<R: AsyncRead + Unpin>(from: R, max_bytes: usize, unfinished: Duration) -> FrameReader<R> {
-        FrameReader::new(from, Arc::new(Semaphore::new(1 << 20)), max_bytes, unfinished)
+        FrameReader::new(from, share(1 << 20), max_bytes, unfinished)
     }
 
     async fn read_all(bytes: &[u8], max_bytes: usize) -> (Vec<Bytes>, FrameError) {
@@ -271,7 +297,7 @@ mod tests {
     async fn memory_grows_with_the_bytes_that_arrive_and_not_with_the_declared_length() {
         let (mut client, server) = tokio::io::duplex(1 << 20);
         let mut reader = reader(server, 1 << 30, LATE);
-        let budget = reader.budget.clone();
+        let budget = reader.share.clone();
         client.write_all(&(1i32 << 30).to_be_bytes()).await.expect("written");
         reader.begin().await.expect("a byte");
         let length = reader.length_within(usize::MAX).await.expect("a valid length");
@@ -283,12 +309,12 @@ mod tests {
                 _ = &mut body => panic!("the body is not complete"),
                 () = tokio::task::yield_now() => {}
             }
-            let taken = (1 << 20) - budget.available_permits();
+            let taken = (1 << 20) - budget.available();
             assert!(taken <= FIRST_BYTES.max(4 * arrived), "{taken} bytes for {arrived}");
         }
         drop(client);
         assert!(matches!(body.await, Err(FrameError::ClosedInside)));
-        assert_eq!(budget.available_permits(), 1 << 20, "all memory is released");
+        assert_eq!(budget.available(), 1 << 20, "all memory is released");
     }
 
     #[tokio::test(start_paused = true)]
@@ -313,7 +339,8 @@ mod tests {
     async fn small_frames_pass_while_the_shared_memory_is_full() {
         let half = framed(&[0; RESERVE_BYTES / 2]);
         let stream = half.repeat(4);
-        let mut reader = FrameReader::new(&stream[..], Arc::new(Semaphore::new(0)), 1 << 20, LATE);
+        let mut reader = FrameReader::new(&stream[..], share(1), 1 << 20, LATE);
+        let _full = reader.share.try_reserve(1).expect("it is free");
         let mut read = async || {
             reader.begin().await?;
             let length = reader.length_within(usize::MAX).await?;
@@ -321,7 +348,7 @@ mod tests {
         };
         drop(read().await.expect("room for a request"));
         let _in_flight = [read().await.expect("room again"), read().await.expect("and for a second one")];
-        assert!(matches!(read().await, Err(FrameError::NoMemory)), "the reserve has a bound, too");
+        assert!(matches!(read().await, Err(FrameError::NoMemory(_))), "the reserve has a bound, too");
     }
 
     /// A few clients each sent a request of 100 MiB. Each request held a part of the memory and waited for more, for up
@@ -329,7 +356,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn large_frames_do_not_wait_long_for_each_others_memory() {
         let (size, limit) = (12 << 20, Duration::from_secs(10));
-        let budget = Arc::new(Semaphore::new(16 << 20));
+        let budget = share(16 << 20);
         let frame = framed(&vec![0; size]);
         let receive = async || {
             let (mut client, server) = tokio::io::duplex(size + 4);
@@ -344,18 +371,32 @@ mod tests {
         };
         let begun = Instant::now();
         let (one, other) = tokio::join!(receive(), receive());
-        assert!(matches!(one, Err(FrameError::NoMemory)), "it releases its memory");
+        assert!(matches!(one, Err(FrameError::NoMemory(_))), "it releases its memory");
         assert_eq!(other.expect("room for the other").len(), size);
         assert_eq!(begun.elapsed(), limit + Duration::from_secs(1));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_incomplete_frame_and_a_silent_connection_fail_after_their_time() {
-        let limit = Duration::from_secs(10);
-        let (_client, server) = tokio::io::duplex(1024);
-        let mut silent = reader(server, 100, limit);
-        assert!(matches!(silent.begin().await, Err(FrameError::Silent { .. })));
+    async fn a_frame_that_trickles_in_loses_its_memory_only_when_another_client_needs_it() {
+        let (mut client, server) = tokio::io::duplex(1 << 20);
+        let mut reader = reader(server, 1 << 20, LATE);
+        let other = reader.share.pool().share(&Principal::of_address([10, 0, 0, 1].into()));
+        client.write_all(&framed(&vec![0; 1 << 20])[..900_000]).await.expect("written");
+        tokio::spawn(async move {
+            while client.write_u8(0).await.is_ok() {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        });
+        let mut reading = Box::pin(next(&mut reader));
+        assert!(tokio::time::timeout(4 * GRACE, &mut reading).await.is_err(), "no one needs it");
+        let (read, reserved) = tokio::join!(reading, other.reserve(1 << 19));
+        assert!(matches!(read, Err(FrameError::Stalled)), "{read:?}");
+        assert_eq!(reserved.bytes(), 1 << 19);
+    }
 
+    #[tokio::test(start_paused = true)]
+    async fn an_incomplete_frame_fails_after_its_time() {
+        let limit = Duration::from_secs(10);
         let (mut late, server) = tokio::io::duplex(1024);
         let mut half = reader(server, 100, limit);
         late.write_all(&framed(&[0; 8])).await.expect("written");

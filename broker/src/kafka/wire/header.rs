@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::FrameMemory;
 use super::api::Api;
 use super::cursor::{Cursor, Layout, Malformed};
 
@@ -21,9 +22,12 @@ pub(crate) struct Request {
     /// Where the body begins in the frame. For an ApiVersions request of an unknown version the end of the frame, since
     /// nothing is known about its body.
     pub(crate) body_at: usize,
-    /// What the frame takes of the memory for requests: of its connection's, and of all connections'.
-    pub(crate) memory: Option<[OwnedSemaphorePermit; 2]>,
+    /// What the frame takes of the memory for requests.
+    pub(crate) memory: Option<RequestMemory>,
 }
+
+/// What a request takes of its connection's bytes in flight, and of its client's memory.
+pub(crate) type RequestMemory = (OwnedSemaphorePermit, FrameMemory);
 
 /// Where the client's name begins in a frame: after API, version and correlation id.
 const CLIENT_ID_AT: usize = 8;

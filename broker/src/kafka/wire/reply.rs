@@ -31,6 +31,12 @@ pub(crate) enum ClosedAfter {
 }
 
 impl Reply {
+    /// A raw SASL token, which has a length and no header.
+    pub(crate) fn raw_token(token: &[u8]) -> Self {
+        let framed = Bytes::from([&(token.len() as u32).to_be_bytes(), token].concat());
+        Self { remaining: framed.len(), segments: [framed].into(), ..Self::default() }
+    }
+
     /// The same response, after which the connection is closed.
     pub(crate) fn closing(self, why: ClosedAfter) -> Self {
         Self { closes: Some(why), ..self }
