@@ -205,15 +205,15 @@ async fn write_answers<B>(
                 // that reads nothing must still be closed after `stall`.
                 let latest = deadline.min(Instant::now() + stall);
                 // The requests behind this response hold memory, too.
-                let is_contended = || {
-                    answer.memory.is_contended()
-                        || answer._elements.is_contended()
+                let on_stall = || {
+                    answer.memory.on_stall()
+                        || answer._elements.on_stall()
                         || edge.requests.is_pool_exhausted()
                 };
                 let written = tokio::select! {
                     biased;
                     written = timeout_at(latest, write.write_buf(&mut answer.reply)) => written,
-                    () = pace.stalled(is_contended) => return Err(Closed::SlowReader),
+                    () = pace.stalled(on_stall) => return Err(Closed::SlowReader),
                 };
                 let written = written.map_err(|_| Closed::WriteStall(stall))?.map_err(Closed::Write)?;
                 if written == 0 {

@@ -1,4 +1,4 @@
-//! Notices a transfer that stalls while other clients wait for its memory.
+//! Notices a transfer that stalls while it holds memory.
 //!
 //! Shares keep one client from filling a [pool](super::pool), but many clients together still can. Then the connections that
 //! have been slower than 64 KiB a second for [`GRACE`] lose their memory, whatever time they have earned before.
@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::limits::time_earned;
 
 /// The most time that a transfer can save up.
-pub(crate) const GRACE: Duration = Duration::from_secs(5);
+pub(crate) const GRACE: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// When a transfer counts as stalled, unless more bytes move.
@@ -33,10 +33,10 @@ impl Pace {
         Self(self.0 + waited)
     }
 
-    /// Waits until the transfer is stalled while its memory `is_contended`.
-    pub(crate) async fn stalled(self, is_contended: impl Fn() -> bool) {
+    /// Calls `on_stall` each second while the transfer is stalled. Ends when that returns true.
+    pub(crate) async fn stalled(self, on_stall: impl Fn() -> bool) {
         sleep_until(self.0).await;
-        while !is_contended() {
+        while !on_stall() {
             sleep(CHECK_INTERVAL).await;
         }
     }

@@ -191,18 +191,18 @@ impl Share {
         (held, self.pool.threshold(held, *free))
     }
 
-    /// Records that the client did not get memory. Returns whether it holds so much that this is its own fault.
+    /// Records that the client is short of memory. Returns whether it holds so much that this is its own fault.
     pub(crate) fn blame(&self) -> bool {
         let (bytes, share) = self.usage();
         let is_offender = bytes >= self.pool.limit.div_ceil(OFFENDER_PART);
         if is_offender && !self.is_offender.swap(true, Relaxed) {
             let (client, queue) = (&self.client, self.pool.name);
-            tracing::warn!(%client, queue, bytes, share, "this client has used up its share of memory");
+            tracing::warn!(%client, queue, bytes, share, "this client holds most of its share of memory");
         }
         is_offender
     }
 
-    /// The client, if it was [blamed](Self::blame) and has not released half of its share since.
+    /// The client, if it was [blamed](Self::blame) and has held at least half of its share since.
     pub(crate) fn offender(&self) -> Option<Offender> {
         if !self.is_offender.load(Relaxed) {
             return None;
@@ -222,6 +222,16 @@ impl Share {
         } else {
             Shortage::Share(self.usage().1)
         }
+    }
+
+    /// Records that a transfer has stalled while it holds memory of this share. Returns whether it must give that up.
+    pub(crate) fn on_stall(&self) -> bool {
+        // Fetches shrink as a share fills, so an offender's requests need not wait at all.
+        let (held, share) = self.usage();
+        if held >= share / 2 {
+            self.blame();
+        }
+        self.is_pool_exhausted()
     }
 
     /// Whether several clients have filled the pool, so that one that holds little waits in vain.
@@ -259,9 +269,9 @@ impl Reserved {
         }
     }
 
-    /// Whether other clients wait in vain for this memory.
-    pub(crate) fn is_contended(&self) -> bool {
-        self.share.as_ref().is_some_and(|share| share.is_pool_exhausted())
+    /// See [`Share::on_stall`].
+    pub(crate) fn on_stall(&self) -> bool {
+        self.share.as_ref().is_some_and(|share| share.on_stall())
     }
 }
 
@@ -347,8 +357,8 @@ mod tests {
         let held = [first.reserve(500).await, second.reserve(500).await];
         let mut waiting = Box::pin(victim.reserve(1));
         assert!(timeout(2 * OVERDUE, &mut waiting).await.is_err());
-        assert!(held[0].is_contended() && victim.offender().is_none());
+        assert!(held[0].on_stall() && victim.offender().is_none());
         drop(waiting);
-        assert!(!held[0].is_contended());
+        assert!(!held[0].on_stall());
     }
 }

@@ -104,8 +104,8 @@ fn share_exhausted(broker: BrokerId, offender: &Offender) -> String {
         );
     }
     format!(
-        "client {client} has used up its share of the memory of broker {broker} ({} MiB of {resource}), so its requests wait: \
-         check why it does not finish its requests or read its responses",
+        "client {client} holds most of its share of the memory of broker {broker} ({} MiB of {resource}), so it is slowed \
+         down: check why it does not finish its requests or read its responses",
         used >> 20
     )
 }

@@ -345,7 +345,7 @@ fn clients_that_have_used_up_a_share_are_named_while_their_broker_is_there() {
     assert_eq!(
         causes,
         [
-            "client User:ann has used up its share of the memory of broker 2 (128 MiB of kafka_fetched)",
+            "client User:ann holds most of its share of the memory of broker 2 (128 MiB of kafka_fetched)",
             "client 10.0.0.7 has used up its share of the connections to broker 2 (2048)",
         ]
     );

@@ -155,6 +155,17 @@ async fn unread_fetches_of_one_user_from_many_addresses_do_not_delay_another() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_client_that_holds_most_of_its_share_is_named_although_none_of_its_requests_waits() {
+    let port = Port::new();
+    let _first = port.connect(1, Some("ann")).leave_fetches_unread().await;
+    sleep(SETTLED).await;
+    assert_eq!(port.offenders(), [""; 0], "one consumer that pauses is ordinary");
+    let _second = port.connect(1, Some("ann")).leave_fetches_unread().await;
+    sleep(SETTLED).await;
+    assert_eq!(port.offenders(), ["User:ann kafka_fetched"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_connection_uses_the_share_of_its_address_until_it_logs_in() {
     let (port, mut unread) = (Port::new(), Vec::new());
     port.set_password("bob", Some("secret")).await;

@@ -179,7 +179,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             let mut rest = (&mut self.from).take((room - frame.len()) as u64);
             let stalled = async {
                 let pace = *pace.get_or_insert_with(|| Pace::new(Instant::now()));
-                pace.stalled(|| self.share.is_pool_exhausted()).await;
+                pace.stalled(|| self.share.on_stall()).await;
             };
             let read = tokio::select! {
                 biased;
