@@ -31,6 +31,8 @@ pub enum Mutant {
     M37,
     /// A later commit of an offset can overtake an earlier one.
     M38,
+    /// The time of a coordinator's store never goes back.
+    M39,
     /// Rows name new segments whose directory was never synced.
     M81,
     /// The data of large writes becomes durable after the rows that count on it.
@@ -116,6 +118,13 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "commit of an offset overtaken",
         "A consumer commits twice, and the earlier offset reaches the log last. Its records are read again.",
         "KafkaConsumer.commitAsync, on its order",
+        "X8",
+    ),
+    info(
+        39,
+        "time never goes back",
+        "The clock of one leader was a year ahead. All later offsets get its timestamp, and do not expire.",
+        "Redpanda #7626",
         "X8",
     ),
     info(
@@ -300,7 +309,7 @@ const fn info(
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 31] = [
+    pub const ALL: [Mutant; 32] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -308,6 +317,7 @@ impl Mutant {
         Self::M36,
         Self::M37,
         Self::M38,
+        Self::M39,
         Self::M81,
         Self::M82,
         Self::M83,

@@ -44,9 +44,15 @@ fn mistakes_of_managers_that_move_partitions_are_found() {
 
 #[test]
 fn mistakes_of_applications_are_found() {
-    for (mutant, law) in
-        [("m35", "X7"), ("m36", "X8"), ("m38", "X8"), ("m94", "X5"), ("m95", "X7"), ("m96", "X6")]
-    {
+    for (mutant, law) in [
+        ("m35", "X7"),
+        ("m36", "X8"),
+        ("m38", "X8"),
+        ("m39", "X8"),
+        ("m94", "X5"),
+        ("m95", "X7"),
+        ("m96", "X6"),
+    ] {
         let (code, out) = sim(&["swarm", "--seeds", "0..100", "--mutant", mutant]);
         assert!(code == Some(1) && out.contains(law), "{out}");
     }

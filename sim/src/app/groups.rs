@@ -2,9 +2,11 @@
 //!
 //! The consumers themselves are in `cluster/consumers.rs`, because they talk to a coordinator and not to the log.
 
+mod deaf;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::group::store::{Applied, Command, Entry, StoredGeneration};
+use broker::group::store::{Applied, CLOCK_SKEW_MAX, Command, Entry, LogTime, StoredGeneration};
 use broker::group::{GroupMachine, GroupStore};
 use broker::record::{LeaderEpoch, Offset};
 use broker::service::group::{
@@ -17,21 +19,26 @@ use uuid::Uuid;
 use super::{Hosted, Judged, Model, decode, demand, encode};
 use crate::law::Law;
 use crate::machine::Effect;
+use crate::mutant::Mutant;
 use crate::rng::Rng;
 
 /// The partitions of the topic that the group reads.
 pub(crate) const PARTITIONS: u8 = 5;
 
-/// The real store of a coordinator. Clients see the last generation and all committed offsets.
-pub(super) fn host() -> Hosted {
+/// The real store of a coordinator. Clients see the last generation, all committed offsets and the store's time.
+pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
     let (machine, reader) = GroupMachine::new();
     let store = reader.clone();
-    Hosted { groups: Some(reader), ..Hosted::new(machine, move |_| store.read(view)) }
+    let hosted = match mutant {
+        Some(Mutant::M39) => Hosted::new(deaf::Deaf(machine), move |_| store.read(view)),
+        _ => Hosted::new(machine, move |_| store.read(view)),
+    };
+    Hosted { groups: Some(reader), ..hosted }
 }
 
 fn view(store: &GroupStore) -> Bytes {
     let generation = store.generations().next().map(|(_, generation)| generation);
-    encode(&(generation, store.offsets(&name())))
+    encode(&(generation, store.offsets(&name()), store.time()))
 }
 
 /// The name of the group.
@@ -73,6 +80,8 @@ pub(crate) struct Book {
     generation: Option<StoredGeneration>,
     /// The epoch of the last coordinator that has changed anything.
     epoch: LeaderEpoch,
+    /// Whether the store was told to follow the clocks of the leaders.
+    follows_clock: bool,
     offsets: BTreeMap<PartitionId, CommittedOffset>,
     commits: Vec<(Commit, Fate)>,
     logged: usize,
@@ -242,6 +251,7 @@ impl Model for Book {
 
     fn applied(&mut self, effect: &Effect) -> Judged {
         let entry = Entry::from_bytes(&effect.change).ok_or("applies what no coordinator has sent")?;
+        let (.., time): (Option<StoredGeneration>, Vec<TopicOffsets>, LogTime) = decode(&effect.view)?;
         match Applied::from_bytes(&effect.answer) {
             Some(Applied::Stale) => {}
             Some(Applied::Done) => {
@@ -250,15 +260,21 @@ impl Model for Book {
                 match entry.command {
                     Command::StoreGeneration { generation, .. } => self.store(generation)?,
                     Command::CommitOffsets { topics, .. } => self.commit(topics)?,
+                    Command::FollowClock => self.follows_clock = true,
                     other => return Err(format!("applies {other:?}, which no consumer has caused")),
                 }
+                demand!(
+                    time >= entry.at && (!self.follows_clock || time <= entry.at.after(CLOCK_SKEW_MAX)),
+                    "stamps offsets with {time:?} while the clock of the leader shows {:?}",
+                    entry.at
+                );
             }
             other => return Err(format!("answers {entry:?} with {other:?}")),
         }
         let partitions: Vec<_> = self.offsets.clone().into_iter().collect();
         let topics =
             if partitions.is_empty() { vec![] } else { vec![TopicOffsets { topic: topic(), partitions }] };
-        let expected = encode(&(&self.generation, topics));
+        let expected = encode(&(&self.generation, topics, time));
         demand!(effect.view == expected, "has another state than the log says after {:?}", effect.change);
         Ok(())
     }
@@ -297,7 +313,7 @@ impl Model for Book {
 
 #[cfg(test)]
 mod tests {
-    use broker::group::store::{LogTime, Membership, StoredMember};
+    use broker::group::store::{Membership, StoredMember};
     use broker::service::group::{ProtocolName, ProtocolType};
     use raft_core::Term;
 

@@ -103,7 +103,7 @@ impl App {
             Self::Bank => bank::host(),
             Self::Metadata => metadata::host(),
             Self::Partition => partition::host(mutant),
-            Self::Groups => groups::host(),
+            Self::Groups => groups::host(mutant),
         }
     }
 

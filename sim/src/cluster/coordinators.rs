@@ -236,7 +236,11 @@ impl Cluster {
         let clock = self.hosts[host].process.as_ref()?.clock(self.now);
         let coordinated = self.groups.all.get(&group)?;
         let (store, settings) = (&coordinated.tasks.get(&host)?.store, coordinated.habits.settings.clone());
-        let coordinator = store.read(|store| Coordinator::new(settings, epoch, clock, store.generations()));
+        let mut coordinator =
+            store.read(|store| Coordinator::new(settings, epoch, clock, store.generations()));
+        if store.read(|store| store.needs_clock(wall_clock(epoch, self.now))) {
+            coordinator.follow_clock();
+        }
         let (in_flight, waiting) = (VecDeque::new(), BTreeMap::new());
         Some(Running { epoch, coordinator, in_flight, waiting, held: None })
     }
@@ -299,7 +303,7 @@ impl Cluster {
         let (ticket, operation) = (Ticket(self.next_ticket), self.next_operation);
         running.in_flight.push_back((proposal, ticket));
         self.note(host, "entry", Some(group), ticket.0, || format!("#{} {command:?}", ticket.0));
-        let entry = Entry { epoch, at: LogTime::from_millis(now / 1_000), command };
+        let entry = Entry { epoch, at: wall_clock(epoch, now), command };
         let timeout = self.groups.all.get(&group).map_or(0, |coordinated| coordinated.habits.patience);
         let at = &self.hosts[host];
         let (due, request) = (now + timeout + 100_000, oracle::Request::Batch(operation));
@@ -416,6 +420,13 @@ impl Cluster {
         self.groups.answer(group, consumer, connection, answer);
         Ok(())
     }
+}
+
+/// The wall clock of the leader of `epoch`. Some are a year ahead or behind.
+fn wall_clock(epoch: LeaderEpoch, now: Micros) -> LogTime {
+    const YEAR_MS: u64 = 365 * 24 * 3_600_000;
+    let years = [1, 2, 1, 0][epoch.as_i32() as usize % 4];
+    LogTime::from_millis(years * YEAR_MS + now / 1_000)
 }
 
 fn judge(book: &mut Book, what: &What, reply: &Reply) -> Judged {
