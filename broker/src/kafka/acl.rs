@@ -137,6 +137,21 @@ impl From<&Rule> for Acl {
 }
 
 impl AclFilter {
+    /// Checks that Kafka defines each of its numbers. Otherwise it matches nothing.
+    ///
+    /// # Errors
+    /// The field that has an unknown number.
+    pub(crate) fn check(&self) -> Result<(), AclError> {
+        let fields = [
+            (self.resource_type, 7, AclError::ResourceType),
+            (self.pattern_type, PREFIXED, AclError::PatternType),
+            (self.operation, 15, AclError::Operation),
+            (self.permission_type, 3, AclError::PermissionType),
+        ];
+        let unknown = fields.into_iter().find(|(number, highest, _)| !(ANY..=*highest).contains(number));
+        unknown.map_or(Ok(()), |(.., error)| Err(error))
+    }
+
     /// Whether it chooses this rule.
     pub(crate) fn matches(&self, acl: &Acl) -> bool {
         let is_number = |wanted: i8, found: i8| wanted == ANY || wanted == found;

@@ -118,7 +118,6 @@ impl<'a> Rights<'a> {
     }
 
     /// The operations that the client may perform on a topic, as the bit field of Kafka's responses.
-    #[allow(dead_code)]
     pub(crate) fn authorized_on_topic(&self, name: &str) -> i32 {
         self.authorized(TOPIC_OPERATIONS, &Resource::Topic(name))
     }
@@ -130,7 +129,6 @@ impl<'a> Rights<'a> {
 
     /// The operations that the client may perform on the cluster, as the bit field of Kafka's responses. As in Kafka, a
     /// client that may not describe the cluster sees none.
-    #[allow(dead_code)]
     pub(crate) fn authorized_on_cluster(&self) -> i32 {
         if !self.acls_allow(Operation::Describe, &Resource::Cluster) {
             return 0;

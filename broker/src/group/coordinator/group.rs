@@ -166,12 +166,13 @@ impl Group {
     pub(super) fn describe(&self) -> GroupDescription {
         let state = self.state();
         let protocol = self.protocol.as_ref().filter(|_| state == GroupState::Stable);
+        let is_committed = state != GroupState::CompletingRebalance;
         let members = self.members.iter().map(|(id, member)| MemberDescription {
             member: id.clone(),
             instance: member.instance.clone(),
             client: member.client.clone(),
             metadata: protocol.map_or_else(Bytes::new, |protocol| member.metadata(protocol)),
-            assignment: protocol.map_or_else(Bytes::new, |_| member.assignment.clone()),
+            assignment: if is_committed { member.assignment.clone() } else { Bytes::new() },
         });
         GroupDescription {
             state,

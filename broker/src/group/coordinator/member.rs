@@ -28,7 +28,7 @@ pub(super) struct Member {
     pub(super) rebalance_timeout: Duration,
     /// What it supports, the preferred protocol first. Never empty.
     protocols: Vec<Protocol>,
-    /// Its part of the work, if the group is stable.
+    /// Its part of the work in the current generation, once the leader has assigned it.
     pub(super) assignment: Bytes,
     /// Whether it has asked for its part of the work in this generation, or need not, because it is away.
     pub(super) has_synced: bool,

@@ -33,8 +33,12 @@ impl Group {
     pub(super) fn prepare_rebalance(&mut self, turn: &mut Turn<'_>, reason: &str) {
         let (group, generation) = (&self.name, self.generation.as_i32());
         tracing::info!(?group, generation, members = self.members.len(), reason, "rebalance");
+        // Members keep a committed assignment until the next generation, so that tools still show who reads what.
+        let was_stable = matches!(self.phase, Phase::Stable { .. });
         for (_, member) in self.members.iter_mut() {
-            member.assignment = Bytes::new();
+            if !was_stable {
+                member.assignment = Bytes::new();
+            }
             member.refuse_sync(turn.now, &GroupError::RebalanceInProgress, turn.out);
         }
         let timeout = self.members.rebalance_timeout();
@@ -161,6 +165,7 @@ impl Group {
         let (subscriptions, leader) = (self.subscriptions(), self.members.leader().cloned());
         let place = self.place_of(MemberId::new(""));
         for (id, member) in self.members.iter_mut() {
+            member.assignment = Bytes::new();
             // A static member that is away keeps its place until its session ends, and cannot ask for its assignment.
             member.has_synced = !member.is_joining();
             let is_leader = leader.as_ref() == Some(id);

@@ -77,7 +77,9 @@ fn changes(entry: &EntryData) -> Result<Vec<QuotaChange>, ClientQuotaError> {
         let rate = if op.remove { None } else { Some(client_quota::rate(kind, op.value)?) };
         Ok(QuotaChange { entity: entity.clone(), kind, rate })
     };
-    entry.ops.iter().map(change).collect()
+    // Tools remove all of Kafka's quotas at once. One that we do not have is not set, so its removal succeeds.
+    let has_effect = |op: &&OpData| !op.remove || client_quota::kind(&op.key).is_ok();
+    entry.ops.iter().filter(has_effect).map(change).collect()
 }
 
 async fn change<B: Security>(backend: &B, changes: Vec<QuotaChange>) -> Result<(), SecurityError> {

@@ -56,7 +56,12 @@ pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer,
             refused = removed.err().map(|error| (error_code::of_security(&error), error.to_string()));
         }
     }
-    let results = chosen.into_iter().map(|removed| match &refused {
+    let error = |asked| {
+        let invalid =
+            || filter(asked).check().err().map(|why| (ResponseError::InvalidRequest, why.to_string()));
+        refused.clone().or_else(invalid)
+    };
+    let results = chosen.into_iter().zip(&request.filters).map(|(removed, asked)| match error(asked) {
         None => DeleteAclsFilterResult::default()
             .with_error_message(None)
             .with_matching_acls(removed.into_iter().map(matching).collect()),

@@ -1,5 +1,7 @@
 //! DeleteGroups: deletes groups that have no members, and their offsets.
 
+use std::collections::HashSet;
+
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::delete_groups_request::DeleteGroupsRequest;
 use kafka_protocol::messages::delete_groups_response::{DeletableGroupResult, DeleteGroupsResponse};
@@ -21,7 +23,9 @@ pub(super) const API: Api = Api {
 };
 
 pub(super) async fn answer<B: Groups>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
-    let request: DeleteGroupsRequest = call.decode().await?;
+    let mut request: DeleteGroupsRequest = call.decode().await?;
+    let mut seen = HashSet::new();
+    request.groups_names.retain(|name| seen.insert(name.clone()));
     let (backend, rights) = (call.backend(), call.rights());
     let results = gather::each(&request.groups_names, GROUPS_AT_ONCE, |name| async move {
         let deleted = match rights.group(Operation::Delete, name) {

@@ -10,7 +10,7 @@ use manager::metadata::access::{Access, Operation, QuotaEntity};
 
 use super::call::{Call, CallError};
 use crate::kafka::answer_budget::Answer;
-use crate::kafka::client_quota::{EntityFilter, NameFilter, parts, to_wire};
+use crate::kafka::client_quota::{CLIENT, EntityFilter, NameFilter, USER, parts, to_wire};
 use crate::kafka::error_code;
 use crate::kafka::rights::Need;
 use crate::kafka::wire::{Api, Field, Shape, text};
@@ -28,6 +28,8 @@ const COMPONENT: &[Field] = &[
     Field::new("match", Shape::Text),
 ];
 
+const TWO_TYPES: &str = "invalid filter: name at most a user and a client id";
+
 pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: DescribeClientQuotasRequest = call.decode().await?;
     let refused = |code: ResponseError, why: String| {
@@ -40,8 +42,7 @@ pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer,
         return call.answer(&refused(error_code::of_denied(denied), denied.to_string()));
     }
     if request.components.len() > 2 {
-        let why = "invalid filter: name at most a user and a client id".to_owned();
-        return call.answer(&refused(ResponseError::InvalidRequest, why));
+        return call.answer(&refused(ResponseError::InvalidRequest, TWO_TYPES.to_owned()));
     }
     let component = |it: kafka_protocol::messages::describe_client_quotas_request::ComponentData| {
         NameFilter::new(it.match_type, it._match).map(|name| (it.entity_type, name))
@@ -51,11 +52,27 @@ pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer,
         return call.answer(&refused(ResponseError::InvalidRequest, why));
     };
     let filter = EntityFilter { components, is_strict: request.strict };
+    if let Err((code, why)) = check_types(&filter) {
+        return call.answer(&refused(code, why));
+    }
     let entries = entries(&call.backend().access(), &filter);
     call.answer_of_any_size(
         &DescribeClientQuotasResponse::default().with_error_message(None).with_entries(Some(entries)),
     )
     .await
+}
+
+/// Refuses the entity types that Kafka refuses. A filter for IP addresses is valid, and matches nothing here.
+fn check_types(filter: &EntityFilter) -> Result<(), (ResponseError, String)> {
+    let types: Vec<&str> = filter.components.iter().map(|(entity_type, _)| entity_type.as_str()).collect();
+    if let Some(unknown) = types.iter().find(|name| ![USER, CLIENT, "ip", ""].contains(name)) {
+        let why = format!("unknown entity type '{unknown}': use {USER} or {CLIENT}");
+        return Err((ResponseError::UnsupportedVersion, why));
+    }
+    match types[..] {
+        [] | [USER | CLIENT | "ip"] | [USER, CLIENT] | [CLIENT, USER] => Ok(()),
+        _ => Err((ResponseError::InvalidRequest, TWO_TYPES.to_owned())),
+    }
 }
 
 /// The quotas that match, with an entry for each entity.

@@ -1,6 +1,6 @@
 //! DescribeUserScramCredentials: which users have a password, and for which mechanisms (KIP-554). Salts and keys stay here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
@@ -42,7 +42,8 @@ pub(super) async fn answer<B: Security>(mut call: Call<'_, B>) -> Result<Answer,
         None => known.into_iter().map(|(name, infos)| described(name, infos)).collect(),
         Some(users) => {
             let repeated = repeated(users.iter().map(|user| user.name.as_str()));
-            let names = users.iter().map(|user| user.name.as_str());
+            let mut seen = HashSet::new();
+            let names = users.iter().map(|user| user.name.as_str()).filter(|name| seen.insert(*name));
             let result = |name: &str| match known.get(name) {
                 _ if repeated.contains(name) => refused(name, ResponseError::DuplicateResource),
                 Some(infos) => described(name, infos.clone()),

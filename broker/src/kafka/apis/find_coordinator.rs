@@ -32,8 +32,9 @@ pub(super) const API: Api = Api {
     ],
 };
 
-/// The key type of a group.
+/// The key types of a group and of a transaction.
 const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
 
 /// Why there is no coordinator.
 struct Refused {
@@ -72,9 +73,15 @@ async fn find<B: Catalog + Groups>(
     key_type: i8,
     key: &str,
 ) -> Result<BrokerAddress, Refused> {
-    if key_type != GROUP {
+    if key_type == TRANSACTION {
         let code = ResponseError::TransactionalIdAuthorizationFailed;
         return Err(Refused { code, message: "transactions are not supported".to_owned() });
+    }
+    if key_type != GROUP {
+        return Err(Refused {
+            code: ResponseError::InvalidRequest,
+            message: format!("unknown key type {key_type}"),
+        });
     }
     let refused =
         |error: GroupError| Refused { code: error_code::of_group(&error), message: error.to_string() };

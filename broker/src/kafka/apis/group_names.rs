@@ -4,8 +4,10 @@ use core::time::Duration;
 
 use kafka_protocol::messages::GroupId;
 use kafka_protocol::protocol::StrBytes;
+use manager::metadata::access::Operation;
 
-use crate::service::group::{GroupName, InstanceId, MemberId};
+use crate::kafka::rights::Rights;
+use crate::service::group::{GroupError, GroupName, InstanceId, MemberId};
 
 /// How many groups of one request are handled at the same time.
 pub(super) const GROUPS_AT_ONCE: usize = 32;
@@ -13,6 +15,19 @@ pub(super) const GROUPS_AT_ONCE: usize = 32;
 /// The name of a group.
 pub(super) fn group(name: &GroupId) -> GroupName {
     GroupName::new(name.as_str())
+}
+
+/// Checks that the client may perform `operation` on a group, and that the group has a name.
+///
+/// # Errors
+/// [`GroupError::Denied`], [`GroupError::InvalidName`].
+pub(super) fn check_named(
+    rights: &Rights<'_>,
+    operation: Operation,
+    name: &GroupId,
+) -> Result<(), GroupError> {
+    rights.group(operation, name)?;
+    if name.is_empty() { Err(GroupError::InvalidName) } else { Ok(()) }
 }
 
 /// The id of a member; `None` if it is empty, which means that the client has none.

@@ -6,7 +6,7 @@ use kafka_protocol::messages::heartbeat_response::HeartbeatResponse;
 use manager::metadata::access::Operation;
 
 use super::call::{Call, CallError};
-use super::group_names::{group, instance};
+use super::group_names::{check_named, group, instance};
 use crate::kafka::answer_budget::Answer;
 use crate::kafka::error_code;
 use crate::kafka::rights::Need;
@@ -33,9 +33,9 @@ pub(super) async fn answer<B: Groups>(mut call: Call<'_, B>) -> Result<Answer, C
         member: MemberId::new(request.member_id.as_str()),
         instance: instance(request.group_instance_id.as_ref()),
     };
-    let taken = match call.rights().group(Operation::Read, &request.group_id) {
+    let taken = match check_named(call.rights(), Operation::Read, &request.group_id) {
         Ok(()) => call.backend().heartbeat(heartbeat).await,
-        Err(denied) => Err(denied.into()),
+        Err(error) => Err(error),
     };
     call.answer(&HeartbeatResponse::default().with_error_code(error_code::of_group_result(&taken)))
 }

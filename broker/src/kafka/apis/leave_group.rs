@@ -6,7 +6,7 @@ use kafka_protocol::messages::leave_group_response::{LeaveGroupResponse, MemberR
 use manager::metadata::access::Operation;
 
 use super::call::{Call, CallError};
-use super::group_names::{group, instance, member, reason};
+use super::group_names::{check_named, group, instance, member, reason};
 use crate::kafka::answer_budget::Answer;
 use crate::kafka::error_code;
 use crate::kafka::rights::Need;
@@ -45,9 +45,9 @@ pub(super) async fn answer<B: Groups>(mut call: Call<'_, B>) -> Result<Answer, C
         reason: reason(identity.reason.as_ref()),
     });
     let response = LeaveGroupResponse::default();
-    let left = match call.rights().group(Operation::Read, &request.group_id) {
+    let left = match check_named(call.rights(), Operation::Read, &request.group_id) {
         Ok(()) => call.backend().leave_group(group(&request.group_id), leaving.collect()).await,
-        Err(denied) => Err(denied.into()),
+        Err(error) => Err(error),
     };
     let left = match left {
         Ok(left) => left,

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::list_groups_request::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::{ListGroupsResponse, ListedGroup as WireGroup};
+use kafka_protocol::protocol::StrBytes;
 use manager::metadata::access::{Operation, Resource};
 
 use super::call::{Call, CallError};
@@ -16,17 +17,21 @@ use crate::service::group::{GroupName, GroupState, Groups};
 
 pub(super) const API: Api = Api {
     key: ApiKey::ListGroups,
-    versions: 0..=4,
+    versions: 0..=5,
     needs: &[Need::cluster(Operation::Describe), Need::group(Operation::Describe)],
-    fields: &[Field::new("states filter", Shape::Texts).since(4)],
+    fields: &[
+        Field::new("states filter", Shape::Texts).since(4),
+        Field::new("types filter", Shape::Texts).since(5),
+    ],
 };
+
+/// The type of all our groups: they use the classic protocol, not that of KIP-848.
+const CLASSIC: &str = "classic";
 
 pub(super) async fn answer<B: Groups>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: ListGroupsRequest = call.decode().await?;
-    let wanted: HashSet<String> =
-        request.states_filter.iter().map(|name| name.to_ascii_lowercase()).collect();
-    let is_wanted =
-        |state: GroupState| wanted.is_empty() || wanted.contains(&state.as_str().to_ascii_lowercase());
+    let (states, types) = (filter(&request.states_filter), filter(&request.types_filter));
+    let is_wanted = |state: GroupState| states(state.as_str()) && types(CLASSIC);
     let rights = call.rights();
     let sees_all = rights.may(Operation::Describe, Resource::Cluster);
     let may_see =
@@ -40,6 +45,7 @@ pub(super) async fn answer<B: Groups>(mut call: Call<'_, B>) -> Result<Answer, C
                     .with_group_id(text(group.group).into())
                     .with_protocol_type(group.protocol_type.map(text).unwrap_or_default())
                     .with_group_state(text(group.state))
+                    .with_group_type(text(CLASSIC))
             });
             response.with_groups(listed.collect())
         }
@@ -48,8 +54,15 @@ pub(super) async fn answer<B: Groups>(mut call: Call<'_, B>) -> Result<Answer, C
     call.answer_of_any_size(&response).await
 }
 
+/// Returns whether a name passes a filter of the request. Letter case does not count, and an empty filter passes all.
+fn filter(names: &[StrBytes]) -> impl Fn(&str) -> bool + use<> {
+    let wanted: HashSet<String> = names.iter().map(|name| name.trim().to_ascii_lowercase()).collect();
+    move |name| wanted.is_empty() || wanted.contains(&name.to_ascii_lowercase())
+}
+
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) fn full_request(version: i16) -> ListGroupsRequest {
     let states = if version >= 4 { vec![text("Stable"), text("Empty")] } else { vec![] };
-    ListGroupsRequest::default().with_states_filter(states)
+    let types = if version >= 5 { vec![text(CLASSIC), text("consumer")] } else { vec![] };
+    ListGroupsRequest::default().with_states_filter(states).with_types_filter(types)
 }

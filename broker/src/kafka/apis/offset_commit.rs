@@ -126,7 +126,7 @@ fn committed(
         PartitionId::from_kafka(partition.partition_index).filter(|number| number.as_usize() < count);
     let number = number.ok_or(ResponseError::UnknownTopicOrPartition)?;
     let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
-    if metadata.len() > OFFSET_METADATA_BYTES_MAX {
+    if metadata.encode_utf16().count() > OFFSET_METADATA_BYTES_MAX {
         return Err(ResponseError::OffsetMetadataTooLarge);
     }
     let offset = CommittedOffset {

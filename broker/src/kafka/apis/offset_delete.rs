@@ -12,7 +12,7 @@ use manager::metadata::access::Operation;
 use manager::{PartitionId, TopicName};
 
 use super::call::{Call, CallError};
-use super::group_names::group;
+use super::group_names::{check_named, group};
 use crate::kafka::answer_budget::Answer;
 use crate::kafka::error_code;
 use crate::kafka::rights::Need;
@@ -32,8 +32,8 @@ const PARTITION: &[Field] = &[Field::new("partition index", Shape::Fixed(4))];
 
 pub(super) async fn answer<B: Catalog + Groups>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: OffsetDeleteRequest = call.decode().await?;
-    if let Err(denied) = call.rights().group(Operation::Delete, &request.group_id) {
-        let code = error_code::of_denied(denied).code();
+    if let Err(error) = check_named(call.rights(), Operation::Delete, &request.group_id) {
+        let code = error_code::of_group(&error).code();
         return call.answer(&OffsetDeleteResponse::default().with_error_code(code));
     }
     let known = request.topics.iter().map(|topic| match call.rights().topic(Operation::Read, &topic.name) {
@@ -56,10 +56,19 @@ pub(super) async fn answer<B: Catalog + Groups>(mut call: Call<'_, B>) -> Result
             Ok(_) if kept.contains(topic.name.as_str()) => ResponseError::GroupSubscribedToTopic.code(),
             Ok(_) => 0,
         };
+        let existing: Option<HashSet<i32>> = known
+            .as_ref()
+            .ok()
+            .map(|known| known.partitions.iter().map(|number| number.to_kafka()).collect());
         let partitions = topic.partitions.iter().map(|partition| {
+            let is_unknown = existing.as_ref().is_some_and(|all| !all.contains(&partition.partition_index));
             OffsetDeleteResponsePartition::default()
                 .with_partition_index(partition.partition_index)
-                .with_error_code(code)
+                .with_error_code(if is_unknown {
+                    ResponseError::UnknownTopicOrPartition.code()
+                } else {
+                    code
+                })
         });
         OffsetDeleteResponseTopic::default()
             .with_name(topic.name.clone())
@@ -68,11 +77,12 @@ pub(super) async fn answer<B: Catalog + Groups>(mut call: Call<'_, B>) -> Result
     call.answer(&OffsetDeleteResponse::default().with_topics(topics.collect()))
 }
 
-/// `None` if there is no such topic.
+/// The partitions of the request that exist; `None` if there is no such topic.
 fn partitions(catalog: &impl Catalog, topic: &OffsetDeleteRequestTopic) -> Option<TopicPartitions> {
     let name = TopicName::new(topic.name.as_str()).ok()?;
-    let (id, _) = catalog.topic_id(name.as_str())?;
+    let (id, count) = catalog.topic_id(name.as_str())?;
     let numbers = topic.partitions.iter().filter_map(|p| PartitionId::from_kafka(p.partition_index));
+    let numbers = numbers.filter(|number| number.as_usize() < count);
     Some(TopicPartitions { topic: GroupTopic { id, name }, partitions: numbers.collect() })
 }
 

@@ -6,7 +6,7 @@ use kafka_protocol::messages::sync_group_response::SyncGroupResponse;
 use manager::metadata::access::Operation;
 
 use super::call::{Call, CallError};
-use super::group_names::{group, instance};
+use super::group_names::{check_named, group, instance};
 use crate::kafka::answer_budget::Answer;
 use crate::kafka::error_code;
 use crate::kafka::rights::Need;
@@ -31,13 +31,13 @@ const ASSIGNMENT: &[Field] = &[Field::new("member id", Shape::Text), Field::new(
 
 pub(super) async fn answer<B: Groups>(mut call: Call<'_, B>) -> Result<Answer, CallError> {
     let request: SyncGroupRequest = call.decode().await?;
-    let allowed = call.rights().group(Operation::Read, &request.group_id);
+    let allowed = check_named(call.rights(), Operation::Read, &request.group_id);
     let request = allowed.map(|()| sync_group(request));
     call.release_request();
     let response = SyncGroupResponse::default();
     let synced = match request {
         Ok(request) => call.backend().sync_group(request).await,
-        Err(denied) => Err(denied.into()),
+        Err(error) => Err(error),
     };
     let response = match synced {
         Ok(synced) => response

@@ -122,7 +122,13 @@ async fn tools_see_groups_and_their_members_in_every_served_version() {
         assert_eq!((member.client_id.as_str(), member.client_host.as_str()), ("test", "/127.0.0.1"));
         assert_eq!(member.member_assignment.as_ref(), b"all");
     }
-    for version in 0..=4 {
+    for (group_type, count) in [("Classic", 1), ("consumer", 0)] {
+        let listed =
+            client.call(5, &ListGroupsRequest::default().with_types_filter(vec![text(group_type)])).await;
+        let types: Vec<_> = listed.groups.iter().map(|group| group.group_type.as_str()).collect();
+        assert_eq!(types, vec!["classic"; count]);
+    }
+    for version in 0..=5 {
         let listed = client.call(version, &ListGroupsRequest::default()).await.groups;
         assert_eq!((listed.len(), listed[0].group_id.as_str()), (1, "busy"));
     }
@@ -334,9 +340,9 @@ async fn all_requests_are_sent_to_the_new_coordinator_also_those_that_wait() {
     assert_eq!((id, waited.error_code), (sent, 16));
 
     assert_eq!(first.call(9, &join_request("g", text(""))).await.error_code, 16);
-    assert_eq!(first.call(5, &SyncGroupRequest::default()).await.error_code, 16);
+    assert_eq!(first.call(5, &SyncGroupRequest::default().with_group_id(group("g"))).await.error_code, 16);
     assert_eq!(first.call(4, &heartbeat("g", &joined)).await.error_code, 16);
-    assert_eq!(first.call(5, &LeaveGroupRequest::default()).await.error_code, 16);
+    assert_eq!(first.call(5, &LeaveGroupRequest::default().with_group_id(group("g"))).await.error_code, 16);
     assert_eq!(first.call(8, &commit("g", 8)).await.topics[0].partitions[0].error_code, 16);
     assert_eq!(first.call(8, &fetch("g", 8, true)).await.groups[0].error_code, 16);
     assert_eq!(first.call(7, &fetch("g", 7, true)).await.error_code, 16);
@@ -346,7 +352,7 @@ async fn all_requests_are_sent_to_the_new_coordinator_also_those_that_wait() {
     assert_eq!(first.call(5, &describe).await.groups[0].error_code, 16);
     let delete = DeleteGroupsRequest::default().with_groups_names(vec![group("g")]);
     assert_eq!(first.call(2, &delete).await.results[0].error_code, 16);
-    assert_eq!(first.call(0, &OffsetDeleteRequest::default()).await.error_code, 16);
+    assert_eq!(first.call(0, &OffsetDeleteRequest::default().with_group_id(group("g"))).await.error_code, 16);
 }
 
 /// The offsets of the first groups of a request took memory that no budget counted.

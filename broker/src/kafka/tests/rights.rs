@@ -52,7 +52,7 @@ const DENIED: &[(ApiKey, RangeInclusive<i16>, i16)] = &[
     (ApiKey::SyncGroup, 0..=5, GROUP),
     (ApiKey::DescribeGroups, 0..=5, GROUP),
     // It lists what the user may see, and that is no error.
-    (ApiKey::ListGroups, 0..=4, 0),
+    (ApiKey::ListGroups, 0..=5, 0),
     (ApiKey::CreateTopics, 2..=7, TOPIC),
     (ApiKey::DeleteTopics, 1..=6, TOPIC),
     (ApiKey::DeleteRecords, 0..=2, TOPIC),
@@ -68,7 +68,7 @@ const DENIED: &[(ApiKey, RangeInclusive<i16>, i16)] = &[
     (ApiKey::DeleteGroups, 0..=2, GROUP),
     (ApiKey::ElectLeaders, 0..=2, CLUSTER),
     (ApiKey::IncrementalAlterConfigs, 0..=1, TOPIC),
-    (ApiKey::AlterPartitionReassignments, 0..=0, CLUSTER),
+    (ApiKey::AlterPartitionReassignments, 0..=1, CLUSTER),
     (ApiKey::ListPartitionReassignments, 0..=0, CLUSTER),
     (ApiKey::OffsetDelete, 0..=0, GROUP),
     (ApiKey::DescribeClientQuotas, 0..=1, CLUSTER),

@@ -63,7 +63,7 @@ async fn a_user_gets_passwords_and_loses_them() {
     assert_eq!(described(&mut client, None).await, ["ann 0 [(2, 4096)]", "bob 0 [(1, 4096)]"]);
     assert_eq!(
         described(&mut client, Some(&["bob", "eve", "ann", "ann"])).await,
-        ["bob 0 [(1, 4096)]", "eve 91 []", "ann 92 []", "ann 92 []"]
+        ["bob 0 [(1, 4096)]", "eve 91 []", "ann 92 []"]
     );
     let access = broker.access();
     let stored = access.credential(&access::UserName::new("bob").unwrap(), Mechanism::ScramSha256).unwrap();

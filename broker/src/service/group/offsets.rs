@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::names::{Generation, GroupName, InstanceId, MemberId};
 use crate::record::{LeaderEpoch, Offset};
 
-/// The longest text that a client can keep with an offset, in bytes. It is the default of Kafka's
-/// `offset.metadata.max.bytes`.
+/// The longest text that a client can keep with an offset. It is the default of Kafka's `offset.metadata.max.bytes`,
+/// which despite its name counts UTF-16 code units.
 pub const OFFSET_METADATA_BYTES_MAX: usize = 4096;
 
 /// A topic. If a topic is deleted and created again, the new one has another id, and its offsets start anew.

@@ -76,6 +76,6 @@ pub struct MemberDescription {
     pub client: ClientInfo,
     /// Its metadata for the current protocol. Empty unless the group is stable.
     pub metadata: Bytes,
-    /// Its part of the work. Empty unless the group is stable.
+    /// Its part of the work. Empty from the start of a generation until the group is stable.
     pub assignment: Bytes,
 }

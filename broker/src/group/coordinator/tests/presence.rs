@@ -80,7 +80,7 @@ fn a_member_that_leaves_while_it_waits_gets_its_answer() {
 }
 
 #[test]
-fn the_description_of_a_group_shows_assignments_once_it_is_stable() {
+fn the_description_of_a_group_shows_assignments_until_the_next_generation() {
     let mut broker = Broker::new();
     assert_eq!(broker.coordinator.describe(&group()), None);
     let members = broker.stable(&["a", "b"]);
@@ -94,7 +94,7 @@ fn the_description_of_a_group_shows_assignments_once_it_is_stable() {
     broker.start_join(again(&members[0], client("a")));
     let described = broker.coordinator.describe(&group()).unwrap();
     assert_eq!((described.state, described.protocol), (GroupState::PreparingRebalance, None));
-    assert!(described.members.iter().all(|m| m.assignment.is_empty() && m.metadata.is_empty()));
+    assert!(described.members.iter().all(|m| m.assignment == m.member.as_str() && m.metadata.is_empty()));
     let listed = &broker.coordinator.list()[0];
     assert_eq!(listed.protocol_type, Some(ProtocolType::new("consumer")));
 }
