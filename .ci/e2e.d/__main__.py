@@ -44,6 +44,7 @@ POINTS = {
     "faults": "faults",
     "retention": "retention",
     "admin": "admin",
+    "differential": "differential",
     "clients": "clients",
     "frameworks": "frameworks",
     "mirror": "mirrored",
