@@ -65,6 +65,8 @@ pub enum Mutant {
     M95,
     /// A broker acts on metadata without asking whether it is current.
     M96,
+    /// Snapshots of partitions lack the seals.
+    M97,
     /// The other nodes take the new disk of a node for its old one.
     M101,
     /// Operators take a replica for a voter as soon as it is added, and replace the next disk.
@@ -240,6 +242,13 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "X6",
     ),
     info(
+        97,
+        "snapshot without its seals",
+        "A partition that starts from a snapshot does not know when its records without timestamps arrived, and keeps them longer than the other replicas would.",
+        "Redpanda #1702",
+        "R5",
+    ),
+    info(
         101,
         "new disk taken for the old one",
         "A node returns with an empty disk under its old id, and counts as the voter that it was. It lacks entries that it once acknowledged.",
@@ -309,7 +318,7 @@ const fn info(
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 32] = [
+    pub const ALL: [Mutant; 33] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -334,6 +343,7 @@ impl Mutant {
         Self::M94,
         Self::M95,
         Self::M96,
+        Self::M97,
         Self::M101,
         Self::M102,
         Self::M103,

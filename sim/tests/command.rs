@@ -28,9 +28,9 @@ fn a_vote_before_its_fsync_and_an_acknowledgement_before_its_fsync_are_found() {
 
 #[test]
 fn wrong_snapshots_are_found() {
-    for mutant in ["m91", "m92", "m93"] {
+    for (mutant, law) in [("m91", "L11"), ("m92", "L11"), ("m93", "L11"), ("m97", "R5")] {
         let (code, out) = sim(&["swarm", "--seeds", "0..25", "--mutant", mutant]);
-        assert!(code == Some(1) && out.contains("L11"), "{out}");
+        assert!(code == Some(1) && out.contains(law), "{out}");
     }
 }
 

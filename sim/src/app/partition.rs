@@ -40,7 +40,13 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
         encode(&(bounds.log_start, bounds.high_watermark, state.last_seal()))
     };
     match mutant {
-        Some(Mutant::M95) => Hosted::new(Forgetful { real, forgets: PartitionMachine::new(0) }, view),
+        Some(Mutant::M95) => {
+            Hosted::new(Forgetful { real, forgets: PartitionMachine::new(0), forgets_seals: false }, view)
+        }
+        Some(Mutant::M97) => Hosted::new(
+            Forgetful { real, forgets: PartitionMachine::new(PRODUCERS_MAX), forgets_seals: true },
+            view,
+        ),
         Some(Mutant::M33) => {
             let (bounds, state, end) = (real.watch(), real.state(), End::default());
             let lying = Lying { real, end: end.clone(), mutant };
@@ -54,10 +60,11 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
     }
 }
 
-/// A partition whose snapshots lack the producers: they are those of another machine, which remembers none.
+/// A partition whose snapshots lack the producers or the seals: they are those of another machine, which remembers none.
 struct Forgetful {
     real: PartitionMachine,
     forgets: PartitionMachine,
+    forgets_seals: bool,
 }
 
 impl LogMachine for Forgetful {
@@ -80,7 +87,8 @@ impl LogMachine for Forgetful {
     }
 
     fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
-        self.forgets.apply(id, body)?;
+        let is_seal = matches!(body, Body::Command(command) if Seal::from_bytes(command).is_some());
+        self.forgets.apply(id, if is_seal && self.forgets_seals { &Body::Noop } else { body })?;
         self.real.apply(id, body)
     }
 
