@@ -16,7 +16,8 @@ use crate::service::PartitionView;
 /// How long a record stays after its arrival whatever its timestamp, unless `retention.ms` is shorter. Kafka looks for
 /// expired records this often, and programs that write old timestamps rely on that.
 const GRACE: Duration = Duration::from_secs(5 * 60);
-/// Each seal costs a mark and a snapshot, so there are at most this many within `retention.ms`.
+/// Each seal costs a mark and a snapshot. So `segment.ms` causes this many among a partition's records at its own pace.
+/// Beyond that, and for records without timestamps, there are this many within `retention.ms`.
 const SEALS_PER_RETENTION: u32 = 32;
 /// A partition of this size gets its first seal, so that retention need not read the batches that follow.
 const FIRST_SEAL_BYTES: u64 = 16 << 20;
@@ -67,6 +68,8 @@ pub(crate) struct Upkeep {
     block: OpenRange,
     /// The high watermark at the last seal; `None` before the first observation.
     sealed: Option<Offset>,
+    /// The last seals behind the log start, at most [`SEALS_PER_RETENTION`].
+    seals: VecDeque<Offset>,
     seal_proposed_at: Option<Instant>,
     /// No block before this offset lacks both timestamps and a seal.
     dated_until: Offset,
@@ -120,6 +123,12 @@ impl Upkeep {
         let last_seal = sealed.unwrap_or_default();
         if self.sealed.replace(last_seal).is_some_and(|known| known != last_seal) {
             (steps.roll, steps.snapshot, self.snapshot_at) = (true, true, Some(end));
+            self.seals.push_back(last_seal);
+        }
+        while self.seals.len() > SEALS_PER_RETENTION as usize
+            || self.seals.front().is_some_and(|at| *at <= view.log_start)
+        {
+            self.seals.pop_front();
         }
         if self.block.from != last_seal {
             self.block = OpenRange { from: last_seal, since: None };
@@ -180,8 +189,12 @@ impl Upkeep {
         is_due: bool,
         periods: Periods,
     ) -> bool {
+        if is_due && self.seals.len() < SEALS_PER_RETENTION as usize {
+            self.seal_proposed_at = Some(now);
+            return true;
+        }
         let Some(pause) = periods.retention.map(|retention| retention / SEALS_PER_RETENTION) else {
-            return is_due && state.last_seal().is_none();
+            return false;
         };
         if self.seal_proposed_at.is_some_and(|at| now.duration_since(at) < pause) {
             return false;

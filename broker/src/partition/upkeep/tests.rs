@@ -154,7 +154,7 @@ fn a_short_segment_ms_causes_few_seals_within_a_long_retention() {
             seals += 1;
         }
     }
-    assert_eq!(seals, 10);
+    assert_eq!(seals, 32 + 9, "one in each second at first, and then one in 100");
 }
 
 #[test]
