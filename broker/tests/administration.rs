@@ -137,6 +137,19 @@ fn a_broker_that_is_down_leaves_metadata_and_nothing_counts_as_moving() {
 }
 
 #[test]
+fn a_broker_that_waits_for_its_new_disk_to_be_registered_is_not_listed() {
+    let mut cluster = Cluster::start();
+    let at = cluster.kafka(1);
+    cluster.stop_broker(3);
+    std::fs::remove_dir_all(cluster.data(3)).expect("the directory is there");
+    cluster.on_starting_broker(3, async |broker| {
+        let is_left_out =
+            || broker.handle().live().contains(&NodeId::new(1)) && listed_brokers(&at) == [1, 2];
+        until("broker 3 is connected and left out", || is_left_out().then_some(()));
+    });
+}
+
+#[test]
 fn no_broker_shows_new_partitions_without_leaders() {
     let cluster = Cluster::start();
     let addresses = [1, 2, 3].map(|id| cluster.kafka(id));

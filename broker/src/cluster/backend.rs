@@ -116,12 +116,13 @@ impl ClusterBackend {
         let mut ticks = rounds::every(history::ROUND);
         loop {
             ticks.tick().await;
-            let (metadata, live) = (self.metadata(), leaders::live(self.handle()));
+            let metadata = self.metadata();
+            let peers = self.handle().peers(metadata.brokers().map(|broker| broker.id()).collect()).await;
             let terms: Vec<_> = self.handle().read_status(|status| {
                 status.leaders.iter().map(|(group, (term, _))| (*group, *term)).collect()
             });
             let mut history = self.history();
-            history.round(&metadata, &live);
+            history.round(&metadata, &peers);
             for (group, term) in terms {
                 history.saw_leader(group, LeaderEpoch::from_term(term));
             }
@@ -190,11 +191,9 @@ impl Catalog for ClusterBackend {
     }
 
     fn is_fenced(&self, broker: NodeId) -> bool {
-        if !self.history().is_long_down(broker) {
-            return false;
-        }
         let live = leaders::live(self.handle());
-        !live.contains(&broker)
+        let is_down = broker != self.handle().id() && self.history().is_long_down(broker, &live);
+        is_down
             && !self.hearsay.names(broker)
             && catalog::is_connected(&self.metadata(), self.handle(), &live)
     }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use manager::metadata::{Metadata, Partition, Topic};
-use raft_core::{GroupId, LogIndex, NodeId};
+use raft_core::{GroupId, LogIndex, NodeId, ReplicaId};
 
 use crate::record::LeaderEpoch;
 
@@ -28,6 +28,8 @@ const AWAITED_FOR: usize = 3;
 pub(super) struct History {
     /// The brokers that are down, and for how many rounds.
     down: BTreeMap<NodeId, u32>,
+    /// Those of them that are connected with another disk than the registered one. They serve no clients.
+    wiped: BTreeSet<NodeId>,
     epochs: BTreeMap<GroupId, LeaderEpoch>,
     /// The highest group number in each of the last [`NEW_FOR`] rounds, the latest first.
     highest: VecDeque<u32>,
@@ -38,11 +40,13 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Begins a round. The partitions of the first round are not new.
-    pub(super) fn round(&mut self, metadata: &Metadata, live: &[NodeId]) {
-        let down = metadata.brokers().map(|broker| broker.id()).filter(|id| !live.contains(id));
+    /// Begins a round. `peers` are the connected brokers with their disks. The partitions of the first round are not new.
+    pub(super) fn round(&mut self, metadata: &Metadata, peers: &[ReplicaId]) {
+        let down =
+            metadata.brokers().filter(|broker| !peers.contains(&broker.replica)).map(|broker| broker.id());
         self.down =
             down.map(|id| (id, self.down.get(&id).map_or(1, |rounds| rounds.saturating_add(1)))).collect();
+        self.wiped = peers.iter().map(|peer| peer.node).filter(|id| self.down.contains_key(id)).collect();
         let mut highest = self.highest.front().copied().unwrap_or(0);
         if std::mem::replace(&mut self.changed_at, metadata.changed_at()) != metadata.changed_at() {
             self.epochs.retain(|group, _| metadata.partition(*group).is_some());
@@ -76,9 +80,10 @@ impl History {
         self.epochs.get(&group).copied()
     }
 
-    /// Whether a broker was down in the last few rounds.
-    pub(super) fn is_long_down(&self, broker: NodeId) -> bool {
-        self.down.get(&broker).is_some_and(|rounds| *rounds >= FENCED_AFTER)
+    /// Whether a broker was down in the last few rounds, and has not returned since. `live` are the connected nodes.
+    pub(super) fn is_long_down(&self, broker: NodeId, live: &[NodeId]) -> bool {
+        let has_returned = live.contains(&broker) && !self.wiped.contains(&broker);
+        !has_returned && self.down.get(&broker).is_some_and(|rounds| *rounds >= FENCED_AFTER)
     }
 
     /// The partitions that have appeared within so many rounds, and have not had a leader.
@@ -119,7 +124,7 @@ fn count_up_to(topic: &Topic, number: u32) -> usize {
 mod tests {
     use manager::metadata::{Command, TopicRef};
     use manager::{PartitionId, TopicId, TopicName};
-    use raft_core::Term;
+    use raft_core::{DiskId, Term};
 
     use super::super::plan::tests::{apply, cluster, lines};
     use super::*;
@@ -148,12 +153,20 @@ mod tests {
         let (mut history, metadata, broker) = (History::default(), cluster(), NodeId::new(2));
         for _ in 0..2 {
             for _ in 0..FENCED_AFTER {
-                assert!(!history.is_long_down(broker));
+                assert!(!history.is_long_down(broker, &[]));
                 history.round(&metadata, &[]);
             }
-            assert!(history.is_long_down(broker));
-            history.round(&metadata, &[broker]);
+            assert!(history.is_long_down(broker, &[]));
+            assert!(!history.is_long_down(broker, &[broker]), "it is back before the next round");
+            history.round(&metadata, &[super::super::plan::tests::broker(2)]);
         }
+    }
+
+    #[test]
+    fn a_broker_that_is_connected_with_another_disk_counts_as_down() {
+        let (mut history, metadata, broker) = (History::default(), cluster(), NodeId::new(2));
+        (0..FENCED_AFTER).for_each(|_| history.round(&metadata, &[ReplicaId::new(broker, DiskId::new(77))]));
+        assert!(history.is_long_down(broker, &[broker]));
     }
 
     #[test]
