@@ -67,6 +67,8 @@ pub enum Mutant {
     M96,
     /// Snapshots of partitions lack the seals.
     M97,
+    /// A broker writes the target of a reassignment as if the managers had moved the partition.
+    M99,
     /// The other nodes take the new disk of a node for its old one.
     M101,
     /// Operators take a replica for a voter as soon as it is added, and replace the next disk.
@@ -249,6 +251,13 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "R5",
     ),
     info(
+        99,
+        "reassignment not recorded",
+        "A reassignment only overwrites the replicas of a partition. It is not listed, and cannot be cancelled.",
+        "KIP-455, on cancelling a reassignment",
+        "X6",
+    ),
+    info(
         101,
         "new disk taken for the old one",
         "A node returns with an empty disk under its old id, and counts as the voter that it was. It lacks entries that it once acknowledged.",
@@ -318,7 +327,7 @@ const fn info(
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 33] = [
+    pub const ALL: [Mutant; 34] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -344,6 +353,7 @@ impl Mutant {
         Self::M95,
         Self::M96,
         Self::M97,
+        Self::M99,
         Self::M101,
         Self::M102,
         Self::M103,

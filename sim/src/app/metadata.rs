@@ -21,6 +21,7 @@ use self::reassignments::Reassignments;
 use super::{Hosted, Judged, Model, demand};
 use crate::law::Law;
 use crate::machine::Effect;
+use crate::mutant::Mutant;
 use crate::rng::Rng;
 
 /// The real metadata. Clients see all of it.
@@ -46,6 +47,7 @@ enum Told {
 
 #[derive(Debug, Default)]
 pub(super) struct Admins {
+    mutant: Option<Mutant>,
     sent: BTreeMap<u64, Command>,
     brokers: BTreeSet<BrokerId>,
     has_manager: bool,
@@ -75,6 +77,10 @@ fn introduce(id: u64) -> Command {
 }
 
 impl Admins {
+    pub(super) fn new(mutant: Option<Mutant>) -> Self {
+        Self { mutant, ..Self::default() }
+    }
+
     fn draw(&self, number: u64, rng: &mut Rng) -> Command {
         let broker = rng.between(1, 3);
         if self.brokers.len() < 3 {
@@ -205,7 +211,14 @@ impl Model for Admins {
 
     fn command(&mut self, number: u64, rng: &mut Rng) -> Bytes {
         let command = self.draw(number, rng);
-        let bytes = command.encode();
+        let bytes = match command.clone() {
+            Command::Assign(AssignmentChange::Reassign { group, replicas })
+                if self.mutant == Some(Mutant::M99) =>
+            {
+                Command::SetReplicas { group, epoch: self.reassignments.epoch(group), replicas }.encode()
+            }
+            _ => command.encode(),
+        };
         self.sent.insert(number, command);
         bytes
     }

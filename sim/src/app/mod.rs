@@ -111,7 +111,7 @@ impl App {
     pub(crate) fn model(self, mutant: Option<Mutant>) -> Box<dyn Model> {
         match self {
             Self::Bank => Box::new(bank::Customers::new(mutant)),
-            Self::Metadata => Box::new(metadata::Admins::default()),
+            Self::Metadata => Box::new(metadata::Admins::new(mutant)),
             Self::Partition => Box::new(partition::Producers::default()),
             Self::Groups => Box::new(groups::Book::default()),
         }

@@ -40,7 +40,7 @@ impl Reassignments {
         let group = *rng.pick(&groups)?;
         Some(match rng.below(4) {
             0 => AssignmentChange::Cancel { group },
-            1 => AssignmentChange::Complete { group, epoch: self.0[&group].epoch },
+            1 => AssignmentChange::Complete { group, epoch: self.epoch(group) },
             _ => {
                 let (first, count) = (rng.below(3), rng.between(1, 3));
                 let brokers = (first..first + count).map(|at| NodeId::new(at % 3 + 1));
@@ -48,6 +48,10 @@ impl Reassignments {
                 AssignmentChange::Reassign { group, replicas }
             }
         })
+    }
+
+    pub(super) fn epoch(&self, group: GroupId) -> u64 {
+        self.0.get(&group).map_or(0, |partition| partition.epoch)
     }
 
     /// Does what a change says. Returns whether that is possible.
