@@ -238,6 +238,9 @@ impl LogIndex {
     /// The place before the first entry.
     pub const ZERO: LogIndex = LogIndex(0);
 
+    /// The highest index that an entry may have. Replication names the index after the last entry, so that must exist.
+    pub(crate) const LAST: LogIndex = LogIndex(u64::MAX - 1);
+
     /// For a number from disk or wire.
     pub const fn new(index: u64) -> Self {
         Self(index)
@@ -361,7 +364,8 @@ impl Time {
 
     /// The time `delay` later. Saturates at the largest number.
     pub const fn after(self, delay: Duration) -> Self {
-        Self(self.0.saturating_add(delay.as_micros() as u64))
+        let micros = delay.as_micros();
+        Self(if micros > u64::MAX as u128 { u64::MAX } else { self.0.saturating_add(micros as u64) })
     }
 
     /// The time that has passed since `earlier`; zero if it is not earlier.

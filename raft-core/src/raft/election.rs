@@ -54,7 +54,9 @@ impl Raft {
     /// Whether this replica could win an election, and could do a leader's work afterwards.
     pub(super) fn may_campaign(&self) -> bool {
         let is_whole = self.doubt.is_none() && self.installing.is_none();
-        self.is_voter() && is_whole && self.storage == StorageHealth::Good
+        // A new leader needs a later term, and an index for its first entry.
+        let has_numbers = self.hard_state.term.next() > self.hard_state.term && self.has_indexes_for(1);
+        self.is_voter() && is_whole && has_numbers && self.storage == StorageHealth::Good
     }
 
     /// Whether this replica leads, or has heard from a leader within an election timeout.

@@ -42,7 +42,8 @@ pub enum ProposeError {
         /// The leader, if this replica knows it.
         leader: Option<NodeId>,
     },
-    /// Too many entries are appended but not committed ([`crate::Options::max_uncommitted_entries`]).
+    /// Too many entries are appended but not committed ([`crate::Options::max_uncommitted_entries`]). Or the log
+    /// has used up its indexes, which end at `u64::MAX - 1`.
     Full,
     /// The proposal has no entries.
     Empty,
@@ -113,12 +114,19 @@ impl Raft {
             return Err(ProposeError::Empty);
         }
         let uncommitted = self.log.last_index().since(self.commit);
-        if uncommitted.saturating_add(count) > self.options.max_uncommitted_entries {
+        if uncommitted.saturating_add(count) > self.options.max_uncommitted_entries
+            || !self.has_indexes_for(count)
+        {
             return Err(ProposeError::Full);
         }
         let first = self.log.last_index().next();
         self.append_own(count, Content::Payloads);
         Ok(Proposed { term: self.hard_state.term, first, last: self.log.last_index() })
+    }
+
+    /// Whether `count` more entries fit into the range of indexes.
+    pub(super) fn has_indexes_for(&self, count: u64) -> bool {
+        count <= LogIndex::LAST.since(self.log.last_index())
     }
 
     pub(super) fn append_own(&mut self, count: u64, content: Content) {

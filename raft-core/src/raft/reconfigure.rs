@@ -66,6 +66,8 @@ pub enum ChangeError {
     Invalid(ConfigurationError),
     /// The group is fenced on this replica; see [`Raft::fault`].
     Fenced,
+    /// The log has used up its indexes, which end at `u64::MAX - 1`.
+    LogExhausted,
 }
 
 impl core::fmt::Display for ChangeError {
@@ -95,6 +97,7 @@ impl core::fmt::Display for ChangeError {
             Self::NoChange => f.write_str("the group already has this membership"),
             Self::Invalid(why) => why.fmt(f),
             Self::Fenced => f.write_str("the group is fenced on this node; the node's log says why"),
+            Self::LogExhausted => f.write_str("the log has no index left for another entry"),
         }
     }
 }
@@ -138,6 +141,10 @@ impl Raft {
         let (latest, index) = (self.membership(), self.membership_index());
         if index > self.commit || latest.is_joint() {
             return Err(ChangeError::InProgress { index });
+        }
+        // A change of the voters takes two entries.
+        if !self.has_indexes_for(2) {
+            return Err(ChangeError::LogExhausted);
         }
         let next = match change {
             MembershipChange::Voters(voters) if voters.voters() == latest.voters().voters() => {
@@ -256,7 +263,7 @@ impl Raft {
         if is_quiet || !self.is_serving() || self.membership_index() > self.commit {
             return;
         }
-        if self.transferring_to().is_some() {
+        if self.transferring_to().is_some() || !self.has_indexes_for(1) {
             return;
         }
         if membership.is_joint() {

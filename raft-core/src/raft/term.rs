@@ -22,7 +22,7 @@
 //! A pre-candidate of an earlier term receives nothing but refusals of its pre-votes. So it must learn the later term
 //! from one of them (openraft#1796).
 
-use crate::id::{ReplicaId, Term, Time};
+use crate::id::{LogId, LogIndex, ReplicaId, Time};
 use crate::message::{Message, VoteReply};
 use crate::pending_reads::ReadOrigin;
 use crate::raft::Raft;
@@ -41,12 +41,13 @@ impl Raft {
             _ => {}
         }
         let newest_entry = match message {
-            Message::Append(m) => m.entries.last_id().term,
-            Message::Snapshot(m) => m.snapshot.last.term,
-            _ => Term::ZERO,
+            Message::Append(m) => m.entries.last_id(),
+            Message::Snapshot(m) => m.snapshot.last,
+            _ => LogId::ZERO,
         };
-        if newest_entry > term {
-            return false; // No leader has entries of a later term than its own: the message is damaged or a lie.
+        if newest_entry.term > term || newest_entry.index > LogIndex::LAST {
+            // No leader has entries of a later term than its own, or beyond the last index: the message is damaged or a lie.
+            return false;
         }
         term == own || self.on_later_term(now, from, message)
     }

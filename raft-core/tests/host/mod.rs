@@ -63,7 +63,7 @@ fn term() -> impl Strategy<Value = Term> {
 }
 
 fn at() -> impl Strategy<Value = LogId> {
-    (number(14), 0..7_u64).prop_map(|(i, t)| id(i, t))
+    (number(14), number(7)).prop_map(|(i, t)| id(i, t))
 }
 
 fn configuration() -> impl Strategy<Value = Configuration> {
@@ -91,7 +91,7 @@ fn runs() -> impl Strategy<Value = TermRuns> {
         let mut runs = vec![];
         let mut last = before.index;
         for (step, count) in steps {
-            term += step.max(u64::from(runs.is_empty() && term == 0)).max(u64::from(!runs.is_empty()));
+            term = term.saturating_add(step.max(u64::from(term == 0 || !runs.is_empty())));
             runs.push(TermRun { term: Term::new(term), first });
             last = first.plus(count - 1);
             first = last.next();
@@ -105,7 +105,7 @@ fn snapshot() -> impl Strategy<Value = Snapshot> {
 }
 
 pub(crate) fn append() -> impl Strategy<Value = Message> {
-    let memberships = prop::collection::vec((0..14_u64, membership()), 0..3);
+    let memberships = prop::collection::vec((number(14), membership()), 0..3);
     (term(), runs(), memberships, number(14), number(9)).prop_map(
         |(term, entries, memberships, commit, round)| {
             let memberships =
@@ -185,7 +185,7 @@ pub(crate) fn input() -> impl Strategy<Value = Input> {
         2 => prop::option::of(at()).prop_map(Input::Installed),
         1 => prop::option::of(at()).prop_map(Input::Failed),
         3 => (node(), liveness).prop_map(|(node, liveness)| Input::Liveness(node, liveness)),
-        1 => (node(), 0..7_u64).prop_map(|(node, term)| Input::Withdrew(node, term)),
+        1 => (node(), number(7)).prop_map(|(node, term)| Input::Withdrew(node, term)),
         1 => node().prop_map(Input::Unreachable),
         1 => anyone().prop_map(Input::Admit),
         1 => node().prop_map(Input::Dismiss),
@@ -220,7 +220,7 @@ pub(crate) fn fingerprint(raft: &Raft, now: Time) -> u64 {
 }
 
 impl Host {
-    fn new(membership: Membership, restored: Restored) -> Self {
+    pub(crate) fn new(membership: Membership, restored: Restored) -> Self {
         let (written, hard_state) = (restored.log.clone(), restored.hard_state);
         let options =
             Options { max_inflight_appends: 2, max_pending_reads: 4, promotion_lag: 2, ..Options::default() };
