@@ -15,6 +15,8 @@ pub(crate) struct FileCache {
     /// Counts the uses of all files.
     uses: u64,
     has_closed_unsynced: bool,
+    /// Evicted files that stay open until they are synced. `None` if they may be closed without that.
+    evicted_unsynced: Option<Vec<Arc<File>>>,
 }
 
 #[derive(Debug)]
@@ -28,7 +30,8 @@ impl FileCache {
     /// A cache for `capacity` files, and at least one.
     pub(crate) fn new(capacity: usize) -> Self {
         let (files, by_last_use) = Default::default();
-        Self { capacity: capacity.max(1), files, by_last_use, uses: 0, has_closed_unsynced: false }
+        let capacity = capacity.max(1);
+        Self { capacity, files, by_last_use, uses: 0, has_closed_unsynced: false, evicted_unsynced: None }
     }
 
     pub(crate) fn get(&mut self, path: &Path) -> Option<Arc<File>> {
@@ -57,7 +60,9 @@ impl FileCache {
     pub(crate) fn evict(&mut self) -> Option<Arc<File>> {
         let (_, path) = self.by_last_use.pop_first()?;
         let oldest = self.files.remove(&path).expect("both maps have each file");
-        self.has_closed_unsynced |= oldest.is_unsynced;
+        if oldest.is_unsynced {
+            self.note_evicted_unsynced(&oldest.file);
+        }
         Some(oldest.file)
     }
 
@@ -74,13 +79,44 @@ impl FileCache {
         paths.iter().filter_map(|path| self.remove(path)).collect()
     }
 
-    /// Remembers whether the file has writes that were not synced.
-    pub(crate) fn set_unsynced(&mut self, path: &Path, is_unsynced: bool) {
+    /// Remembers that the file has writes that were not synced.
+    pub(crate) fn set_unsynced(&mut self, path: &Path, file: &Arc<File>) {
         match self.files.get_mut(path) {
-            Some(found) => found.is_unsynced = is_unsynced,
+            Some(found) => found.is_unsynced = true,
             // Another thread has evicted it since.
-            None => self.has_closed_unsynced |= is_unsynced,
+            None => self.note_evicted_unsynced(file),
         }
+    }
+
+    pub(crate) fn set_synced(&mut self, path: &Path) {
+        if let Some(found) = self.files.get_mut(path) {
+            found.is_unsynced = false;
+        }
+    }
+
+    fn note_evicted_unsynced(&mut self, file: &Arc<File>) {
+        match &mut self.evicted_unsynced {
+            Some(evicted) => evicted.push(file.clone()),
+            None => self.has_closed_unsynced = true,
+        }
+    }
+
+    /// From now on, evicted files with unsynced writes stay open until [`FileCache::take_evicted_unsynced`].
+    pub(crate) fn sync_before_closing(&mut self) {
+        self.evicted_unsynced.get_or_insert_default();
+    }
+
+    pub(crate) fn syncs_before_closing(&self) -> bool {
+        self.evicted_unsynced.is_some()
+    }
+
+    pub(crate) fn has_evicted_unsynced(&self) -> bool {
+        self.evicted_unsynced.as_ref().is_some_and(|evicted| !evicted.is_empty())
+    }
+
+    /// The caller must sync these files before it drops them.
+    pub(crate) fn take_evicted_unsynced(&mut self) -> Vec<Arc<File>> {
+        self.evicted_unsynced.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Whether a file with unsynced writes was evicted since the last call. If the kernel then fails to write it, and
@@ -120,12 +156,13 @@ mod tests {
         let mut cache = FileCache::new(1);
         insert(&mut cache, "synced");
         insert(&mut cache, "written");
-        cache.set_unsynced(Path::new("written"), true);
+        let written = cache.get(Path::new("written")).unwrap();
+        cache.set_unsynced(Path::new("written"), &written);
         assert!(!cache.take_closed_unsynced());
         insert(&mut cache, "next");
         assert!(cache.take_closed_unsynced());
         assert!(!cache.take_closed_unsynced());
-        cache.set_unsynced(Path::new("written"), true);
+        cache.set_unsynced(Path::new("written"), &written);
         assert!(cache.take_closed_unsynced(), "it was closed during a write");
     }
 }

@@ -129,8 +129,15 @@ impl DiskRequest {
 pub struct Birth {
     /// The inode number.
     pub inode: u64,
-    /// The time of creation, in nanoseconds since 1970.
+    /// The time of creation, in nanoseconds since 1970. Zero if the system does not report it.
     pub nanos: u64,
+}
+
+impl Birth {
+    /// Whether both may describe the same file. Without a time of creation on either side, the inode decides.
+    pub(crate) fn matches(self, other: Self) -> bool {
+        self.inode == other.inode && (self.nanos == other.nanos || self.nanos == 0 || other.nanos == 0)
+    }
 }
 
 /// Executes disk requests and reads files. All methods block, and several threads may call them at once.
@@ -198,5 +205,20 @@ pub trait Fs: Send + Sync {
     /// `NotFound` if there is no such file.
     fn birth(&self, _path: &Path) -> io::Result<Option<Birth>> {
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_a_time_of_creation_the_inode_tells_a_copy() {
+        let birth = |inode, nanos| Birth { inode, nanos };
+        for (known, found) in [(5, 5), (5, 0), (0, 5), (0, 0)] {
+            assert!(birth(1, known).matches(birth(1, found)));
+            assert!(!birth(1, known).matches(birth(2, found)));
+        }
+        assert!(!birth(1, 5).matches(birth(1, 6)), "a copy may reuse the inode");
     }
 }

@@ -5,11 +5,15 @@
 //!
 //! When the process has no free descriptor, the disk is not at fault. We close a cached file and try again. If there is
 //! none, we wait.
+//!
+//! The kernel may forget that a write has failed once the file is closed. Where syncfs(2) is reliable, it still reports
+//! that. Elsewhere a file is synced before it is closed, and syncfs(2) is never called.
+
+mod platform;
 
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -38,8 +42,10 @@ const PIECES: usize = 1024;
 #[derive(Debug)]
 pub struct RealFs {
     cache: Mutex<FileCache>,
-    /// The log directories, open since they were locked.
+    /// The log directories in which syncfs(2) is reliable, open since they were locked.
     dirs: Mutex<HashMap<PathBuf, Arc<File>>>,
+    /// The first failed sync of an evicted file. Locked during these syncs, so that no other sync overtakes one.
+    eviction_failure: Mutex<Option<io::Error>>,
 }
 
 impl Default for RealFs {
@@ -58,7 +64,8 @@ impl RealFs {
     /// Caches at most `capacity` open files, and at least one. A file that another thread is using may stay open beyond
     /// that until its call ends.
     pub fn with_descriptors(capacity: usize) -> Self {
-        Self { cache: Mutex::new(FileCache::new(capacity)), dirs: Mutex::default() }
+        let cache = Mutex::new(FileCache::new(capacity));
+        Self { cache, dirs: Mutex::default(), eviction_failure: Mutex::default() }
     }
 
     fn cache(&self) -> MutexGuard<'_, FileCache> {
@@ -77,6 +84,7 @@ impl RealFs {
                     if self.cache().evict().is_none() {
                         std::thread::sleep(DESCRIPTOR_RETRY);
                     }
+                    let _ = self.sync_evicted();
                 }
                 other => return other,
             }
@@ -97,14 +105,27 @@ impl RealFs {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => File::open(path)?,
             other => other?,
         };
-        Ok(keep(cache, path, file))
+        Ok(self.keep(cache, path, file))
+    }
+
+    /// Caches a file that was opened under this lock.
+    fn keep(&self, mut cache: MutexGuard<'_, FileCache>, path: &Path, file: File) -> Arc<File> {
+        let file = Arc::new(file);
+        let _evicted = cache.insert(path, file.clone());
+        let must_sync = cache.has_evicted_unsynced();
+        drop(cache);
+        if must_sync {
+            let _ = self.sync_evicted();
+        }
+        file
     }
 
     fn sync_data(&self, path: &Path) -> io::Result<()> {
         let file = self.file(path)?;
         // A write during the sync counts as unsynced.
-        self.cache().set_unsynced(path, false);
-        retried(|| file.sync_data())
+        self.cache().set_synced(path);
+        retried(|| file.sync_data())?;
+        self.sync_evicted()
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -115,8 +136,7 @@ impl RealFs {
     fn sync_all(&self, log_dir: &Path, files: &[Arc<Path>], dirs: &[Arc<Path>]) -> io::Result<()> {
         let (is_all, held) = {
             let open = self.dirs();
-            let can_sync_all = open.contains_key(log_dir) && reports_all_errors();
-            let is_all = can_sync_all && files.len() + dirs.len() > SYNCS;
+            let is_all = open.contains_key(log_dir) && files.len() + dirs.len() > SYNCS;
             // Several logs can share this cache, so the closed file may belong to another one.
             let is_anywhere = self.cache().take_closed_unsynced();
             let is_held = |dir: &Path| is_anywhere || (is_all && dir == log_dir);
@@ -127,7 +147,24 @@ impl RealFs {
             files.iter().try_for_each(|path| or_absent(self.sync_data(path)))?;
             dirs.iter().try_for_each(|path| or_absent(self.sync_dir(path)))?;
         }
-        held.iter().try_for_each(|dir| retried(|| sync_file_system(dir)))
+        held.iter().try_for_each(|dir| retried(|| platform::syncfs(dir)))
+    }
+
+    /// Syncs and closes the files that the cache has evicted with unsynced writes. The caller must not hold the lock of
+    /// the cache. A failure is returned by this call and by all later ones, so a reader may ignore it.
+    fn sync_evicted(&self) -> io::Result<()> {
+        if !self.cache().syncs_before_closing() {
+            return Ok(());
+        }
+        let mut failure = self.eviction_failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let evicted = self.cache().take_evicted_unsynced();
+        for file in evicted {
+            if let Err(error) = retried(|| file.sync_data()) {
+                failure.get_or_insert(error);
+            }
+        }
+        // Not of the original kind: callers take `NotFound` for a file that needs no sync.
+        failure.as_ref().map_or(Ok(()), |why| Err(io::Error::other(format!("an earlier sync failed: {why}"))))
     }
 
     fn write(&self, path: &Path, mut offset: u64, data: &[Bytes]) -> io::Result<()> {
@@ -157,17 +194,9 @@ impl RealFs {
                 Err(error) => return Err(error.into()),
             }
         }
-        self.cache().set_unsynced(path, true);
+        self.cache().set_unsynced(path, &file);
         Ok(())
     }
-}
-
-/// Caches a file that was opened under this lock.
-fn keep(mut cache: MutexGuard<'_, FileCache>, path: &Path, file: File) -> Arc<File> {
-    let file = Arc::new(file);
-    let _evicted = cache.insert(path, file.clone());
-    drop(cache);
-    file
 }
 
 fn or_exists(result: io::Result<()>) -> io::Result<()> {
@@ -207,30 +236,6 @@ fn allocate(_file: &File, _bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether syncfs(2) reports every write that has failed since the descriptor was opened, as it does since Linux 5.8.
-#[cfg(target_os = "linux")]
-fn reports_all_errors() -> bool {
-    let system = rustix::system::uname();
-    let release = system.release().to_string_lossy();
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(|number| number.parse().unwrap_or(0));
-    (numbers.next(), numbers.next()) >= (Some(5_u32), Some(8))
-}
-
-#[cfg(target_os = "linux")]
-fn sync_file_system(dir: &File) -> io::Result<()> {
-    Ok(rustix::fs::syncfs(dir)?)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn reports_all_errors() -> bool {
-    false
-}
-
-#[cfg(not(target_os = "linux"))]
-fn sync_file_system(_dir: &File) -> io::Result<()> {
-    Ok(())
-}
-
 fn retried<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match call() {
@@ -247,7 +252,7 @@ impl Fs for RealFs {
             DiskRequest::Create { path } => self.with_descriptor(|| {
                 let cache = self.cache();
                 let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
-                keep(cache, path, file);
+                self.keep(cache, path, file);
                 Ok(())
             }),
             DiskRequest::Write { path, offset, data } => self.write(path, *offset, data),
@@ -337,7 +342,12 @@ impl Fs for RealFs {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
         flock(&file, FlockOperation::NonBlockingLockExclusive)?;
         let held = Arc::new(File::open(dir)?);
-        self.dirs().insert(dir.to_path_buf(), held);
+        if platform::has_reliable_syncfs(&held) {
+            self.dirs().insert(dir.to_path_buf(), held);
+        } else {
+            self.dirs().remove(dir);
+            self.cache().sync_before_closing();
+        }
         Ok(Box::new(file))
     }
 
@@ -354,11 +364,7 @@ impl Fs for RealFs {
     }
 
     fn birth(&self, path: &Path) -> io::Result<Option<Birth>> {
-        let metadata = fs::metadata(path)?;
-        // Not every file system records when a file was created.
-        let since = metadata.created().ok().and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
-        let nanos = since.and_then(|since| u64::try_from(since.as_nanos()).ok());
-        Ok(nanos.map(|nanos| Birth { inode: metadata.ino(), nanos }))
+        platform::birth(path).map(Some)
     }
 }
 
@@ -445,6 +451,24 @@ mod tests {
         assert_eq!(fs.list(dir.path()).unwrap().len(), 20);
         for path in &paths {
             assert_eq!(fs.read_at(path, 0, 1000).unwrap(), path.to_string_lossy().as_bytes());
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn without_syncfs_a_failed_sync_of_an_evicted_file_fails_all_later_syncs() {
+        let dir = tempfile::tempdir().unwrap();
+        let fs = RealFs::with_descriptors(1);
+        fs.cache().sync_before_closing();
+        // This device takes writes, and refuses to sync them.
+        write(&fs, &Path::new("/dev/null").into(), 0, vec![Bytes::from_static(b"x")]);
+        let path: Arc<Path> = dir.path().join("file").into();
+        fs.execute(&DiskRequest::Create { path: path.clone() }).unwrap();
+        let all =
+            DiskRequest::SyncAll { path: dir.path().into(), files: vec![path.clone()], dirs: Vec::new() };
+        for request in [all, DiskRequest::SyncData { path }] {
+            let error = fs.execute(&request).unwrap_err().to_string();
+            assert!(error.starts_with("an earlier sync failed"), "{error}");
         }
     }
 
