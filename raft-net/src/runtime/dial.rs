@@ -16,6 +16,7 @@ use crate::runtime::ClusterRole;
 use crate::runtime::event::Event;
 use crate::runtime::greet::{CallError, call};
 use crate::runtime::link;
+use crate::runtime::resolver::Resolver;
 use crate::runtime::shared::Shared;
 
 /// The pause between two calls while the cluster forms.
@@ -48,7 +49,7 @@ pub(crate) async fn keep_calling(
     shared: Arc<Shared>,
     mut is_formed: watch::Receiver<bool>,
 ) {
-    let mut caller = Caller { peer, address, shared, last_error: String::new() };
+    let mut caller = Caller { peer, resolver: Resolver::new(address), shared, last_error: String::new() };
     let began = Instant::now();
     while !*is_formed.borrow_and_update() {
         if caller.shared.is_founder(peer) {
@@ -68,7 +69,7 @@ pub(crate) async fn keep_calling(
 
 struct Caller {
     peer: NodeId,
-    address: HostPort,
+    resolver: Resolver,
     shared: Arc<Shared>,
     last_error: String,
 }
@@ -76,7 +77,7 @@ struct Caller {
 impl Caller {
     /// Learns which disk the founder has and whether the cluster is formed.
     async fn meet(&mut self) {
-        match call(&self.shared, &self.address, self.peer, Purpose::Form).await {
+        match call(&self.shared, &mut self.resolver, self.peer, Purpose::Form).await {
             Ok((_, hello)) => {
                 self.last_error.clear();
                 let _ = self.shared.events.send(Event::Heard(hello)).await;
@@ -90,12 +91,13 @@ impl Caller {
         loop {
             if !self.shared.is_live(self.peer) && !self.shared.is_cut(self.peer) {
                 let began = Instant::now();
-                match call(&self.shared, &self.address, self.peer, Purpose::Connect).await {
+                match call(&self.shared, &mut self.resolver, self.peer, Purpose::Connect).await {
                     Ok((stream, hello)) => {
                         self.last_error.clear();
                         if let Ok(address) = stream.tcp().peer_addr() {
+                            let shared = self.shared.clone();
                             tokio::select! {
-                                () = link::run(stream, hello.replica, address, &self.shared) => {}
+                                () = link::run(stream, hello.replica, address, &shared) => {}
                                 () = self.right_disk_answers(hello.replica.disk) => {}
                             }
                         }
@@ -110,13 +112,13 @@ impl Caller {
 
     /// Returns when this node is connected to the wrong disk, and the same address leads to the right one. That happens if
     /// a host name moves to a new machine while the old process still runs.
-    async fn right_disk_answers(&self, connected: DiskId) {
+    async fn right_disk_answers(&mut self, connected: DiskId) {
         loop {
             tokio::time::sleep(LOOK_AGAIN).await;
             let Some(right) = self.shared.right_disk(self.peer).filter(|right| *right != connected) else {
                 continue;
             };
-            let answer = call(&self.shared, &self.address, self.peer, Purpose::Form).await;
+            let answer = call(&self.shared, &mut self.resolver, self.peer, Purpose::Form).await;
             if answer.is_ok_and(|(_, hello)| hello.replica.disk == right) {
                 return tracing::info!(peer = %self.peer, "disconnected: its address leads to the right disk now");
             }
@@ -129,7 +131,7 @@ impl Caller {
         if text == self.last_error {
             return;
         }
-        let (peer, address) = (self.peer, &self.address);
+        let (peer, address) = (self.peer, self.resolver.address());
         if error.is_usual() {
             tracing::info!(%peer, %address, %error, "cannot connect; trying again");
         } else {

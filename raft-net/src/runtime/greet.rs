@@ -12,7 +12,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::address::HostPort;
 use crate::codec::encode;
 use crate::counters::count;
 use crate::frame::{Frame, FrameBody};
@@ -21,12 +20,13 @@ use crate::handshake::{
     RefusalReason,
 };
 use crate::runtime::event::Event;
+use crate::runtime::resolver::{ResolveError, Resolver};
 use crate::runtime::shared::Shared;
 use crate::runtime::stream::{Stream, StreamError};
 
 /// How long a caller may take for its handshake.
 const ANSWERING: Duration = Duration::from_secs(10);
-/// How long a called node may take for its answer.
+/// How long a called node may take for its answer, at each of its addresses. The DNS lookup does not count.
 const CALLING: Duration = Duration::from_secs(2);
 
 /// Why a handshake failed.
@@ -36,8 +36,10 @@ pub(crate) enum CallError {
     Io(#[from] io::Error),
     #[error("{0}")]
     Stream(StreamError),
-    #[error("no answer within {CALLING:?}")]
-    TimedOut,
+    #[error("{0}")]
+    Resolve(#[from] ResolveError),
+    #[error("no answer within {CALLING:?} from {0}")]
+    TimedOut(SocketAddr),
     #[error("{0}")]
     Greeting(#[from] GreetingError),
     #[error("the other node refuses: {}", .0.text)]
@@ -52,7 +54,8 @@ impl CallError {
     /// Whether this happens while a cluster forms or a node is down, so that it deserves no warning.
     pub(crate) fn is_usual(&self) -> bool {
         match self {
-            Self::Io(_) | Self::TimedOut => true,
+            Self::Io(_) | Self::TimedOut(_) | Self::Resolve(ResolveError::Failed(..)) => true,
+            Self::Resolve(ResolveError::Slow(_)) => false,
             Self::Refused(refusal) => refusal.code == RefusalCode::NotFormed,
             Self::Reason(reason) => reason.code() == RefusalCode::NotFormed,
             Self::Stream(_) | Self::Greeting(_) | Self::OtherNode { .. } => false,
@@ -69,22 +72,45 @@ impl From<StreamError> for CallError {
     }
 }
 
-/// Calls a node. Returns the connection, ready for frames, and what the node says about itself.
+/// Calls a node at one address after the other. Returns the connection, ready for frames, and what the node says about
+/// itself.
 pub(crate) async fn call(
     shared: &Shared,
-    address: &HostPort,
+    resolver: &mut Resolver,
+    expected: NodeId,
+    purpose: Purpose,
+) -> Result<(Stream, Hello), CallError> {
+    let mut errors = Vec::new();
+    for address in resolver.resolve().await? {
+        match call_at(shared, address, expected, purpose).await {
+            Ok(connection) => {
+                resolver.prefer(address);
+                return Ok(connection);
+            }
+            Err(error) => errors.push(error),
+        }
+    }
+    // What a node has said tells more than an address at which nothing listens.
+    let is_silence = |error: &CallError| matches!(error, CallError::Io(_) | CallError::TimedOut(_));
+    Err(errors.into_iter().min_by_key(is_silence).expect("a resolver returns at least one address"))
+}
+
+async fn call_at(
+    shared: &Shared,
+    address: SocketAddr,
     expected: NodeId,
     purpose: Purpose,
 ) -> Result<(Stream, Hello), CallError> {
     let calling = async {
-        let tcp = TcpStream::connect((address.host(), address.port())).await?;
+        let tcp = TcpStream::connect(address).await?;
         tcp.set_nodelay(true)?;
         let mut stream = Stream::calling(tcp, expected, shared.certificates.as_deref()).await?;
         write(&mut stream, &Greeting::Hello(shared.hello(purpose))).await?;
         let greeting = read(&mut stream).await?;
         Ok::<_, CallError>((stream, greeting))
     };
-    let (mut stream, greeting) = timeout(CALLING, calling).await.map_err(|_| CallError::TimedOut)??;
+    let (mut stream, greeting) =
+        timeout(CALLING, calling).await.map_err(|_| CallError::TimedOut(address))??;
     let hello = match greeting {
         Greeting::Hello(hello) => hello,
         Greeting::Refusal(refusal) => {

@@ -33,6 +33,7 @@ mod members;
 mod observe;
 mod outbox;
 mod reports;
+mod resolver;
 mod shared;
 mod stream;
 
