@@ -19,7 +19,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::address::HostPort;
-use crate::certificates::{AUTHORITY_FILE, NODES, node_files, node_name};
+use crate::certificates::{AUTHORITY_FILE, NODES, node_files, node_name, without_boms};
 
 /// The file with the private key of the authority.
 pub const AUTHORITY_KEY_FILE: &str = "ca.key";
@@ -104,7 +104,7 @@ impl Authority {
             X509Certificate::from_der(der)
                 .is_ok_and(|(_, it)| it.public_key().subject_public_key.data == key.public_key_raw())
         };
-        let certificate = CertificateDer::pem_slice_iter(certificates.as_bytes())
+        let certificate = CertificateDer::pem_slice_iter(&without_boms(certificates.as_bytes()))
             .map_while(Result::ok)
             .find(has_key)
             .ok_or_else(|| {

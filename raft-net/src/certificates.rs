@@ -3,6 +3,8 @@
 //! All nodes of a cluster have certificates of one authority. That of a node names the node's id, so it proves who is at the
 //! other end, whatever its address is. Certificates of clients name no node.
 
+mod limits;
+
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -21,6 +23,8 @@ use tokio_rustls::rustls::server::{NoServerSessionStorage, ParsedCertificate, We
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+
+use limits::{ExplainingVerifier, unsupported, unsupported_key};
 
 /// The file with the certificate of the authority.
 pub const AUTHORITY_FILE: &str = "ca.pem";
@@ -279,8 +283,15 @@ fn read(dir: &Path, node: NodeId) -> Result<[Vec<u8>; 3], CertificateError> {
     Ok([read(AUTHORITY_FILE)?, read(&certificate)?, read(&key)?])
 }
 
+/// Removes the UTF-8 byte order mark that some editors write. A file that was joined from several may have one at the
+/// start of any line.
+pub(crate) fn without_boms(pem: &[u8]) -> Vec<u8> {
+    let lines = pem.split_inclusive(|byte| *byte == b'\n');
+    lines.flat_map(|line| line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line)).copied().collect()
+}
+
 fn certificates(pem: &[u8], file: &Path) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
-    match CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>() {
+    match CertificateDer::pem_slice_iter(&without_boms(pem)).collect::<Result<Vec<_>, _>>() {
         Ok(found) if !found.is_empty() => Ok(found),
         _ => Err(CertificateError::Format { file: file.to_owned(), expected: "certificate" }),
     }
@@ -295,27 +306,48 @@ fn authorities(pem: &[u8], file: &Path) -> Result<Arc<RootCertStore>, Certificat
     Ok(Arc::new(roots))
 }
 
+/// Says why peers would reject a node's own certificate. `roots` is the content of [`AUTHORITY_FILE`].
+fn explain_rejection(error: &rustls::Error, intermediates: &[CertificateDer<'_>], roots: &[u8]) -> String {
+    use rustls::CertificateError::{
+        Expired, ExpiredContext, InvalidPurpose, InvalidPurposeContext, NotValidYet, NotValidYetContext,
+    };
+    let general = format!("the authority in {AUTHORITY_FILE} has not signed it, or it has expired: {error}");
+    match error {
+        rustls::Error::InvalidCertificate(InvalidPurpose | InvalidPurposeContext { .. }) => format!(
+            "nodes call each other, so its extended key usage, and that of each intermediate, must allow both \
+             serverAuth and clientAuth: {error}"
+        ),
+        rustls::Error::InvalidCertificate(
+            Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. },
+        ) => general,
+        _ => {
+            let roots = certificates(roots, Path::new(AUTHORITY_FILE)).unwrap_or_default();
+            let cause =
+                intermediates.iter().find_map(unsupported).or_else(|| roots.iter().find_map(unsupported_key));
+            cause.map_or(general, |cause| format!("the certificate of an authority {cause} ({error})"))
+        }
+    }
+}
+
 impl Loaded {
     fn new(dir: &Path, node: NodeId, files: [Vec<u8>; 3]) -> Result<Self, CertificateError> {
         let unfit = |why: String| CertificateError::Unfit { node, dir: dir.to_owned(), why };
         let [names_certificate, names_key] = node_files(node).map(|name| dir.join(name));
         let roots = authorities(&files[0], &dir.join(AUTHORITY_FILE))?;
         let chain = certificates(&files[1], &names_certificate)?;
+        if let Some(cause) = unsupported(&chain[0]) {
+            return Err(unfit(format!("it {cause}")));
+        }
         if !is_of(&chain[0], node) {
             return Err(unfit(format!("it is not for {}", node_name(node))));
         }
         let parsed = ParsedCertificate::try_from(&chain[0]).map_err(|why| unfit(why.to_string()))?;
         let algorithms = provider().signature_verification_algorithms.all;
         let (others, now) = (&chain[1..], UnixTime::now());
-        verify_server_cert_signed_by_trust_anchor(&parsed, &roots, others, now, algorithms).map_err(
-            |why| {
-                unfit(format!(
-                    "the authority in {AUTHORITY_FILE} has not signed it, or it has expired: {why}"
-                ))
-            },
-        )?;
+        verify_server_cert_signed_by_trust_anchor(&parsed, &roots, others, now, algorithms)
+            .map_err(|why| unfit(explain_rejection(&why, others, &files[0])))?;
         let key = || {
-            PrivateKeyDer::from_pem_slice(&files[2])
+            PrivateKeyDer::from_pem_slice(&without_boms(&files[2]))
                 .map_err(|_| CertificateError::Format { file: names_key.clone(), expected: "private key" })
         };
         let provider = provider();
@@ -332,6 +364,10 @@ impl Loaded {
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
         let nodes_only = verifier.clone().build().map_err(|why| unfit(why.to_string()))?;
+        // Peers check this whenever this node calls them, which may be weeks from now.
+        nodes_only
+            .verify_client_cert(&chain[0], others, now)
+            .map_err(|why| unfit(explain_rejection(&why, others, &files[0])))?;
         let anyone = verifier.allow_unauthenticated().build().map_err(|why| unfit(why.to_string()))?;
         let mut called = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])
@@ -343,7 +379,7 @@ impl Loaded {
         let mut for_clients = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(failed)?
-            .with_client_cert_verifier(anyone)
+            .with_client_cert_verifier(Arc::new(ExplainingVerifier(anyone)))
             .with_single_cert(chain, key()?)
             .map_err(failed)?;
         // A client could go on with a certificate that has expired.

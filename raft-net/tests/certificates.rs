@@ -15,6 +15,7 @@ use raft_net::{
     AUTHORITY_FILE, AUTHORITY_KEY_FILE, Authority, CertificateError, Certificates, Consistency, NodeConfig,
     NodeHandle, StartError, Trust, client_config, node_files, node_name,
 };
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{CertificateParams, Issuer, KeyPair};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -35,11 +36,16 @@ fn authority(nodes: impl IntoIterator<Item = u64>) -> (tempfile::TempDir, Author
 
 /// Makes a certificate that was valid until yesterday.
 fn expired(dir: &Path, node: u64) {
+    reissue(dir, node, |params| params.not_after = time::OffsetDateTime::now_utc() - time::Duration::DAY);
+}
+
+/// Replaces the certificate and the key of a node.
+fn reissue(dir: &Path, node: u64, change: impl FnOnce(&mut CertificateParams)) {
     let read = |name| std::fs::read_to_string(dir.join(name)).unwrap();
     let signer = KeyPair::from_pem(&read(AUTHORITY_KEY_FILE)).unwrap();
     let issuer = Issuer::from_ca_cert_pem(&read(AUTHORITY_FILE), signer).unwrap();
     let mut params = CertificateParams::new([node_name(id(node))]).unwrap();
-    params.not_after = time::OffsetDateTime::now_utc() - time::Duration::DAY;
+    change(&mut params);
     let key = KeyPair::generate().unwrap();
     let [certificate, secret] = node_files(id(node)).map(|name| dir.join(name));
     std::fs::write(certificate, params.signed_by(&key, &issuer).unwrap().pem()).unwrap();
@@ -237,4 +243,54 @@ fn a_certificate_names_the_authority_whose_key_has_signed_it() {
     std::fs::write(&file, old_pem).unwrap();
     let refused = Authority::open(new.path()).unwrap_err().to_string();
     assert!(refused.ends_with("ca.pem has no certificate for ca.key"), "{refused}");
+}
+
+#[test]
+fn a_certificate_must_allow_calling_and_answering_at_start_and_at_reload() {
+    let (certificates, _) = authority([1]);
+    let dir = certificates.path();
+    let running = Certificates::load(dir, id(1)).unwrap();
+    for usage in [ServerAuth, ClientAuth] {
+        reissue(dir, 1, |params| params.extended_key_usages = vec![usage]);
+        for error in [Certificates::load(dir, id(1)).unwrap_err(), running.reload().unwrap_err()] {
+            assert!(error.to_string().contains("must allow both serverAuth and clientAuth"), "{error}");
+        }
+    }
+    for usages in [vec![ServerAuth, ClientAuth], Vec::new()] {
+        reissue(dir, 1, |params| params.extended_key_usages = usages);
+        assert!(running.reload().unwrap());
+    }
+}
+
+#[test]
+fn unsupported_certificates_are_named() {
+    let (v1, p521) = (include_str!("fixtures/v1.pem"), include_str!("fixtures/p521.pem"));
+    for (file, content, cause) in [
+        ("node-1.pem", v1, "it is of X.509 version 1"),
+        ("node-1.pem", p521, "it has a P-521 key"),
+        ("ca.pem", p521, "the certificate of an authority has a P-521 key"),
+    ] {
+        let (certificates, _) = authority([1]);
+        std::fs::write(certificates.path().join(file), content).unwrap();
+        let error = Certificates::load(certificates.path(), id(1)).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn pem_files_may_have_byte_order_marks_and_crlf() {
+    let [(other, _), (certificates, _)] = [authority([]), authority([1])];
+    let dir = certificates.path();
+    let from_windows =
+        |file: &Path| format!("\u{feff}{}", std::fs::read_to_string(file).unwrap().replace('\n', "\r\n"));
+    for name in ["ca.pem", "ca.key", "node-1.pem", "node-1.key"] {
+        std::fs::write(dir.join(name), from_windows(&dir.join(name))).unwrap();
+    }
+    let own = std::fs::read_to_string(dir.join("ca.pem")).unwrap();
+    for roots in [own.clone(), from_windows(&other.path().join("ca.pem")) + &own] {
+        std::fs::write(dir.join("ca.pem"), roots).unwrap();
+        Certificates::load(dir, id(1)).unwrap();
+        client_config(dir).unwrap();
+        Authority::open(dir).unwrap();
+    }
 }
