@@ -31,6 +31,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use crate::doubt::Doubt;
 use crate::durability::Durability;
@@ -241,10 +242,20 @@ impl Raft {
             Role::Leader(leader) => Some(leader.heartbeat_at),
             _ if !self.is_voter() => None,
             Role::Follower(follower) if follower.is_asleep => None,
-            Role::Follower(follower) => Some(follower.campaign_at),
-            Role::PreCandidate(pre) => Some(pre.retry_at),
-            Role::Candidate(candidate) => Some(candidate.retry_at),
+            Role::Follower(follower) => Some(self.timer.stretched(follower.campaign_at)),
+            Role::PreCandidate(pre) => Some(self.timer.stretched(pre.retry_at)),
+            Role::Candidate(candidate) => Some(self.timer.stretched(candidate.retry_at)),
         }
+    }
+
+    /// Multiplies the election timeout by `factor`, because the host has measured that other replicas respond slowly. The
+    /// default is 1, and 0 counts as 1. Safety does not depend on it.
+    ///
+    /// It also applies to the timeout that is running, so ask [`Raft::next_deadline`] again. It does not delay the campaign
+    /// after [`Raft::peer_unreachable`]. A leader sends fewer heartbeats, but at least two in each configured election
+    /// timeout, so its followers may have other factors.
+    pub fn stretch_timeouts(&mut self, factor: u8) {
+        self.timer.set_stretch(factor);
     }
 
     /// Reports that a write is durable, and every write before it. Call this after an fsync that covers them has
@@ -437,6 +448,19 @@ impl Raft {
 
     fn push(&mut self, effect: Effect) {
         self.effects.push_back(effect);
+    }
+
+    /// The election timeout, with the present stretch.
+    fn election_timeout(&self) -> Duration {
+        self.options.election_timeout.saturating_mul(self.timer.stretch())
+    }
+
+    /// The heartbeat interval, with the present stretch.
+    fn heartbeat_interval(&self) -> Duration {
+        let Options { heartbeat_interval, election_timeout, .. } = *self.options;
+        heartbeat_interval
+            .saturating_mul(self.timer.stretch())
+            .min(heartbeat_interval.max(election_timeout / 2))
     }
 
     fn is_voter(&self) -> bool {

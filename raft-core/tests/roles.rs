@@ -67,6 +67,7 @@ fn name(input: &Input) -> &'static str {
         Input::Dismiss(_) => "dismiss_learner",
         Input::Offer(..) => "offer_snapshot",
         Input::Poll(..) => "poll_append",
+        Input::Stretch(_) => "stretch_timeouts",
     }
 }
 

@@ -136,7 +136,7 @@ pub enum FrameBody {
     /// The sender has led these groups in these terms, and leads them no more. It repeats this with each ping until the
     /// receiver has answered.
     Withdraw {
-        /// Each group once.
+        /// Each group once. An item with term zero withdraws nothing: the sender measures how long the answer takes.
         terms: Vec<(GroupId, Term)>,
     },
     /// The answer to [`FrameBody::Withdraw`].

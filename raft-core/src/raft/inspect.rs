@@ -63,7 +63,7 @@ impl Raft {
     /// That suits a model checker that lets every timeout happen at any moment. Fingerprints differ between versions of
     /// this crate.
     pub fn fingerprint<H: Hasher>(&self, now: Time, hasher: &mut H) {
-        let timeout = self.options.election_timeout;
+        let timeout = self.election_timeout();
         self.me.hash(hasher);
         self.memberships.hash(hasher);
         self.learners.hash(hasher);

@@ -80,7 +80,7 @@ impl Raft {
             opened: next,
             round: 1,
             reads: LeaderReads::default(),
-            heartbeat_at: now.after(self.options.heartbeat_interval),
+            heartbeat_at: now.after(self.heartbeat_interval()),
             sleep: LeaderSleep::awake(now),
             transfer: None,
         }));
@@ -196,9 +196,9 @@ impl Raft {
     }
 
     pub(super) fn on_heartbeat_time(&mut self, now: Time) {
-        let timeout = self.options.election_timeout;
+        let (timeout, interval) = (self.election_timeout(), self.heartbeat_interval());
         let Role::Leader(leader) = &mut self.role else { return };
-        leader.heartbeat_at = now.after(self.options.heartbeat_interval);
+        leader.heartbeat_at = now.after(interval);
         leader.sleep.on_heartbeat_time(now);
         let (me, leader) = (self.me, &*leader);
         let is_heard = |voter: ReplicaId| {

@@ -180,7 +180,7 @@ impl Raft {
     /// An answer counts for an election timeout, and only until its connection is lost.
     fn missing_voter(&self, now: Time, next: &Membership) -> Option<NodeId> {
         let Role::Leader(leader) = &self.role else { return None };
-        let timeout = self.options.election_timeout;
+        let timeout = self.election_timeout();
         let is_present = |voter: ReplicaId| {
             // When a learner is added on a voter's node, this leader talks to the learner, and can no longer hear the
             // voter.
@@ -299,7 +299,7 @@ impl Raft {
     /// Stops sending to removed members that know of their removal or cannot be reached.
     pub(super) fn dismiss_departed(&mut self, now: Time) {
         let (index, commit) = (self.membership_index(), self.commit);
-        let timeout = self.options.election_timeout;
+        let timeout = self.election_timeout();
         if let Role::Leader(leader) = &mut self.role {
             let sleep = &leader.sleep;
             leader.peers.retain(|_, p| {

@@ -97,7 +97,9 @@ impl Raft {
     /// Asks the peers to sleep, if there is nothing to do. Returns `false` if heartbeats must go on.
     pub(super) fn ask_to_sleep(&mut self) -> bool {
         let is_awake = matches!(&self.role, Role::Leader(leader) if leader.sleep.is_awake());
-        if !is_awake || !self.may_sleep() {
+        // Slow peers need more than one heartbeat interval to agree. If each request ended then, the group would never sleep.
+        let repeats = self.timer.stretch() > 1;
+        if !(is_awake || repeats) || !self.may_sleep() {
             if let Role::Leader(leader) = &mut self.role {
                 leader.wake_up(); // If it asked at the last heartbeat, not all peers have agreed.
             }
@@ -106,7 +108,9 @@ impl Raft {
         let last = self.log.last_id();
         let peers = self.live_peers();
         let Role::Leader(leader) = &mut self.role else { return false };
-        leader.sleep.ask(last);
+        if !leader.sleep.is_asking_for(last) {
+            leader.sleep.ask(last);
+        }
         let request = SleepRequest { term: self.hard_state.term, last, round: leader.round };
         for node in peers {
             self.send(node, Message::Sleep(request));

@@ -195,7 +195,7 @@ impl Raft {
     /// applied, and what its readers need.
     pub fn compaction_limit(&self, now: Time) -> LogIndex {
         let Role::Leader(leader) = &self.role else { return self.commit };
-        let timeout = self.options.election_timeout.saturating_mul(KEEP_FOR_ELECTION_TIMEOUTS);
+        let timeout = self.election_timeout().saturating_mul(KEEP_FOR_ELECTION_TIMEOUTS);
         let needs = |p: &Progress| match &p.state {
             ProgressState::Snapshot { offered } => {
                 offered.as_ref().map_or(self.log.before().index, |snapshot| snapshot.last.index)

@@ -108,7 +108,7 @@ impl Raft {
     /// The voter that holds most of the log, among those that have answered lately and are not about to be removed.
     pub(super) fn best_successor(&self, now: Time) -> Option<ReplicaId> {
         let Role::Leader(leader) = &self.role else { return None };
-        let timeout = self.options.election_timeout;
+        let timeout = self.election_timeout();
         let held = |voter: &ReplicaId| {
             let progress = leader.peer(*voter)?;
             self.is_present(leader, progress, now, timeout).then_some((progress.matched, *voter))
@@ -118,7 +118,7 @@ impl Raft {
     }
 
     pub(super) fn begin_transfer(&mut self, now: Time, to: ReplicaId) {
-        let until = now.after(self.options.election_timeout);
+        let until = now.after(self.election_timeout());
         if let Role::Leader(leader) = &mut self.role {
             leader.transfer = Some(Transfer { to, until });
             if let Some(progress) = leader.peer_mut(to) {

@@ -27,6 +27,7 @@ pub(crate) enum Input {
     Cancel(u64),
     Transfer(Option<u64>),
     Storage(StorageHealth),
+    Stretch(u8),
     /// Compacts the log up to this many entries before the commit index.
     Compact(u64),
     /// The current snapshot is installed, or another one.
@@ -181,6 +182,7 @@ pub(crate) fn input() -> impl Strategy<Value = Input> {
         1 => (0..6_u64).prop_map(Input::Cancel),
         1 => prop::option::of(node()).prop_map(Input::Transfer),
         1 => health.prop_map(Input::Storage),
+        1 => prop_oneof![0..4_u8, Just(u8::MAX)].prop_map(Input::Stretch),
         1 => (0..6_u64).prop_map(Input::Compact),
         2 => prop::option::of(at()).prop_map(Input::Installed),
         1 => prop::option::of(at()).prop_map(Input::Failed),
@@ -270,6 +272,7 @@ impl Host {
             }
             Input::Transfer(to) => drop(raft.transfer_leadership(now, to.map(NodeId::new))),
             Input::Storage(health) => raft.storage_health(now, health),
+            Input::Stretch(factor) => raft.stretch_timeouts(factor),
             Input::Compact(back) => {
                 let to = index(raft.commit().as_u64().saturating_sub(back));
                 raft.compacted(to);

@@ -38,6 +38,12 @@ impl Node {
         }
     }
 
+    /// A request of the round in flight has succeeded. Reporting this is optional: it keeps the node from taking
+    /// its disk for stalled when a round is slow only because the process gets little CPU.
+    pub fn disk_progress(&mut self, now: Time) {
+        self.disk.progressed(now);
+    }
+
     /// The room on the disk. Report it before each [`disk_done`](Self::disk_done), and once a second. Without a report,
     /// the node takes everything.
     ///

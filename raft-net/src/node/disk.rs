@@ -28,7 +28,8 @@ impl Owed {
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
     owed: VecDeque<(Round, Vec<Owed>)>,
-    /// When the present flush began, or when writes began to wait for one. `None` while the disk is idle.
+    /// When the present flush began or last made progress, or when writes began to wait for one. `None` while the disk is
+    /// idle.
     busy_since: Option<Time>,
     /// Whether the present flush has taken longer than [`DISK_HANG`].
     pub(crate) hangs: bool,
@@ -64,6 +65,11 @@ impl Disk {
         self.busy_since.get_or_insert(now);
     }
 
+    /// A part of the present flush has ended at this time.
+    pub(crate) fn progressed(&mut self, at: Time) {
+        self.busy_since = self.busy_since.map(|since| since.max(at));
+    }
+
     /// Notices a flush that does not end.
     pub(crate) fn watch(&mut self, now: Time) {
         if !self.hangs && self.busy_since.is_some_and(|since| now.since(since) > DISK_HANG) {
@@ -72,7 +78,7 @@ impl Disk {
         }
     }
 
-    /// Whether the disk has been busy with one flush for longer than [`DISK_STALL`].
+    /// Whether the disk has been busy without progress for longer than [`DISK_STALL`].
     pub(crate) fn is_stalled(&self, now: Time) -> bool {
         self.busy_since.is_some_and(|since| now.since(since) > DISK_STALL)
     }

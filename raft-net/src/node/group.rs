@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{
-    Effect, Fault, GroupId, LogChange, LogId, LogIndex, NodeId, Persist, Raft, ReadId, RoleKind, SoftState,
-    Term, TermRuns, Time,
+    Effect, Fault, GroupId, LogChange, LogId, LogIndex, Message, NodeId, Persist, Raft, ReadId, RoleKind,
+    SoftState, Term, TermRuns, Time,
 };
 use raft_wal::{Entry, EntryKind, Payload, ReadError, Wal};
 
@@ -17,6 +17,7 @@ use crate::counters::count;
 use crate::frame::FrameBody;
 use crate::machine::LogMachine;
 use crate::node::applier::Applier;
+use crate::node::campaigns::Contest;
 use crate::node::disk::Owed;
 use crate::node::host::Host;
 use crate::node::log_reads::{LogRead, Purpose};
@@ -71,6 +72,9 @@ pub(crate) struct Group {
     pub(crate) behind: Vec<NodeId>,
     /// Whether the group has no leader, and must not campaign before its turn has come.
     pub(crate) waits_for_turn: bool,
+    pub(crate) contest: Contest,
+    /// The factor on the timeouts of the core.
+    pub(crate) stretch: u8,
     /// Whether another member has said that this replica was removed, and no leader has spoken to it since. It does not
     /// campaign then.
     pub(crate) is_told_of_removal: bool,
@@ -108,6 +112,8 @@ impl Group {
             make_way_at: Time::ZERO,
             behind: Vec::new(),
             waits_for_turn: false,
+            contest: Contest::default(),
+            stretch: 1,
             is_told_of_removal: false,
             was_last_leader: false,
             timer: None,
@@ -141,12 +147,13 @@ impl Group {
         self.applier.shown() == self.core.log().last_index()
     }
 
-    /// When this group needs the time.
-    pub(crate) fn next_deadline(&self) -> Option<Time> {
+    /// When this group needs the time. A stretched timeout is checked again at `recheck_at`, since the stretch may fall.
+    pub(crate) fn next_deadline(&self, recheck_at: Time) -> Option<Time> {
         let retry_at = self.mending.as_ref().and_then(|mending| mending.retry_at);
         let is_idle = self.waits_for_turn || self.is_told_of_removal;
         let is_waiting = is_idle && self.core.soft_state().leader.is_none();
         let of_core = self.core.next_deadline().filter(|_| !is_waiting);
+        let of_core = of_core.map(|at| if self.stretch > 1 { at.min(recheck_at) } else { at });
         let deadlines = [of_core, self.give_up_at, retry_at, self.snapshots.next_deadline()];
         deadlines.into_iter().flatten().min()
     }
@@ -162,10 +169,14 @@ impl Group {
             tracing::info!(group = %self.id, "a leader has repaired the log");
             host.batch.repaired(self.id);
         }
+        let mut successor = None;
         while let Some(effect) = self.core.poll_effect() {
             match effect {
                 Effect::Persist(persist) => self.persist(host, persist, &mut payloads),
                 Effect::Send { to, message } => {
+                    if matches!(message, Message::TimeoutNow(_)) {
+                        successor = Some(to);
+                    }
                     host.send(self.id, to, FrameBody::Raft { message, entries: Vec::new() });
                 }
                 Effect::Commit { .. } => {
@@ -184,7 +195,7 @@ impl Group {
                 Effect::TransferAborted { to } => {
                     self.transfer_ended(host, Outcome::Refused(Refusal::NotHandedOver { to }));
                 }
-                Effect::Withdraw { term } => self.withdraw(host, term),
+                Effect::Withdraw { term } => self.withdraw(host, now, term, successor),
                 Effect::NeedSnapshot { peer, .. } => drop(self.snapshots.wanted.insert(peer)),
                 Effect::InstallSnapshot { from, snapshot } => {
                     tracing::info!(group = %self.id, %from, last = %snapshot.last, "far behind: install a snapshot");
@@ -254,6 +265,7 @@ impl Group {
         host.unpublished.insert(self.id);
         self.applier.role_changed(state);
         self.behind = Vec::new();
+        self.contest = Contest::default();
         tracing::info!(group = %self.id, %role, %term, leader = leader.map(tracing::field::display), "role changed");
         for change in host.requests.leader_changed(now, self.id, leader.map(|leader| (leader, term))) {
             host.end(change, Outcome::Unknown(UnknownReason::LeaderChanged));

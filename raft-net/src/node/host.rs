@@ -10,6 +10,7 @@ use raft_wal::{Batch, Entry};
 
 use crate::counters::Counters;
 use crate::frame::{Frame, FrameBody};
+use crate::node::delays::Delays;
 use crate::node::disk::Owed;
 use crate::node::liveness::Neighbours;
 use crate::node::log_reads::LogReads;
@@ -33,6 +34,7 @@ pub(crate) struct Host {
     pub(crate) owed: Vec<Owed>,
     pub(crate) peers: BTreeMap<NodeId, Peer>,
     pub(crate) neighbours: Neighbours,
+    pub(crate) delays: Delays,
     /// Nodes whose disks had no room for records when they last said so, connected or not.
     pub(crate) full: BTreeSet<NodeId>,
     /// The groups that this node leads.
@@ -56,7 +58,12 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    pub(crate) fn new(id: NodeId, batch: Batch, retry_interval: Duration) -> Self {
+    pub(crate) fn new(
+        id: NodeId,
+        batch: Batch,
+        retry_interval: Duration,
+        election_timeout: Duration,
+    ) -> Self {
         Self {
             id,
             batch,
@@ -64,6 +71,7 @@ impl Host {
             owed: Vec::new(),
             peers: BTreeMap::new(),
             neighbours: Neighbours::default(),
+            delays: Delays::new(election_timeout),
             full: BTreeSet::new(),
             led: BTreeSet::new(),
             outputs: VecDeque::new(),
@@ -180,6 +188,8 @@ pub(crate) struct Peer {
     pub(crate) life: BootId,
     /// Pings that this node had to send since the peer's last one.
     pub(crate) missing_pings: u32,
+    /// Whether too many of them are missing.
+    pub(crate) is_silent: bool,
     /// Room in the outgoing queue, in frames and bytes: what the driver last reported, less what was sent since. `None`
     /// means unlimited: the driver has reported nothing yet.
     room: Option<(usize, usize)>,
@@ -196,7 +206,17 @@ pub(crate) struct Peer {
 impl Peer {
     pub(crate) fn new(replica: ReplicaId, life: BootId, announcements: BTreeSet<GroupId>) -> Self {
         let (blocked, questions) = (BTreeSet::new(), BTreeSet::new());
-        Self { replica, life, missing_pings: 0, room: None, capacity: 0, blocked, announcements, questions }
+        Self {
+            replica,
+            life,
+            missing_pings: 0,
+            is_silent: false,
+            room: None,
+            capacity: 0,
+            blocked,
+            announcements,
+            questions,
+        }
     }
 
     /// The driver reports how much the outgoing queue can take now.

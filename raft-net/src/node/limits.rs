@@ -4,7 +4,11 @@ use std::time::Duration;
 
 /// How often connected nodes ping each other.
 pub(super) const PING_INTERVAL: Duration = Duration::from_millis(100);
-/// If the disk needs longer than this for one flush, the node stops sending pings and appends. Its groups then
+/// A connected node that sends no ping for this long is silent.
+pub(crate) const SILENCE: Duration = Duration::from_secs(1);
+/// The same, at most, for a node that has been slow for a while.
+pub(super) const MAX_SILENCE: Duration = Duration::from_secs(5);
+/// If a flush makes no progress for longer than this, the node stops sending pings and appends. Its groups then
 /// elect other leaders.
 pub(super) const DISK_STALL: Duration = Duration::from_millis(500);
 /// A flush that takes longer than this is news for an operator.

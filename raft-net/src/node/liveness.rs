@@ -6,10 +6,11 @@
 //!
 //! - A node **lives** while it is connected and pings. Each connection counts as a new life, because a process that has
 //!   restarted always has a new one.
-//! - A node is **silent** when its connection is closed, or when [`MISSING_PINGS`] pings are missing. A node whose disk
-//!   hangs does not ping.
+//! - A node is **silent** when its connection is closed, or when ten pings are missing, or more if it has been slow for
+//!   a while. A node whose disk hangs does not ping.
 //! - A leader that steps down **withdraws**, because followers may sleep that rely on it. Its node tells the other nodes
-//!   of the group with every ping, until each has confirmed that it knows.
+//!   of the group with every ping, until each has confirmed that it knows. After a transfer, the successor first gets
+//!   the time for its election.
 //!
 //! A confirmation counts although the other process may restart and forget: no frame that was sent before reaches the
 //! new process, so no request to sleep under the former leader does.
@@ -24,9 +25,6 @@ use crate::node::group::Group;
 use crate::node::host::{Host, Peer};
 use crate::node::{GROUPS_AT_ONCE, Node};
 
-/// A connected node is silent when it has sent no ping while this node had to send so many. The node counts instead of
-/// reading the clock, so it does not suspect all others after it was paused itself.
-const MISSING_PINGS: u32 = 10;
 /// The most withdrawals in one frame.
 const WITHDRAWALS: usize = 8192;
 
@@ -41,7 +39,15 @@ struct Neighbour {
     /// The groups here that have a replica there.
     groups: BTreeSet<GroupId>,
     /// The latest term in which this node led each group and stepped down, until the neighbour confirms that it knows.
-    withdrawn: BTreeMap<GroupId, Term>,
+    withdrawn: BTreeMap<GroupId, Withdrawal>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Withdrawal {
+    term: Term,
+    /// The successor of a transfer, and until when the withdrawal waits for it. A follower that hears of the withdrawal
+    /// campaigns, and would compete with the successor.
+    successor: Option<(NodeId, Time)>,
 }
 
 impl Neighbours {
@@ -72,15 +78,17 @@ impl Neighbours {
         self.nodes.contains_key(&node)
     }
 
-    fn withdraw(&mut self, node: NodeId, group: GroupId, term: Term) {
-        let known = self.nodes.entry(node).or_default().withdrawn.entry(group).or_default();
-        *known = term.max(*known);
+    fn withdraw(&mut self, node: NodeId, group: GroupId, withdrawal: Withdrawal) {
+        let known = self.nodes.entry(node).or_default().withdrawn.entry(group).or_insert(withdrawal);
+        if known.term <= withdrawal.term {
+            *known = withdrawal;
+        }
     }
 
     fn confirmed(&mut self, node: NodeId, terms: &[(GroupId, Term)]) {
         let Some(neighbour) = self.nodes.get_mut(&node) else { return };
         for (group, term) in terms {
-            if neighbour.withdrawn.get(group).is_some_and(|withdrawn| withdrawn <= term) {
+            if neighbour.withdrawn.get(group).is_some_and(|withdrawn| withdrawn.term <= *term) {
                 neighbour.withdrawn.remove(group);
             }
         }
@@ -90,7 +98,7 @@ impl Neighbours {
 impl Host {
     pub(super) fn liveness(&self, node: NodeId) -> Liveness {
         match self.peers.get(&node) {
-            Some(peer) if peer.missing_pings < MISSING_PINGS => Liveness::Live(peer.life),
+            Some(peer) if !peer.is_silent => Liveness::Live(peer.life),
             _ => Liveness::Silent,
         }
     }
@@ -115,9 +123,11 @@ impl Group {
     }
 
     /// This replica has led in `term` and does not lead any more. Others may sleep that rely on it.
-    pub(crate) fn withdraw(&self, host: &mut Host, term: Term) {
+    pub(crate) fn withdraw(&self, host: &mut Host, now: Time, term: Term, successor: Option<NodeId>) {
+        let until = now.after(host.delays.election_time(self.stretch));
+        let withdrawal = Withdrawal { term, successor: successor.map(|node| (node, until)) };
         for node in self.others() {
-            host.neighbours.withdraw(node, self.id, term);
+            host.neighbours.withdraw(node, self.id, withdrawal);
         }
     }
 }
@@ -148,6 +158,7 @@ impl Node {
             return;
         }
         self.host.forget_strangers();
+        self.host.delays.disconnected(node);
         self.report_liveness(now, node);
         if let Some(root) = self.groups.get_mut(&GroupId::ROOT) {
             root.core.dismiss_learner(node);
@@ -192,7 +203,8 @@ impl Node {
         for to in peers {
             self.ping_one(to);
         }
-        self.send_withdrawals();
+        self.send_withdrawals(now);
+        self.probe_delays(now);
     }
 
     fn ping_one(&mut self, to: ReplicaId) {
@@ -204,17 +216,20 @@ impl Node {
 
     pub(super) fn heard_ping(&mut self, now: Time, from: NodeId) {
         let Some(peer) = self.host.peers.get_mut(&from) else { return };
-        if std::mem::take(&mut peer.missing_pings) >= MISSING_PINGS {
+        peer.missing_pings = 0;
+        if std::mem::take(&mut peer.is_silent) {
             self.report_liveness(now, from);
         }
     }
 
-    /// Expects a ping of each connected node by the next time.
+    /// Expects a ping of each connected node by the next time. The node counts instead of reading the clock, so it does
+    /// not suspect all others after it was paused itself.
     pub(super) fn count_missing_pings(&mut self, now: Time) {
         let mut silent = Vec::new();
         for (node, peer) in &mut self.host.peers {
             peer.missing_pings = peer.missing_pings.saturating_add(1);
-            if peer.missing_pings == MISSING_PINGS {
+            if !peer.is_silent && peer.missing_pings >= self.host.delays.tolerated_pings(*node) {
+                peer.is_silent = true;
                 tracing::warn!(peer = %node, "the node is connected, but does not ping");
                 silent.push(*node);
             }
@@ -225,15 +240,21 @@ impl Node {
     }
 
     /// Tells each connected node which groups this one leads no more, until it confirms that.
-    fn send_withdrawals(&mut self) {
+    fn send_withdrawals(&mut self, now: Time) {
         let mut frames = Vec::new();
+        let peers = &self.host.peers;
+        let is_due = |withdrawal: &Withdrawal| {
+            withdrawal.successor.is_none_or(|(node, until)| now >= until || !peers.contains_key(&node))
+        };
         for (node, Neighbour { groups, withdrawn }) in &mut self.host.neighbours.nodes {
-            if !self.host.peers.contains_key(node) {
+            if !peers.contains_key(node) {
                 // It may never return, so remember no groups for it that are gone here. It notices the lost connection.
                 withdrawn.retain(|group, _| groups.contains(group));
                 continue;
             }
-            let terms: Vec<(GroupId, Term)> = withdrawn.iter().map(|(group, term)| (*group, *term)).collect();
+            let due = withdrawn.iter().filter(|(_, withdrawal)| is_due(withdrawal));
+            let terms: Vec<(GroupId, Term)> =
+                due.map(|(group, withdrawal)| (*group, withdrawal.term)).collect();
             frames.extend(terms.chunks(WITHDRAWALS).map(|terms| (*node, terms.to_vec())));
         }
         for (to, terms) in frames {
@@ -243,7 +264,8 @@ impl Node {
 
     /// Another node has led these groups in these terms, and leads them no more.
     pub(super) fn on_withdraw(&mut self, now: Time, from: NodeId, terms: Vec<(GroupId, Term)>) {
-        for (id, term) in &terms {
+        // Term zero marks a probe of the delay.
+        for (id, term) in terms.iter().filter(|(_, term)| *term > Term::ZERO) {
             if let Some(group) = self.groups.get_mut(id) {
                 group.core.leader_withdrew(now, from, *term);
                 group.drain(&mut self.host, now, Vec::new());
@@ -253,7 +275,8 @@ impl Node {
         self.host.send(GroupId::ROOT, from, FrameBody::WithdrawReply { terms });
     }
 
-    pub(super) fn on_withdraw_reply(&mut self, from: NodeId, terms: &[(GroupId, Term)]) {
+    pub(super) fn on_withdraw_reply(&mut self, now: Time, from: NodeId, terms: &[(GroupId, Term)]) {
+        self.host.delays.echoed(now, from, terms);
         self.host.neighbours.confirmed(from, terms);
     }
 }

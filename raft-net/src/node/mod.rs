@@ -11,6 +11,7 @@
 //! | `full_disks.rs` | taking no records that a majority has no room for |
 //! | `liveness.rs`, `campaigns.rs` | which nodes live, so that idle groups can sleep; who campaigns when a node dies |
 //! | `throttles.rs` | how fast learners receive their logs |
+//! | `delays.rs` | how slow the peers are, and how far that stretches timeouts |
 //! | `removed.rs` | telling a replica that it was removed while it was away |
 //! | `mending.rs` | getting back entries that the disk has lost |
 //! | `snapshots.rs`, `state_work.rs` | taking, sending and loading states |
@@ -38,6 +39,7 @@ mod changes;
 mod commands;
 mod completions;
 mod dedup;
+mod delays;
 mod disk;
 mod full_disks;
 mod group;
@@ -63,6 +65,7 @@ mod unapplied;
 mod waiting;
 
 pub use limits::Limits;
+pub(crate) use limits::SILENCE;
 pub use log_reads::{LogRead, LogReadDone};
 pub(crate) use open::membership_at_start;
 pub use open::{GroupSpec, OpenGroupError};
@@ -193,7 +196,7 @@ impl Node {
         recovered.iter().for_each(open::report_damage);
         Self {
             me: ReplicaId::new(options.id, wal.identity().disk),
-            host: Host::new(options.id, wal.batch(), limits::RETRY_INTERVAL),
+            host: Host::new(options.id, wal.batch(), limits::RETRY_INTERVAL, options.raft.election_timeout),
             wal,
             recovered: recovered.into_iter().map(|state| (state.group, state)).collect(),
             groups: BTreeMap::new(),

@@ -134,7 +134,7 @@ impl Node {
         }
         if let Some(mut open) = self.groups.remove(&group) {
             if open.is_leader() {
-                open.withdraw(&mut self.host, open.core.hard_state().term);
+                open.withdraw(&mut self.host, now, open.core.hard_state().term, None);
             }
             open.end_all(&mut self.host);
             self.host.neighbours.forget(group);

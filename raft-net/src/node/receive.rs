@@ -35,7 +35,7 @@ impl Node {
                 self.host.heard_behind(id, term, from, behind);
             }
             FrameBody::Withdraw { terms } => self.on_withdraw(now, from, terms),
-            FrameBody::WithdrawReply { terms } => self.on_withdraw_reply(from, &terms),
+            FrameBody::WithdrawReply { terms } => self.on_withdraw_reply(now, from, &terms),
             FrameBody::EntriesRequest { terms } => {
                 if let Some(group) = self.groups.get(&id) {
                     group.read_for_mending(&mut self.host, &self.wal, Some(from), terms);
@@ -71,12 +71,16 @@ impl Node {
     }
 
     fn on_message(&mut self, now: Time, from: ReplicaId, id: GroupId, message: Message, entries: Vec<Entry>) {
+        self.host.delays.heard(now, from.node, &message);
         let is_flooded = !self.has_room();
         let room = self.disk_room();
         let Some(group) = self.groups.get_mut(&id) else {
             return self.refuse_pre_vote(id, from.node, &message);
         };
         self.campaigns.heard(id, &message);
+        if !group.arbitrate(from.node, &message) {
+            return;
+        }
         let has_records = entries.iter().any(|entry| entry.kind == EntryKind::Batch);
         if is_flooded && !entries.is_empty() || room == DiskRoom::Full && has_records {
             return;

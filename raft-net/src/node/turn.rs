@@ -138,7 +138,8 @@ impl Node {
             if !group.is_electing() {
                 self.campaigns.ended(id);
             }
-            let timer = group.next_deadline();
+            group.stretch_timeouts(&self.host);
+            let timer = group.next_deadline(now.after(self.options.raft.election_timeout));
             if timer != group.timer {
                 if let Some(at) = group.timer {
                     self.timers.remove(&(at, id));

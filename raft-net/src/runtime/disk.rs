@@ -7,6 +7,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc as std_mpsc;
 use std::thread::JoinHandle;
 use std::time::Instant;
@@ -93,6 +94,8 @@ pub(crate) struct Failed;
 pub(crate) struct DiskThread {
     batches: std_mpsc::SyncSender<Batch>,
     done: mpsc::Receiver<Result<Round, Failed>>,
+    /// Whether a request has ended since [`DiskThread::take_progress`].
+    progress: Arc<AtomicBool>,
     thread: JoinHandle<()>,
 }
 
@@ -100,15 +103,22 @@ impl DiskThread {
     pub(crate) fn start(node: NodeId, hooks: DiskHooks, counters: Arc<Counters>) -> io::Result<Self> {
         let (batches, queue) = std_mpsc::sync_channel(BATCHES);
         let (report, done) = mpsc::channel(BATCHES);
+        let progress = Arc::new(AtomicBool::new(false));
+        let reported = progress.clone();
         let thread = std::thread::Builder::new()
             .name(format!("disk-{node}"))
-            .spawn(move || write_batches(&hooks, &counters, &queue, &report))?;
-        Ok(Self { batches, done, thread })
+            .spawn(move || write_batches(&hooks, &counters, &reported, &queue, &report))?;
+        Ok(Self { batches, done, progress, thread })
     }
 
     /// Queues a batch. Does nothing once the disk has failed.
     pub(crate) fn write(&self, batch: Batch) {
         let _ = self.batches.send(batch);
+    }
+
+    /// Whether a request has ended since the last call.
+    pub(crate) fn take_progress(&self) -> bool {
+        self.progress.swap(false, Ordering::Relaxed)
     }
 
     /// Waits for the next round that is durable, or for the failure.
@@ -127,11 +137,12 @@ impl DiskThread {
 fn write_batches(
     hooks: &DiskHooks,
     counters: &Counters,
+    progress: &AtomicBool,
     queue: &std_mpsc::Receiver<Batch>,
     report: &mpsc::Sender<Result<Round, Failed>>,
 ) {
     for Batch { round, requests } in queue {
-        let result = write_batch(&*hooks.fs, &requests, counters);
+        let result = write_batch(&*hooks.fs, &requests, counters, progress);
         if let Err(failure) = &result {
             (hooks.on_error)(failure);
         }
@@ -143,7 +154,12 @@ fn write_batches(
     }
 }
 
-fn write_batch(fs: &dyn Fs, requests: &[DiskRequest], counters: &Counters) -> Result<(), DiskFailure> {
+fn write_batch(
+    fs: &dyn Fs,
+    requests: &[DiskRequest],
+    counters: &Counters,
+    progress: &AtomicBool,
+) -> Result<(), DiskFailure> {
     for (nth, request) in requests.iter().enumerate() {
         let began = matches!(request, DiskRequest::SyncData { .. }).then(Instant::now);
         fs.execute(request).map_err(|why| DiskFailure::Request {
@@ -151,6 +167,7 @@ fn write_batch(fs: &dyn Fs, requests: &[DiskRequest], counters: &Counters) -> Re
             path: request.path().to_path_buf(),
             why,
         })?;
+        progress.store(true, Ordering::Relaxed);
         if let Some(began) = began {
             counters.sync_times.record(began.elapsed());
         }
@@ -211,7 +228,7 @@ mod tests {
         let write = |name| DiskRequest::Write { path: Path::new(name).into(), offset: 0, data: Vec::new() };
         let fs = Recorder::default();
         let requests = [write("a"), write("b"), sync("a"), sync("b"), write("journal"), sync("journal")];
-        write_batch(&fs, &requests, &Counters::default()).unwrap();
+        write_batch(&fs, &requests, &Counters::default(), &AtomicBool::default()).unwrap();
         assert_eq!(
             fs.0.lock().unwrap().join(", "),
             "write a, start a, write b, start b, sync-data a, sync-data b, write journal, sync-data journal"

@@ -26,9 +26,6 @@ use crate::runtime::outbox::{Queue, outbox};
 use crate::runtime::shared::Shared;
 use crate::runtime::stream::Stream;
 
-/// A connection on which nothing has arrived for this long is closed, and the groups suspect the peer. Live nodes ping
-/// every 100 ms.
-pub(crate) const SILENCE: Duration = Duration::from_secs(1);
 /// The longest time from the first to the last byte of a frame, and between two writes that make progress.
 const FRAME_TIME: Duration = Duration::from_secs(10);
 /// The most pieces in one vectored write.
@@ -43,8 +40,8 @@ enum End {
     ClosedWithinFrame,
     #[error("a newer connection replaced it, or this node is stopping")]
     Replaced,
-    #[error("nothing arrived for {SILENCE:?}")]
-    Silent,
+    #[error("nothing arrived for {0:?}")]
+    Silent(Duration),
     #[error("a frame was still incomplete {FRAME_TIME:?} after its first byte")]
     HalfFrame,
     #[error("the peer read nothing for {FRAME_TIME:?}")]
@@ -116,7 +113,7 @@ where
             count(&shared.counters.bad_bytes);
             tracing::warn!(%peer, %address, reason = %end, "close");
         }
-        End::HalfFrame | End::Silent | End::Stuck => {
+        End::HalfFrame | End::Silent(_) | End::Stuck => {
             count(&shared.counters.timeouts);
             tracing::warn!(%peer, %address, reason = %end, "close");
         }
@@ -132,13 +129,14 @@ async fn read_frames(mut read: impl AsyncRead + Unpin, serial: u64, peer: NodeId
     let mut began: Option<Instant> = None;
     loop {
         let late = began.map(|began| began + FRAME_TIME);
-        let silent = heard + SILENCE;
+        let silence = shared.tolerated_silence();
+        let silent = heard + silence;
         let received = tokio::select! {
             biased;
             received = read.read_buf(decoder.buffer()) => received,
             () = sleep_until(late.map_or(silent, |late| late.min(silent))) => {
                 let is_late = late.is_some_and(|late| late < silent);
-                return if is_late { End::HalfFrame } else { End::Silent };
+                return if is_late { End::HalfFrame } else { End::Silent(silence) };
             }
         };
         match received {
@@ -171,6 +169,9 @@ async fn read_frames(mut read: impl AsyncRead + Unpin, serial: u64, peer: NodeId
 }
 
 /// Gives a frame to the node's task, as soon as there is room.
+///
+/// It awaits nothing while there is room. Each await counts against the task's budget in tokio, which would let a reader
+/// deliver fewer frames between two turns of the node than a turn of its peer sends.
 async fn deliver(frame: Frame, serial: u64, peer: NodeId, me: NodeId, shared: &Shared) -> Result<(), End> {
     if frame.from != peer || frame.to != me {
         count(&shared.counters.misaddressed_frames);
@@ -179,8 +180,14 @@ async fn deliver(frame: Frame, serial: u64, peer: NodeId, me: NodeId, shared: &S
     }
     // A frame has at most 20 MiB and 65,536 entries, so it always fits into the room for frames.
     let cost = u32::try_from(frame.cost()).expect("the decoder bounds frames");
-    let share = shared.frame_bytes.clone().acquire_many_owned(cost).await.map_err(|_| End::Replaced)?;
-    shared.events.send(Event::Frame { serial, frame, share }).await.map_err(|_| End::Replaced)
+    let share = match shared.frame_bytes.clone().try_acquire_many_owned(cost) {
+        Ok(share) => share,
+        Err(_) => shared.frame_bytes.clone().acquire_many_owned(cost).await.map_err(|_| End::Replaced)?,
+    };
+    match shared.events.try_send(Event::Frame { serial, frame, share }) {
+        Ok(()) => Ok(()),
+        Err(full) => shared.events.send(full.into_inner()).await.map_err(|_| End::Replaced),
+    }
 }
 
 async fn write_frames(mut write: impl AsyncWrite + Unpin, mut queue: Queue, shared: Arc<Shared>) -> End {

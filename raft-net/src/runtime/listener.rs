@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tracing::Instrument;
 
 use crate::handshake::{Admitted, Greeting, HandshakeRefusal, Purpose, RefusalReason};
+use crate::node::SILENCE;
 use crate::places::{Place, Places};
 use crate::runtime::greet;
 use crate::runtime::link;
@@ -79,7 +80,7 @@ async fn serve(shared: &Arc<Shared>, stream: TcpStream, from: SocketAddr, strang
 /// that it has to this one. With certificates, it has done so before the handshake.
 async fn is_meant(stream: &Stream) -> bool {
     let Stream::Plain(tcp) = stream else { return true };
-    matches!(tokio::time::timeout(link::SILENCE, tcp.peek(&mut [0])).await, Ok(Ok(1..)))
+    matches!(tokio::time::timeout(SILENCE, tcp.peek(&mut [0])).await, Ok(Ok(1..)))
 }
 
 /// Refuses a caller without waiting for its handshake.

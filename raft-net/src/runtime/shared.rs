@@ -17,6 +17,7 @@ use crate::certificates::Certificates;
 use crate::counters::{Counters, count};
 use crate::handshake::{Admitted, Hello, Policy, Purpose, RefusalCode, RefusalReason, admit};
 use crate::load::Queue;
+use crate::node::SILENCE;
 use crate::runtime::ClusterRole;
 use crate::runtime::event::Event;
 use crate::runtime::foreign::Foreign;
@@ -52,6 +53,8 @@ pub(crate) struct Shared {
     strangers: Recent<(IpAddr, u8)>,
     /// The durable marks of this disk.
     marks: AtomicU64,
+    /// See [`Shared::tolerated_silence`].
+    silence_millis: AtomicU64,
 }
 
 /// What has a line in the log since a moment.
@@ -100,6 +103,7 @@ impl Shared {
             events,
             frame_bytes: Arc::new(Semaphore::new(FRAME_BYTES)),
             room: Arc::new(Notify::new()),
+            silence_millis: AtomicU64::new(SILENCE.as_millis() as u64),
             serials: AtomicU64::new(0),
             standing: RwLock::new(standing),
             refused: Mutex::default(),
@@ -114,6 +118,16 @@ impl Shared {
 
     fn write(&self, change: impl FnOnce(&mut Standing)) {
         change(&mut self.standing.write().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    /// A connection on which nothing has arrived for this long is closed, and the groups suspect the peer. Live nodes ping
+    /// every 100 ms.
+    pub(crate) fn tolerated_silence(&self) -> Duration {
+        Duration::from_millis(self.silence_millis.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_tolerated_silence(&self, silence: Duration) {
+        self.silence_millis.store(silence.as_millis() as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn id(&self) -> NodeId {

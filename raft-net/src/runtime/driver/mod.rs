@@ -41,6 +41,8 @@ mod requests;
 
 /// The most requests and events that are taken before the node is pumped.
 const BURST: usize = 1024;
+/// How often a busy task yields to the connections.
+const YIELD_INTERVAL: Duration = Duration::from_millis(1);
 /// How often the task looks at the free space on the disk while it writes nothing.
 const SPACE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the task checks the state of the formation.
@@ -115,6 +117,9 @@ pub(crate) struct Driver {
     pause: Duration,
     /// When to look at the free space next.
     space_at: Time,
+    turn_began: Time,
+    /// The earliest time for the next yield.
+    yield_at: Time,
     /// The time zero of the node.
     began: Instant,
 }
@@ -156,6 +161,8 @@ impl Driver {
             is_status_stale: true,
             pause: Duration::ZERO,
             space_at: Time::ZERO,
+            turn_began: Time::ZERO,
+            yield_at: Time::ZERO,
             began: Instant::now(),
         })
     }
@@ -207,6 +214,7 @@ impl Driver {
             if self.stopping.is_some() && self.node.is_disk_idle() {
                 break End::Stopped;
             }
+            self.yield_if_busy().await;
             let input = self.next(&mut requests, &mut events).await;
             self.take(input);
             self.drain(&mut requests, &mut events);
@@ -228,6 +236,16 @@ impl Driver {
 
     fn now(&self) -> Time {
         Time::from_micros(u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX))
+    }
+
+    /// Lets the connections read and write if the node has more work due. They share this thread, and the task would not
+    /// wait. So timers would go on firing while pings and responses stay in the queues.
+    async fn yield_if_busy(&mut self) {
+        let Some(due) = self.node.next_deadline() else { return };
+        if due <= self.turn_began && self.turn_began >= self.yield_at {
+            self.yield_at = self.turn_began.after(YIELD_INTERVAL);
+            tokio::task::yield_now().await;
+        }
     }
 
     // Inputs.
@@ -372,11 +390,16 @@ impl Driver {
     /// Pumps the node and carries out what it outputs.
     fn turn(&mut self) {
         let now = self.now();
+        self.turn_began = now;
         self.check_formation(now);
         self.connections.report_room(&mut self.node);
         self.take_backlog(now);
+        if self.disk.take_progress() {
+            self.node.disk_progress(now);
+        }
         if self.node.next_deadline().is_some_and(|at| at <= now) {
             self.node.tick(now);
+            self.shared.set_tolerated_silence(self.node.tolerated_silence());
         }
         if now >= self.space_at {
             self.look_at_space(now);
