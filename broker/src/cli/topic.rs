@@ -442,11 +442,6 @@ fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result
             "Warning: {name} is internal, and holds the committed offsets of all consumer groups. Without it, each group reads \
              records again or skips them."
         );
-        if !yes && !std::io::stdin().is_terminal() {
-            return Err(Failure::new("nothing was deleted").hint(
-                "`broker group delete NAME` deletes one group. To delete the offsets of all, add --yes",
-            ));
-        }
     }
     if !yes && std::io::stdin().is_terminal() && !confirmed(&format!("topic {name} and all its records"))? {
         return Err(Failure::new("nothing was deleted"));

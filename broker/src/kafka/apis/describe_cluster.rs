@@ -66,5 +66,5 @@ pub(super) async fn answer<B: Catalog>(mut call: Call<'_, B>) -> Result<Answer, 
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) fn full_request(_version: i16) -> DescribeClusterRequest {
-    DescribeClusterRequest::default().with_include_cluster_authorized_operations(true)
+    DescribeClusterRequest::default()
 }
