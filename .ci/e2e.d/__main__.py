@@ -54,9 +54,10 @@ POINTS = {
     "http": "over_http",
     "monitored": "monitored",
     "console": "console",
+    "scarce-cpu": "scarce_cpu",
 }
 # Points that take much time. .ci/long runs them.
-ONLY_BY_NAME = ["frameworks", "mirror", "upgrade"]
+ONLY_BY_NAME = ["frameworks", "scarce-cpu", "mirror", "upgrade"]
 
 
 class OutOfTime(Exception):

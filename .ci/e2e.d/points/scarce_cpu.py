@@ -1,4 +1,5 @@
-"""Restarts three brokers with 900 partitions, while each may run for only 10 ms in every 100, as under a container's limit."""
+"""Restarts three brokers with 900 partitions, while each may run for only 10 ms in every 100, as under a container's
+limit."""
 
 import os
 import signal
