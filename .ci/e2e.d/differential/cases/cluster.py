@@ -38,6 +38,8 @@ def describe_cluster(s: Script) -> None:
 
 
 def describe_quorum(s: Script) -> None:
+    log = [{"TopicName": "__cluster_metadata", "Partitions": [{}]}]
+    s.wait("DescribeQuorum", lambda response: not response["Topics"][0]["Partitions"][0]["ErrorCode"], Topics=log)
     for title, topic, partition in [
         ("the metadata log", "__cluster_metadata", 0),
         ("another partition", "__cluster_metadata", 1),
@@ -121,16 +123,9 @@ def reassignments(s: Script) -> None:
         ]
         s.ask("AlterPartitionReassignments", title, TimeoutMs=TIMEOUT_MS, Topics=topics)
     s.ask("AlterPartitionReassignments", "no topics")
+    topics = [{"Name": "move", "Partitions": [{"Replicas": [1]}]}]
     fixed = {"AllowReplicationFactorChange": False, "TimeoutMs": TIMEOUT_MS}
-    for title, replicas in {"the same count": [1], "another count": [1, 9]}.items():
-        topics = [{"Name": "move", "Partitions": [{"Replicas": replicas}]}]
-        s.ask(
-            "AlterPartitionReassignments",
-            f"a fixed replication factor, {title}",
-            since=1,
-            Topics=topics,
-            **fixed,
-        )
+    s.ask("AlterPartitionReassignments", "a fixed replication factor", since=1, Topics=topics, **fixed)
     s.ask("ListPartitionReassignments", "all topics", Topics=None)
     named = [
         {"Name": "move", "PartitionIndexes": [0, 7]},

@@ -148,6 +148,7 @@ def add_partitions(s: Script) -> None:
         TimeoutMs=TIMEOUT_MS,
     )
     s.ask("CreatePartitions", "no topics", TimeoutMs=TIMEOUT_MS)
+    s.wait_for_topic("grow", 3)
     s.ask("Metadata", "after CreatePartitions", **metadata("grow"))
 
 
