@@ -157,7 +157,7 @@ def _kafka_python(report, cluster):
     report.check("it says what is allowed", BAD_VALUE in refused, refused)
 
     producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "log_level": 0})
-    producer.produce(name, bytes(RECORD), partition=0)
+    producer.produce(name, bytes(RECORD), key=b"k", partition=0)
     assert producer.flush(30) == 0
 
     def sizes():
@@ -234,14 +234,25 @@ def _kafkas_tools(stage, report, cluster, tools):
     wanted = stage.dir / "moves.json"
     wanted.write_text(json.dumps({"version": 1, "partitions": [move]}))
     reassign = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
-    begun = tool(reassign, "--reassignment-json-file", wanted, "--execute")
+    # No replica is added, so the tool throttles only the brokers that may send the log.
+    begun = tool(reassign, "--reassignment-json-file", wanted, "--execute", "--throttle", "9000000")
     check("kafka-reassign-partitions.sh moves a partition", "Successfully started" in begun, begun)
 
     def moved():
         said = tool(reassign, "--reassignment-json-file", wanted, "--verify")
         return said if "is completed" in said else None
 
+    admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
+
+    def throttles():
+        """Whether the topic has a throttle, and whether its first leader has one."""
+        resources = [ConfigResource("topic", name), ConfigResource("broker", str(leaders[0]))]
+        described = [admin.describe_configs([resource])[resource].result(30).values() for resource in resources]
+        return [any(".throttled." in it.name and it.source in (1, 2) for it in entries) for entries in described]
+
+    until("the throttles are set", lambda: throttles() == [True, True], 30)
     until("the partition has moved", moved, 60)
+    until("--verify has cleared the throttles", lambda: throttles() == [False, False], 30)
     listed = tool(reassign, "--list")
     check("and says when it has moved", "No partition reassignments found" in listed, listed)
     elect = "org.apache.kafka.tools.LeaderElectionCommand"
