@@ -10,7 +10,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use super::compression::Compression;
 use super::error::BatchError;
 use super::scan::{Bounds, Scanned};
-use super::walk::varlong;
+use super::walk::{Records, varlong};
 
 /// The largest number of decompressed bytes that are checked. Clients fill batches up to about 1 MB, before or after
 /// compression.
@@ -191,6 +191,9 @@ struct Plain<R> {
 impl<R: BufRead> Plain<R> {
     /// Reads a record to its end.
     fn record(&mut self, position: u32, base: i64) -> Result<Scanned, Stop> {
+        if let Some(record) = self.buffered_record(position, base)? {
+            return Ok(record);
+        }
         self.end = u64::MAX;
         let length = self.length()?.ok_or(Stop::Record)?;
         if length > self.largest {
@@ -211,6 +214,25 @@ impl<R: BufRead> Plain<R> {
         }
         let record = Scanned { position, offset_delta, timestamp, has_key: key.is_some() };
         if self.taken == self.end { Ok(record) } else { Err(Stop::Record) }
+    }
+
+    /// Takes the next record if it is valid, within the bounds, and whole in the buffer. Most records are, and a slice is
+    /// much faster to parse than a stream.
+    fn buffered_record(&mut self, position: u32, base: i64) -> Result<Option<Scanned>, Stop> {
+        let most = self.most.saturating_sub(self.taken).min(self.largest);
+        if most == 0 {
+            return Ok(None);
+        }
+        let buffer = self.bytes.fill_buf()?;
+        let mut walk = Records::new(buffer);
+        let record = walk.next_whole().map(|record| Scanned::of(&record, position, base));
+        let size = buffer.len() - walk.rest().len();
+        let record = record.filter(|_| size as u64 <= most);
+        if record.is_some() {
+            self.taken += size as u64;
+            self.bytes.consume(size);
+        }
+        Ok(record)
     }
 
     /// Reads a zigzag number of up to `longest` bytes: 5 for 32 bits, 10 for 64 bits.

@@ -4,7 +4,7 @@ use super::compressed;
 use super::compression::Compression;
 use super::error::BatchError;
 use super::header::BatchHeader;
-use super::walk::Records;
+use super::walk::{Records, WholeRecord};
 
 /// What a scan shows of a valid record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +15,18 @@ pub(super) struct Scanned {
     /// The timestamp that the producer gave it, in milliseconds since 1970.
     pub(super) timestamp: i64,
     pub(super) has_key: bool,
+}
+
+impl Scanned {
+    /// The record at `position` of a batch with the base timestamp `base`.
+    pub(super) fn of(record: &WholeRecord<'_>, position: u32, base: i64) -> Self {
+        Self {
+            position,
+            offset_delta: record.head.offset_delta.into(),
+            timestamp: base.saturating_add(record.head.timestamp_delta),
+            has_key: record.key.is_some(),
+        }
+    }
 }
 
 /// How much a scan decompresses.
@@ -53,12 +65,7 @@ pub(super) fn scan(
     let mut walk = Records::new(records);
     for position in 0..count {
         let Some(record) = walk.next_whole() else { return Err(BatchError::Records { position }) };
-        visit(Scanned {
-            position,
-            offset_delta: record.head.offset_delta.into(),
-            timestamp: base.saturating_add(record.head.timestamp_delta),
-            has_key: record.key.is_some(),
-        });
+        visit(Scanned::of(&record, position, base));
     }
     if walk.rest().is_empty() { Ok(true) } else { Err(BatchError::Records { position: count }) }
 }
