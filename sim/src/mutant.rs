@@ -68,7 +68,7 @@ pub enum Mutant {
     /// Snapshots of partitions lack the seals.
     M97,
     /// A broker writes the target of a reassignment as if the managers had moved the partition.
-    M99,
+    M98,
     /// The other nodes take the new disk of a node for its old one.
     M101,
     /// Operators take a replica for a voter as soon as it is added, and replace the next disk.
@@ -251,7 +251,7 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "R5",
     ),
     info(
-        99,
+        98,
         "reassignment not recorded",
         "A reassignment only overwrites the replicas of a partition. It is not listed, and cannot be cancelled.",
         "KIP-455, on cancelling a reassignment",
@@ -353,7 +353,7 @@ impl Mutant {
         Self::M95,
         Self::M96,
         Self::M97,
-        Self::M99,
+        Self::M98,
         Self::M101,
         Self::M102,
         Self::M103,

@@ -52,7 +52,7 @@ fn mistakes_of_applications_are_found() {
         ("m94", "X5"),
         ("m95", "X7"),
         ("m96", "X6"),
-        ("m99", "X6"),
+        ("m98", "X6"),
     ] {
         let (code, out) = sim(&["swarm", "--seeds", "0..100", "--mutant", mutant]);
         assert!(code == Some(1) && out.contains(law), "{out}");

@@ -213,7 +213,7 @@ impl Model for Admins {
         let command = self.draw(number, rng);
         let bytes = match command.clone() {
             Command::Assign(AssignmentChange::Reassign { group, replicas })
-                if self.mutant == Some(Mutant::M99) =>
+                if self.mutant == Some(Mutant::M98) =>
             {
                 Command::SetReplicas { group, epoch: self.reassignments.epoch(group), replicas }.encode()
             }
