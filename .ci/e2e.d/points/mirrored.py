@@ -5,6 +5,7 @@ translates. It copies configs at its start and then every ten minutes, so the te
 """
 
 import signal
+import struct
 
 from confluent_kafka import OFFSET_BEGINNING, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
@@ -77,14 +78,14 @@ def play(stage, report):
         copied = _configs(target, f"kafka.{name}")
         report.check(f"{name} has the same configs", copied == configs, str(copied))
 
-    def translated():
+    def synced():
         (listed,) = _done(target.list_consumer_group_offsets([ConsumerGroupTopicPartitions(GROUP)]))
         found = {it.partition: it.offset for it in listed.topic_partitions if it.topic == "kafka.plain"}
-        return found if len(found) == len(positions) and min(found.values()) > 1 else None
+        return found if len(found) == len(positions) and found == _checkpoints(cluster.bootstrap) else None
 
     # MirrorMaker translates offsets from samples, and errs on the early side.
-    found = until("the group has offsets", translated, WITHIN, every=1, ignoring=KafkaException)
-    report.check("the group resumes without a gap", max(found.values()) <= COMMITTED, str(found))
+    found = until("the group has the offsets that MirrorMaker has translated", synced, WITHIN, 1, KafkaException)
+    report.check("the group resumes without a gap", all(0 < it <= COMMITTED for it in found.values()), str(found))
 
     mirror.signal(signal.SIGTERM)
     mirror.child.wait(WITHIN)
@@ -107,6 +108,13 @@ def play(stage, report):
 
 def _done(futures):
     return [future.result(WITHIN) for future in futures.values()]
+
+
+def _checkpoints(bootstrap):
+    """The latest translated offset of each partition. A key ends with the partition, and a value has a version, the
+    offset in Kafka, and the one in Flotilla."""
+    records = [record for partition in _records(bootstrap, "kafka.checkpoints.internal") for record in partition]
+    return {int.from_bytes(key[-4:]): struct.unpack_from(">hqq", value)[2] for key, value, *_ in records}
 
 
 def _change(admin, topic, entry):
