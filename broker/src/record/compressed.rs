@@ -224,6 +224,10 @@ impl<R: BufRead> Plain<R> {
             return Ok(None);
         }
         let buffer = self.bytes.fill_buf()?;
+        if buffer.is_empty() {
+            // The lz4 decoder reports the end of its frame only once.
+            return Err(Stop::Record);
+        }
         let mut walk = Records::new(buffer);
         let record = walk.next_whole().map(|record| Scanned::of(&record, position, base));
         let size = buffer.len() - walk.rest().len();
