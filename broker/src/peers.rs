@@ -1,5 +1,8 @@
 //! Sends one Kafka request to one broker, on a connection of its own.
 
+mod addresses;
+
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,15 +10,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
 use raft_core::NodeId;
-use raft_net::Certificates;
+use raft_net::{Certificates, HostPort};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use self::addresses::Addresses;
 use crate::client::{decode, encode};
 use crate::service::Catalog;
 
-/// How long a broker may take to accept a connection.
+/// How long a broker may take to accept a connection, at each of its addresses.
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 /// The largest response that is accepted, in bytes. A Fetch asks for much less, but gets at least one batch.
 const ANSWER_MAX: usize = 64 << 20;
@@ -35,6 +39,7 @@ pub(crate) enum PeerError {
 pub(crate) struct Peers {
     me: NodeId,
     own: SocketAddr,
+    addresses: Addresses,
     /// If the Kafka ports are encrypted.
     certificates: Option<Arc<Certificates>>,
 }
@@ -46,7 +51,7 @@ impl Peers {
     /// `own` is where the broker `me` listens for Kafka clients. Its advertised address may lead nowhere from here.
     pub(crate) fn new(me: NodeId, own: SocketAddr, certificates: Option<Arc<Certificates>>) -> Self {
         let ip = if own.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { own.ip() };
-        Self { me, own: SocketAddr::new(ip, own.port()), certificates }
+        Self { me, own: SocketAddr::new(ip, own.port()), addresses: Addresses::default(), certificates }
     }
 
     /// Whether the Kafka ports are encrypted. Then this broker can show who it is.
@@ -68,11 +73,9 @@ impl Peers {
     ) -> Result<R::Response, PeerError> {
         let frame =
             encode(request, version, 0, "broker").map_err(|why| PeerError::Invalid(why.to_string()))?;
-        let connected = match timeout(CONNECT_WITHIN, self.connect(catalog, broker)).await {
-            Ok(connected) => connected.map_err(|why| why.to_string()),
-            Err(_) => Err("it does not answer".to_owned()),
-        };
-        let mut stream = connected
+        let mut stream = self
+            .connect(catalog, broker)
+            .await
             .map_err(|why| PeerError::NotSent(format!("broker {broker} cannot be reached: {why}")))?;
         let lost = |why: String| PeerError::Unanswered(format!("broker {broker} did not answer: {why}"));
         let exchange = async {
@@ -80,7 +83,7 @@ impl Peers {
             stream.flush().await?;
             let length = stream.read_u32().await? as usize;
             if length > ANSWER_MAX {
-                return Err(std::io::Error::other(format!("it announces a response of {length} bytes")));
+                return Err(io::Error::other(format!("it announces a response of {length} bytes")));
             }
             let mut answer = vec![0; length];
             stream.read_exact(&mut answer).await?;
@@ -93,14 +96,28 @@ impl Peers {
         }
     }
 
-    async fn connect(&self, catalog: &impl Catalog, broker: NodeId) -> std::io::Result<Box<dyn Stream>> {
-        let stream = if broker == self.me {
-            TcpStream::connect(self.own).await?
+    async fn connect(&self, catalog: &impl Catalog, broker: NodeId) -> io::Result<Box<dyn Stream>> {
+        let addresses = if broker == self.me {
+            vec![self.own]
         } else {
             let known = catalog.cluster().brokers.into_iter().find(|known| known.id == broker);
-            let address = known.ok_or_else(|| std::io::Error::other("it is not registered"))?;
-            TcpStream::connect((address.host.as_str(), address.port)).await?
+            let address = known.ok_or_else(|| io::Error::other("it is not registered"))?;
+            let name = HostPort::new(address.host, address.port).map_err(io::Error::other)?;
+            self.addresses.of(broker, name).await.map_err(io::Error::other)?
         };
+        let mut failure = io::Error::other("it does not answer");
+        for address in addresses {
+            match timeout(CONNECT_WITHIN, self.connect_at(address, broker)).await {
+                Ok(Ok(stream)) => return Ok(stream),
+                Ok(Err(why)) => failure = why,
+                Err(_) => {}
+            }
+        }
+        Err(failure)
+    }
+
+    async fn connect_at(&self, address: SocketAddr, broker: NodeId) -> io::Result<Box<dyn Stream>> {
+        let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         Ok(match &self.certificates {
             None => Box::new(stream),

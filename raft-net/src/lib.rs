@@ -133,7 +133,7 @@ pub use raft_wal::{DiskRoom, Space, open_files};
 pub use recover::{Recovery, recover_log};
 pub use runtime::{
     ClusterRole, Cut, DiskFailure, DiskHooks, FoundLog, Group, Heard, NodeConfig, NodeHandle, Proposal,
-    StartError, start, start_log_machine, start_with,
+    ResolveError, Resolver, StartError, start, start_log_machine, start_with,
 };
 pub use state_machine::StateMachine;
 pub use stored::{StoredError, StoredGroup, read_snapshot, read_stored};

@@ -54,6 +54,7 @@ pub use disk::{DiskFailure, DiskHooks};
 pub use group::Group;
 pub use handle::{FoundLog, NodeHandle, Proposal};
 pub use observe::Heard;
+pub use resolver::{ResolveError, Resolver};
 
 use crate::certificates::Trust;
 use crate::formation::{self, Formation};

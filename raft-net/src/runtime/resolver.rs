@@ -24,15 +24,20 @@ type Lookup = Arc<dyn Fn() -> io::Result<Vec<SocketAddr>> + Send + Sync>;
 
 /// Why a host name has no address.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ResolveError {
+#[non_exhaustive]
+pub enum ResolveError {
+    /// The lookup of this name has taken 10 seconds, and goes on.
     #[error("the DNS lookup of {0} is slow: the name server has not answered yet")]
     Slow(String),
+    /// The lookup of this name has failed.
     #[error("the DNS lookup of {0} failed: {1}")]
     Failed(String, io::Error),
 }
 
-/// The addresses of one peer.
-pub(crate) struct Resolver {
+/// Resolves the name of one peer, and falls back to its last addresses while the name server is slow or down.
+///
+/// A node uses one for each peer. It is public for programs that also connect to their peers on a port of their own.
+pub struct Resolver {
     address: HostPort,
     lookup: Lookup,
     in_flight: Option<JoinHandle<io::Result<Vec<SocketAddr>>>>,
@@ -43,13 +48,18 @@ pub(crate) struct Resolver {
 }
 
 impl Resolver {
-    pub(crate) fn new(address: HostPort) -> Self {
+    /// Asks the system's resolver.
+    pub fn new(address: HostPort) -> Self {
         let name = (address.host().to_owned(), address.port());
-        Self::with_lookup(address, Arc::new(move || Ok(name.to_socket_addrs()?.collect())))
+        Self::with_lookup(address, move || Ok(name.to_socket_addrs()?.collect()))
     }
 
-    fn with_lookup(address: HostPort, lookup: Lookup) -> Self {
-        Self { address, lookup, in_flight: None, known: Vec::new(), has_warned: false }
+    /// Asks `lookup`, which may block.
+    pub fn with_lookup(
+        address: HostPort,
+        lookup: impl Fn() -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static,
+    ) -> Self {
+        Self { address, lookup: Arc::new(lookup), in_flight: None, known: Vec::new(), has_warned: false }
     }
 
     pub(crate) fn address(&self) -> &HostPort {
@@ -57,7 +67,10 @@ impl Resolver {
     }
 
     /// The addresses to try, in order. Never empty. Cancel safe.
-    pub(crate) async fn resolve(&mut self) -> Result<Vec<SocketAddr>, ResolveError> {
+    ///
+    /// # Errors
+    /// Only until the first lookup has succeeded. After that, a call takes 200 ms at most.
+    pub async fn resolve(&mut self) -> Result<Vec<SocketAddr>, ResolveError> {
         if let Ok(ip) = self.address.host().parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(ip, self.address.port())]);
         }
@@ -111,7 +124,7 @@ mod tests {
         let (name_server, responses) = mpsc::channel();
         let responses = Mutex::new(responses);
         let lookup = move || responses.lock().unwrap().recv().map_err(io::Error::other)?;
-        (Resolver::with_lookup(address.parse().unwrap(), Arc::new(lookup)), name_server)
+        (Resolver::with_lookup(address.parse().unwrap(), lookup), name_server)
     }
 
     fn at(host: u8) -> SocketAddr {
