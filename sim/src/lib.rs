@@ -25,35 +25,16 @@
 //! Threads, sockets, TLS and the Kafka protocol are not simulated. The end-to-end tests cover them.
 #![forbid(unsafe_code)]
 #![allow(clippy::duplicate_mod, reason = "what runs on a core is built once for each build of the core")]
-mod app;
 pub mod check;
-mod cluster;
 pub mod core;
-mod disk;
 mod ending;
-mod host;
+mod full;
 mod law;
-mod machine;
 mod marks;
-mod mutant;
 mod mutated;
-mod network;
-mod oracle;
-mod plan;
 mod real;
-mod report;
 pub mod rng;
-mod trace;
 
-pub use cluster::marks::{FullMarks, Mark as FullMark};
-pub use cluster::{MIN_STEPS, RunOptions};
 pub use ending::{Ending, Failure};
+pub use full::{FullMark, FullMarks, LEGEND, MIN_STEPS, Mutant, RunOptions, Summary, UnknownMutant, run};
 pub use law::{Breach, Law};
-pub use mutant::{Mutant, UnknownMutant};
-pub use report::Summary;
-pub use trace::LEGEND;
-
-/// Runs one seed in the full tier. `sink` gets a line for each event.
-pub fn run(options: &RunOptions, sink: Option<Box<dyn FnMut(String)>>) -> Summary {
-    cluster::Cluster::new(options, sink).run()
-}

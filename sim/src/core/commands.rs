@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::{Counts, Effort, MIN_STEPS, Mark, Marks, Outcome, Recorder, ScriptFile, Setup, Shrinker, Table};
 use crate::ending::{Ending, Failure};
-use crate::report::json_string;
+use crate::full::report::json_string;
 
 /// Receives the lines of the output.
 pub type Say<'a> = &'a mut dyn FnMut(&str);

@@ -9,9 +9,8 @@ use std::fmt;
 use raft_core_mutated::mutant::{self, MutantInfo};
 
 use super::{Recorder, Setup};
+use crate::full::{self, FULL_TIER_MUTANTS, Mutant, RunOptions, Summary};
 use crate::law::Law;
-use crate::mutant::{FULL_TIER_MUTANTS, Mutant};
-use crate::{RunOptions, Summary};
 
 /// The name of a mutant that does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +100,7 @@ fn broken_law(mutant: Option<u8>, of: u8, seed: u64) -> Option<Law> {
         return Some(super::run_mutant(mutant, &Setup::draw(seed), Recorder::off()).breach?.law);
     }
     let options = RunOptions { mutant: mutant.and_then(Mutant::of_full_tier), ..RunOptions::new(seed) };
-    let Summary { breach, .. } = crate::run(&options, None);
+    let Summary { breach, .. } = full::run(&options, None);
     Some(breach?.1.law)
 }
 

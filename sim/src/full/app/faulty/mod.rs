@@ -1,0 +1,4 @@
+//! State machines with known bugs: each wraps the real one of an application.
+
+pub(super) mod groups;
+pub(super) mod partition;

@@ -1,0 +1,82 @@
+//! A partition that tells its clients wrong offsets.
+
+use std::io::Read;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use broker::partition::{Answer, PartitionMachine};
+use bytes::Bytes;
+use raft_core::{LogId, LogIndex, SoftState};
+use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};
+
+use crate::full::mutant::Mutant;
+
+/// The offset after the last record in the log, committed or not.
+pub(crate) type End = Arc<AtomicI64>;
+
+/// The real partition, and the end of its log.
+pub(crate) struct Lying {
+    pub(crate) real: PartitionMachine,
+    pub(crate) end: End,
+    pub(crate) mutant: Option<Mutant>,
+}
+
+impl Lying {
+    fn note_end(&self) {
+        self.end.store(self.real.appended_end().as_i64(), Ordering::Relaxed);
+    }
+}
+
+impl LogMachine for Lying {
+    fn prepare(&mut self, at: LogId, batch: Bytes) -> Prepared {
+        match self.real.prepare(at, batch) {
+            Prepared::Answer(answer) if self.mutant == Some(Mutant::M35) => {
+                let end = self.real.appended_end().as_i64();
+                let is_repeated = matches!(Answer::from_bytes(&answer), Some(Answer::Appended { .. }));
+                let newest = Answer::Appended { base_offset: end }.to_bytes();
+                Prepared::Answer(if is_repeated { newest } else { answer })
+            }
+            prepared => prepared,
+        }
+    }
+
+    fn knows(&self, command: &[u8]) -> bool {
+        self.real.knows(command)
+    }
+
+    fn appended(&mut self, id: LogId, body: &Body) {
+        self.real.appended(id, body);
+        self.note_end();
+    }
+
+    fn truncated(&mut self, after: LogIndex) {
+        self.real.truncated(after);
+        self.note_end();
+    }
+
+    fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
+        self.real.apply(id, body)
+    }
+
+    fn snapshot(&self) -> Option<WriteState> {
+        self.real.snapshot()
+    }
+
+    fn needs_from(&self) -> Option<LogIndex> {
+        self.real.needs_from()
+    }
+
+    fn restore(&mut self, state: &mut dyn Read) -> Result<(), CannotApply> {
+        self.real.restore(state)?;
+        self.note_end();
+        Ok(())
+    }
+
+    fn needs_prompt_commits(&self) -> bool {
+        self.real.needs_prompt_commits()
+    }
+
+    fn role_changed(&mut self, state: SoftState) {
+        self.real.role_changed(state);
+    }
+}

@@ -1,0 +1,153 @@
+//! The applications of simulated groups: their real state machines, and a [`Model`] of each.
+//!
+//! A model plays the clients of an application. It also follows the log, and knows from a few obvious rules what the
+//! application must answer, and what clients must see of it.
+
+mod bank;
+mod faulty;
+pub(crate) mod groups;
+mod metadata;
+mod partition;
+mod reassignments;
+
+use std::fmt::Debug;
+
+use broker::group::GroupReader;
+use bytes::Bytes;
+use raft_net::LogMachine;
+
+use crate::full::mutant::Mutant;
+use crate::law::Law;
+use crate::rng::Rng;
+
+/// What a group replicates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum App {
+    /// The accounts of `atm-cli`.
+    Bank,
+    /// The metadata of `manager`.
+    Metadata,
+    /// A partition of `broker`.
+    Partition,
+    /// A group of consumers that `broker` coordinates.
+    Groups,
+}
+
+/// What clients see of an application: bytes that are equal for equal states.
+type View = Box<dyn Fn(&dyn LogMachine) -> Bytes + Send>;
+
+/// The state machine of an application.
+pub(crate) struct Hosted {
+    pub(crate) machine: Box<dyn LogMachine>,
+    view: View,
+    /// The store for the coordinator on this host, if there is one.
+    pub(crate) groups: Option<GroupReader>,
+}
+
+impl Hosted {
+    fn new(machine: impl LogMachine, view: impl Fn(&dyn LogMachine) -> Bytes + Send + 'static) -> Self {
+        Self { machine: Box::new(machine), view: Box::new(view), groups: None }
+    }
+
+    /// What clients see of the state now.
+    pub(crate) fn view(&self) -> Bytes {
+        (self.view)(&*self.machine)
+    }
+}
+
+/// An operation that was applied.
+#[derive(Debug)]
+pub(crate) struct Effect {
+    /// The number of the operation.
+    pub(crate) number: u64,
+    /// The command or batch, as the application has it.
+    pub(crate) change: Bytes,
+    pub(crate) answer: Bytes,
+    /// What clients see of the application afterwards.
+    pub(crate) view: Bytes,
+}
+
+/// What is wrong with an application, as a sentence about the node that showed it.
+pub(crate) type Judged = Result<(), String>;
+
+/// The clients of one group, and what they may rely on.
+pub(crate) trait Model: Debug {
+    /// The law that a wrong application breaks.
+    fn law(&self) -> Law;
+
+    /// A client sends a command, as the operation with this number. It may be one that was sent before.
+    fn command(&mut self, number: u64, rng: &mut Rng) -> Bytes;
+
+    /// A client sends a record batch, as the operation with this number. Only partitions take batches.
+    fn batch(&mut self, number: u64, rng: &mut Rng) -> Bytes {
+        let _ = (number, rng);
+        Bytes::new()
+    }
+
+    /// An operation is applied, for the first time on any replica. The order is that of the log.
+    fn applied(&mut self, effect: &Effect) -> Judged;
+
+    /// A client gets the application's answer to an operation.
+    fn answered(&mut self, number: u64, answer: &[u8]) -> Judged;
+
+    /// How many answers clients have that a broker must know when it acts on the metadata.
+    fn answers(&self) -> usize {
+        0
+    }
+
+    /// A broker acts on this metadata. It has asked for it when there were so many answers.
+    fn reconciles(&self, answers: usize, view: &[u8]) -> Judged {
+        let _ = (answers, view);
+        Ok(())
+    }
+
+    /// What the members of a group may rely on. `None` if the application has no groups.
+    fn book(&mut self) -> Option<&mut groups::Book> {
+        None
+    }
+}
+
+impl App {
+    pub(crate) const ALL: [Self; 4] = [Self::Bank, Self::Metadata, Self::Partition, Self::Groups];
+
+    /// The state machine of a new group, with a known bug if that is one of the application.
+    pub(crate) fn host(self, mutant: Option<Mutant>) -> Hosted {
+        match self {
+            Self::Bank => bank::host(),
+            Self::Metadata => metadata::host(),
+            Self::Partition => partition::host(mutant),
+            Self::Groups => groups::host(mutant),
+        }
+    }
+
+    /// The clients of a new group.
+    pub(crate) fn model(self, mutant: Option<Mutant>) -> Box<dyn Model> {
+        match self {
+            Self::Bank => Box::new(bank::Customers::new(mutant)),
+            Self::Metadata => Box::new(metadata::Admins::new(mutant)),
+            Self::Partition => Box::new(partition::Producers::default()),
+            Self::Groups => Box::new(groups::Book::default()),
+        }
+    }
+}
+
+/// Returns a sentence from a function unless a condition holds.
+macro_rules! demand {
+    ($holds:expr, $($text:tt)*) => {
+        if !$holds {
+            return Err(format!($($text)*));
+        }
+    };
+}
+pub(crate) use demand;
+
+/// Decodes a value of an application.
+fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    postcard::from_bytes(bytes)
+        .map_err(|error| format!("answers with {bytes:?}, which is no answer: {error}"))
+}
+
+/// Encodes a value for an application.
+fn encode<T: serde::Serialize>(value: &T) -> Bytes {
+    postcard::to_allocvec(value).expect("memory takes all bytes").into()
+}

@@ -1,0 +1,267 @@
+//! A partition of `broker`, and the idempotent producers that write to it.
+//!
+//! A producer has up to five batches in flight. It repeats the oldest one without an answer, and never gives up. So the
+//! partition must have each batch once and in order. Some answers are lost. The producer then pauses, and the leader that
+//! gets the repeated batch may have started from a snapshot meanwhile.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io::Read;
+use std::sync::atomic::Ordering;
+
+use broker::partition::{Answer, BatchRefusal, Command, PRODUCERS_MAX, PartitionMachine, Seal, WINDOW};
+use broker::record::{BatchHeader, HEADER_BYTES, MAGIC, Offset};
+use bytes::{BufMut, Bytes, BytesMut};
+use raft_core::{LogId, LogIndex, SoftState};
+use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};
+
+use super::faulty::partition::{End, Lying};
+use super::{Effect, Hosted, Judged, Model, demand, encode};
+use crate::full::mutant::Mutant;
+use crate::law::Law;
+use crate::rng::Rng;
+
+/// One in so many answers is lost.
+const LOST: u64 = 5;
+/// How many batches others send before a producer repeats one whose answer was lost.
+const PAUSE: usize = 40;
+/// One in so many commands is a seal.
+const SEALS: u64 = 4;
+
+/// The real partition. Clients see the offsets of its first and next record, and retention sees its last seal.
+pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
+    let real = PartitionMachine::new(PRODUCERS_MAX);
+    let (bounds, state) = (real.watch(), real.state());
+    let view = move |_: &dyn LogMachine| {
+        let bounds = bounds.borrow();
+        encode(&(bounds.log_start, bounds.high_watermark, state.last_seal()))
+    };
+    match mutant {
+        Some(Mutant::M95) => {
+            Hosted::new(Forgetful { real, forgets: PartitionMachine::new(0), forgets_seals: false }, view)
+        }
+        Some(Mutant::M97) => Hosted::new(
+            Forgetful { real, forgets: PartitionMachine::new(PRODUCERS_MAX), forgets_seals: true },
+            view,
+        ),
+        Some(Mutant::M33) => {
+            let (bounds, state, end) = (real.watch(), real.state(), End::default());
+            let lying = Lying { real, end: end.clone(), mutant };
+            Hosted::new(lying, move |_| {
+                let end = Offset::new(end.load(Ordering::Relaxed));
+                encode(&(bounds.borrow().log_start, end, state.last_seal()))
+            })
+        }
+        Some(Mutant::M35) => Hosted::new(Lying { real, end: End::default(), mutant }, view),
+        _ => Hosted::new(real, view),
+    }
+}
+
+/// A partition whose snapshots lack the producers or the seals: they are those of another machine, which remembers none.
+struct Forgetful {
+    real: PartitionMachine,
+    forgets: PartitionMachine,
+    forgets_seals: bool,
+}
+
+impl LogMachine for Forgetful {
+    fn prepare(&mut self, at: LogId, batch: Bytes) -> Prepared {
+        self.real.prepare(at, batch)
+    }
+
+    fn knows(&self, command: &[u8]) -> bool {
+        self.real.knows(command)
+    }
+
+    fn appended(&mut self, id: LogId, body: &Body) {
+        self.real.appended(id, body);
+        self.forgets.appended(id, body);
+    }
+
+    fn truncated(&mut self, after: LogIndex) {
+        self.real.truncated(after);
+        self.forgets.truncated(after);
+    }
+
+    fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
+        let is_seal = matches!(body, Body::Command(command) if Seal::from_bytes(command).is_some());
+        self.forgets.apply(id, if is_seal && self.forgets_seals { &Body::Noop } else { body })?;
+        self.real.apply(id, body)
+    }
+
+    fn snapshot(&self) -> Option<WriteState> {
+        self.forgets.snapshot()
+    }
+
+    fn needs_from(&self) -> Option<LogIndex> {
+        self.real.needs_from()
+    }
+
+    fn restore(&mut self, state: &mut dyn Read) -> Result<(), CannotApply> {
+        let mut bytes = Vec::new();
+        state.read_to_end(&mut bytes).map_err(|error| CannotApply(error.to_string()))?;
+        self.forgets.restore(&mut &bytes[..])?;
+        self.real.restore(&mut &bytes[..])
+    }
+
+    fn needs_prompt_commits(&self) -> bool {
+        self.real.needs_prompt_commits()
+    }
+
+    fn role_changed(&mut self, state: SoftState) {
+        self.real.role_changed(state);
+    }
+}
+
+/// A batch of a producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Batch {
+    producer: i64,
+    sequence: i32,
+    records: i32,
+}
+
+impl Batch {
+    /// The batch with one large value in place of its records, which a partition never looks at.
+    fn encode(self) -> Bytes {
+        let value = [self.producer as u8; 20];
+        let mut bytes = BytesMut::with_capacity(HEADER_BYTES + value.len());
+        bytes.put_i64(0); // The base offset, which the partition sets.
+        bytes.put_i32((HEADER_BYTES - 12 + value.len()) as i32);
+        bytes.put_i32(-1); // The leader epoch, too.
+        bytes.put_i8(MAGIC);
+        bytes.put_u32(0); // The CRC, which is checked before.
+        bytes.put_i16(0);
+        bytes.put_i32(self.records - 1);
+        let timestamp = if self.producer % 2 == 0 { i64::from(self.sequence) } else { -1 };
+        bytes.put_i64(timestamp);
+        bytes.put_i64(timestamp);
+        bytes.put_i64(self.producer);
+        bytes.put_i16(0);
+        bytes.put_i32(self.sequence);
+        bytes.put_i32(self.records);
+        bytes.put_slice(&value);
+        bytes.freeze()
+    }
+}
+
+#[derive(Debug, Default)]
+struct Producer {
+    next_sequence: i32,
+    /// The last batches, from the oldest one without an answer on, and whether each is answered.
+    open: VecDeque<(Batch, bool)>,
+    /// It pauses until so many batches were sent.
+    pauses_until: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Producers {
+    producers: BTreeMap<i64, Producer>,
+    sent: BTreeMap<u64, Batch>,
+    /// The offset of each batch in the log.
+    offsets: BTreeMap<Batch, i64>,
+    /// The next sequence in the log, by producer.
+    next: BTreeMap<i64, i32>,
+    start: i64,
+    end: i64,
+    /// The end at the last seal.
+    sealed: Option<Offset>,
+}
+
+impl Producers {
+    fn append(&mut self, batch: Batch, bytes: &[u8], answer: &[u8]) -> Judged {
+        let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
+        let next = self.next.entry(batch.producer).or_default();
+        demand!(batch.sequence >= *next, "has {batch:?} twice, the second time at {}", header.base_offset);
+        demand!(batch.sequence == *next, "has {batch:?}, and not all batches before it: {next} is next");
+        *next += batch.records;
+        let expected = Answer::Appended { base_offset: self.end };
+        let found = Answer::from_bytes(answer);
+        demand!(
+            header.base_offset == self.end && found == Some(expected),
+            "has {batch:?} at {} and answers with {found:?}, but {} is the next offset",
+            header.base_offset,
+            self.end
+        );
+        self.offsets.insert(batch, self.end);
+        self.end += i64::from(batch.records);
+        Ok(())
+    }
+}
+
+impl Model for Producers {
+    fn law(&self) -> Law {
+        Law::X7
+    }
+
+    /// The oldest records go, or the newest ones are sealed.
+    fn command(&mut self, number: u64, rng: &mut Rng) -> Bytes {
+        let offset = self.end - rng.tailed(0, 10) as i64;
+        if number.is_multiple_of(SEALS) {
+            return Seal { time_ms: offset }.to_bytes();
+        }
+        Command::StartAt(Offset::new(offset)).to_bytes()
+    }
+
+    fn batch(&mut self, number: u64, rng: &mut Rng) -> Bytes {
+        let sent = self.sent.len();
+        let ready = self.producers.iter().filter(|(_, producer)| producer.pauses_until <= sent);
+        let ready: Vec<i64> = ready.map(|(id, _)| *id).collect();
+        let new = self.producers.len() as i64;
+        let id = rng.pick(&ready).copied().filter(|_| rng.chance(900)).unwrap_or(new);
+        let producer = self.producers.entry(id).or_default();
+        let is_repeated = producer.open.len() == WINDOW || rng.chance(400);
+        let batch = match producer.open.front().filter(|_| is_repeated) {
+            Some((oldest, _)) => *oldest,
+            None => {
+                let records = rng.between(1, 5) as i32;
+                let batch = Batch { producer: id, sequence: producer.next_sequence, records };
+                producer.next_sequence += records;
+                producer.open.push_back((batch, false));
+                batch
+            }
+        };
+        self.sent.insert(number, batch);
+        batch.encode()
+    }
+
+    fn applied(&mut self, effect: &Effect) -> Judged {
+        match self.sent.get(&effect.number) {
+            Some(batch) => self.append(*batch, &effect.change, &effect.answer)?,
+            None if Seal::from_bytes(&effect.change).is_some() => self.sealed = Some(Offset::new(self.end)),
+            None => {
+                let Some(Command::StartAt(offset)) = Command::from_bytes(&effect.change) else {
+                    return Err(format!("applies {:?}, which no one has sent", effect.change));
+                };
+                self.start = self.start.max(offset.as_i64().min(self.end));
+            }
+        }
+        let bounds = (Offset::new(self.start), Offset::new(self.end), self.sealed);
+        demand!(effect.view == encode(&bounds), "has other bounds than {bounds:?}");
+        Ok(())
+    }
+
+    fn answered(&mut self, number: u64, answer: &[u8]) -> Judged {
+        let Some(batch) = self.sent.get(&number) else { return Ok(()) };
+        let offset = self.offsets.get(batch);
+        match Answer::from_bytes(answer) {
+            Some(Answer::Appended { base_offset }) => {
+                demand!(offset == Some(&base_offset), "says that {batch:?} is at {base_offset}: {offset:?}");
+                let sent = self.sent.len();
+                let Some(producer) = self.producers.get_mut(&batch.producer) else { return Ok(()) };
+                if number.is_multiple_of(LOST) {
+                    producer.pauses_until = sent + PAUSE;
+                } else {
+                    let open = producer.open.iter_mut().find(|(open, _)| open == batch);
+                    open.into_iter().for_each(|(_, is_answered)| *is_answered = true);
+                    while producer.open.front().is_some_and(|(_, is_answered)| *is_answered) {
+                        producer.open.pop_front();
+                    }
+                }
+                Ok(())
+            }
+            // A batch before it was refused, because the leader had changed or was busy.
+            Some(Answer::Refused(BatchRefusal::Early { .. })) => Ok(()),
+            other => Err(format!("answers {batch:?} with {other:?}")),
+        }
+    }
+}

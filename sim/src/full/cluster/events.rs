@@ -1,0 +1,103 @@
+//! The events of a history, and their order: by time, then by chance, then by age.
+
+use raft_core::GroupId;
+
+use super::consumers::Call;
+use crate::full::network;
+use crate::full::plan::{Death, Fault, Manner, Micros};
+
+#[derive(Debug)]
+pub(super) enum Event {
+    Network(network::Event),
+    /// The oldest round of a host is done.
+    Disk {
+        host: usize,
+        life: u64,
+        turn: u64,
+    },
+    /// A read of a host is done.
+    Read {
+        host: usize,
+        life: u64,
+        number: u64,
+    },
+    /// A work on a state is done.
+    State {
+        host: usize,
+        life: u64,
+        number: u64,
+    },
+    /// The maintenance of a host's log is done.
+    Maintenance {
+        host: usize,
+        life: u64,
+    },
+    Tick {
+        host: usize,
+        life: u64,
+        at: Micros,
+    },
+    Resume {
+        host: usize,
+        life: u64,
+    },
+    Boot {
+        host: usize,
+        fuse: Option<u64>,
+        death: Death,
+    },
+    Fault(Fault),
+    Mend(Vec<(usize, usize)>, Manner),
+    Client,
+    /// Operators and leaders look at the members of the groups.
+    Operate,
+    /// The managers look at the brokers.
+    Manage,
+    Look,
+    /// The task of a coordinator runs.
+    Coordinate {
+        host: usize,
+        life: u64,
+        group: GroupId,
+    },
+    /// A request of a consumer arrives.
+    Call(Box<Call>),
+    Consume {
+        group: GroupId,
+        consumer: usize,
+    },
+}
+
+pub(super) struct Scheduled {
+    pub(super) at: Micros,
+    pub(super) tie: u64,
+    pub(super) age: u64,
+    pub(super) event: Event,
+}
+
+impl Scheduled {
+    fn key(&self) -> (Micros, u64, u64) {
+        (self.at, self.tie, self.age)
+    }
+}
+
+impl PartialEq for Scheduled {
+    fn eq(&self, other: &Self) -> bool {
+        self.key() == other.key()
+    }
+}
+
+impl Eq for Scheduled {}
+
+impl PartialOrd for Scheduled {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Scheduled {
+    /// The earliest event is the greatest, because the heap returns the greatest first.
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        other.key().cmp(&self.key())
+    }
+}

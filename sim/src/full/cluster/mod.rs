@@ -1,0 +1,277 @@
+//! The full tier: real nodes on simulated hosts, driven by one queue of events.
+//!
+//! The queue orders events by time, then by chance, then by age. An event goes to the process of a host, and the outputs of
+//! the process become new events. The oracle checks every step. First there are faults; then everything is healed, and the
+//! cluster must recover. Only the seed and the options decide what happens.
+
+mod clients;
+mod connections;
+mod consumers;
+mod coordinators;
+mod disks;
+mod events;
+mod faults;
+mod healing;
+mod instances;
+mod managers;
+mod members;
+mod processes;
+
+use std::collections::{BinaryHeap, VecDeque};
+use std::path::Path;
+
+use raft_core::{DiskId, GroupId, NodeId, ReplicaId};
+
+use crate::full::disk::WAL_DIR;
+use crate::full::host::Host;
+use crate::full::machine::Shown;
+use crate::full::marks::Mark;
+use crate::full::mutant::Mutant;
+use crate::full::network::{self, Network};
+use crate::full::oracle::Oracle;
+use crate::full::plan::{Death, Micros, Plan};
+use crate::full::report::Summary;
+use crate::full::trace::Trace;
+use crate::law::{Breach, Checked, Law};
+use crate::rng::{Rng, Stream, mix};
+
+use clients::What;
+use coordinators::Groups;
+use events::{Event, Scheduled};
+use healing::Healing;
+pub use healing::MIN_STEPS;
+use managers::Managers;
+
+/// A run of the full tier.
+#[derive(Clone, Debug)]
+pub struct RunOptions {
+    /// The number that decides everything.
+    pub seed: u64,
+    /// The number of hosts, from 1 to [`raft_core::MAX_VOTERS`]. Seeds that change members may add more.
+    pub nodes: usize,
+    /// A known bug to add.
+    pub mutant: Option<Mutant>,
+}
+
+impl RunOptions {
+    /// Three hosts and no bug.
+    pub fn new(seed: u64) -> Self {
+        Self { seed, nodes: 3, mutant: None }
+    }
+
+    /// Whether managers decide where partitions are. This is so in every 16th seed.
+    fn has_managers(&self) -> bool {
+        self.nodes >= 3 && self.mutant.map_or(self.seed % 16 == 7, Mutant::needs_managers)
+    }
+}
+
+pub(crate) struct Cluster {
+    plan: Plan,
+    now: Micros,
+    age: u64,
+    queue: BinaryHeap<Scheduled>,
+    hosts: Vec<Host>,
+    /// The events for a host that arrived while it was paused.
+    deferred: Vec<VecDeque<Event>>,
+    network: Network,
+    oracle: Oracle,
+    trace: Trace,
+    ties: Rng,
+    process: Rng,
+    workload: Rng,
+    next_ticket: u64,
+    next_operation: u64,
+    mutant: Option<Mutant>,
+    /// Clients ask for nothing until this time.
+    quiet_until: Micros,
+    healing: Option<Healing>,
+    operators: members::Operators,
+    /// `None` if operators say which hosts are members.
+    managers: Option<Managers>,
+    shown: Vec<(GroupId, Shown)>,
+    groups: Groups,
+    summary: Summary,
+}
+
+impl Cluster {
+    pub(crate) fn new(options: &RunOptions, sink: Option<Box<dyn FnMut(String)>>) -> Self {
+        let seed = options.seed;
+        let plan = Plan::draw(seed, options.nodes.clamp(1, raft_core::MAX_VOTERS));
+        let plan = if options.has_managers() { plan.with_managers(seed) } else { plan };
+        let host = |at: usize| {
+            let id = u128::from(mix(seed ^ ((at as u64 + 1) << 32)));
+            let replica = ReplicaId::new(NodeId::new(at as u64 + 1), DiskId::new((id << 64) | at as u128));
+            let rng = |of: fn(u64) -> Stream| Rng::new(seed, of(at as u64));
+            Host::new(replica, plan.disk.clone(), rng(Stream::Disk), rng(Stream::Reads), options.mutant)
+        };
+        let hosts: Vec<Host> = (0..plan.nodes).map(host).collect();
+        let mut oracle = Oracle::default();
+        for group in &plan.groups {
+            let voters: Vec<ReplicaId> = group.members.iter().map(|at| hosts[*at].replica).collect();
+            oracle.add_group(group.group, &voters, Path::new(WAL_DIR), group.app.model(options.mutant));
+        }
+        let operators = members::Operators::new(seed, &plan.groups, &hosts, &plan.wishes);
+        let managers = options.has_managers().then(|| Managers::new(seed, &plan.groups, &hosts, &plan.fates));
+        let summary = Summary { seed, nodes: plan.nodes, groups: plan.groups.len(), ..Summary::default() };
+        Self {
+            network: Network::new(plan.nodes, plan.network.clone(), Rng::new(seed, Stream::Network)),
+            now: 0,
+            age: 0,
+            queue: BinaryHeap::new(),
+            deferred: (0..plan.nodes).map(|_| VecDeque::new()).collect(),
+            hosts,
+            oracle,
+            trace: Trace::new(sink),
+            ties: Rng::new(seed, Stream::Ties),
+            process: Rng::new(seed, Stream::Process),
+            workload: Rng::new(seed, Stream::Workload),
+            next_ticket: 0,
+            next_operation: 0,
+            mutant: options.mutant,
+            quiet_until: 0,
+            healing: None,
+            operators,
+            managers,
+            shown: Vec::new(),
+            groups: Groups::new(seed, &plan.groups),
+            plan,
+            summary,
+        }
+    }
+
+    /// Runs the history to its end.
+    pub(crate) fn run(mut self) -> Summary {
+        for host in 0..self.hosts.len() {
+            let at = self.process.below(50_000);
+            self.schedule(at, Event::Boot { host, fuse: None, death: Death::Kill });
+        }
+        for action in std::mem::take(&mut self.plan.actions) {
+            self.schedule(action.at, Event::Fault(action.fault));
+        }
+        self.schedule(100_000, Event::Client);
+        self.start_consumers();
+        if !self.plan.wishes.is_empty() || self.managers.is_some() {
+            self.schedule(500_000, Event::Operate);
+        }
+        if self.managers.is_some() {
+            self.schedule(500_000, Event::Manage);
+        }
+        let mut checked = Ok(());
+        while checked.is_ok() && !self.summary.is_healed {
+            let Some(Scheduled { at, event, .. }) = self.queue.pop() else { break };
+            self.now = self.now.max(at);
+            self.summary.events += 1;
+            checked = self.handle(event);
+            if self.healing.is_none() && self.is_time_to_heal() && checked.is_ok() {
+                checked = self.heal();
+            }
+        }
+        if checked.is_ok() {
+            let life = |node: NodeId| {
+                let host = self.hosts.iter().find(|host| host.id() == node)?;
+                host.process.as_ref().map(|_| host.life)
+            };
+            checked = self.oracle.at_the_end(self.now, life);
+        }
+        if let Err(breach) = checked {
+            let node = breach.node.map_or(0, NodeId::as_u64);
+            self.trace.event(self.now, node, "BREACH", breach.group, 0, || breach.to_string());
+            self.summary.breach = Some((self.now, *breach));
+        }
+        self.summary.simulated = self.now;
+        self.summary.hash = self.trace.hash();
+        (self.summary.committed, self.summary.elections) = self.oracle.progress();
+        self.summary.ended = self.oracle.clients.ended;
+        self.summary
+    }
+
+    fn schedule(&mut self, at: Micros, event: Event) {
+        self.age += 1;
+        let tie = self.ties.any();
+        self.queue.push(Scheduled { at, tie, age: self.age, event });
+    }
+
+    fn take_upcoming(&mut self) {
+        let mut upcoming = std::mem::take(&mut self.network.upcoming);
+        for (at, event) in upcoming.drain(..) {
+            self.schedule(at, Event::Network(event));
+        }
+        self.network.upcoming = upcoming;
+    }
+
+    /// The host whose process receives an event.
+    fn addressee(&self, event: &Event) -> Option<usize> {
+        match event {
+            Event::Disk { host, .. }
+            | Event::Read { host, .. }
+            | Event::State { host, .. }
+            | Event::Maintenance { host, .. }
+            | Event::Coordinate { host, .. }
+            | Event::Tick { host, .. } => Some(*host),
+            Event::Call(call) => Some(call.host),
+            Event::Network(network::Event::Up { pair, end, .. } | network::Event::Down { pair, end, .. }) => {
+                Some(self.network.hosts(*pair)[*end])
+            }
+            Event::Network(network::Event::Deliver { pair, direction, .. }) => {
+                Some(self.network.hosts(*pair)[1 - *direction])
+            }
+            Event::Network(network::Event::Late { to, .. }) => Some(*to),
+            _ => None,
+        }
+    }
+
+    fn handle(&mut self, event: Event) -> Checked {
+        if let Some(host) = self.addressee(&event)
+            && self.hosts[host].paused_until > self.now
+        {
+            self.deferred[host].push_back(event);
+            return Ok(());
+        }
+        let checked = self.dispatch(event);
+        self.take_upcoming();
+        checked
+    }
+
+    fn dispatch(&mut self, event: Event) -> Checked {
+        match event {
+            Event::Network(event) => self.on_network(event),
+            Event::Disk { host, life, turn } => self.on_disk(host, life, turn),
+            Event::Read { host, life, number } => self.on_read(host, life, number),
+            Event::State { host, life, number } => self.on_state(host, life, number),
+            Event::Maintenance { host, life } => self.on_maintenance(host, life),
+            Event::Tick { host, life, at } => self.on_tick(host, life, at),
+            Event::Resume { host, life } => self.on_resume(host, life),
+            Event::Boot { host, fuse, death } => self.boot(host, fuse, death),
+            Event::Fault(fault) if self.healing.is_none() => self.strike(fault),
+            Event::Fault(_) => Ok(()),
+            Event::Mend(cuts, manner) => {
+                self.mend(&cuts, manner);
+                Ok(())
+            }
+            Event::Client => self.on_client(),
+            Event::Operate => self.operate(),
+            Event::Manage => self.manage(),
+            Event::Look => self.look(),
+            Event::Coordinate { host, life, group } => self.coordinate(host, life, group),
+            Event::Call(call) => self.on_call(*call),
+            Event::Consume { group, consumer } => self.consume(group, consumer),
+        }
+    }
+
+    /// Records an event of a host.
+    fn note(
+        &mut self,
+        host: usize,
+        name: &'static str,
+        group: Option<GroupId>,
+        fingerprint: u64,
+        detail: impl FnOnce() -> String,
+    ) {
+        let node = self.hosts[host].id().as_u64();
+        self.trace.event(self.now, node, name, group, fingerprint, detail);
+    }
+}
+
+fn wrong(node: NodeId, group: GroupId, error: &dyn std::fmt::Display) -> Box<Breach> {
+    Breach::by(node, Law::S1, error.to_string()).within(group)
+}

@@ -1,0 +1,110 @@
+//! The rounds of writes that a host does, one after the other.
+//!
+//! A host reports a round when all of its requests are done. With a mutant it reports some rounds too early, or does their
+//! requests in the wrong order.
+
+use raft_wal::{DiskRequest, Fs, Round};
+
+use super::Host;
+use crate::full::plan::{Death, DiskPlan, Micros};
+
+/// A round of disk requests that is in flight.
+#[derive(Debug)]
+pub(super) struct Work {
+    round: Round,
+    requests: Vec<DiskRequest>,
+    /// The host has reported it before it was done.
+    is_reported: bool,
+}
+
+impl Host {
+    /// Accepts a round of the node for the disk. Returns when the disk will be done with it, if it was idle before.
+    pub(crate) fn take(
+        &mut self,
+        now: Micros,
+        round: Round,
+        requests: Vec<DiskRequest>,
+    ) -> (Option<Micros>, Option<Round>) {
+        self.work.push_back(Work { round, requests, is_reported: false });
+        if self.work.len() == 1 { self.begin_round(now) } else { (None, None) }
+    }
+
+    /// Begins the oldest round. Returns when it will be done, and its number if the host lies about it.
+    pub(crate) fn begin_round(&mut self, now: Micros) -> (Option<Micros>, Option<Round>) {
+        let Some(work) = self.work.front_mut() else { return (None, None) };
+        let mut lie = None;
+        if let Some(mutant) = self.mutant {
+            mutant.arrange(&mut work.requests);
+        }
+        if self.mutant.is_some_and(|mutant| mutant.lies_about(self.replica.disk, &work.requests)) {
+            // The node can read its write back at once. Only the fsync is missing.
+            let is_sync =
+                |r: &DiskRequest| matches!(r, DiskRequest::SyncData { .. } | DiskRequest::SyncDir { .. });
+            let (syncs, others): (Vec<_>, Vec<_>) = work.requests.drain(..).partition(is_sync);
+            let done = others.iter().all(|request| self.disk.execute(request).is_ok());
+            debug_assert!(done, "a lying host still does what it is asked");
+            work.requests = syncs;
+            work.is_reported = true;
+            lie = Some(work.round);
+        }
+        (Some(now.max(self.stalled_until) + self.latency()), lie)
+    }
+
+    fn latency(&mut self) -> Micros {
+        let DiskPlan { latency, spread, has_tail } = self.plan;
+        if has_tail { self.rng.tailed(latency, spread) } else { self.rng.between(latency, latency + spread) }
+    }
+
+    /// Draws a new end for the oldest round, if there is one.
+    pub(crate) fn restart_round(&mut self, now: Micros) -> Option<Micros> {
+        (!self.work.is_empty()).then(|| now + self.latency())
+    }
+
+    /// Schedules the end of the oldest round anew, and invalidates the events before.
+    pub(crate) fn take_turn(&mut self) -> u64 {
+        self.turn += 1;
+        self.turn
+    }
+
+    /// The number of the valid event.
+    pub(crate) fn turn(&self) -> u64 {
+        self.turn
+    }
+
+    /// Finishes the oldest round. Returns its number, unless the host has reported it already, and how many requests it had.
+    ///
+    /// # Errors
+    /// If the disk could not do a request.
+    pub(crate) fn finish(&mut self) -> Result<(Option<Round>, usize), String> {
+        let Some(work) = self.work.pop_front() else { return Ok((None, 0)) };
+        for request in &work.requests {
+            if let Err(error) = self.disk.execute(request) {
+                return Err(format!("{} {}: {error}", request.name(), request.path().display()));
+            }
+        }
+        Ok(((!work.is_reported).then_some(work.round), work.requests.len()))
+    }
+
+    /// The process dies. The round in flight may be done in part.
+    pub(super) fn interrupt_rounds(&mut self, death: Death) {
+        if let Some(work) = self.work.pop_front() {
+            let done = self.rng.between(0, work.requests.len() as u64) as usize;
+            // With a failed sync, the process gets as far as the next one.
+            let next_sync =
+                work.requests[done..].iter().position(|r| matches!(r, DiskRequest::SyncData { .. }));
+            let done = if death == Death::FailedSync { done + next_sync.unwrap_or(0) } else { done };
+            for request in &work.requests[..done] {
+                // An error here is found again when a round is finished.
+                let _ = self.disk.execute(request);
+            }
+            match work.requests.get(done) {
+                Some(DiskRequest::SyncData { path }) if death == Death::FailedSync => {
+                    self.disk.fail_sync(path)
+                }
+                Some(next) => self.disk.execute_cut_short(next, &mut self.rng),
+                None => {}
+            }
+        }
+        self.work.clear();
+    }
+}

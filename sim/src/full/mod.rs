@@ -1,0 +1,38 @@
+//! The full tier: the real core, log, node and state machines over a simulated disk, network and clock.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `plan` | draws the groups, faults and membership changes of a seed |
+//! | `cluster` | runs the plan, one event at a time |
+//! | `host`, `disk`, `network` | what a node runs on |
+//! | `app`, `machine` | the real state machines, and a model of each |
+//! | `oracle` | checks what the nodes send, store and apply; `journal` and `content` decode it |
+//! | `mutant` | known bugs that the oracle must find |
+//! | `report`, `trace`, `marks` | the result of a seed |
+
+mod app;
+mod cluster;
+mod content;
+mod disk;
+mod host;
+mod journal;
+mod machine;
+mod marks;
+mod mutant;
+mod network;
+mod oracle;
+mod plan;
+pub(crate) mod report;
+mod trace;
+
+pub use cluster::{MIN_STEPS, RunOptions};
+pub use marks::{FullMarks, Mark as FullMark};
+pub(crate) use mutant::FULL_TIER_MUTANTS;
+pub use mutant::{Mutant, UnknownMutant};
+pub use report::Summary;
+pub use trace::LEGEND;
+
+/// Runs one seed in the full tier. `sink` gets a line for each event.
+pub fn run(options: &RunOptions, sink: Option<Box<dyn FnMut(String)>>) -> Summary {
+    cluster::Cluster::new(options, sink).run()
+}

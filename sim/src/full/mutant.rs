@@ -1,0 +1,551 @@
+//! Known bugs of the full tier. The simulator must find them.
+//!
+//! Most are lies of the simulated host about its disk, some of them in `host/files.rs`. Others are in the applications
+//! (`app`). The node and its log are unchanged.
+
+use std::fmt;
+use std::path::Path;
+use std::str::FromStr;
+
+use raft_core::{DiskId, GroupId, HardState};
+use raft_core_mutated::mutant::MutantInfo;
+use raft_wal::DiskRequest;
+use raft_wal::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN, Seed};
+
+use crate::full::journal;
+
+/// A known bug. The numbers are those of `docs/mutants.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mutant {
+    /// A vote is sent before its fsync: the host reports rounds with a term and a vote as durable at once.
+    M03,
+    /// Entries are acknowledged before their fsync: the host reports rounds with entries as durable at once.
+    M06,
+    /// Consumers see the records of a partition before a majority has them.
+    M33,
+    /// A batch that a producer repeats is answered with another offset.
+    M35,
+    /// A coordinator of consumers acknowledges changes that are not in the log yet.
+    M36,
+    /// A coordinator takes commits from members of an old generation.
+    M37,
+    /// A later commit of an offset can overtake an earlier one.
+    M38,
+    /// The time of a coordinator's store never goes back.
+    M39,
+    /// Rows name new segments whose directory was never synced.
+    M81,
+    /// The data of large writes becomes durable after the rows that count on it.
+    M82,
+    /// The log of a group is deleted before the group's removal is durable.
+    M83,
+    /// The second opening after a loss does not know of it.
+    M84,
+    /// A disk forgets the groups that were removed from it.
+    M85,
+    /// An opening cuts the log at a damaged segment in its middle.
+    M86,
+    /// An opening syncs the end of a log, but does not write it again.
+    M87,
+    /// The boot id of the machine never changes.
+    M88,
+    /// A copy of the directory looks like the original.
+    M89,
+    /// The journal's space is used again before the segments are durable.
+    M90,
+    /// State files are never synced.
+    M91,
+    /// Snapshots lack the table that keeps a command from being applied twice.
+    M92,
+    /// A snapshot holds an older state than its last entry says.
+    M93,
+    /// A customer of the bank repeats an operation under a new id.
+    M94,
+    /// Snapshots of partitions lack the producers.
+    M95,
+    /// A broker acts on metadata without asking whether it is current.
+    M96,
+    /// Snapshots of partitions lack the seals.
+    M97,
+    /// A broker writes the target of a reassignment as if the managers had moved the partition.
+    M98,
+    /// The other nodes take the new disk of a node for its old one.
+    M101,
+    /// Operators take a replica for a voter as soon as it is added, and replace the next disk.
+    M102,
+    /// A replica that was removed while it was away is not told.
+    M103,
+    /// A new leading manager takes all brokers that it does not see for lost.
+    M104,
+    /// A broker that returns with an empty disk counts as one with its copies.
+    M105,
+    /// A drained broker is decommissioned when the metadata names others for its partitions.
+    M106,
+    /// The old replica is removed before the new one is added.
+    M107,
+    /// Managers do not notice that a broker has returned.
+    M108,
+}
+
+/// The bugs that only this tier has, for lists. Each is a rule that a simpler log or application leaves out.
+pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
+    info(
+        33,
+        "records above the commit served",
+        "A consumer sees records before a majority has them. The next leader may have others in their place.",
+        "Redpanda #14794",
+        "R5",
+    ),
+    info(
+        35,
+        "repeated batch at another offset",
+        "A producer repeats a batch, and is told the offset of the newest one instead of the first answer.",
+        "KIP-98, on duplicates",
+        "X7",
+    ),
+    info(
+        36,
+        "coordinator acknowledges from memory",
+        "A coordinator acknowledges offsets and assignments before they are in the log. The next coordinator does not know them.",
+        "Redpanda #6018",
+        "X8",
+    ),
+    info(
+        37,
+        "generation not checked",
+        "A consumer has slept through a rebalance, and commits its old offset over that of the new owner.",
+        "Kafka's group protocol, ILLEGAL_GENERATION",
+        "X8",
+    ),
+    info(
+        38,
+        "commit of an offset overtaken",
+        "A consumer commits twice, and the earlier offset reaches the log last. Its records are read again.",
+        "KafkaConsumer.commitAsync, on its order",
+        "X8",
+    ),
+    info(
+        39,
+        "time never goes back",
+        "The clock of one leader was a year ahead. All later offsets get its timestamp, and do not expire.",
+        "Redpanda #7626",
+        "X8",
+    ),
+    info(
+        81,
+        "directory not synced",
+        "A row names a new segment, but its directory is never synced. A power cut can still take the whole file.",
+        "Pillai et al., All File Systems Are Not Created Equal (OSDI 2014)",
+        "L4",
+    ),
+    info(
+        82,
+        "row before the data",
+        "A row counts on a large write while its sync still runs. After a crash, the log trusts bytes that a power cut can still take.",
+        "KAFKA-10101, the recovery point that overtakes the flush",
+        "L8",
+    ),
+    info(
+        83,
+        "deleted before the row",
+        "A group is removed, and its files go before its row says so. After a crash, the log looks damaged.",
+        "Pillai et al., All File Systems Are Not Created Equal (OSDI 2014)",
+        "L8",
+    ),
+    info(
+        84,
+        "loss forgotten",
+        "A log has lost its end, and its process dies before a leader has repaired it. The next process takes the log for whole.",
+        "Alagappan et al., Protocol-Aware Recovery (FAST 2018)",
+        "L8",
+    ),
+    info(
+        85,
+        "removed group forgotten",
+        "A group leaves a disk and returns. The disk has forgotten its votes.",
+        "Raft figure 2, persistent state",
+        "R7",
+    ),
+    info(
+        86,
+        "log cut at old damage",
+        "A byte in the middle of a log has changed, and the next opening drops all that follows it.",
+        "Alagappan et al., Protocol-Aware Recovery (FAST 2018), on truncation",
+        "L8",
+    ),
+    info(
+        87,
+        "second sync trusted",
+        "A sync fails, and the next process syncs the same file again. That succeeds, and has written nothing.",
+        "PostgreSQL, fsync errors (2018); Rebello et al. (ATC 2020)",
+        "L8",
+    ),
+    info(
+        88,
+        "power cut taken for a kill",
+        "The log does not notice that the machine has started anew, and takes a torn write for damage.",
+        "Alagappan et al., Protocol-Aware Recovery (FAST 2018), on crashes and corruption",
+        "L8",
+    ),
+    info(
+        89,
+        "old copy accepted",
+        "An operator restores an older copy of the directory, and the log opens it.",
+        "Raft figure 2, persistent state",
+        "L8",
+    ),
+    info(
+        90,
+        "journal freed too early",
+        "The journal is overwritten, although the sync of the segments has missed an error. Nothing else has their bytes.",
+        "PostgreSQL, fsync errors (2018)",
+        "L8",
+    ),
+    info(
+        91,
+        "state not synced",
+        "A row names a new state, but the file is never synced. After a power cut, neither the state nor the entries before it are there.",
+        "Pillai et al., All File Systems Are Not Created Equal (OSDI 2014)",
+        "L11",
+    ),
+    info(
+        92,
+        "snapshot without its table of answers",
+        "A replica that starts from a snapshot does not know which commands were applied, and applies a repeated one again.",
+        "Raft dissertation §6.3",
+        "L11",
+    ),
+    info(
+        93,
+        "state behind its entry",
+        "A snapshot holds an older state than its last entry says. The log drops the entries in between, and they are lost.",
+        "Raft §7",
+        "L11",
+    ),
+    info(
+        94,
+        "retry under a new id",
+        "A customer of the bank has no answer and repeats the operation. The bank takes it for another one, and moves the money twice.",
+        "Helland, Idempotence Is Not a Medical Condition (ACM Queue 2012)",
+        "X5",
+    ),
+    info(
+        95,
+        "snapshot without its producers",
+        "A partition that starts from a snapshot does not know which batches its producers have sent, and appends a repeated one again.",
+        "KIP-360, on lost producer state",
+        "X7",
+    ),
+    info(
+        96,
+        "acting on replayed metadata",
+        "A broker that was away applies old metadata first, and creates the logs of topics that were deleted meanwhile.",
+        "KIP-631, on brokers that have not caught up",
+        "X6",
+    ),
+    info(
+        97,
+        "snapshot without its seals",
+        "A partition that starts from a snapshot does not know when its records without timestamps arrived, and keeps them longer than the other replicas would.",
+        "Redpanda #1702",
+        "R5",
+    ),
+    info(
+        98,
+        "reassignment not recorded",
+        "A reassignment only overwrites the replicas of a partition. It is not listed, and cannot be cancelled.",
+        "KIP-455, on cancelling a reassignment",
+        "X6",
+    ),
+    info(
+        101,
+        "new disk taken for the old one",
+        "A node returns with an empty disk under its old id, and counts as the voter that it was. It lacks entries that it once acknowledged.",
+        "KAFKA-14077; etcd #10166",
+        "R8",
+    ),
+    info(
+        102,
+        "next disk replaced too early",
+        "Disks are replaced one after the other. The second one goes when the new replica was added, and not when it has the log and votes.",
+        "Raft §6, on servers that join without a log",
+        "V1",
+    ),
+    info(
+        103,
+        "removed replica not told",
+        "A replica was removed while it was away. The members do not tell it when it returns, so it asks for votes as long as it runs.",
+        "Raft dissertation §4.2.3, disruptive servers",
+        "V10",
+    ),
+    info(
+        104,
+        "all lost at once",
+        "A new leading manager does not know how long brokers were away, and moves the partitions of all that it does not see.",
+        "TiKV PD #2135",
+        "V11",
+    ),
+    info(
+        105,
+        "empty disk counted as a copy",
+        "A broker returns with an empty disk. The managers see its id and do not move its partitions, which lack a copy for good.",
+        "KAFKA-14077; etcd #10166",
+        "V11",
+    ),
+    info(
+        106,
+        "decommissioned before the copy is made",
+        "A drained broker is decommissioned as soon as the metadata names others, and takes a good copy with it.",
+        "HDFS-17658",
+        "V11",
+    ),
+    info(
+        107,
+        "removed before the next one is added",
+        "A partition moves, and its old replica goes first. Until the new one has the log, one more failure stops the partition.",
+        "etcd #7625",
+        "V11",
+    ),
+    info(
+        108,
+        "return not noticed",
+        "A broker was away and returns in time. The managers keep counting, and move its partitions all the same.",
+        "Redpanda #31057, on a state that outlives the broker's process",
+        "V11",
+    ),
+];
+
+const fn info(
+    number: u8,
+    name: &'static str,
+    story: &'static str,
+    origin: &'static str,
+    law: &'static str,
+) -> MutantInfo {
+    MutantInfo { number, name, story, origin, law, is_membership: false }
+}
+
+impl Mutant {
+    /// All bugs.
+    pub const ALL: [Mutant; 34] = [
+        Self::M03,
+        Self::M06,
+        Self::M33,
+        Self::M35,
+        Self::M36,
+        Self::M37,
+        Self::M38,
+        Self::M39,
+        Self::M81,
+        Self::M82,
+        Self::M83,
+        Self::M84,
+        Self::M85,
+        Self::M86,
+        Self::M87,
+        Self::M88,
+        Self::M89,
+        Self::M90,
+        Self::M91,
+        Self::M92,
+        Self::M93,
+        Self::M94,
+        Self::M95,
+        Self::M96,
+        Self::M97,
+        Self::M98,
+        Self::M101,
+        Self::M102,
+        Self::M103,
+        Self::M104,
+        Self::M105,
+        Self::M106,
+        Self::M107,
+        Self::M108,
+    ];
+
+    /// Whether the bug is one of moving partitions.
+    pub(crate) fn needs_managers(self) -> bool {
+        matches!(self, Self::M104 | Self::M105 | Self::M106 | Self::M107 | Self::M108)
+    }
+
+    /// The bug with this number, if only this tier has it.
+    pub(crate) fn of_full_tier(number: u8) -> Option<Self> {
+        FULL_TIER_MUTANTS.iter().find(|info| info.number == number)?;
+        format!("m{number:02}").parse().ok()
+    }
+
+    /// Whether the host reports a round with these requests before it is done.
+    pub(crate) fn lies_about(self, disk: DiskId, requests: &[DiskRequest]) -> bool {
+        if self != Self::M03 && self != Self::M06 {
+            return false;
+        }
+        requests.iter().any(|request| match request {
+            DiskRequest::Write { path, offset, data } => {
+                let bytes = data.concat();
+                if is_journal(path) {
+                    return is_lied_about(self, &bytes);
+                }
+                let seed = seed_of(disk, path).filter(|_| self == Self::M06);
+                seed.is_some_and(|seed| has_entry(seed, *offset as usize, &bytes))
+            }
+            _ => false,
+        })
+    }
+
+    /// Leaves out or postpones syncs of a flush that must come before its journal.
+    pub(crate) fn arrange(self, requests: &mut Vec<DiskRequest>) {
+        match self {
+            Self::M81 => requests.retain(|request| !matches!(request, DiskRequest::SyncDir { .. })),
+            Self::M82 => requests.sort_by_key(
+                |request| matches!(request, DiskRequest::SyncData { path } if !is_journal(path)),
+            ),
+            _ => {}
+        }
+    }
+}
+
+fn is_journal(path: &Path) -> bool {
+    path.parent().is_some_and(|dir| dir.ends_with("journal"))
+}
+
+/// Whether a round of the journal has a vote or an entry.
+fn is_lied_about(mutant: Mutant, round: &[u8]) -> bool {
+    let mut is_found = false;
+    journal::round(round, |change| {
+        is_found |= match mutant {
+            Mutant::M03 => matches!(change, journal::Change::HardState(_, HardState { vote: Some(_), .. })),
+            _ => change.has_entries(),
+        };
+    });
+    is_found
+}
+
+fn has_entry(seed: Seed, start: usize, bytes: &[u8]) -> bool {
+    let mut at = if start == 0 { SEGMENT_HEADER_LEN } else { 0 };
+    let mut is_found = false;
+    while let Some(Ok(header)) = bytes.get(at..).map(|b| FrameHeader::decode(b, seed, (start + at) as u64)) {
+        at += FRAME_HEADER_LEN + header.payload_len as usize;
+        is_found = true;
+    }
+    is_found
+}
+
+/// The seed of the checksums in the segment `.../groups/<group>.<life>/<number>.seg`; `None` for other files.
+fn seed_of(disk: DiskId, path: &Path) -> Option<Seed> {
+    let number = path.file_name()?.to_str()?.strip_suffix(".seg")?.parse().ok()?;
+    let (group, life) = path.parent()?.file_name()?.to_str()?.split_once('.')?;
+    let group = GroupId::from_u64(u64::from_str_radix(group, 16).ok()?);
+    Some(Seed::new(disk, group, life.parse().ok()?, number))
+}
+
+/// The name of a bug that does not exist.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnknownMutant(pub String);
+
+impl fmt::Display for UnknownMutant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the full tier has no mutant {}: `sim mutants --list` names them", self.0)
+    }
+}
+
+impl std::error::Error for UnknownMutant {}
+
+impl FromStr for Mutant {
+    type Err = UnknownMutant;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        Self::ALL.into_iter().find(|m| m.to_string() == name).ok_or_else(|| UnknownMutant(name.to_string()))
+    }
+}
+
+impl fmt::Display for Mutant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The name of the variant, as in `m06`.
+        f.write_str(&format!("{self:?}").to_lowercase())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use raft_core::{Configuration, LogId, LogIndex, NodeId, ReplicaId, Term};
+    use raft_wal::{Entry, EntryKind, Fs, Options, Payload, Wal};
+
+    use super::*;
+    use crate::full::disk::SimDisk;
+
+    #[test]
+    fn the_host_lies_about_a_round_by_its_content() {
+        let (disk, id, group) = (SimDisk::new(), DiskId::new(4), GroupId::new(1, 1));
+        let options = Options { format_as: Some(id), ..Options::default() };
+        let (mut wal, _) = Wal::open(Arc::new(disk.clone()), Path::new("/wal"), options).unwrap();
+        let mut lies = |fill: &mut dyn FnMut(&mut raft_wal::Batch)| {
+            let mut batch = wal.batch();
+            fill(&mut batch);
+            wal.submit(batch).unwrap();
+            let flush = wal.flush().unwrap();
+            flush.requests.iter().for_each(|request| disk.execute(request).unwrap());
+            wal.completed(flush.round);
+            [Mutant::M03, Mutant::M06].map(|mutant| mutant.lies_about(id, &flush.requests))
+        };
+        let vote = Some(ReplicaId::new(NodeId::new(1), id));
+        let entry_id = LogId::new(Term::new(1), LogIndex::new(1));
+        let entry = Entry { id: entry_id, kind: EntryKind::Noop, payload: Payload::default() };
+        assert_eq!(lies(&mut |b| b.create(group, &Configuration::none(), Bytes::new())), [false, false]);
+        assert_eq!(
+            lies(&mut |b| b.hard_state(group, HardState { term: Term::new(1), vote: None })),
+            [false, false]
+        );
+        assert_eq!(lies(&mut |b| b.hard_state(group, HardState { term: Term::new(1), vote })), [true, false]);
+        assert_eq!(lies(&mut |b| b.append(group, entry.clone())), [false, true]);
+    }
+
+    #[test]
+    fn the_docs_list_all_bugs_of_this_tier() {
+        let docs = include_str!("../../../docs/mutants.md");
+        for m in FULL_TIER_MUTANTS {
+            assert!(Mutant::of_full_tier(m.number).is_some());
+            let row = format!("| m{} | {} | {} | {} | {} |", m.number, m.name, m.story, m.origin, m.law);
+            assert!(docs.lines().any(|line| line == row), "docs/mutants.md lacks the row\n{row}");
+        }
+        assert_eq!(FULL_TIER_MUTANTS.len() + 2, Mutant::ALL.len());
+    }
+
+    #[test]
+    fn a_disk_that_forgets_removed_groups_writes_a_checkpoint_that_opens() {
+        let (disk, group) = (SimDisk::new(), GroupId::new(1, 1));
+        let open =
+            |options: Options| Wal::open(Arc::new(disk.clone()), Path::new("/wal"), options).unwrap().0;
+        let mut wal = open(Options { format_as: Some(DiskId::new(4)), ..Options::default() });
+        let mut batch = wal.batch();
+        for number in 1..=200 {
+            batch.create(GroupId::new(number, 1), &Configuration::none(), Bytes::new());
+        }
+        batch.hard_state(group, HardState { term: Term::new(5), vote: None });
+        batch.remove(group);
+        wal.submit(batch).unwrap();
+        wal.flush().unwrap().requests.iter().for_each(|request| disk.execute(request).unwrap());
+        drop(wal);
+        drop(open(Options::default()));
+        disk.tamper(Path::new("/wal/checkpoint"), |file| {
+            *file = journal::forget_removed(file).expect("a whole checkpoint");
+        });
+        let mut wal = open(Options::default());
+        assert_eq!(wal.groups().count(), 199);
+        let mut batch = wal.batch();
+        batch.create(group, &Configuration::none(), Bytes::new());
+        wal.submit(batch).unwrap();
+        assert_eq!(wal.hard_state(group), Some(HardState::default()), "it knew term 5");
+    }
+
+    #[test]
+    fn names_are_read_back() {
+        for mutant in Mutant::ALL {
+            assert_eq!(mutant.to_string().parse(), Ok(mutant));
+        }
+        assert!("m99".parse::<Mutant>().is_err());
+    }
+}
