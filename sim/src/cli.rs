@@ -154,11 +154,11 @@ impl TierArgs {
     }
 
     /// The bug for the full tier.
-    pub(crate) fn lie(&self) -> Result<Option<Mutant>, Failure> {
+    pub(crate) fn full_tier_mutant(&self) -> Result<Option<Mutant>, Failure> {
         let Some(number) = self.mutant else { return Ok(None) };
         let name = format!("m{number:02}");
-        let lie: Result<Mutant, _> = name.parse();
-        lie.map(Some).map_err(|_| {
+        let mutant: Result<Mutant, _> = name.parse();
+        mutant.map(Some).map_err(|_| {
             Failure::usage(format!(
                 "--mutant {name}: the full tier has only m03, m06, m33 to m38 and those from m81 on; use one of these, or \
                  add --tier core"

@@ -6,13 +6,13 @@ use std::path::Path;
 /// How a command ended. The discriminants are the exit codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ending {
-    /// The command did its work, and no law was broken.
+    /// The command did its work, and no invariant was broken.
     Clean = 0,
-    /// A law was broken. The output names it.
-    LawBroke = 1,
+    /// An invariant was broken. The output names it.
+    Violated = 1,
     /// The command line is wrong, or a file that it names has a mistake.
     WrongUsage = 2,
-    /// No law was broken where one should have been, or no seed reached some rare path.
+    /// No invariant was broken where one should have been, or no seed reached some rare path.
     NotReached = 3,
     /// A file or the output could not be read or written.
     NoAnswer = 4,
@@ -30,9 +30,9 @@ Exit codes:
 
 If the reader of the output leaves, `run`, `replay`, `shrink` and `bench` end with 0, and commands with a verdict with 4.";
 
-    /// The ending of a run in which a law was broken, or no law was.
-    pub fn of_breach(is_broken: bool) -> Self {
-        if is_broken { Self::LawBroke } else { Self::Clean }
+    /// The ending of a run in which an invariant was broken, or no invariant was.
+    pub fn of_violation(is_broken: bool) -> Self {
+        if is_broken { Self::Violated } else { Self::Clean }
     }
 
     /// The exit code of the process.

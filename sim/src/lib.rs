@@ -1,19 +1,19 @@
 //! The simulator: the real core, log, node and state machines over a simulated disk, network and clock.
 //!
 //! Everything runs on one thread, and a seed decides everything. So the same seed always has the same history, and the same
-//! hash of it. After each step, checkers outside the product test every [`Law`].
+//! hash of it. After each step, checkers outside the product test every [`Invariant`].
 //!
 //! ```
-//! use sim::{Law, Mutant, RunOptions};
+//! use sim::{Invariant, Mutant, RunOptions};
 //!
-//! // Processes die, disks tear writes and the network splits. No law is broken.
+//! // Processes die, disks tear writes and the network splits. No invariant is broken.
 //! let history = sim::run(&RunOptions::new(3), None);
-//! assert!(history.crashes > 0 && history.breach.is_none());
+//! assert!(history.crashes > 0 && history.violation.is_none());
 //!
 //! // With a known bug, a node acknowledges entries before its fsync.
 //! let with_bug = |seed| RunOptions { mutant: Some(Mutant::M06), ..RunOptions::new(seed) };
-//! let (_, breach) = (0..25).find_map(|seed| sim::run(&with_bug(seed), None).breach).unwrap();
-//! assert_eq!(breach.law, Law::L4);
+//! let (_, violation) = (0..25).find_map(|seed| sim::run(&with_bug(seed), None).violation).unwrap();
+//! assert_eq!(violation.invariant, Invariant::L4);
 //! ```
 //!
 //! | | what is real | use it for |
@@ -29,7 +29,7 @@ pub mod check;
 pub mod core;
 mod ending;
 mod full;
-mod law;
+mod invariant;
 mod marks;
 mod mutated;
 mod real;
@@ -37,4 +37,4 @@ pub mod rng;
 
 pub use ending::{Ending, Failure};
 pub use full::{FullMark, FullMarks, LEGEND, MIN_STEPS, Mutant, RunOptions, Summary, UnknownMutant, run};
-pub use law::{Breach, Law};
+pub use invariant::{Invariant, Violation};

@@ -62,7 +62,11 @@ fn run_command(command: Command) -> Result<Ending, Failure> {
 }
 
 fn options(seed: u64, args: &TierArgs) -> Result<RunOptions, Failure> {
-    Ok(RunOptions { nodes: usize::from(args.hosts()), mutant: args.lie()?, ..RunOptions::new(seed) })
+    Ok(RunOptions {
+        nodes: usize::from(args.hosts()),
+        mutant: args.full_tier_mutant()?,
+        ..RunOptions::new(seed)
+    })
 }
 
 fn form(args: &TierArgs) -> Form {
@@ -71,7 +75,7 @@ fn form(args: &TierArgs) -> Form {
 
 fn check(args: &sim::check::CheckArgs) -> Ending {
     match sim::check::check(args, &mut io::stdout().lock()) {
-        Ok(is_clean) => Ending::of_breach(!is_clean),
+        Ok(is_clean) => Ending::of_violation(!is_clean),
         Err(error) => cannot_print(&error, Ending::NoAnswer),
     }
 }
@@ -88,7 +92,7 @@ fn run(options: &RunOptions, trace: bool, args: &TierArgs) -> Ending {
     } else {
         print_line(summary.to_string().trim_end());
     }
-    Ending::of_breach(summary.breach.is_some())
+    Ending::of_violation(summary.violation.is_some())
 }
 
 fn swarm(seeds: Range<u64>, options: &RunOptions, args: &TierArgs, needs_marks: bool) -> Ending {
@@ -102,9 +106,9 @@ fn swarm(seeds: Range<u64>, options: &RunOptions, args: &TierArgs, needs_marks: 
         steps += summary.steps();
         fewest = fewest.min(summary.steps());
         marks.add(&summary.marks);
-        if summary.breach.is_some() {
-            report_breach(&summary, args);
-            return Ending::LawBroke;
+        if summary.violation.is_some() {
+            report_violation(&summary, args);
+            return Ending::Violated;
         }
     }
     let seconds = began.elapsed().as_secs_f64();
@@ -130,7 +134,7 @@ fn swarm(seeds: Range<u64>, options: &RunOptions, args: &TierArgs, needs_marks: 
     if needs_marks && !marks.missing().is_empty() { Ending::NotReached } else { Ending::Clean }
 }
 
-fn report_breach(summary: &Summary, args: &TierArgs) {
+fn report_violation(summary: &Summary, args: &TierArgs) {
     if args.json {
         return print_verdict(&summary.to_json());
     }

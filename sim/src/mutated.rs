@@ -2,9 +2,9 @@
 
 pub(crate) use ::raft_core_mutated as raft_core;
 
-#[path = "laws/mod.rs"]
+#[path = "invariants/mod.rs"]
 #[allow(dead_code, reason = "the full tier uses all of it, and runs over the core that ships")]
-mod laws;
+mod invariants;
 #[path = "check/model/mod.rs"]
 pub(crate) mod model;
 #[path = "core/world/mod.rs"]

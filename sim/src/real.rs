@@ -1,9 +1,9 @@
-//! The laws, the core tier and the model checker over the core that ships.
+//! The invariants, the core tier and the model checker over the core that ships.
 
 pub(crate) use ::raft_core;
 
-#[path = "laws/mod.rs"]
-pub(crate) mod laws;
+#[path = "invariants/mod.rs"]
+pub(crate) mod invariants;
 #[path = "check/model/mod.rs"]
 pub(crate) mod model;
 #[path = "core/world/mod.rs"]

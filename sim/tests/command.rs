@@ -9,7 +9,7 @@ fn sim(arguments: &[&str]) -> (Option<i32>, String) {
 }
 
 #[test]
-fn a_swarm_without_a_bug_breaks_no_law() {
+fn a_swarm_without_a_bug_breaks_no_invariant() {
     let (code, out) = sim(&["swarm", "--seeds", "0..25"]);
     assert_eq!(code, Some(0), "{out}");
     let (code, out) = sim(&["swarm", "--seeds", "0..5", "--nodes", "5", "--json"]);
@@ -28,9 +28,9 @@ fn a_vote_before_its_fsync_and_an_acknowledgement_before_its_fsync_are_found() {
 
 #[test]
 fn wrong_snapshots_are_found() {
-    for (mutant, law) in [("m91", "L11"), ("m92", "L11"), ("m93", "L11"), ("m97", "R5")] {
+    for (mutant, invariant) in [("m91", "L11"), ("m92", "L11"), ("m93", "L11"), ("m97", "R5")] {
         let (code, out) = sim(&["swarm", "--seeds", "0..25", "--mutant", mutant]);
-        assert!(code == Some(1) && out.contains(law), "{out}");
+        assert!(code == Some(1) && out.contains(invariant), "{out}");
     }
 }
 
@@ -44,7 +44,7 @@ fn mistakes_of_managers_that_move_partitions_are_found() {
 
 #[test]
 fn mistakes_of_applications_are_found() {
-    for (mutant, law) in [
+    for (mutant, invariant) in [
         ("m35", "X7"),
         ("m36", "X8"),
         ("m38", "X8"),
@@ -55,7 +55,7 @@ fn mistakes_of_applications_are_found() {
         ("m98", "X6"),
     ] {
         let (code, out) = sim(&["swarm", "--seeds", "0..100", "--mutant", mutant]);
-        assert!(code == Some(1) && out.contains(law), "{out}");
+        assert!(code == Some(1) && out.contains(invariant), "{out}");
     }
 }
 
@@ -118,15 +118,15 @@ fn help_says_what_the_exit_codes_mean() {
 }
 
 #[test]
-fn a_search_breaks_a_law_when_the_core_has_a_bug() {
-    for (scope, mutant, law) in [
+fn a_search_breaks_an_invariant_when_the_core_has_a_bug() {
+    for (scope, mutant, invariant) in [
         ("conflict", "m01", "R8 (a leader commits an entry of its own term"),
         ("remnant", "m13", "R5 (all replicas commit and apply the same entries)"),
         ("membership-crash", "m18", "L4 (a replica claims nothing that is not on its disk)"),
     ] {
         let (code, out) = sim(&["check", "--scope", scope, "--mutant", mutant]);
         assert_eq!(code, Some(1), "{out}");
-        assert!(out.contains(law), "{out}");
+        assert!(out.contains(invariant), "{out}");
     }
 }
 

@@ -21,7 +21,7 @@ fn scratch(name: &str) -> PathBuf {
 }
 
 #[test]
-fn a_swarm_breaks_no_law_and_says_what_it_has_seen() {
+fn a_swarm_breaks_no_invariant_and_says_what_it_has_seen() {
     let (code, out) = sim(&["swarm", "--tier", "core", "--seeds", "0..30"]);
     assert_eq!(code, Some(0), "{out}");
     assert!(out.contains("no law was broken") && out.contains("a snapshot was installed"), "{out}");
@@ -129,7 +129,7 @@ fn a_bug_that_does_not_exist_is_refused_wherever_it_is_named() {
 }
 
 #[test]
-fn a_seed_that_breaks_no_law_cannot_be_shrunk() {
+fn a_seed_that_breaks_no_invariant_cannot_be_shrunk() {
     let out = scratch("clean.txt");
     let (code, text) = sim(&["shrink", "--seed", "3", "--out", out.to_str().unwrap()]);
     assert_eq!(code, Some(3), "{text}");

@@ -32,8 +32,8 @@ pub(crate) struct Mutant {
     pub(crate) story: String,
     /// The projects that had this bug, or the literature that warns of it.
     pub(crate) origin: String,
-    /// The codes of the laws that should break.
-    pub(crate) law: String,
+    /// The codes of the invariants that should break.
+    pub(crate) invariant: String,
     /// Whether it shows only when the membership changes.
     pub(crate) is_membership: bool,
     /// The code that it replaces.
@@ -97,7 +97,7 @@ impl fmt::Display for StoryError {
 /// Reads one file.
 pub(crate) fn parse(text: &str) -> Result<Mutant, StoryError> {
     let mut lines = text.lines();
-    let [mut number, mut name, mut story, mut origin, mut law, mut membership] = [const { None }; 6];
+    let [mut number, mut name, mut story, mut origin, mut invariant, mut membership] = [const { None }; 6];
     for line in lines.by_ref().take_while(|line| !line.trim().is_empty()) {
         let wrong = || StoryError::Header(line.to_string());
         let (key, value) = line.split_once(':').ok_or_else(wrong)?;
@@ -106,7 +106,7 @@ pub(crate) fn parse(text: &str) -> Result<Mutant, StoryError> {
             "name" => &mut name,
             "story" => &mut story,
             "origin" => &mut origin,
-            "law" => &mut law,
+            "law" => &mut invariant,
             "membership" => &mut membership,
             _ => return Err(wrong()),
         };
@@ -125,7 +125,7 @@ pub(crate) fn parse(text: &str) -> Result<Mutant, StoryError> {
         name: owned(name, "name")?,
         story: owned(story, "story")?,
         origin: owned(origin, "origin")?,
-        law: owned(law, "law")?,
+        invariant: owned(invariant, "law")?,
         is_membership: match membership {
             "yes" => true,
             "no" => false,
@@ -177,9 +177,9 @@ pub(crate) fn repeated(all: &[Mutant]) -> impl Iterator<Item = StoryError> + '_ 
 /// The list of all mutants as a Rust expression.
 pub(crate) fn table(all: &[Mutant]) -> String {
     let mut made = String::from("&[\n");
-    for Mutant { number, name, story, origin, law, is_membership, .. } in all {
+    for Mutant { number, name, story, origin, invariant, is_membership, .. } in all {
         made.push_str(&format!(
-            "    MutantInfo {{ number: {number}, name: {name:?}, story: {story:?}, origin: {origin:?}, law: {law:?}, \
+            "    MutantInfo {{ number: {number}, name: {name:?}, story: {story:?}, origin: {origin:?}, invariant: {invariant:?}, \
              is_membership: {is_membership} }},\n"
         ));
     }

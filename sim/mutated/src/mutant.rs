@@ -19,8 +19,8 @@ pub struct MutantInfo {
     pub story: &'static str,
     /// The projects that had this bug, or the literature that warns of it.
     pub origin: &'static str,
-    /// The codes of the laws that should break, the likeliest first.
-    pub law: &'static str,
+    /// The codes of the invariants that should break, the likeliest first.
+    pub invariant: &'static str,
     /// Whether it shows only when the membership changes, which takes more seeds.
     pub is_membership: bool,
 }

@@ -43,8 +43,10 @@ fn the_docs_list_all_bugs() {
     let docs = fs::read_to_string(root().join("docs/mutants.md")).unwrap();
     for m in mutant::ALL {
         let yes = if m.is_membership { "yes" } else { "no" };
-        let row =
-            format!("| m{:02} | {} | {} | {} | {} | {yes} |", m.number, m.name, m.story, m.origin, m.law);
+        let row = format!(
+            "| m{:02} | {} | {} | {} | {} | {yes} |",
+            m.number, m.name, m.story, m.origin, m.invariant
+        );
         assert!(docs.lines().any(|line| line == row), "docs/mutants.md lacks the row\n{row}");
     }
     // The last column says whether a mutant needs a change of membership. The mutants of the full tier are not in this copy,

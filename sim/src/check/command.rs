@@ -125,7 +125,7 @@ The search skips steps that lead to nothing new: a replica that stays down, the 
 replica 1, messages without an effect if they may still arrive later, and answers that cannot change anything any more
 (--keep-stale keeps them). The core runs once for each input at each state of a replica.";
 
-/// Searches the scopes, and prints a row for each. Returns whether no law broke.
+/// Searches the scopes, and prints a row for each. Returns whether no invariant broke.
 ///
 /// # Errors
 /// If `out` cannot be written to.
@@ -185,7 +185,7 @@ fn write_row(found: &Found, out: &mut impl Write) -> io::Result<()> {
     let single = if scope.sends_singly { "; entries one by one" } else { "" };
     writeln!(out, "    {}: {}{order}{disk}{single}", scope.about, scope.bounds)?;
     if let End::Broke(example) = &found.end {
-        writeln!(out, "\n{}\n", example.breach)?;
+        writeln!(out, "\n{}\n", example.violation)?;
         for (step, number) in example.steps.iter().zip(1..) {
             writeln!(out, "{number:>4}. {step}")?;
         }
@@ -197,7 +197,7 @@ fn write_json(found: &Found, out: &mut impl Write) -> io::Result<()> {
     let end = match &found.end {
         End::Complete => "complete".to_owned(),
         End::Stopped => "stopped".to_owned(),
-        End::Broke(example) => example.breach.to_string(),
+        End::Broke(example) => example.violation.to_string(),
     };
     let Found { scope, states, depth, steps, parts, time, bytes, .. } = found;
     writeln!(

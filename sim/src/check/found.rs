@@ -3,25 +3,25 @@
 use std::time::Duration;
 
 use super::scope::Scope;
-use crate::law::Breach;
+use crate::invariant::Violation;
 
 /// How a search ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The search has visited all states within the bounds, and no law broke.
+    /// The search has visited all states within the bounds, and no invariant broke.
     Complete,
-    /// The search has reached the limit of states, and no law broke.
+    /// The search has reached the limit of states, and no invariant broke.
     Stopped,
-    /// A law broke.
+    /// An invariant broke.
     Broke(Box<Counterexample>),
 }
 
-/// A shortest path to a breach.
+/// A shortest path to a violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counterexample {
-    /// The law that broke, and how.
-    pub breach: Breach,
-    /// A text for each step. The last step breaks the law.
+    /// The invariant that broke, and how.
+    pub violation: Violation,
+    /// A text for each step. The last step breaks the invariant.
     pub steps: Vec<String>,
 }
 

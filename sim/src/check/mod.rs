@@ -2,7 +2,7 @@
 //!
 //! A search begins with three replicas and visits each state once, breadth first. Messages arrive in order, out of order, or never.
 //! Writes finish, processes crash, and clients send proposals and changes. The replicas are [`raft_core::Raft`] with the smallest
-//! correct host. Each step is reported to the laws, and a breach comes with a shortest path to it.
+//! correct host. Each step is reported to the invariants, and a violation comes with a shortest path to it.
 //!
 //! A search stays within the bounds of a [`Scope`]. It does not cover payloads, snapshots, reads and sleep, and cannot show that a
 //! group makes progress: the simulation does that. See `docs/model-checking.md`.
@@ -18,7 +18,7 @@ pub use command::{CheckArgs, check};
 pub use found::{Counterexample, End, Found, Parts};
 pub use scope::{Bounds, Budget, Change, Conduct, Scope, Start};
 
-/// Searches a scope of the real core until the end, the limit, or the first breach.
+/// Searches a scope of the real core until the end, the limit, or the first violation.
 pub fn search(scope: &Scope) -> Found {
     crate::real::model::run(scope, false)
 }

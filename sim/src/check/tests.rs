@@ -1,7 +1,7 @@
 //! Tests of the checker itself: it finds broken hosts with short traces, repeats itself, and its shortcuts lose nothing.
 
 use super::*;
-use crate::law::Law;
+use crate::invariant::Invariant;
 
 /// A scope that takes a moment to search.
 fn small(name: &str, bounds: &[(Budget, u8)]) -> Scope {
@@ -11,7 +11,7 @@ fn small(name: &str, bounds: &[(Budget, u8)]) -> Scope {
     scope
 }
 
-/// Searches a scope to its end, without a breach.
+/// Searches a scope to its end, without a violation.
 fn complete(scope: &Scope) -> Found {
     let found = search(scope);
     assert_eq!(found.end, End::Complete, "{}", scope.bounds);
@@ -30,7 +30,7 @@ fn a_host_that_reports_writes_before_they_are_done_is_found() {
     let mut scope = small("election", &[(Budget::Timeouts, 1), (Budget::Crashes, 1)]);
     scope.conduct = Conduct::ReportsEarly;
     let example = counterexample(&scope);
-    assert_eq!(example.breach.law, Law::L4);
+    assert_eq!(example.violation.invariant, Invariant::L4);
     assert_eq!(
         example.steps.len(),
         3,
@@ -43,7 +43,7 @@ fn a_host_that_forgets_its_vote_in_a_crash_is_found() {
     let mut scope = small("election", &[(Budget::Timeouts, 2), (Budget::Crashes, 1)]);
     scope.conduct = Conduct::ForgetsVote;
     let example = counterexample(&scope);
-    assert_eq!(example.breach.law, Law::R6);
+    assert_eq!(example.violation.invariant, Invariant::R6);
     assert!(example.steps.len() <= 10, "{example:#?}");
     assert!(example.steps.iter().any(|step| step.contains("crashes")), "{example:#?}");
 }
@@ -53,7 +53,7 @@ fn a_host_that_loses_a_reported_entry_is_found() {
     let mut scope = small("replication", &[(Budget::Proposals, 1), (Budget::Crashes, 1)]);
     scope.conduct = Conduct::LosesLastEntry;
     let example = counterexample(&scope);
-    assert_eq!(example.breach.law, Law::L2);
+    assert_eq!(example.violation.invariant, Invariant::L2);
     assert_eq!(example.steps.len(), 1, "{example:#?}");
 }
 
@@ -130,7 +130,7 @@ fn replicas_with_the_same_fingerprint_react_alike() {
 }
 
 #[test]
-fn every_named_scope_is_found_by_its_name_and_keeps_all_laws_at_first() {
+fn every_named_scope_is_found_by_its_name_and_keeps_all_invariants_at_first() {
     for scope in Scope::all() {
         assert_eq!(Scope::named(scope.name), std::slice::from_ref(&scope));
         let mut found = scope.clone();

@@ -23,7 +23,7 @@ pub enum Form {
 
 /// The ending of a run.
 fn ending(outcome: &Outcome) -> Ending {
-    Ending::of_breach(outcome.breach.is_some())
+    Ending::of_violation(outcome.violation.is_some())
 }
 
 /// Runs one seed, with a known bug if `mutant` names one.
@@ -41,7 +41,7 @@ fn trace(outcome: &Outcome, say: Say<'_>) {
     }
 }
 
-/// Shrinks a seed that breaks a law, and writes the script.
+/// Shrinks a seed that breaks an invariant, and writes the script.
 ///
 /// # Errors
 /// If the file cannot be written. The command tries that before it runs anything.
@@ -102,7 +102,7 @@ pub fn replay(script: &Path, html: Option<&Path>, is_traced: bool, say: Say<'_>)
     Ok(ending(&outcome))
 }
 
-/// Stops the output of panics. A panic of a core is reported as a breach, and thousands of runs may panic.
+/// Stops the output of panics. A panic of a core is reported as a violation, and thousands of runs may panic.
 fn be_quiet() {
     std::panic::set_hook(Box::new(|_| {}));
 }
@@ -152,10 +152,10 @@ fn summarize(seed: u64, outcome: &Outcome, say: Say<'_>) {
          crashes, {partitions} cuts; {committed} entries committed in {terms} terms",
         outcome.counts.steps()
     ));
-    match &outcome.breach {
-        Some(breach) => {
+    match &outcome.violation {
+        Some(violation) => {
             let at = outcome.ended_at;
-            say(&format!("BREACH at {}.{:06}: {breach}", at / 1_000_000, at % 1_000_000));
+            say(&format!("BREACH at {}.{:06}: {violation}", at / 1_000_000, at % 1_000_000));
         }
         None => say("no law was broken"),
     }
@@ -166,18 +166,18 @@ fn summarize(seed: u64, outcome: &Outcome, say: Say<'_>) {
 fn json(seed: u64, outcome: &Outcome) -> String {
     let Counts { delivered, writes, timers, requests, crashes, partitions, committed, terms } =
         outcome.counts;
-    let breach = outcome.breach.as_ref().map_or("null".to_string(), |breach| {
+    let violation = outcome.violation.as_ref().map_or("null".to_string(), |violation| {
         format!(
             "{{\"law\":\"{}\",\"at_us\":{},\"seen\":{}}}",
-            breach.law,
+            violation.invariant,
             outcome.ended_at,
-            json_string(&breach.to_string())
+            json_string(&violation.to_string())
         )
     });
     format!(
         "{{\"seed\":{seed},\"steps\":{},\"delivered\":{delivered},\"writes\":{writes},\"timers\":{timers},\
          \"requests\":{requests},\"crashes\":{crashes},\"partitions\":{partitions},\"committed\":{committed},\
-         \"terms\":{terms},\"hash\":\"{:016x}\",\"breach\":{breach}}}",
+         \"terms\":{terms},\"hash\":\"{:016x}\",\"breach\":{violation}}}",
         outcome.counts.steps(),
         outcome.hash,
     )
@@ -190,7 +190,7 @@ pub struct Swarm {
     pub seeds: Range<u64>,
     /// The known bug to switch on.
     pub mutant: Option<u8>,
-    /// Continues after a breach, and prints a line for each.
+    /// Continues after a violation, and prints a line for each.
     pub goes_on: bool,
     /// Fails if no seed reached some mark.
     pub needs_marks: bool,
@@ -202,10 +202,10 @@ pub struct Swarm {
 #[derive(Default)]
 struct Seen {
     seeds: u64,
-    breaches: u64,
+    violations: u64,
     counts: Counts,
     marks: Marks,
-    /// The fewest steps of a run that broke no law.
+    /// The fewest steps of a run that broke no invariant.
     fewest: Option<u64>,
 }
 
@@ -214,8 +214,8 @@ impl Seen {
         self.seeds += 1;
         self.counts.add(&outcome.counts);
         self.marks.add(&outcome.marks);
-        if outcome.breach.is_some() {
-            self.breaches += 1;
+        if outcome.violation.is_some() {
+            self.violations += 1;
         } else {
             let steps = outcome.counts.steps();
             self.fewest = Some(self.fewest.map_or(steps, |fewest| fewest.min(steps)));
@@ -223,7 +223,7 @@ impl Seen {
     }
 }
 
-/// Runs many seeds. Stops at the first breach, unless it should continue.
+/// Runs many seeds. Stops at the first violation, unless it should continue.
 pub fn swarm(swarm: &Swarm, say: Say<'_>) -> Ending {
     let began = Instant::now();
     if swarm.mutant.is_some() {
@@ -233,17 +233,17 @@ pub fn swarm(swarm: &Swarm, say: Say<'_>) -> Ending {
     for seed in swarm.seeds.clone() {
         let outcome = ScriptFile { setup: Setup::draw(seed), mutant: swarm.mutant }.run(Recorder::off());
         seen.add(&outcome);
-        let Some(breach) = &outcome.breach else { continue };
+        let Some(violation) = &outcome.violation else { continue };
         if !swarm.goes_on {
             show(swarm.form, seed, &outcome, say);
             if swarm.form == Form::Text {
                 say("Replay it:");
                 say(&format!("  sim run --tier core --seed {seed}{} --trace", words_of(swarm.mutant)));
             }
-            return Ending::LawBroke;
+            return Ending::Violated;
         }
         match swarm.form {
-            Form::Text => say(&format!("seed {seed}: {breach}")),
+            Form::Text => say(&format!("seed {seed}: {violation}")),
             Form::Json => say(&json(seed, &outcome)),
         }
     }
@@ -258,9 +258,9 @@ pub fn swarm(swarm: &Swarm, say: Say<'_>) -> Ending {
                 "a seed has {fewest} steps, and the floor is {MIN_STEPS}: its world ran out of faults"
             ));
         }
-        return if seen.breaches > 0 { Ending::LawBroke } else { Ending::NotReached };
+        return if seen.violations > 0 { Ending::Violated } else { Ending::NotReached };
     }
-    if seen.breaches == 0 && swarm.needs_marks && !seen.marks.missing().is_empty() {
+    if seen.violations == 0 && swarm.needs_marks && !seen.marks.missing().is_empty() {
         if swarm.form == Form::Text {
             say(&format!(
                 "{} marks were never reached; run more seeds, or find out why not",
@@ -269,7 +269,7 @@ pub fn swarm(swarm: &Swarm, say: Say<'_>) -> Ending {
         }
         return Ending::NotReached;
     }
-    Ending::of_breach(seen.breaches > 0)
+    Ending::of_violation(seen.violations > 0)
 }
 
 /// Runs seeds only to see which marks they reach.
@@ -291,9 +291,9 @@ fn sum_up(swarm: &Swarm, seen: &Seen, seconds: f64, say: Say<'_>) {
         swarm.seeds.start,
         swarm.seeds.end,
         swarm.mutant.map_or(String::new(), |number| format!(" with m{number:02}")),
-        match seen.breaches {
+        match seen.violations {
             0 => format!("no law was broken in {}", seen.seeds),
-            breaches => format!("laws were broken in {breaches} of {}", seen.seeds),
+            violations => format!("laws were broken in {violations} of {}", seen.seeds),
         },
         steps as f64 / seconds.max(1e-9),
         seen.fewest.map_or(String::new(), |fewest| format!(", at least {fewest} a seed")),
@@ -313,7 +313,7 @@ fn sum_json(seen: &Seen, seconds: f64) -> String {
         seen.seeds,
         seen.counts.steps(),
         seen.fewest.map_or("null".to_string(), |fewest| fewest.to_string()),
-        seen.breaches,
+        seen.violations,
     )
 }
 
@@ -374,13 +374,14 @@ pub fn mutants(hunt: &Hunt, say: Say<'_>) -> Result<Ending, Failure> {
         let max_seeds = hunt.max_seeds.unwrap_or(usual).min(if hunt.is_quick { 500 } else { u64::MAX });
         let verdict = super::hunt(info.number, &Effort { restarts: hunt.restarts, max_seeds });
         let count = |seeds: Option<u64>| seeds.map_or("-".to_string(), |seeds| seeds.to_string());
-        let laws: Vec<String> = verdict.laws.iter().map(|(law, times)| format!("{law}:{times}")).collect();
+        let invariants: Vec<String> =
+            verdict.invariants.iter().map(|(invariant, times)| format!("{invariant}:{times}")).collect();
         say(&format!(
             "m{:02} {:>11} {:>8}  {:<17}  {} ({})",
             info.number,
             count(verdict.median()),
             count(verdict.worst()),
-            laws.join(" "),
+            invariants.join(" "),
             info.name,
             info.origin
         ));

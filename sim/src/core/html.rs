@@ -53,8 +53,8 @@ pub fn page(title: &str, nodes: usize, outcome: &Outcome) -> String {
     } else {
         String::new()
     };
-    let verdict = match &outcome.breach {
-        Some(breach) => format!("<p class=breach>{}</p>", escape(&breach.to_string())),
+    let verdict = match &outcome.violation {
+        Some(violation) => format!("<p class=breach>{}</p>", escape(&violation.to_string())),
         None => "<p>No law was broken.</p>".into(),
     };
     format!(
@@ -300,7 +300,7 @@ impl Page {
         }
     }
 
-    /// Draws fsyncs, actions and the breach.
+    /// Draws fsyncs, actions and the violation.
     fn points(&mut self, shown: &[&Noted]) {
         for noted in shown {
             let y = self.times.y(noted.at);
@@ -332,7 +332,7 @@ impl Page {
                     let text = escape(&noted.record.to_string());
                     self.put(format_args!("<text class=act x=4 y={:.1}>{seconds} {text}</text>", y + 3.0));
                 }
-                Record::Breach(text) => {
+                Record::Violation(text) => {
                     let (right, text) = (self.right(), escape(text));
                     let at = if noted.node < self.nodes { self.x(noted.node) } else { LEFT };
                     self.put(format_args!(
@@ -396,10 +396,10 @@ mod tests {
     }
 
     #[test]
-    fn a_breach_is_pinned() {
+    fn a_violation_is_pinned() {
         let setup = Setup::draw(3);
         let outcome = crate::core::run_mutant(Some(6), &setup, Recorder::on());
-        assert!(outcome.breach.is_some());
+        assert!(outcome.violation.is_some());
         let page = page("m06", setup.knobs.nodes as usize, &outcome);
         assert!(page.contains("line class=pin") && page.contains("class=breach"));
     }

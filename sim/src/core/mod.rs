@@ -53,7 +53,7 @@ mod tests {
 
     /// A packet took half a second on a link that keeps its order. All faults ended, and the packets behind it still waited for it,
     /// as if the link were cut. So the leader never received the read that a follower sent again and again, and the run reported a
-    /// breach of V2. Seed 1055368190 found it.
+    /// violation of V2. Seed 1055368190 found it.
     #[test]
     fn slow_packets_do_not_block_a_link_after_all_faults_have_ended() {
         let knobs = Knobs {
@@ -77,8 +77,8 @@ mod tests {
         let script = Script { actions: (0..3).map(read).collect(), heal_at: 900_001 };
         for seed in 0..100 {
             let setup = Setup { knobs: knobs.clone(), script: Some(script.clone()), ..Setup::draw(seed) };
-            let breach = run(&setup, Recorder::off()).breach;
-            assert!(breach.is_none(), "seed {seed}: {}", breach.unwrap());
+            let violation = run(&setup, Recorder::off()).violation;
+            assert!(violation.is_none(), "seed {seed}: {}", violation.unwrap());
         }
     }
 }

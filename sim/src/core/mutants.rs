@@ -1,7 +1,8 @@
 //! Looks for known bugs, which other systems really had. The simulator must find each one, and soon.
 //!
-//! A hunt runs a mutant with one seed after another until a law breaks, and counts the seeds. It repeats that from other seeds.
-//! A table keeps the medians. A seed does not count if it also breaks a law without the mutant.
+//! A hunt runs a mutant with one seed after another until an invariant breaks, and counts the seeds. It repeats that
+//! from other seeds. A table keeps the medians. A seed does not count if it also breaks an invariant without the
+//! mutant.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +11,7 @@ use raft_core_mutated::mutant::{self, MutantInfo};
 
 use super::{Recorder, Setup};
 use crate::full::{self, FULL_TIER_MUTANTS, Mutant, RunOptions, Summary};
-use crate::law::Law;
+use crate::invariant::Invariant;
 
 /// The name of a mutant that does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,8 +69,8 @@ pub struct Verdict {
     pub number: u8,
     /// How many seeds each search took, in ascending order; `None` if it did not find the mutant.
     pub seeds: Vec<Option<u64>>,
-    /// The laws that broke, and how often.
-    pub laws: BTreeMap<Law, u64>,
+    /// The invariants that broke, and how often.
+    pub invariants: BTreeMap<Invariant, u64>,
 }
 
 impl Verdict {
@@ -94,35 +95,35 @@ pub(crate) fn base(restart: u64) -> u64 {
     restart * 1_000_000
 }
 
-/// The law that a seed breaks in the tier of mutant `of`, with that mutant or without it.
-fn broken_law(mutant: Option<u8>, of: u8, seed: u64) -> Option<Law> {
+/// The invariant that a seed breaks in the tier of mutant `of`, with that mutant or without it.
+fn broken_invariant(mutant: Option<u8>, of: u8, seed: u64) -> Option<Invariant> {
     if Mutant::of_full_tier(of).is_none() {
-        return Some(super::run_mutant(mutant, &Setup::draw(seed), Recorder::off()).breach?.law);
+        return Some(super::run_mutant(mutant, &Setup::draw(seed), Recorder::off()).violation?.invariant);
     }
     let options = RunOptions { mutant: mutant.and_then(Mutant::of_full_tier), ..RunOptions::new(seed) };
-    let Summary { breach, .. } = full::run(&options, None);
-    Some(breach?.1.law)
+    let Summary { violation, .. } = full::run(&options, None);
+    Some(violation?.1.invariant)
 }
 
 /// Looks for one mutant.
 pub fn hunt(number: u8, effort: &Effort) -> Verdict {
     let mut seeds = Vec::new();
-    let mut laws = BTreeMap::new();
+    let mut invariants = BTreeMap::new();
     for restart in 0..effort.restarts {
         let found = (0..effort.max_seeds).find_map(|tried| {
             let seed = base(restart) + tried;
-            let law = broken_law(Some(number), number, seed)?;
-            // A seed that breaks a law without the mutant proves nothing.
-            broken_law(None, number, seed).is_none().then_some((tried + 1, law))
+            let invariant = broken_invariant(Some(number), number, seed)?;
+            // A seed that breaks an invariant without the mutant proves nothing.
+            broken_invariant(None, number, seed).is_none().then_some((tried + 1, invariant))
         });
-        if let Some((_, law)) = found {
-            *laws.entry(law).or_insert(0) += 1;
+        if let Some((_, invariant)) = found {
+            *invariants.entry(invariant).or_insert(0) += 1;
         }
         seeds.push(found.map(|(tried, _)| tried));
     }
     // Searches that found nothing come last.
     seeds.sort_by_key(|tried| tried.unwrap_or(u64::MAX));
-    Verdict { number, seeds, laws }
+    Verdict { number, seeds, invariants }
 }
 
 /// The table of medians as a file, with one mutant on each line.
@@ -133,7 +134,7 @@ pub struct Table(BTreeMap<u8, Row>);
 struct Row {
     median: Option<u64>,
     worst: Option<u64>,
-    laws: String,
+    invariants: String,
 }
 
 /// The reason why a text is not a table of mutants.
@@ -165,7 +166,7 @@ impl Table {
                 text => text.parse().map(Some).map_err(|_| bad()),
             };
             let (median, worst) = (seeds()?, seeds()?);
-            rows.insert(number, Row { median, worst, laws: words.next().unwrap_or("").to_string() });
+            rows.insert(number, Row { median, worst, invariants: words.next().unwrap_or("").to_string() });
         }
         Ok(Self(rows))
     }
@@ -177,8 +178,8 @@ impl Table {
 
     /// Adds or replaces the row of a mutant.
     pub fn update(&mut self, verdict: &Verdict) {
-        let laws: Vec<String> = verdict.laws.keys().map(Law::to_string).collect();
-        let row = Row { median: verdict.median(), worst: verdict.worst(), laws: laws.join(" ") };
+        let invariants: Vec<String> = verdict.invariants.keys().map(Invariant::to_string).collect();
+        let row = Row { median: verdict.median(), worst: verdict.worst(), invariants: invariants.join(" ") };
         self.0.insert(verdict.number, row);
     }
 }
@@ -189,7 +190,7 @@ impl fmt::Display for Table {
         writeln!(f, "# mutant\tmedian\tworst\tlaws")?;
         for (number, row) in &self.0 {
             let seeds = |seeds: Option<u64>| seeds.map_or("-".to_string(), |seeds| seeds.to_string());
-            writeln!(f, "m{number:02}\t{}\t{}\t{}", seeds(row.median), seeds(row.worst), row.laws)?;
+            writeln!(f, "m{number:02}\t{}\t{}\t{}", seeds(row.median), seeds(row.worst), row.invariants)?;
         }
         Ok(())
     }
@@ -202,9 +203,9 @@ mod tests {
     #[test]
     fn a_table_is_read_back_as_it_was_written() {
         let mut table = Table::default();
-        let laws = [(Law::L4, 2), (Law::R8, 1)].into_iter().collect();
-        table.update(&Verdict { number: 6, seeds: vec![Some(1), Some(2), Some(9)], laws });
-        table.update(&Verdict { number: 41, seeds: vec![Some(4), None, None], laws: BTreeMap::new() });
+        let invariants = [(Invariant::L4, 2), (Invariant::R8, 1)].into_iter().collect();
+        table.update(&Verdict { number: 6, seeds: vec![Some(1), Some(2), Some(9)], invariants });
+        table.update(&Verdict { number: 41, seeds: vec![Some(4), None, None], invariants: BTreeMap::new() });
         assert_eq!(Table::parse(&table.to_string()), Ok(table.clone()));
         assert_eq!((table.median(6), table.median(41), table.median(7)), (Some(2), None, None));
         assert!(Table::parse("m6 1 2").is_err());
@@ -235,6 +236,6 @@ mod tests {
     fn an_acknowledgement_before_the_fsync_is_found_at_once() {
         let verdict = hunt(6, &Effort { restarts: 1, max_seeds: 20 });
         assert!(verdict.is_found(), "{verdict:?}");
-        assert!(verdict.laws.contains_key(&Law::L4), "{verdict:?}");
+        assert!(verdict.invariants.contains_key(&Invariant::L4), "{verdict:?}");
     }
 }

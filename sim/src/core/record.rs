@@ -86,8 +86,8 @@ pub enum Record {
     Note(String),
     /// All faults ended.
     Healed,
-    /// A law is broken.
-    Breach(String),
+    /// An invariant is broken.
+    Violation(String),
 }
 
 impl fmt::Display for Record {
@@ -116,7 +116,7 @@ impl fmt::Display for Record {
             Self::Action(what) => write!(f, "ACTION {what}"),
             Self::Note(text) => write!(f, "note   {text}"),
             Self::Healed => f.write_str("HEALED"),
-            Self::Breach(text) => write!(f, "BREACH {text}"),
+            Self::Violation(text) => write!(f, "BREACH {text}"),
         }
     }
 }

@@ -4,7 +4,7 @@ use super::action::Action;
 use super::knobs::{Knobs, Micros};
 use super::marks::Marks;
 use super::record::Noted;
-use crate::law::Breach;
+use crate::invariant::Violation;
 use crate::rng::{Rng, Stream};
 
 /// The minimum number of steps before faults end.
@@ -30,7 +30,7 @@ pub struct Setup {
     pub script: Option<Script>,
     /// Drawn faults continue for at least this many steps.
     pub min_steps: u64,
-    /// Whether the laws are checked.
+    /// Whether the invariants are checked.
     pub checks: bool,
 }
 
@@ -102,8 +102,8 @@ pub struct Outcome {
     pub healed_at: Micros,
     /// When the run ended.
     pub ended_at: Micros,
-    /// The first law that broke.
-    pub breach: Option<Breach>,
+    /// The first invariant that broke.
+    pub violation: Option<Violation>,
     /// All events, if they were recorded.
     pub records: Vec<Noted>,
 }
@@ -118,7 +118,7 @@ mod tests {
         for seed in 0..24 {
             let setup = Setup::draw(seed);
             let outcome = crate::core::run(&setup, Recorder::off());
-            assert_eq!(outcome.breach, None, "seed {seed}");
+            assert_eq!(outcome.violation, None, "seed {seed}");
             assert!(outcome.counts.steps() >= MIN_STEPS, "seed {seed}: {:?}", outcome.counts);
             let nodes = setup.knobs.nodes as usize;
             assert!(outcome.counts.are_eventful(nodes), "seed {seed}: {:?}", outcome.counts);

@@ -51,11 +51,11 @@ impl fmt::Display for NoScript {
 impl std::error::Error for NoScript {}
 
 impl ScriptFile {
-    /// Formats the file. With an `outcome`, a comment says which law the run breaks.
+    /// Formats the file. With an `outcome`, a comment says which invariant the run breaks.
     pub fn write(&self, outcome: Option<&Outcome>) -> String {
         let mut out = format!("{HEAD}\n");
-        if let Some(breach) = outcome.and_then(|outcome| outcome.breach.as_ref()) {
-            for line in breach.to_string().lines() {
+        if let Some(violation) = outcome.and_then(|outcome| outcome.violation.as_ref()) {
+            for line in violation.to_string().lines() {
                 // Writing to a string does not fail, here and below.
                 let _ = writeln!(out, "# {line}");
             }

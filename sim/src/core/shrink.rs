@@ -1,39 +1,39 @@
-//! Finds a short run that breaks the same law as a long one: delta debugging (Zeller and Hildebrandt 2002).
+//! Finds a short run that breaks the same invariant as a long one: delta debugging (Zeller and Hildebrandt 2002).
 //!
 //! The shrinker removes actions in smaller and smaller pieces, removes nodes and small faults, and makes actions earlier and
-//! shorter. It keeps a change if the same law still breaks.
+//! shorter. It keeps a change if the same invariant still breaks.
 
 use super::action::{Action, What};
 use super::record::Recorder;
 use super::report::{Outcome, Script, Setup};
 use super::script::ScriptFile;
-use crate::law::Law;
+use crate::invariant::Invariant;
 
 /// The shortest run so far, and its outcome.
 pub struct Shrinker {
     file: ScriptFile,
-    law: Law,
+    invariant: Invariant,
     runs_left: u64,
     outcome: Outcome,
 }
 
 impl Shrinker {
-    /// Starts with a run of this setup. Returns `None` if it breaks no law.
+    /// Starts with a run of this setup. Returns `None` if it breaks no invariant.
     pub fn new(setup: &Setup, mutant: Option<u8>, max_runs: u64) -> Option<Self> {
         let first = ScriptFile { setup: setup.clone(), mutant };
         let outcome = first.run(Recorder::off());
-        let law = outcome.breach.as_ref()?.law;
+        let invariant = outcome.violation.as_ref()?.invariant;
         let script = Script { actions: outcome.actions.clone(), heal_at: outcome.healed_at };
         let file = ScriptFile { setup: Setup { script: Some(script), ..setup.clone() }, mutant };
-        let mut shrinker = Self { file: file.clone(), law, runs_left: max_runs.max(1), outcome };
-        // The script has the same actions, so it breaks the same law.
+        let mut shrinker = Self { file: file.clone(), invariant, runs_left: max_runs.max(1), outcome };
+        // The script has the same actions, so it breaks the same invariant.
         shrinker.tries(file);
         Some(shrinker)
     }
 
-    /// The law that breaks.
-    pub fn law(&self) -> Law {
-        self.law
+    /// The invariant that breaks.
+    pub fn invariant(&self) -> Invariant {
+        self.invariant
     }
 
     /// Shrinks until nothing more can go, or the maximum number of runs is reached.
@@ -56,14 +56,15 @@ impl Shrinker {
         self.file.setup.script.as_ref().map_or(&[], |script| &script.actions)
     }
 
-    /// Runs a candidate, and keeps it if the same law breaks.
+    /// Runs a candidate, and keeps it if the same invariant breaks.
     fn tries(&mut self, candidate: ScriptFile) -> bool {
         if self.runs_left == 0 || candidate.setup.knobs.refuse().is_some() {
             return false;
         }
         self.runs_left -= 1;
         let outcome = candidate.run(Recorder::off());
-        let is_same = outcome.breach.as_ref().is_some_and(|breach| breach.law == self.law);
+        let is_same =
+            outcome.violation.as_ref().is_some_and(|violation| violation.invariant == self.invariant);
         if is_same {
             self.file = candidate;
             self.outcome = outcome;
@@ -79,7 +80,7 @@ impl Shrinker {
         self.tries(candidate)
     }
 
-    /// Removes everything after the breach, and lets the faults end earlier.
+    /// Removes everything after the violation, and lets the faults end earlier.
     fn cut_tail(&mut self) {
         let end = self.outcome.ended_at;
         let actions = self.actions().iter().copied().filter(|action| action.at <= end).collect();
@@ -212,23 +213,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_breach_shrinks_to_few_actions_and_its_script_still_breaks_the_same_law() {
+    fn a_violation_shrinks_to_few_actions_and_its_script_still_breaks_the_same_invariant() {
         let setup = (0..50).map(Setup::draw).find(|setup| {
             let outcome = crate::core::run_mutant(Some(1), setup, Recorder::off());
-            outcome.breach.is_some() && outcome.actions.len() > 50
+            outcome.violation.is_some() && outcome.actions.len() > 50
         });
         let shrinker = Shrinker::new(&setup.expect("mutant m01 is found soon"), Some(1), 400).unwrap();
-        let (law, before) = (shrinker.law(), shrinker.actions().len());
+        let (invariant, before) = (shrinker.invariant(), shrinker.actions().len());
         let (file, outcome) = shrinker.shrink();
-        assert_eq!(outcome.breach.as_ref().map(|breach| breach.law), Some(law));
+        assert_eq!(outcome.violation.as_ref().map(|violation| violation.invariant), Some(invariant));
         let after = file.setup.script.as_ref().unwrap().actions.len();
         assert!(after * 2 < before, "{before} actions became {after}");
         let again = ScriptFile::read(&file.write(Some(&outcome))).unwrap().run(Recorder::off());
-        assert_eq!(again.breach, outcome.breach);
+        assert_eq!(again.violation, outcome.violation);
     }
 
     #[test]
-    fn a_run_that_breaks_no_law_cannot_be_shrunk() {
+    fn a_run_that_breaks_no_invariant_cannot_be_shrunk() {
         assert!(Shrinker::new(&Setup { min_steps: 500, ..Setup::draw(2) }, None, 10).is_none());
     }
 }

@@ -14,7 +14,7 @@ use crate::full::disk::SimDisk;
 const HEADER_LEN: usize = 64;
 const BLOCK: usize = 4096;
 
-/// What a row says about the log of its group.
+/// What a [`GroupMeta`] says about the log of its group.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(crate) struct LogPart {
     pub(crate) entries: TermRuns,
@@ -32,7 +32,7 @@ pub(crate) struct Segment {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub(crate) struct Row {
+pub(crate) struct GroupMeta {
     pub(crate) life: u32,
     /// `None` after the group was removed.
     pub(crate) genesis: Option<(Configuration, Bytes)>,
@@ -44,7 +44,7 @@ pub(crate) struct Row {
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(crate) enum Change {
-    Row(GroupId, Row),
+    GroupMeta(GroupId, GroupMeta),
     HardState(GroupId, HardState),
     /// The log of this life of the group has grown. The round holds some of its bytes.
     Log(GroupId, u32, LogPart, Vec<Redo>),
@@ -155,7 +155,7 @@ pub(crate) fn forget_removed(checkpoint: &[u8]) -> Option<Vec<u8>> {
     let old: Vec<u8> = first.chain(later).copied().take(len).collect();
     let (mut rest, mut kept) = (&old[..], Vec::new());
     while let Ok((change, after)) = postcard::take_from_bytes(rest) {
-        if !matches!(change, Change::Row(_, Row { genesis: None, .. })) {
+        if !matches!(change, Change::GroupMeta(_, GroupMeta { genesis: None, .. })) {
             kept.extend_from_slice(&rest[..rest.len() - after.len()]);
         }
         rest = after;

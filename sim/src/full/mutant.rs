@@ -320,9 +320,9 @@ const fn info(
     name: &'static str,
     story: &'static str,
     origin: &'static str,
-    law: &'static str,
+    invariant: &'static str,
 ) -> MutantInfo {
-    MutantInfo { number, name, story, origin, law, is_membership: false }
+    MutantInfo { number, name, story, origin, invariant, is_membership: false }
 }
 
 impl Mutant {
@@ -508,7 +508,8 @@ mod tests {
         let docs = include_str!("../../../docs/mutants.md");
         for m in FULL_TIER_MUTANTS {
             assert!(Mutant::of_full_tier(m.number).is_some());
-            let row = format!("| m{} | {} | {} | {} | {} |", m.number, m.name, m.story, m.origin, m.law);
+            let row =
+                format!("| m{} | {} | {} | {} | {} |", m.number, m.name, m.story, m.origin, m.invariant);
             assert!(docs.lines().any(|line| line == row), "docs/mutants.md lacks the row\n{row}");
         }
         assert_eq!(FULL_TIER_MUTANTS.len() + 2, Mutant::ALL.len());

@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 
 use crate::full::marks::FullMarks;
 use crate::full::plan::Micros;
-use crate::law::Breach;
+use crate::invariant::Violation;
 
 /// The result of one seed.
 #[derive(Clone, Debug, Default)]
@@ -41,8 +41,8 @@ pub struct Summary {
     pub marks: FullMarks,
     /// Whether the cluster recovered after the end of all faults.
     pub is_healed: bool,
-    /// The first broken law, with its time in simulated microseconds.
-    pub breach: Option<(Micros, Breach)>,
+    /// The first broken invariant, with its time in simulated microseconds.
+    pub violation: Option<(Micros, Violation)>,
 }
 
 impl Summary {
@@ -74,19 +74,19 @@ impl Summary {
             self.ended[2],
             self.simulated,
             self.hash,
-            breach_json(self.breach.as_ref()),
+            violation_json(self.violation.as_ref()),
         )
     }
 }
 
-fn breach_json(breach: Option<&(Micros, Breach)>) -> String {
-    match breach {
+fn violation_json(violation: Option<&(Micros, Violation)>) -> String {
+    match violation {
         None => "null".to_string(),
-        Some((at, breach)) => {
+        Some((at, violation)) => {
             format!(
                 "{{\"law\":\"{}\",\"at_us\":{at},\"seen\":{}}}",
-                breach.law,
-                json_string(&breach.to_string())
+                violation.invariant,
+                json_string(&violation.to_string())
             )
         }
     }
@@ -144,8 +144,8 @@ impl fmt::Display for Summary {
             "{} entries committed in {} terms with a leader; requests: {} done, {} refused, {} unknown",
             self.committed, self.elections, self.ended[0], self.ended[1], self.ended[2]
         )?;
-        match &self.breach {
-            Some((at, breach)) => writeln!(f, "BREACH at {}: {breach}", Seconds(*at))?,
+        match &self.violation {
+            Some((at, violation)) => writeln!(f, "BREACH at {}: {violation}", Seconds(*at))?,
             None => writeln!(f, "no law was broken")?,
         }
         write!(f, "history {:016x}", self.hash)

@@ -4,10 +4,10 @@ use super::raft_core::{
     AppendRequest, Content, HardState, LogChange, LogId, Persist, PersistToken, Restored,
 };
 
-use super::laws::{Entries, EntryNo, ROOT};
+use super::invariants::{Entries, EntryNo, ROOT};
 use super::logs::Logs;
 use super::replica::Replica;
-use crate::law::{Checked, ensure};
+use crate::invariant::{Checked, ensure};
 
 /// A write that the core asked for, with the entries that the host found for it.
 #[derive(Clone, Debug)]

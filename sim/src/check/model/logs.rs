@@ -3,8 +3,8 @@
 use super::raft_core::{LogIndex, Membership, Raft, ReplicaId, Term, TermRuns};
 
 use super::hash::FastMap;
-use super::laws::{Entries, EntryNo, ROOT, quorums_meet};
-use crate::law::{Checked, ensure};
+use super::invariants::{Entries, EntryNo, ROOT, quorums_meet};
+use crate::invariant::{Checked, ensure};
 
 pub(super) struct Logs {
     pub(super) entries: Entries,
@@ -110,7 +110,7 @@ mod tests {
     use super::super::raft_core::{Configuration, LogId};
     use super::super::replica::id;
     use super::*;
-    use crate::law::Law;
+    use crate::invariant::Invariant;
 
     #[test]
     fn an_entry_has_one_number_and_a_log_is_shown_by_its_terms() {
@@ -124,7 +124,7 @@ mod tests {
         let log = extend(voters(&[1, 2])).unwrap();
         assert_eq!(extend(voters(&[1, 2])), Ok(log));
         assert_ne!(extend(voters(&[1, 3])), Ok(log));
-        assert_eq!(extend(voters(&[1])).unwrap_err().law, Law::R9);
+        assert_eq!(extend(voters(&[1])).unwrap_err().invariant, Invariant::R9);
         assert_eq!(logs.show(log), "[1 1m 2]");
     }
 }

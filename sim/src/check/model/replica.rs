@@ -1,7 +1,8 @@
 //! A replica: the real core, and the smallest correct host.
 //!
-//! A step clones the core, gives it an input, and handles all effects. Messages leave at once, and writes are queued. Laws that
-//! concern only one replica are checked here. Each replica has its own time, which advances only when an input needs it.
+//! A step clones the core, gives it an input, and handles all effects. Messages leave at once, and writes are queued.
+//! Invariants that concern only one replica are checked here. Each replica has its own time, which advances only when
+//! an input needs it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,10 +16,10 @@ use super::raft_core::{
 use super::hash::Hasher128;
 use super::image::{Image, Write};
 use super::input::{Ends, Input};
-use super::laws::{Entries, EntryNo, ROOT, Speaker, check_claims, check_hard_state};
+use super::invariants::{Entries, EntryNo, ROOT, Speaker, check_claims, check_hard_state};
 use super::logs::Logs;
 use super::scope::{Budget, Change, Conduct, Scope};
-use crate::law::{Checked, ensure};
+use crate::invariant::{Checked, ensure};
 
 /// A message in flight. Replicas are numbered from 1.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -137,7 +138,7 @@ impl Setting {
     /// Applies an input to a replica. `packet` is the message that arrives.
     ///
     /// # Errors
-    /// If the step breaks a law.
+    /// If the step breaks an invariant.
     pub(super) fn step(
         &self,
         before: &Replica,
@@ -368,7 +369,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Checks the laws that hold between inputs.
+    /// Checks the invariants that hold between inputs.
     fn check(&self, logs: &mut Logs) -> Checked {
         let node = u64::from(self.number);
         if let Err(broken) = self.raft.check_invariants() {

@@ -1,7 +1,8 @@
 //! The search: it visits all states of a scope, breadth first.
 //!
-//! States of the same depth are visited in the order in which they were found, so each search is the same. The first breach has the
-//! least possible depth. For each state the search keeps a hash, its parent, and the event that led to it.
+//! States of the same depth are visited in the order in which they were found, so each search is the same. The first
+//! violation has the least possible depth. For each state the search keeps a hash, its parent, and the event that led
+//! to it.
 
 use std::time::Instant;
 
@@ -12,7 +13,8 @@ use super::state::{Action, State};
 use super::steps::Model;
 use super::trace::{Told, tell};
 
-/// Searches a scope until the end, the limit, or the first breach. `has_twins` compares replicas with the same fingerprint.
+/// Searches a scope until the end, the limit, or the first violation. `has_twins` compares replicas with the same
+/// fingerprint.
 pub(crate) fn run(scope: &Scope, has_twins: bool) -> Found {
     let began = Instant::now();
     let mut model = Model::new(scope.clone());
@@ -53,8 +55,8 @@ impl Search {
         let limit = model.setting.scope.max_states;
         let start = match model.start() {
             Ok(start) => start,
-            Err(breach) => {
-                return End::Broke(Box::new(Counterexample { breach: *breach, steps: Vec::new() }));
+            Err(violation) => {
+                return End::Broke(Box::new(Counterexample { violation: *violation, steps: Vec::new() }));
             }
         };
         let mut seen = SeenSet::new();
@@ -75,9 +77,9 @@ impl Search {
                     after.clone_from(&state);
                     let has_changed = match model.take(&mut after, *action, false) {
                         Ok(has_changed) => has_changed,
-                        Err(breach) => {
+                        Err(violation) => {
                             let steps = self.way_to(model, &start, index, Told::Breaks(*action));
-                            return End::Broke(Box::new(Counterexample { breach: *breach, steps }));
+                            return End::Broke(Box::new(Counterexample { violation: *violation, steps }));
                         }
                     };
                     self.steps += u64::from(has_changed);

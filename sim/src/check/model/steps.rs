@@ -8,12 +8,12 @@ use super::raft_core::{Message, RoleKind, Term};
 use super::found::Parts;
 use super::hash::{FastMap, Numbers};
 use super::input::{Ends, Input};
-use super::laws::{EntryNo, History};
+use super::invariants::{EntryNo, History};
 use super::logs::Logs;
 use super::replica::{Packet, Replica, Setting};
 use super::scope::{Budget, Scope, Start};
 use super::state::{Action, Connections, State};
-use crate::law::{Breach, Checked};
+use crate::invariant::{Checked, Violation};
 
 /// Facts about the state of a replica that the search needs often.
 #[derive(Clone, Copy)]
@@ -51,8 +51,8 @@ pub(super) struct Model {
     steps: Vec<Step>,
     step_numbers: FastMap<u64, u32>,
     sent: Vec<u32>,
-    /// The steps that break a law.
-    breaches: FastMap<u32, Box<Breach>>,
+    /// The steps that break an invariant.
+    violations: FastMap<u32, Box<Violation>>,
     pub(super) logs: Logs,
     pub(super) histories: Numbers<History>,
     /// Whether to compare each replica with an earlier one that has the same fingerprint.
@@ -78,7 +78,7 @@ impl Model {
             steps: Vec::new(),
             step_numbers: FastMap::default(),
             sent: Vec::new(),
-            breaches: FastMap::default(),
+            violations: FastMap::default(),
             histories,
             has_twins: false,
             twins: 0,
@@ -92,7 +92,7 @@ impl Model {
     /// The first state of the search.
     ///
     /// # Errors
-    /// If a law breaks on the way there.
+    /// If an invariant breaks on the way there.
     pub(super) fn start(&mut self) -> Checked<State> {
         let mut state = State::default();
         for (at, replica) in self.setting.fresh(&self.logs.entries).into_iter().enumerate() {
@@ -186,7 +186,7 @@ impl Model {
     /// event spends no budget.
     ///
     /// # Errors
-    /// If the event breaks a law.
+    /// If the event breaks an invariant.
     pub(super) fn take(&mut self, state: &mut State, action: Action, is_free: bool) -> Checked<bool> {
         let Action { at, input, budget, place, connections } = action;
         let before = state.replicas[at];
@@ -236,7 +236,7 @@ impl Model {
                 network.retain(|message| !self.is_stale(state, *message));
                 state.network = network;
             }
-            self.judge(state, at, before, step, input)?;
+            self.check_step(state, at, before, step, input)?;
         }
         Ok(true)
     }
@@ -291,9 +291,9 @@ impl Model {
     fn step(&mut self, number: u32, input: Input) -> Checked<u32> {
         let key = u64::from(number) << 32 | u64::from(input.code());
         if let Some(step) = self.step_numbers.get(&key) {
-            // A breach ends the search, so this map is nearly always empty.
-            let breach = if self.breaches.is_empty() { None } else { self.breaches.get(step) };
-            return breach.map_or(Ok(*step), |breach| Err(breach.clone()));
+            // A violation ends the search, so this map is nearly always empty.
+            let violation = if self.violations.is_empty() { None } else { self.violations.get(step) };
+            return violation.map_or(Ok(*step), |violation| Err(violation.clone()));
         }
         let packet = match input {
             Input::Deliver { message, .. } => Some(self.packets.get(message).clone()),
@@ -316,10 +316,10 @@ impl Model {
                 self.steps.push(made);
                 Ok(step)
             }
-            Err(breach) => {
+            Err(violation) => {
                 self.steps.push(Step { next: number, sent: (0, 0), led: Term::ZERO });
-                self.breaches.insert(step, breach.clone());
-                Err(breach)
+                self.violations.insert(step, violation.clone());
+                Err(violation)
             }
         }
     }

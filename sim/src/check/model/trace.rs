@@ -1,4 +1,4 @@
-//! Describes the steps to a breach in words.
+//! Describes the steps to a violation in words.
 
 use std::fmt::Write as _;
 
@@ -17,7 +17,7 @@ use super::steps::Model;
 pub(super) enum Told<'a> {
     /// The step leads to this state.
     Leads(Action, &'a State),
-    /// The step breaks a law.
+    /// The step breaks an invariant.
     Breaks(Action),
 }
 

@@ -6,7 +6,7 @@
 use super::input::Input;
 use super::replica::{Packet, Replica};
 use super::steps::Model;
-use crate::law::{Checked, ensure};
+use crate::invariant::{Checked, ensure};
 
 impl Model {
     /// Gives all inputs to two replicas with the same fingerprint, and compares the results.

@@ -4,13 +4,13 @@
 //! that would leave the group without a quorum of working disks.
 
 use super::World;
-use super::laws::EntryNo;
+use super::invariants::EntryNo;
 use super::node::{Doom, disk_of, number_of};
 use super::raft_core::{Configuration, Learner, Membership, MembershipChange, NodeId, ReplicaId};
 use crate::core::action::{Shape, Victim, What};
 use crate::core::marks::Mark;
 use crate::core::record::Record;
-use crate::law::Checked;
+use crate::invariant::Checked;
 
 impl World {
     fn victim(&self, victim: Victim) -> usize {
@@ -193,7 +193,7 @@ impl World {
     /// A node learns that a change of the membership is committed.
     pub(crate) fn note_membership(&mut self, at: usize, index: u32) {
         let node = &self.nodes[at];
-        let Some(no) = self.judge.history.committed_at(index) else { return };
+        let Some(no) = self.checker.history.committed_at(index) else { return };
         let next = self.entries.membership(no);
         let before = self.entries.membership(self.entries.parent(no));
         if !node.is_leader() || next.is_joint() || !before.is_joint() {

@@ -1,8 +1,8 @@
 //! Clients that write and read through the nodes.
 //!
-//! The log is the order of all requests, so two laws judge every answer. A write is right if the node commits the same entries as
-//! the group (R5, R8). A read is right if the state of the node includes everything that was committed when the client asked
-//! (R11). This holds for any state machine.
+//! The log is the order of all requests, so two invariants judge every answer. A write is right if the node commits the
+//! same entries as the group (R5, R8). A read is right if the state of the node includes everything that was committed
+//! when the client asked (R11). This holds for any state machine.
 
 use super::World;
 use super::ensure;
@@ -11,7 +11,7 @@ use super::raft_core::ReadId;
 use crate::core::dice::{Dice, Purpose};
 use crate::core::marks::Mark;
 use crate::core::record::Record;
-use crate::law::Checked;
+use crate::invariant::Checked;
 
 impl World {
     /// A client proposes `count` commands to a node, which refuses them unless it leads.
@@ -46,7 +46,7 @@ impl World {
         }
         self.reads += 1;
         let request = self.reads;
-        let floor = self.judge.history.committed();
+        let floor = self.checker.history.committed();
         if self.ask_read(at, request) {
             self.counts.requests += 1;
             self.nodes[at].reads.push(PendingRead { request, floor, ready: None });
@@ -119,7 +119,7 @@ impl World {
         if Dice::new(self.seed, Purpose::Note, at as u64, now).chance(self.knobs.commit_note) {
             let image = &mut node.disk.image;
             let noted = image.log.at(index, &self.entries);
-            if noted.is_some() && noted == self.judge.history.committed_at(index) {
+            if noted.is_some() && noted == self.checker.history.committed_at(index) {
                 image.committed = index;
             }
         }

@@ -9,7 +9,7 @@
 
 use std::collections::VecDeque;
 
-use super::laws::{Entries, EntryNo};
+use super::invariants::{Entries, EntryNo};
 use super::log::Log;
 use super::raft_core::{HardState, PersistToken};
 use crate::core::knobs::Micros;
@@ -144,7 +144,7 @@ impl Disk {
 
 #[cfg(test)]
 mod tests {
-    use super::super::laws::ROOT;
+    use super::super::invariants::ROOT;
     use super::super::raft_core::{
         Configuration, DiskId, Effect, LogChange, Membership, NodeId, Options, Raft, ReplicaId, Restored,
         Term, Time,

@@ -5,7 +5,7 @@
 
 use super::disk::{Change, Write};
 use super::ensure;
-use super::laws::{Commit, EntryNo, ROOT, check_hard_state};
+use super::invariants::{Commit, EntryNo, ROOT, check_hard_state};
 use super::log::Log;
 use super::network::{Body, Later};
 use super::node::{has_held, number_of};
@@ -17,7 +17,7 @@ use super::{World, describe};
 use crate::core::dice::{Dice, Purpose};
 use crate::core::marks::Mark;
 use crate::core::record::Record;
-use crate::law::Checked;
+use crate::invariant::Checked;
 
 impl World {
     /// Takes everything that the core of a node has decided. `woken` is the mark for the input before, in case it wakes a
@@ -75,7 +75,7 @@ impl World {
                 if self.checks {
                     self.check_range(at, tip, &message)?;
                     let speaker = self.nodes[at].speaker(&self.entries);
-                    self.judge.check_claims(&speaker, to, &message, &self.entries)?;
+                    self.checker.check_claims(&speaker, to, &message, &self.entries)?;
                 }
                 self.send(at, to, Body::Raft { message, tip });
             }
@@ -158,7 +158,7 @@ impl World {
             );
         }
         if node.state.role == RoleKind::Leader {
-            let leaders_log = self.judge.leaders_log(node.term());
+            let leaders_log = self.checker.leaders_log(node.term());
             ensure!(
                 leaders_log == last,
                 R2,
@@ -274,7 +274,7 @@ impl World {
                     ensure!(false, L8, at, "starts its log anew after {after}, without a snapshot of it");
                     return Ok(());
                 };
-                self.judge.history.check_cut(node.me, node.log.last, base, &self.entries)?;
+                self.checker.history.check_cut(node.me, node.log.last, base, &self.entries)?;
                 self.marks.hit_if(node.log.last != node.log.base, Mark::SnapshotOverLog);
                 node.log = Log::after(base);
                 Change::Restart { base }
@@ -326,7 +326,7 @@ impl World {
         membership: Option<Membership>,
     ) -> Checked<EntryNo> {
         let node = &mut self.nodes[at];
-        node.log.last = self.judge.append(node.me, term, node.log.last, membership, &mut self.entries)?;
+        node.log.last = self.checker.append(node.me, term, node.log.last, membership, &mut self.entries)?;
         Ok(node.log.last)
     }
 
@@ -349,7 +349,7 @@ impl World {
         ensure!(after >= committed, L2, at, "cuts its log after {after}, with {committed} committed");
         let before = node.log.last;
         node.log.truncate(after, entries);
-        self.judge.history.check_cut(node.me, before, node.log.last, entries)?;
+        self.checker.history.check_cut(node.me, before, node.log.last, entries)?;
         if before != node.log.last {
             let first = entries.ancestor(before, after + 1);
             self.marks.hit_if(entries.membership_index(before) > after, Mark::TruncatedMembership);
@@ -361,9 +361,9 @@ impl World {
     fn take_send(&mut self, at: usize, to: NodeId, message: Message) -> Checked {
         let speaker = self.nodes[at].speaker(&self.entries);
         if self.checks {
-            self.judge.check_claims(&speaker, to, &message, &self.entries)?;
+            self.checker.check_claims(&speaker, to, &message, &self.entries)?;
         }
-        self.judge.note_vote(&speaker, &message)?;
+        self.checker.note_vote(&speaker, &message)?;
         let node = &mut self.nodes[at];
         match &message {
             Message::Vote(m) => {
@@ -412,9 +412,9 @@ impl World {
             self.marks.hit_if(is_ahead, Mark::CommitAhead);
             self.marks.hit_if(membership.voters().voters().len() == 1, Mark::LoneVoter);
             let commit = Commit { leader: node.me, term: node.term(), log, index, membership };
-            self.judge.commit(&commit, entries, |voter, no| has_held(&self.nodes, voter, no, entries))?;
+            self.checker.commit(&commit, entries, |voter, no| has_held(&self.nodes, voter, no, entries))?;
         } else {
-            self.judge.history.check_committed(node.me, log, index, entries)?;
+            self.checker.history.check_committed(node.me, log, index, entries)?;
         }
         self.commit_to(at, index)
     }
@@ -439,12 +439,12 @@ impl World {
                 }
             }
             RoleKind::Leader => {
-                self.judge.elected(node.me, term, log, &node.disk.image.hard_state, &self.entries)?;
+                self.checker.elected(node.me, term, log, &node.disk.image.hard_state, &self.entries)?;
                 self.marks.hit_if(self.successor == Some((node.me.node, state.term)), Mark::TransferDone);
             }
             RoleKind::Follower => {
                 if let Some(leader) = state.leader {
-                    self.judge.history.check_leader(node.me.node.as_u64(), term, leader.as_u64())?;
+                    self.checker.history.check_leader(node.me.node.as_u64(), term, leader.as_u64())?;
                 }
             }
         }
@@ -458,7 +458,7 @@ impl World {
 
     fn take_install(&mut self, at: usize, snapshot: &Snapshot) -> Checked {
         let index = snapshot.last.index.as_u64() as u32;
-        let committed = self.judge.history.committed_at(index);
+        let committed = self.checker.history.committed_at(index);
         let Some(no) = committed.filter(|no| self.entries.id(*no) == snapshot.last) else {
             ensure!(false, R5, at, "is to install a snapshot of {}, which is not committed", snapshot.last);
             return Ok(());

@@ -16,10 +16,10 @@ use crate::core::dice::{Dice, Purpose};
 use crate::core::knobs::{MS, Micros};
 use crate::core::marks::Mark;
 use crate::core::record::Record;
-use crate::law::{Breach, Checked, Law};
+use crate::invariant::{Checked, Invariant, Violation};
 
-fn missed(law: Law, seen: String) -> Checked {
-    Err(Breach::new(law, seen))
+fn missed(invariant: Invariant, seen: String) -> Checked {
+    Err(Violation::new(invariant, seen))
 }
 
 impl World {
@@ -52,7 +52,7 @@ impl World {
         self.end_faults()?;
         let timeout = self.slowest_timeout();
         if !self.is_hopeful() {
-            // The group can only wait, but it must break no law meanwhile.
+            // The group can only wait, but it must break no invariant meanwhile.
             self.run_until(self.now + 20 * timeout)?;
             self.marks.hit(Mark::LogsMended);
             self.mend_logs()?;
@@ -64,7 +64,11 @@ impl World {
         self.marks.hit(Mark::ProgressDemanded);
         match self.expect_progress(60 * timeout + self.backlog(|_| true)) {
             // An append that was still on its way has brought a membership for which too few disks work.
-            Err(breach) if matches!(breach.law, Law::V1 | Law::V5) && !self.is_hopeful() => self.make_peace(),
+            Err(violation)
+                if matches!(violation.invariant, Invariant::V1 | Invariant::V5) && !self.is_hopeful() =>
+            {
+                self.make_peace()
+            }
             checked => checked.map(|()| Some(timeout)),
         }
     }
@@ -156,9 +160,9 @@ impl World {
 
     /// Demands that at most `at_most` new leaders are elected. A change of voters in flight may need more.
     fn expect_leaders(&mut self, at_most: usize) -> Checked {
-        let (before, end) = (self.judge.history.last_term(), self.now + 20 * self.slowest_timeout());
+        let (before, end) = (self.checker.history.last_term(), self.now + 20 * self.slowest_timeout());
         let voters =
-            |world: &Self| world.entries.membership(world.judge.history.last_committed()).voters().clone();
+            |world: &Self| world.entries.membership(world.checker.history.last_committed()).voters().clone();
         let voted = voters(self);
         while self.now < end {
             self.run_until(self.now + self.knobs.heartbeat_interval)?;
@@ -167,14 +171,14 @@ impl World {
                 self.write(leader, 1)?;
             }
         }
-        let led = (before + 1..=self.judge.history.last_term())
-            .filter(|term| self.judge.history.leader(*term).is_some());
+        let led = (before + 1..=self.checker.history.last_term())
+            .filter(|term| self.checker.history.leader(*term).is_some());
         if led.count() <= at_most || voters(self) != voted {
             return Ok(());
         }
         missed(
-            Law::V9,
-            format!("term {before} was led, now {}: {}", self.judge.history.last_term(), self.describe()),
+            Invariant::V9,
+            format!("term {before} was led, now {}: {}", self.checker.history.last_term(), self.describe()),
         )
     }
 
@@ -196,7 +200,7 @@ impl World {
     /// A cut that separates one voter at most, whichever node leads.
     fn bearable_cut(&self) -> Option<u64> {
         let mut dice = Dice::new(self.seed, Purpose::LastCut, 0, 0);
-        let voters = self.entries.membership(self.judge.history.last_committed()).voters().voters();
+        let voters = self.entries.membership(self.checker.history.last_committed()).voters().voters();
         if voters.len() < 2 {
             return None;
         }
@@ -216,7 +220,7 @@ impl World {
     /// Whether enough disks work for progress. This depends on the committed membership, and on the memberships of its voters and of
     /// the leader. Logs of other nodes may end with old memberships.
     fn is_hopeful(&self) -> bool {
-        let committed = self.judge.history.last_committed();
+        let committed = self.checker.history.last_committed();
         let membership = self.entries.membership(committed);
         let may_lead = |node: &&Node| membership.is_voter(node.me) || node.is_leader();
         let ends = self.nodes.iter().filter(may_lead).map(|node| node.log.last).chain([committed]);
@@ -237,26 +241,26 @@ impl World {
 
     /// Sends writes until one is committed that was requested after the call.
     fn expect_commit(&mut self) -> Checked {
-        let membership = self.entries.membership(self.judge.history.last_committed());
+        let membership = self.entries.membership(self.checker.history.last_committed());
         let within = 12 * self.slowest_timeout() + self.backlog(|node| membership.is_voter(node.me));
-        let (begin, before) = (self.now, self.judge.history.committed());
-        let last_term = self.judge.history.last_term();
+        let (begin, before) = (self.now, self.checker.history.committed());
+        let last_term = self.checker.history.last_term();
         while self.now < begin + within {
             self.run_until(self.now + 10 * MS)?;
             if let Some(leader) = self.leader() {
                 self.write(leader, 1)?;
             }
-            if self.judge.history.committed() > before + 1 {
+            if self.checker.history.committed() > before + 1 {
                 return Ok(());
             }
         }
         missed(
-            Law::V1,
+            Invariant::V1,
             format!(
                 "{} was committed, now {}; term {last_term} was led, now {}; {}",
                 before,
-                self.judge.history.committed(),
-                self.judge.history.last_term(),
+                self.checker.history.committed(),
+                self.checker.history.last_term(),
                 self.describe()
             ),
         )
@@ -276,22 +280,22 @@ impl World {
                 return Ok(());
             }
         }
-        missed(Law::V5, format!("the members do not agree: {}", self.describe()))
+        missed(Invariant::V5, format!("the members do not agree: {}", self.describe()))
     }
 
     fn is_agreed(&self) -> bool {
-        let last = self.judge.history.last_committed();
+        let last = self.checker.history.last_committed();
         let membership = self.entries.membership(last);
         let is_done = membership.replicas().all(|member| {
             let node = &self.nodes[number_of(member.node)];
             node.me == member
-                && node.committed == self.judge.history.committed()
+                && node.committed == self.checker.history.committed()
                 && node.log.last == last
                 && node.disk.image.log.last == last
         });
         let standing = self.nodes.len() - 1;
         let is_fed =
-            self.knobs.standing == 0 || self.nodes[standing].committed == self.judge.history.committed();
+            self.knobs.standing == 0 || self.nodes[standing].committed == self.checker.history.committed();
         is_done && is_fed && !membership.is_joint() && membership.learners().is_empty()
     }
 
@@ -303,14 +307,17 @@ impl World {
         let before = terms(self);
         self.run_until(self.now + within)?;
         if terms(self) != before {
-            return missed(Law::V5, format!("terms rise in peace, from {before:?}: {}", self.describe()));
+            return missed(
+                Invariant::V5,
+                format!("terms rise in peace, from {before:?}: {}", self.describe()),
+            );
         }
         let Some(leader) = self.leader() else {
-            return missed(Law::V5, format!("the leader is gone in peace: {}", self.describe()));
+            return missed(Invariant::V5, format!("the leader is gone in peace: {}", self.describe()));
         };
         let is_asleep = self.nodes[leader].raft.as_ref().is_some_and(|raft| raft.is_asleep());
         if self.knobs.ping_interval > 0 && !is_asleep && self.may_sleep() {
-            return missed(Law::V6, format!("the group does not fall asleep: {}", self.describe()));
+            return missed(Invariant::V6, format!("the group does not fall asleep: {}", self.describe()));
         }
         Ok(())
     }
@@ -321,14 +328,14 @@ impl World {
         let waits = up.find_map(|node| Some((node, node.reads.iter().find(|read| read.ready.is_none())?)));
         let Some((node, read)) = waits else { return Ok(()) };
         missed(
-            Law::V2,
+            Invariant::V2,
             format!("node {} never answers read #{}: {}", node.number + 1, read.request, self.describe()),
         )
     }
 
     /// Whether the group may fall asleep: the leader sends entries only to members that work.
     fn may_sleep(&self) -> bool {
-        let membership = self.entries.membership(self.judge.history.last_committed());
+        let membership = self.entries.membership(self.checker.history.last_committed());
         let is_sound = membership.replicas().all(|member| {
             let number = number_of(member.node);
             member == self.nodes[number].me
@@ -357,7 +364,7 @@ impl World {
             );
         }
         let leads = (0..self.nodes.len()).filter(|node| self.is_role(*node, RoleKind::Leader)).count();
-        let membership = self.entries.membership(self.judge.history.last_committed());
+        let membership = self.entries.membership(self.checker.history.last_committed());
         out + &format!("{leads} lead; {membership:?}")
     }
 }

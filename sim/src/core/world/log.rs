@@ -1,6 +1,6 @@
 //! A log as a node has it: its last entry, and the entry up to which it was compacted.
 
-use super::laws::{Entries, EntryNo};
+use super::invariants::{Entries, EntryNo};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Log {
@@ -37,7 +37,7 @@ impl Log {
 
 #[cfg(test)]
 mod tests {
-    use super::super::laws::ROOT;
+    use super::super::invariants::ROOT;
     use super::super::raft_core::Membership;
     use super::*;
 

@@ -17,10 +17,10 @@ mod writes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{laws, raft_core};
+use super::{invariants, raft_core};
 use raft_core::{Configuration, Membership, NodeId, Options, RoleKind, Term};
 
-use self::laws::{Entries, Judge};
+use self::invariants::{Checker, Entries};
 use self::network::{Later, Network};
 use self::node::{Node, replica};
 use crate::core::action::Action;
@@ -31,13 +31,13 @@ use crate::core::plan;
 use crate::core::queue::Due;
 use crate::core::record::{Record, Recorder};
 use crate::core::report::{Counts, Outcome, Setup};
-use crate::law::{Breach, Checked, Law};
+use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::fold;
 
-/// As [`crate::law::ensure`], for a node that is counted from 0.
+/// As [`crate::invariant::ensure`], for a node that is counted from 0.
 macro_rules! ensure {
-    ($holds:expr, $law:ident, $at:expr, $($text:tt)*) => {
-        crate::law::ensure!($holds, $law, $at as u64 + 1, $($text)*)
+    ($holds:expr, $invariant:ident, $at:expr, $($text:tt)*) => {
+        crate::invariant::ensure!($holds, $invariant, $at as u64 + 1, $($text)*)
     };
 }
 use ensure;
@@ -60,7 +60,7 @@ pub(crate) struct World {
     now: Micros,
     nodes: Vec<Node>,
     entries: Entries,
-    judge: Judge,
+    checker: Checker,
     network: Network,
     /// The number of reads so far.
     reads: u32,
@@ -68,7 +68,7 @@ pub(crate) struct World {
     marks: Marks,
     recorder: Recorder,
     hash: u64,
-    /// Whether the laws are checked. Only `sim bench` switches this off.
+    /// Whether the invariants are checked. Only `sim bench` switches this off.
     checks: bool,
     /// Whether all faults have ended.
     is_healed: bool,
@@ -84,16 +84,16 @@ pub(crate) fn run(setup: &Setup, recorder: Recorder) -> Outcome {
     let ran = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         world.boot_all().and_then(|()| world.live(setup, &mut actions, &mut healed_at))
     }));
-    let breach = match ran {
+    let violation = match ran {
         Ok(Ok(())) => None,
-        Ok(Err(breach)) => Some(*breach),
+        Ok(Err(violation)) => Some(*violation),
         Err(panic) => {
             let text = panic.downcast_ref::<String>().cloned();
             let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| text.to_string()));
-            Some(*Breach::new(Law::S1, format!("panics: {}", text.unwrap_or_default())))
+            Some(*Violation::new(Invariant::S1, format!("panics: {}", text.unwrap_or_default())))
         }
     };
-    world.end(actions, healed_at, breach)
+    world.end(actions, healed_at, violation)
 }
 
 impl World {
@@ -129,7 +129,7 @@ impl World {
             nodes,
             entries: Entries::new(genesis.clone()),
             genesis,
-            judge: Judge::default(),
+            checker: Checker::default(),
             network: Network::new(seed, &knobs),
             reads: 0,
             counts: Counts::default(),
@@ -200,21 +200,26 @@ impl World {
         }
     }
 
-    fn end(mut self, actions: Vec<Action>, healed_at: Option<Micros>, breach: Option<Breach>) -> Outcome {
-        if let Some(breach) = &breach {
-            let node = breach.node.map_or(usize::MAX, |node| node.as_u64() as usize - 1);
-            self.recorder.note(self.now, node, || Record::Breach(breach.to_string()));
+    fn end(
+        mut self,
+        actions: Vec<Action>,
+        healed_at: Option<Micros>,
+        violation: Option<Violation>,
+    ) -> Outcome {
+        if let Some(violation) = &violation {
+            let node = violation.node.map_or(usize::MAX, |node| node.as_u64() as usize - 1);
+            self.recorder.note(self.now, node, || Record::Violation(violation.to_string()));
         }
-        self.counts.committed = self.judge.history.committed().into();
-        self.counts.terms = self.judge.history.last_term().into();
+        self.counts.committed = self.checker.history.committed().into();
+        self.counts.terms = self.checker.history.last_term().into();
         Outcome {
             counts: self.counts,
             marks: self.marks,
-            hash: fold(self.hash, self.judge.history.committed().into()),
+            hash: fold(self.hash, self.checker.history.committed().into()),
             actions,
             healed_at: healed_at.unwrap_or(self.now),
             ended_at: self.now,
-            breach,
+            violation,
             records: self.recorder.take(),
         }
     }

@@ -4,7 +4,7 @@
 //! changes a packet, and the sender that it reports is always right.
 
 use super::ensure;
-use super::laws::EntryNo;
+use super::invariants::EntryNo;
 use super::node::{Node, number_of};
 use super::raft_core::{LogId, Message, NodeId, ReplicaId, Term};
 use super::{DELIVER, PING, TIMER, World, describe};
@@ -13,7 +13,7 @@ use crate::core::knobs::{Knobs, MS, Micros};
 use crate::core::marks::Mark;
 use crate::core::queue::{Due, Queue, Slab};
 use crate::core::record::Record;
-use crate::law::Checked;
+use crate::invariant::Checked;
 
 /// The content of a packet.
 #[derive(Clone, Debug)]

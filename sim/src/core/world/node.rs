@@ -1,7 +1,7 @@
 //! A node of the core tier: its core, its log in memory, its disk, and everything that its host remembers.
 
 use super::disk::Disk;
-use super::laws::{Entries, EntryNo, Speaker};
+use super::invariants::{Entries, EntryNo, Speaker};
 use super::log::Log;
 use super::raft_core::{DiskId, HardState, LogId, NodeId, Raft, ReplicaId, RoleKind, SoftState, Term, Time};
 use crate::core::action::Survival;
@@ -186,21 +186,21 @@ pub(crate) fn has_held(nodes: &[Node], voter: ReplicaId, no: EntryNo, entries: &
 
 #[cfg(test)]
 mod tests {
-    use super::super::laws::{ROOT, check_claims};
+    use super::super::invariants::{ROOT, check_claims};
     use super::super::raft_core::{DoubtReply, LogIndex, Membership, Message};
     use super::*;
-    use crate::law::Law;
+    use crate::invariant::Invariant;
 
     /// Node 1 lost entry 2 of term 1 and asked node 2, which held an entry of term 2 there. Node 2 made its nack at once, but
-    /// its disk was full, so the nack waited for the new term. Meanwhile node 2 committed more and compacted its log. The law
-    /// then took the nack for a guess about entries that node 2 could no longer read (seed 1055372054).
+    /// its disk was full, so the nack waited for the new term. Meanwhile node 2 committed more and compacted its log.
+    /// The invariant then took the nack for a guess about entries that node 2 could no longer read (seed 1055372054).
     #[test]
     fn a_nack_stays_true_when_the_log_is_compacted_before_it_leaves() {
         let mut entries = Entries::new(Membership::none());
         let first = entries.add(ROOT, 1, None);
         let id = |index| LogId::new(Term::new(1), LogIndex::new(index));
         let nack = DoubtReply { term: Term::new(3), after: id(1), extent: id(2), holds: false };
-        for (term_of_second, law) in [(2, None), (1, Some(Law::L4))] {
+        for (term_of_second, invariant) in [(2, None), (1, Some(Invariant::L4))] {
             let second = entries.add(first, term_of_second, None);
             let last = entries.add(second, 3, None);
             let mut node = Node::new(1, 0, 1_000_000);
@@ -210,8 +210,11 @@ mod tests {
                 node.disk.image.log.compact(compacted_to, &entries);
                 let (speaker, nack) = (node.speaker(&entries), Message::DoubtReply(nack));
                 let said = check_claims(&speaker, NodeId::new(1), &nack, None, ROOT, &entries);
-                let broken = said.err().map(|breach| breach.law);
-                assert_eq!(broken, law, "entry 2 is of term {term_of_second}, compacted to {compacted_to}");
+                let broken = said.err().map(|violation| violation.invariant);
+                assert_eq!(
+                    broken, invariant,
+                    "entry 2 is of term {term_of_second}, compacted to {compacted_to}"
+                );
             }
         }
     }

@@ -3,7 +3,7 @@
 //! A process starts as on a real host: it reads the log and the snapshot, notes what is missing, and opens the core with that.
 
 use super::ensure;
-use super::laws::{EntryNo, ROOT};
+use super::invariants::{EntryNo, ROOT};
 use super::log::Log;
 use super::network::Later;
 use super::node::{Doom, Node, View, number_of, replica};
@@ -17,7 +17,7 @@ use crate::core::dice::{Dice, Purpose};
 use crate::core::knobs::Micros;
 use crate::core::marks::Mark;
 use crate::core::record::Record;
-use crate::law::Checked;
+use crate::invariant::Checked;
 
 impl World {
     pub(crate) fn boot_all(&mut self) -> Checked {
@@ -216,7 +216,8 @@ impl World {
         Ok(())
     }
 
-    /// Whether the laws still hold if one more disk fails: the failed disks must be a minority of the voters in every log.
+    /// Whether the invariants still hold if one more disk fails: the failed disks must be a minority of the voters in
+    /// every log.
     fn may_lose(&self, at: usize) -> bool {
         if self.nodes[at].disk.image.lost.is_some() || self.is_healed {
             return false;
@@ -230,7 +231,7 @@ impl World {
         let ends = self.nodes.iter().map(|node| node.log.last);
         let images = self.nodes.iter().map(|node| node.disk.image.log.last);
         let mut all: Vec<Membership> = Vec::new();
-        for end in ends.chain(images).chain([self.judge.history.last_committed()]) {
+        for end in ends.chain(images).chain([self.checker.history.last_committed()]) {
             let membership = self.entries.membership(end);
             if !all.contains(membership) {
                 all.push(membership.clone());
@@ -410,7 +411,7 @@ impl World {
         self.nodes[at].installing.take_if(|(installed, _)| *installed == last);
         if self.nodes[at].raft.is_some() && commit > self.nodes[at].committed {
             let node = &self.nodes[at];
-            self.judge.history.check_committed(node.me, node.log.last, commit, &self.entries)?;
+            self.checker.history.check_committed(node.me, node.log.last, commit, &self.entries)?;
             self.commit_to(at, commit)?;
         }
         Ok(())
@@ -421,7 +422,7 @@ impl World {
         let kept = node.disk.image.snapshot;
         let mut dice = Dice::new(self.seed, Purpose::Snapshot, at as u64 | 8, self.now);
         if (entries.index(kept) < at_least || dice.chance(300))
-            && let Some(no) = self.judge.history.committed_at(node.committed)
+            && let Some(no) = self.checker.history.committed_at(node.committed)
             && entries.index(no) > entries.index(kept)
         {
             node.disk.image.snapshot = no;
@@ -457,7 +458,7 @@ impl World {
             Dice::new(self.seed, Purpose::Snapshot, at as u64 | 16, self.now).chance(self.knobs.greedy);
         let limit = if is_greedy { u32::MAX } else { limit };
         let to = limit.min(node.committed).min(self.entries.index(image.log.last));
-        let Some(no) = self.judge.history.committed_at(node.committed) else { return Ok(()) };
+        let Some(no) = self.checker.history.committed_at(node.committed) else { return Ok(()) };
         if self.entries.index(image.snapshot) < self.entries.index(no) {
             image.snapshot = no;
         }

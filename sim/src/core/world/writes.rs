@@ -5,7 +5,7 @@ use super::{DISK, World};
 use crate::core::dice::{Dice, Purpose};
 use crate::core::knobs::Micros;
 use crate::core::record::Record;
-use crate::law::Checked;
+use crate::invariant::Checked;
 
 impl World {
     pub(super) fn disk_latency(&self, at: usize) -> Micros {

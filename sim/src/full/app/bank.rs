@@ -11,9 +11,9 @@ use atm_cli::operation::{Operation, OperationId};
 use bytes::Bytes;
 use raft_net::sans_io::Typed;
 
-use super::{Effect, Hosted, Judged, Model, decode, demand, encode};
+use super::{Effect, Hosted, Model, Verdict, decode, demand, encode};
 use crate::full::mutant::Mutant;
-use crate::law::Law;
+use crate::invariant::Invariant;
 use crate::rng::Rng;
 
 /// How many of the newest operations a customer may repeat.
@@ -30,7 +30,7 @@ pub(super) fn host() -> Hosted {
 
 /// What a customer wants, however often it is sent.
 #[derive(Debug)]
-struct Wish {
+struct Intent {
     operation: Operation,
     /// The bank's first answer.
     applied: Option<Applied>,
@@ -38,8 +38,8 @@ struct Wish {
 
 #[derive(Debug)]
 pub(super) struct Customers {
-    wishes: Vec<Wish>,
-    /// The wish behind each operation in the log.
+    intents: Vec<Intent>,
+    /// The intent behind each operation in the log.
     attempts: BTreeMap<u64, usize>,
     balances: BTreeMap<AccountName, u64>,
     paid_in: u64,
@@ -49,8 +49,8 @@ pub(super) struct Customers {
 
 impl Customers {
     pub(super) fn new(mutant: Option<Mutant>) -> Self {
-        let (wishes, attempts, balances) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
-        Self { wishes, attempts, balances, paid_in: 0, paid_out: 0, mutant }
+        let (intents, attempts, balances) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+        Self { intents, attempts, balances, paid_in: 0, paid_out: 0, mutant }
     }
 
     /// Moves the money of an operation. Returns whether that is possible.
@@ -99,28 +99,28 @@ fn draw(rng: &mut Rng) -> Operation {
 }
 
 impl Model for Customers {
-    fn law(&self) -> Law {
-        Law::X5
+    fn invariant(&self) -> Invariant {
+        Invariant::X5
     }
 
     fn command(&mut self, number: u64, rng: &mut Rng) -> Bytes {
-        let is_repeated = !self.wishes.is_empty() && rng.chance(250);
+        let is_repeated = !self.intents.is_empty() && rng.chance(250);
         let at = if is_repeated {
-            self.wishes.len() - 1 - rng.below(self.wishes.len().min(REPEATABLE) as u64) as usize
+            self.intents.len() - 1 - rng.below(self.intents.len().min(REPEATABLE) as u64) as usize
         } else {
-            self.wishes.push(Wish { operation: draw(rng), applied: None });
-            self.wishes.len() - 1
+            self.intents.push(Intent { operation: draw(rng), applied: None });
+            self.intents.len() - 1
         };
         self.attempts.insert(number, at);
         let id = if self.mutant == Some(Mutant::M94) { u128::from(number) << 64 } else { at as u128 };
-        encode(&Order::Operate { id: OperationId::new(id), operation: self.wishes[at].operation.clone() })
+        encode(&Order::Operate { id: OperationId::new(id), operation: self.intents[at].operation.clone() })
     }
 
-    fn applied(&mut self, effect: &Effect) -> Judged {
+    fn applied(&mut self, effect: &Effect) -> Verdict {
         let at = *self.attempts.get(&effect.number).ok_or("applies what no customer has sent")?;
         let applied: Applied = decode(&effect.answer)?;
-        let operation = self.wishes[at].operation.clone();
-        match &self.wishes[at].applied {
+        let operation = self.intents[at].operation.clone();
+        match &self.intents[at].applied {
             Some(first) => demand!(*first == applied, "repeats {first:?}, as {applied:?}"),
             None => {
                 let is_possible = self.execute(&operation);
@@ -128,7 +128,7 @@ impl Model for Customers {
                     applied.operation == operation && applied.result.is_ok() == is_possible,
                     "comes to {applied:?}; '{operation}' is possible: {is_possible}"
                 );
-                self.wishes[at].applied = Some(applied);
+                self.intents[at].applied = Some(applied);
             }
         }
         let page: AccountsPage = decode(&effect.view)?;
@@ -144,10 +144,10 @@ impl Model for Customers {
         Ok(())
     }
 
-    fn answered(&mut self, number: u64, answer: &[u8]) -> Judged {
+    fn answered(&mut self, number: u64, answer: &[u8]) -> Verdict {
         let applied: Applied = decode(answer)?;
-        let wish = self.attempts.get(&number).map(|at| &self.wishes[*at]);
-        let known = wish.and_then(|wish| wish.applied.as_ref());
+        let intent = self.attempts.get(&number).map(|at| &self.intents[*at]);
+        let known = intent.and_then(|intent| intent.applied.as_ref());
         demand!(known == Some(&applied), "answers with {applied:?}; the log has {known:?}");
         Ok(())
     }
@@ -162,7 +162,7 @@ mod tests {
     use crate::rng::Stream;
 
     /// The first deposit of a customer, in a bank that then has `kept` cents more than it got.
-    fn deposit(kept: i64) -> Judged {
+    fn deposit(kept: i64) -> Verdict {
         let (mut customers, rng) = (Customers::new(None), &mut Rng::new(1, Stream::Workload));
         let (number, change) = (1..)
             .map(|number| (number, customers.command(number, rng)))

@@ -14,9 +14,9 @@ use bytes::Bytes;
 use manager::{PartitionId, TopicId, TopicName};
 use uuid::Uuid;
 
-use super::{Effect, Hosted, Judged, Model, decode, demand, encode, faulty};
+use super::{Effect, Hosted, Model, Verdict, decode, demand, encode, faulty};
 use crate::full::mutant::Mutant;
-use crate::law::Law;
+use crate::invariant::Invariant;
 use crate::rng::Rng;
 
 /// The partitions of the topic that the group reads.
@@ -27,7 +27,7 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
     let (machine, reader) = GroupMachine::new();
     let store = reader.clone();
     let hosted = match mutant {
-        Some(Mutant::M39) => Hosted::new(faulty::groups::Deaf(machine), move |_| store.read(view)),
+        Some(Mutant::M39) => Hosted::new(faulty::groups::IgnoresClock(machine), move |_| store.read(view)),
         _ => Hosted::new(machine, move |_| store.read(view)),
     };
     Hosted { groups: Some(reader), ..hosted }
@@ -64,7 +64,7 @@ pub(crate) struct Commit {
 
 /// What became of a request to commit an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum CommitState {
     Open,
     Refused,
     /// It is in the log, as the commit with this number.
@@ -80,7 +80,7 @@ pub(crate) struct Book {
     /// Whether the store was told to follow the clocks of the leaders.
     follows_clock: bool,
     offsets: BTreeMap<PartitionId, CommittedOffset>,
-    commits: Vec<(Commit, Fate)>,
+    commits: Vec<(Commit, CommitState)>,
     logged: usize,
     /// Each part of the work that the log has given to a member in some generation.
     assigned: BTreeMap<(Generation, MemberId), Bytes>,
@@ -111,7 +111,7 @@ impl Book {
     /// A consumer commits an offset. Returns the number of the commit, and what the request contains.
     pub(crate) fn commits(&mut self, commit: Commit) -> (usize, Vec<TopicOffsets>) {
         let number = self.commits.len();
-        self.commits.push((commit, Fate::Open));
+        self.commits.push((commit, CommitState::Open));
         let offset = CommittedOffset {
             offset: Offset::new(commit.offset),
             leader_epoch: None,
@@ -127,18 +127,18 @@ impl Book {
     }
 
     /// A coordinator says that a commit is done.
-    pub(crate) fn acknowledged(&mut self, number: usize) -> Judged {
-        let (commit, fate) = self.commits[number];
-        demand!(matches!(fate, Fate::Logged(_)), "acknowledges {commit:?}, which is not in the log");
+    pub(crate) fn acknowledged(&mut self, number: usize) -> Verdict {
+        let (commit, state) = self.commits[number];
+        demand!(matches!(state, CommitState::Logged(_)), "acknowledges {commit:?}, which is not in the log");
         self.acknowledged.push(number);
         Ok(())
     }
 
     /// A coordinator says that a commit was not done, and never will be.
-    pub(crate) fn refused(&mut self, number: usize) -> Judged {
-        let (commit, fate) = &mut self.commits[number];
-        demand!(*fate == Fate::Open, "refuses {commit:?}, which is in the log");
-        *fate = Fate::Refused;
+    pub(crate) fn refused(&mut self, number: usize) -> Verdict {
+        let (commit, state) = &mut self.commits[number];
+        demand!(*state == CommitState::Open, "refuses {commit:?}, which is in the log");
+        *state = CommitState::Refused;
         Ok(())
     }
 
@@ -146,7 +146,7 @@ impl Book {
     ///
     /// One that was replaced may not know that the generation has begun. It does no harm: the member gets its part of the work
     /// only from the log.
-    pub(crate) fn joined(&self, epoch: LeaderEpoch, joined: &Joined) -> Judged {
+    pub(crate) fn joined(&self, epoch: LeaderEpoch, joined: &Joined) -> Verdict {
         if epoch < self.epoch {
             return Ok(());
         }
@@ -166,7 +166,7 @@ impl Book {
         member: &MemberId,
         instance: Option<&InstanceId>,
         assignment: &Bytes,
-    ) -> Judged {
+    ) -> Verdict {
         let logged = self.assigned.get(&(generation, member.clone()));
         demand!(
             logged == Some(assignment),
@@ -184,7 +184,7 @@ impl Book {
         Ok(())
     }
 
-    fn store(&mut self, new: StoredGeneration) -> Judged {
+    fn store(&mut self, new: StoredGeneration) -> Verdict {
         let number = new.generation;
         let members = new.membership.iter().flat_map(|membership| &membership.members);
         let owners = |generation: &StoredGeneration| -> BTreeSet<(String, Bytes)> {
@@ -206,20 +206,20 @@ impl Book {
         Ok(())
     }
 
-    fn commit(&mut self, topics: Vec<TopicOffsets>) -> Judged {
+    fn commit(&mut self, topics: Vec<TopicOffsets>) -> Verdict {
         for (partition, committed) in topics.into_iter().flat_map(|topic| topic.partitions) {
             let number: usize =
                 committed.metadata.parse().map_err(|_| "commits what no consumer has sent")?;
             let before = self.offsets.get(&partition).and_then(|before| before.metadata.parse().ok());
             let before = before.and_then(|before: usize| self.commits.get(before).copied());
-            let (commit, fate) = self.commits.get_mut(number).ok_or("commits what no consumer has sent")?;
-            demand!(*fate == Fate::Open, "commits {commit:?}, which was {fate:?}");
+            let (commit, state) = self.commits.get_mut(number).ok_or("commits what no consumer has sent")?;
+            demand!(*state == CommitState::Open, "commits {commit:?}, which was {state:?}");
             let generation = self.generation.as_ref().map(|stored| stored.generation);
             demand!(
                 generation == Some(commit.generation),
                 "commits {commit:?} in generation {generation:?} of the log"
             );
-            if let Some((before, Fate::Logged(place))) = before {
+            if let Some((before, CommitState::Logged(place))) = before {
                 // The consumer need not know of a commit that was in flight when it asked.
                 let is_known = place < commit.since
                     || (before.generation, before.since) == (commit.generation, commit.since);
@@ -228,7 +228,7 @@ impl Book {
                     "goes back from {before:?} to {commit:?}"
                 );
             }
-            *fate = Fate::Logged(self.logged);
+            *state = CommitState::Logged(self.logged);
             self.logged += 1;
             self.offsets.insert(partition, committed);
         }
@@ -237,8 +237,8 @@ impl Book {
 }
 
 impl Model for Book {
-    fn law(&self) -> Law {
-        Law::X8
+    fn invariant(&self) -> Invariant {
+        Invariant::X8
     }
 
     /// Only coordinators write to this log.
@@ -246,7 +246,7 @@ impl Model for Book {
         Bytes::new()
     }
 
-    fn applied(&mut self, effect: &Effect) -> Judged {
+    fn applied(&mut self, effect: &Effect) -> Verdict {
         let entry = Entry::from_bytes(&effect.change).ok_or("applies what no coordinator has sent")?;
         let (.., time): (Option<StoredGeneration>, Vec<TopicOffsets>, LogTime) = decode(&effect.view)?;
         match Applied::from_bytes(&effect.answer) {
@@ -276,7 +276,7 @@ impl Model for Book {
         Ok(())
     }
 
-    fn answered(&mut self, _number: u64, answer: &[u8]) -> Judged {
+    fn answered(&mut self, _number: u64, answer: &[u8]) -> Verdict {
         demand!(Applied::from_bytes(answer).is_some(), "answers a coordinator with {answer:?}");
         Ok(())
     }
@@ -286,10 +286,10 @@ impl Model for Book {
     }
 
     /// A consumer asks where to continue.
-    fn reconciles(&self, answers: usize, view: &[u8]) -> Judged {
+    fn reconciles(&self, answers: usize, view: &[u8]) -> Verdict {
         let committed = committed(view)?;
         let place = |number: usize| match self.commits.get(number) {
-            Some((_, Fate::Logged(place))) => Some(*place),
+            Some((_, CommitState::Logged(place))) => Some(*place),
             _ => None,
         };
         for number in &self.acknowledged[..answers] {
@@ -329,7 +329,7 @@ mod tests {
             Self { book: Book::default(), store: GroupStore::default() }
         }
 
-        fn apply(&mut self, epoch: u64, command: Command) -> Judged {
+        fn apply(&mut self, epoch: u64, command: Command) -> Verdict {
             let epoch = LeaderEpoch::from_term(Term::new(epoch));
             let entry = Entry { epoch, at: LogTime::default(), command };
             let (change, answer) = (entry.to_bytes(), self.store.apply(epoch, entry).to_bytes());
@@ -337,7 +337,7 @@ mod tests {
         }
 
         /// A member gets all partitions.
-        fn assign(&mut self, epoch: u64, generation: Generation, member: &str) -> Judged {
+        fn assign(&mut self, epoch: u64, generation: Generation, member: &str) -> Verdict {
             let member = StoredMember {
                 id: MemberId::new(member),
                 instance: None,
@@ -355,7 +355,7 @@ mod tests {
             self.apply(epoch, Command::StoreGeneration { group: name(), generation })
         }
 
-        fn commit(&mut self, generation: Generation, offset: i64) -> (usize, Judged) {
+        fn commit(&mut self, generation: Generation, offset: i64) -> (usize, Verdict) {
             let commit = Commit { generation, partition: 0, offset, since: 0, may_go_back: false };
             let (number, topics) = self.book.commits(commit);
             (number, self.apply(2, Command::CommitOffsets { group: name(), retention: None, topics }))

@@ -16,9 +16,9 @@ use raft_net::HostPort;
 use uuid::Uuid;
 
 use super::reassignments::Reassignments;
-use super::{Effect, Hosted, Judged, Model, demand};
+use super::{Effect, Hosted, Model, Verdict, demand};
 use crate::full::mutant::Mutant;
-use crate::law::Law;
+use crate::invariant::Invariant;
 use crate::rng::Rng;
 
 /// The real metadata. Clients see all of it.
@@ -202,8 +202,8 @@ fn metadata(view: &[u8]) -> Result<Metadata, String> {
 }
 
 impl Model for Admins {
-    fn law(&self) -> Law {
-        Law::X6
+    fn invariant(&self) -> Invariant {
+        Invariant::X6
     }
 
     fn command(&mut self, number: u64, rng: &mut Rng) -> Bytes {
@@ -220,7 +220,7 @@ impl Model for Admins {
         bytes
     }
 
-    fn applied(&mut self, effect: &Effect) -> Judged {
+    fn applied(&mut self, effect: &Effect) -> Verdict {
         let command = self.sent.get(&effect.number).cloned().ok_or("applies what no one has sent")?;
         let response = response(&effect.answer)?;
         let is_possible = self.execute(&command);
@@ -240,7 +240,7 @@ impl Model for Admins {
         self.reassignments.check(&metadata)
     }
 
-    fn answered(&mut self, _number: u64, answer: &[u8]) -> Judged {
+    fn answered(&mut self, _number: u64, answer: &[u8]) -> Verdict {
         match response(answer)? {
             Response::CreateTopic(Ok(created)) => self.told.push(Told::Created(created.id)),
             Response::DeleteTopic(Ok(deleted)) => self.told.push(Told::Deleted(deleted.id)),
@@ -253,7 +253,7 @@ impl Model for Admins {
         self.told.len()
     }
 
-    fn reconciles(&self, answers: usize, view: &[u8]) -> Judged {
+    fn reconciles(&self, answers: usize, view: &[u8]) -> Verdict {
         let metadata = metadata(view)?;
         for told in &self.told[..answers] {
             match told {

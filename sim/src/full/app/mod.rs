@@ -17,7 +17,7 @@ use bytes::Bytes;
 use raft_net::LogMachine;
 
 use crate::full::mutant::Mutant;
-use crate::law::Law;
+use crate::invariant::Invariant;
 use crate::rng::Rng;
 
 /// What a group replicates.
@@ -68,12 +68,12 @@ pub(crate) struct Effect {
 }
 
 /// What is wrong with an application, as a sentence about the node that showed it.
-pub(crate) type Judged = Result<(), String>;
+pub(crate) type Verdict = Result<(), String>;
 
 /// The clients of one group, and what they may rely on.
 pub(crate) trait Model: Debug {
-    /// The law that a wrong application breaks.
-    fn law(&self) -> Law;
+    /// The invariant that a wrong application breaks.
+    fn invariant(&self) -> Invariant;
 
     /// A client sends a command, as the operation with this number. It may be one that was sent before.
     fn command(&mut self, number: u64, rng: &mut Rng) -> Bytes;
@@ -85,10 +85,10 @@ pub(crate) trait Model: Debug {
     }
 
     /// An operation is applied, for the first time on any replica. The order is that of the log.
-    fn applied(&mut self, effect: &Effect) -> Judged;
+    fn applied(&mut self, effect: &Effect) -> Verdict;
 
     /// A client gets the application's answer to an operation.
-    fn answered(&mut self, number: u64, answer: &[u8]) -> Judged;
+    fn answered(&mut self, number: u64, answer: &[u8]) -> Verdict;
 
     /// How many answers clients have that a broker must know when it acts on the metadata.
     fn answers(&self) -> usize {
@@ -96,7 +96,7 @@ pub(crate) trait Model: Debug {
     }
 
     /// A broker acts on this metadata. It has asked for it when there were so many answers.
-    fn reconciles(&self, answers: usize, view: &[u8]) -> Judged {
+    fn reconciles(&self, answers: usize, view: &[u8]) -> Verdict {
         let _ = (answers, view);
         Ok(())
     }

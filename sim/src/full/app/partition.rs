@@ -14,10 +14,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use raft_core::{LogId, LogIndex, SoftState};
 use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};
 
-use super::faulty::partition::{End, Lying};
-use super::{Effect, Hosted, Judged, Model, demand, encode};
+use super::faulty::partition::{End, WrongOffsets};
+use super::{Effect, Hosted, Model, Verdict, demand, encode};
 use crate::full::mutant::Mutant;
-use crate::law::Law;
+use crate::invariant::Invariant;
 use crate::rng::Rng;
 
 /// One in so many answers is lost.
@@ -45,13 +45,13 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
         ),
         Some(Mutant::M33) => {
             let (bounds, state, end) = (real.watch(), real.state(), End::default());
-            let lying = Lying { real, end: end.clone(), mutant };
-            Hosted::new(lying, move |_| {
+            let faulty = WrongOffsets { real, end: end.clone(), mutant };
+            Hosted::new(faulty, move |_| {
                 let end = Offset::new(end.load(Ordering::Relaxed));
                 encode(&(bounds.borrow().log_start, end, state.last_seal()))
             })
         }
-        Some(Mutant::M35) => Hosted::new(Lying { real, end: End::default(), mutant }, view),
+        Some(Mutant::M35) => Hosted::new(WrongOffsets { real, end: End::default(), mutant }, view),
         _ => Hosted::new(real, view),
     }
 }
@@ -168,7 +168,7 @@ pub(super) struct Producers {
 }
 
 impl Producers {
-    fn append(&mut self, batch: Batch, bytes: &[u8], answer: &[u8]) -> Judged {
+    fn append(&mut self, batch: Batch, bytes: &[u8], answer: &[u8]) -> Verdict {
         let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
         let next = self.next.entry(batch.producer).or_default();
         demand!(batch.sequence >= *next, "has {batch:?} twice, the second time at {}", header.base_offset);
@@ -189,8 +189,8 @@ impl Producers {
 }
 
 impl Model for Producers {
-    fn law(&self) -> Law {
-        Law::X7
+    fn invariant(&self) -> Invariant {
+        Invariant::X7
     }
 
     /// The oldest records go, or the newest ones are sealed.
@@ -224,7 +224,7 @@ impl Model for Producers {
         batch.encode()
     }
 
-    fn applied(&mut self, effect: &Effect) -> Judged {
+    fn applied(&mut self, effect: &Effect) -> Verdict {
         match self.sent.get(&effect.number) {
             Some(batch) => self.append(*batch, &effect.change, &effect.answer)?,
             None if Seal::from_bytes(&effect.change).is_some() => self.sealed = Some(Offset::new(self.end)),
@@ -240,7 +240,7 @@ impl Model for Producers {
         Ok(())
     }
 
-    fn answered(&mut self, number: u64, answer: &[u8]) -> Judged {
+    fn answered(&mut self, number: u64, answer: &[u8]) -> Verdict {
         let Some(batch) = self.sent.get(&number) else { return Ok(()) };
         let offset = self.offsets.get(batch);
         match Answer::from_bytes(answer) {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use manager::metadata::{AssignmentChange, BrokerId, Metadata, Replicas};
 use raft_core::{GroupId, NodeId};
 
-use crate::full::app::{Judged, demand};
+use crate::full::app::{Verdict, demand};
 use crate::rng::Rng;
 
 #[derive(Clone, Debug)]
@@ -77,7 +77,7 @@ impl Reassignments {
     }
 
     /// Compares the metadata after a command with the model, which learns of new and deleted topics here.
-    pub(super) fn check(&mut self, metadata: &Metadata) -> Judged {
+    pub(super) fn check(&mut self, metadata: &Metadata) -> Verdict {
         self.0.retain(|group, _| metadata.partition(*group).is_some());
         for found in metadata.topics().map(|topic| &topic.partitions[0]) {
             let new = || Partition { replicas: found.replicas.clone(), epoch: 0, original: None };

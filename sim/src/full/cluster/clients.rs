@@ -13,7 +13,7 @@ use crate::full::machine;
 use crate::full::mutant::Mutant;
 use crate::full::oracle::Request;
 use crate::full::plan::Micros;
-use crate::law::Checked;
+use crate::invariant::Checked;
 use crate::rng::{hash_bytes, mix};
 
 /// The kind of a request.

@@ -6,7 +6,7 @@ use raft_net::sans_io::Frame;
 use super::{Cluster, members};
 use crate::full::network::{self, Room};
 use crate::full::trace;
-use crate::law::Checked;
+use crate::invariant::Checked;
 
 impl Cluster {
     pub(super) fn on_network(&mut self, event: network::Event) -> Checked {

@@ -19,14 +19,14 @@ use uuid::Uuid;
 use super::coordinators::{Asked, Groups};
 use super::{Cluster, Event, What};
 use crate::full::app::groups::{self, Commit, PARTITIONS};
-use crate::full::app::{Judged, demand};
+use crate::full::app::{Verdict, demand};
 use crate::full::plan::Micros;
-use crate::law::{Breach, Checked, Law};
+use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::Rng;
 
 const MS: Micros = 1_000;
 /// How long a consumer waits at most until the others have joined, too.
-const JOIN_PATIENCE: Micros = 8_000 * MS;
+const JOIN_TIMEOUT: Micros = 8_000 * MS;
 
 /// The most consumers of a group, with those that were replaced.
 const CONSUMERS_MAX: usize = 8;
@@ -39,7 +39,7 @@ pub(super) struct Habits {
     /// The mean time between two steps of a consumer.
     pace: Micros,
     /// How long a request may take.
-    pub(super) patience: Micros,
+    pub(super) timeout: Micros,
     /// How many in a thousand steps go wrong.
     mishaps: u64,
 }
@@ -55,7 +55,7 @@ impl Habits {
             settings,
             session_timeout: Duration::from_micros(rng.between(300, 2_500) * MS),
             pace: rng.between(20, 80) * MS,
-            patience: rng.between(200, 2_000) * MS,
+            timeout: rng.between(200, 2_000) * MS,
             mishaps: if rng.chance(750) { rng.between(5, 60) } else { 0 },
         }
     }
@@ -345,15 +345,15 @@ impl Cluster {
             reason: None,
             random,
         };
-        let patience = self.join_patience();
-        self.call(group, consumer, Request::Join(request), Some(patience));
+        let timeout = self.join_timeout();
+        self.call(group, consumer, Request::Join(request), Some(timeout));
         Ok(())
     }
 
     /// A consumer that gives up too early leaves a member behind. The group must get rid of it.
-    fn join_patience(&mut self) -> Micros {
+    fn join_timeout(&mut self) -> Micros {
         let is_patient = self.healing.is_some() || self.groups.rng.chance(500);
-        if is_patient { JOIN_PATIENCE } else { self.groups.rng.between(100 * MS, JOIN_PATIENCE) }
+        if is_patient { JOIN_TIMEOUT } else { self.groups.rng.between(100 * MS, JOIN_TIMEOUT) }
     }
 
     /// The leader of the group shares out the work, each time in another way.
@@ -375,22 +375,22 @@ impl Cluster {
             protocol: None,
             assignments: if joined.skip_assignment { Vec::new() } else { assignments.collect() },
         };
-        let patience = self.join_patience();
-        self.call(group, consumer, Request::Sync(request), Some(patience));
+        let timeout = self.join_timeout();
+        self.call(group, consumer, Request::Sync(request), Some(timeout));
         Ok(())
     }
 
     fn ask_positions(&mut self, group: GroupId, consumer: usize, host: usize) -> Checked {
         let (now, asked_at) = (self.now, self.oracle.model(group).book().map_or(0, |book| book.logged()));
         let Some(coordinated) = self.groups.all.get_mut(&group) else { return Ok(()) };
-        let (patience, me) = (coordinated.habits.patience, &mut coordinated.consumers[consumer]);
-        (me.waits_until, me.asked_at) = (Some(now + patience + MS), asked_at);
+        let (timeout, me) = (coordinated.habits.timeout, &mut coordinated.consumers[consumer]);
+        (me.waits_until, me.asked_at) = (Some(now + timeout + MS), asked_at);
         let connection = me.connection;
         if self.hosts[host].paused_until > now {
             return Ok(());
         }
         self.expect_outcome(Ticket(self.next_ticket + 1), Asked::Offsets { group, consumer, connection });
-        self.ask(host, group, What::Reconcile, 0, patience).map(|_| ())
+        self.ask(host, group, What::Reconcile, 0, timeout).map(|_| ())
     }
 
     /// The consumer reads some records, and commits how far it has come, or says that it is alive.
@@ -442,7 +442,7 @@ impl Cluster {
     pub(super) fn check_consumers(&mut self) -> Checked {
         if !self.groups.rests {
             self.groups.all.iter().try_for_each(|(group, of)| {
-                check_shares(&of.consumers).map_err(|seen| Breach::new(Law::X9, seen).within(*group))
+                check_shares(&of.consumers).map_err(|seen| Violation::new(Invariant::X9, seen).within(*group))
             })?;
             self.groups.rests = true;
         }
@@ -451,7 +451,7 @@ impl Cluster {
 }
 
 /// Checks that consumers share all partitions.
-fn check_shares(consumers: &[Consumer]) -> Judged {
+fn check_shares(consumers: &[Consumer]) -> Verdict {
     let mut generations = BTreeSet::new();
     let mut shared = Vec::new();
     for me in consumers.iter().filter(|me| !me.is_replaced) {

@@ -20,12 +20,12 @@ use super::consumers::{Answer, Call, Consumer, Habits, Request};
 use super::instances::{Client, Instances};
 use super::{Cluster, Event};
 use crate::full::app::groups::{self, Book};
-use crate::full::app::{App, Judged};
+use crate::full::app::{App, Verdict};
 use crate::full::machine::{self, Reply as Witnessed};
 use crate::full::mutant::Mutant;
 use crate::full::oracle;
 use crate::full::plan::{GroupPlan, Micros};
-use crate::law::{Breach, Checked, Law};
+use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream};
 
 /// The longest time until a task of a host runs.
@@ -304,7 +304,7 @@ impl Cluster {
         running.in_flight.push_back((proposal, ticket));
         self.note(host, "entry", Some(group), ticket.0, || format!("#{} {command:?}", ticket.0));
         let entry = Entry { epoch, at: wall_clock(epoch, now), command };
-        let timeout = self.groups.all.get(&group).map_or(0, |coordinated| coordinated.habits.patience);
+        let timeout = self.groups.all.get(&group).map_or(0, |coordinated| coordinated.habits.timeout);
         let at = &self.hosts[host];
         let (due, request) = (now + timeout + 100_000, oracle::Request::Batch(operation));
         self.oracle.clients.asks(ticket, group, (at.id(), at.life), request, due);
@@ -379,8 +379,8 @@ impl Cluster {
             }
             Request::Heartbeat(request) => {
                 if let Err(error) = coordinator.heartbeat(now, &request) {
-                    let judged = instances.refused(&client, &error);
-                    judged.map_err(|seen| wrong(self.hosts[host].id(), group, seen))?;
+                    let verdict = instances.refused(&client, &error);
+                    verdict.map_err(|seen| wrong(self.hosts[host].id(), group, seen))?;
                     self.groups.answer(group, consumer, connection, Answer::Refused(error));
                 }
                 return self.obey(host, group, running);
@@ -402,12 +402,12 @@ impl Cluster {
         };
         self.note(host, "reply", Some(group), consumer as u64, || format!("c{consumer} {reply:?}"));
         if let Some(coordinated) = self.groups.all.get_mut(&group) {
-            let judged = coordinated.instances.answered(&client, &reply);
-            judged.map_err(|seen| wrong(node, group, seen))?;
+            let verdict = coordinated.instances.answered(&client, &reply);
+            verdict.map_err(|seen| wrong(node, group, seen))?;
         }
         let Some(book) = self.oracle.model(group).book() else { return Ok(()) };
-        let judged = judge(book, &what, &reply);
-        judged.map_err(|seen| wrong(node, group, seen))?;
+        let verdict = check_reply(book, &what, &reply);
+        verdict.map_err(|seen| wrong(node, group, seen))?;
         let answer = match reply {
             Reply::Joined(Ok(joined)) => Answer::Joined(Box::new(joined)),
             Reply::Synced(Ok(synced)) => Answer::Synced(synced.assignment),
@@ -429,7 +429,7 @@ fn wall_clock(epoch: LeaderEpoch, now: Micros) -> LogTime {
     LogTime::from_millis(years * YEAR_MS + now / 1_000)
 }
 
-fn judge(book: &mut Book, what: &What, reply: &Reply) -> Judged {
+fn check_reply(book: &mut Book, what: &What, reply: &Reply) -> Verdict {
     match (what, reply) {
         (What::Join(epoch), Reply::Joined(Ok(joined))) => book.joined(*epoch, joined),
         (What::Sync { generation, member, instance }, Reply::Synced(Ok(synced))) => {
@@ -446,6 +446,6 @@ fn judge(book: &mut Book, what: &What, reply: &Reply) -> Judged {
     }
 }
 
-fn wrong(node: NodeId, group: GroupId, seen: String) -> Box<Breach> {
-    Breach::by(node, Law::X8, seen).within(group)
+fn wrong(node: NodeId, group: GroupId, seen: String) -> Box<Violation> {
+    Violation::by(node, Invariant::X8, seen).within(group)
 }

@@ -3,7 +3,7 @@
 use super::{Cluster, Event};
 use crate::full::host::StateStep;
 use crate::full::plan::Micros;
-use crate::law::{Breach, Checked, Law};
+use crate::invariant::{Checked, Invariant, Violation};
 
 impl Cluster {
     /// Schedules the end of the oldest disk round.
@@ -25,7 +25,7 @@ impl Cluster {
         let node = self.hosts[host].id();
         let (round, requests) = match self.hosts[host].finish() {
             Ok(done) => done,
-            Err(seen) => return Err(Breach::by(node, Law::S2, seen)),
+            Err(seen) => return Err(Violation::by(node, Invariant::S2, seen)),
         };
         self.summary.rounds += 1;
         self.oracle.disk_changed(node, &self.hosts[host].disk)?;
@@ -49,7 +49,7 @@ impl Cluster {
         }
         let node = self.hosts[host].id();
         let done = self.hosts[host].end_maintenance();
-        let Some(work) = done.map_err(|error| Breach::by(node, Law::S2, error.to_string()))? else {
+        let Some(work) = done.map_err(|error| Violation::by(node, Invariant::S2, error.to_string()))? else {
             return Ok(());
         };
         self.note(host, "maintenance", None, 0, || format!("{work:?}"));
@@ -78,7 +78,7 @@ impl Cluster {
         }
         let node = self.hosts[host].id();
         let step = self.hosts[host].go_on_with_state(self.now, number);
-        let step = step.map_err(|error| Breach::by(node, Law::S2, error.to_string()))?;
+        let step = step.map_err(|error| Violation::by(node, Invariant::S2, error.to_string()))?;
         self.oracle.disk_changed(node, &self.hosts[host].disk)?;
         let done = match step {
             None => return Ok(()),

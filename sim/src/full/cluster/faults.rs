@@ -4,7 +4,7 @@ use raft_core::{GroupId, RoleKind};
 
 use super::{Cluster, Event};
 use crate::full::plan::{Death, Fault, GroupPlan, Loss, Manner, Micros, Shape, Victim};
-use crate::law::{Breach, Checked, Law};
+use crate::invariant::{Checked, Invariant, Violation};
 
 impl Cluster {
     fn victim(&self, victim: Victim) -> Option<usize> {
@@ -40,7 +40,9 @@ impl Cluster {
         if let Loss::Removal { done } = loss
             && let Err(error) = self.hosts[at].remove_group(&self.plan.wal, group, done)
         {
-            return Err(Breach::by(id, Law::L8, format!("does not remove a group: {error}")).within(group));
+            return Err(
+                Violation::by(id, Invariant::L8, format!("does not remove a group: {error}")).within(group)
+            );
         }
         self.oracle.disk_changed(id, &self.hosts[at].disk)?;
         // A process starts once more, and dies at once. So the journal has no part of the log any more.

@@ -5,7 +5,7 @@ use raft_core::GroupId;
 use super::{Cluster, Event, What, managers};
 use crate::full::app::App;
 use crate::full::plan::{Death, Micros};
-use crate::law::{Breach, Checked, Law};
+use crate::invariant::{Checked, Invariant, Violation};
 
 /// The minimum length of a history: delivered frames, finished disk rounds, and timers with work to do.
 pub const MIN_STEPS: u64 = 2_000;
@@ -118,30 +118,30 @@ impl Cluster {
         let unled = (0..self.plan.groups.len()).find(|at| self.leading(*at).is_none());
         let is_led = missing.is_none() && unled.is_none();
         let until = if is_led { healing.agree_until } else { healing.led_at + healing.timeout };
-        let checked = match (missing, unled) {
-            (Some((group, operation)), _) => {
-                let seen = format!("operation {operation}, asked for when all was healed, is not done");
-                Err(Breach::new(Law::V1, seen).within(*group))
-            }
-            (None, Some(at)) => {
-                Err(Breach::new(Law::V1, "has no leader that serves").within(self.plan.groups[at].group))
-            }
-            (None, None) => {
-                let copies = self.check_copies();
-                if self.now >= healing.until + managers::MOVED_AFTER {
-                    copies.clone()?;
+        let checked =
+            match (missing, unled) {
+                (Some((group, operation)), _) => {
+                    let seen = format!("operation {operation}, asked for when all was healed, is not done");
+                    Err(Violation::new(Invariant::V1, seen).within(*group))
                 }
-                let members = copies.and_then(|()| self.check_members());
-                members.and_then(|()| self.check_consumers()).and_then(|()| self.oracle.agreement())
-            }
-        };
+                (None, Some(at)) => Err(Violation::new(Invariant::V1, "has no leader that serves")
+                    .within(self.plan.groups[at].group)),
+                (None, None) => {
+                    let copies = self.check_copies();
+                    if self.now >= healing.until + managers::MOVED_AFTER {
+                        copies.clone()?;
+                    }
+                    let members = copies.and_then(|()| self.check_members());
+                    members.and_then(|()| self.check_consumers()).and_then(|()| self.oracle.agreement())
+                }
+            };
         match checked {
             Ok(()) => {
                 self.mark_members();
                 self.summary.is_healed = true;
                 Ok(())
             }
-            Err(breach) if self.now >= until => Err(breach),
+            Err(violation) if self.now >= until => Err(violation),
             Err(_) => {
                 if let Some(healing) = self.healing.as_mut().filter(|_| is_led) {
                     healing.led_at = self.now;

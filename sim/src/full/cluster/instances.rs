@@ -7,7 +7,7 @@ use broker::record::LeaderEpoch;
 use broker::service::group::{GroupError, InstanceId, MemberId};
 
 use super::consumers::Request;
-use crate::full::app::{Judged, demand};
+use crate::full::app::{Verdict, demand};
 
 /// When a request has reached which coordinator. Those of later coordinators are newer.
 type Since = (LeaderEpoch, Ticket);
@@ -46,7 +46,7 @@ impl Instances {
     }
 
     /// A coordinator answers.
-    pub(super) fn answered(&mut self, client: &Client, reply: &Reply) -> Judged {
+    pub(super) fn answered(&mut self, client: &Client, reply: &Reply) -> Verdict {
         match reply {
             Reply::Joined(Ok(joined)) if client.member.is_none() => {
                 self.joined.insert(joined.member.clone(), client.since);
@@ -60,7 +60,7 @@ impl Instances {
     }
 
     /// A coordinator refuses a request.
-    pub(super) fn refused(&self, client: &Client, error: &GroupError) -> Judged {
+    pub(super) fn refused(&self, client: &Client, error: &GroupError) -> Verdict {
         if let (GroupError::FencedInstance, Some(member), Some(instance)) =
             (error, &client.member, &client.instance)
         {

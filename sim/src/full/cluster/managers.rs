@@ -24,8 +24,8 @@ use uuid::Uuid;
 use super::{Cluster, Event, Mark};
 use crate::full::host::Host;
 use crate::full::mutant::Mutant;
-use crate::full::plan::{Death, Fate, GroupPlan, MANAGERS, Micros};
-use crate::law::{Breach, Checked, Law};
+use crate::full::plan::{BrokerEvent, Death, GroupPlan, MANAGERS, Micros};
+use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream};
 
 /// The clocks of the managers run this much faster, because they wait for minutes where the simulation has seconds.
@@ -59,7 +59,7 @@ pub(super) struct Managers {
     seats: BTreeMap<usize, Seat>,
     /// When a leading manager saw each broker last.
     seen: BTreeMap<BrokerId, Micros>,
-    fates: VecDeque<Fate>,
+    broker_events: VecDeque<BrokerEvent>,
     /// The hosts that never return.
     gone: BTreeSet<usize>,
     rng: Rng,
@@ -67,12 +67,17 @@ pub(super) struct Managers {
 
 impl Managers {
     /// Registers the brokers, and creates a topic with all partitions of the plan.
-    pub(super) fn new(seed: u64, groups: &[GroupPlan], hosts: &[Host], fates: &[Fate]) -> Self {
+    pub(super) fn new(
+        seed: u64,
+        groups: &[GroupPlan],
+        hosts: &[Host],
+        broker_events: &[BrokerEvent],
+    ) -> Self {
         let mut managers = Self {
             metadata: Metadata::default(),
             seats: BTreeMap::new(),
             seen: BTreeMap::new(),
-            fates: fates.iter().copied().collect(),
+            broker_events: broker_events.iter().copied().collect(),
             gone: BTreeSet::new(),
             rng: Rng::new(seed, Stream::Moves),
         };
@@ -210,7 +215,7 @@ impl Cluster {
         let hasty = plan.moves.iter().find(|next| can_commit && is_missed(next) && !is_draining(next));
         if let Some(next) = hasty {
             let seen = format!("takes a partition from n{}, which was there a moment ago", next.from);
-            return Err(Breach::by(replica.node, Law::V11, seen).within(next.group));
+            return Err(Violation::by(replica.node, Invariant::V11, seen).within(next.group));
         }
         let mut asked: Vec<(GroupId, BrokerId)> = seat.memory.moving().into_iter().collect();
         if leads && !plan.moves.is_empty() {
@@ -277,7 +282,7 @@ impl Cluster {
         for GroupPlan { group, members, .. } in partitions.filter(|_| self.managers.is_some()) {
             if let Some(host) = members.iter().find(|host| !self.has_copies(**host)) {
                 let seen = "should have a copy, and is lost or has an empty disk";
-                return Err(Breach::by(self.hosts[*host].id(), Law::V11, seen).within(*group));
+                return Err(Violation::by(self.hosts[*host].id(), Invariant::V11, seen).within(*group));
             }
         }
         Ok(())
@@ -293,7 +298,7 @@ impl Cluster {
             return Ok(());
         }
         let seen = format!("leads {has} voters while its partition moves, and needs {needs}");
-        Err(Breach::by(self.hosts[host].id(), Law::V11, seen).within(group))
+        Err(Violation::by(self.hosts[host].id(), Invariant::V11, seen).within(group))
     }
 
     /// Decommissions brokers that are not needed. If the members of all groups are as wanted, and none is missing, the next
@@ -309,7 +314,7 @@ impl Cluster {
         if managers.metadata.brokers().any(|broker| broker.state == BrokerState::Draining) {
             return Ok(());
         }
-        managers.fates.pop_front().map_or(Ok(()), |fate| self.begin_fate(fate))
+        managers.broker_events.pop_front().map_or(Ok(()), |event| self.begin_broker_event(event))
     }
 
     fn decommission(&mut self) -> Checked {
@@ -332,7 +337,7 @@ impl Cluster {
                 |at: &usize| self.leading(*at).is_some_and(|(_, core)| core.membership().is_voter(replica));
             if let Some(at) = (0..self.plan.groups.len()).find(needs) {
                 let seen = "is decommissioned, and still has one of the good copies";
-                return Err(Breach::by(broker, Law::V11, seen).within(self.plan.groups[at].group));
+                return Err(Violation::by(broker, Invariant::V11, seen).within(self.plan.groups[at].group));
             }
             self.lose_host(host)?;
         }
@@ -351,23 +356,23 @@ impl Cluster {
         Ok(())
     }
 
-    fn begin_fate(&mut self, fate: Fate) -> Checked {
+    fn begin_broker_event(&mut self, event: BrokerEvent) -> Checked {
         let Some(managers) = &mut self.managers else { return Ok(()) };
         let is_useful = |broker: &&Arc<Broker>| self.hosts[host_of(broker.id())].replica == broker.replica;
         let brokers: Vec<BrokerId> =
             managers.metadata.brokers().filter(is_useful).map(|broker| broker.id()).collect();
         let can_spare = brokers.len() > 3;
-        let (Fate::Away { broker, .. }
-        | Fate::Lost { broker }
-        | Fate::Wiped { broker, .. }
-        | Fate::Drained { broker }) = fate;
+        let (BrokerEvent::Away { broker, .. }
+        | BrokerEvent::Lost { broker }
+        | BrokerEvent::Wiped { broker, .. }
+        | BrokerEvent::Drained { broker }) = event;
         let broker = brokers[(broker % brokers.len() as u64) as usize];
         let host = host_of(broker);
-        self.trace.event(self.now, broker.as_u64(), "fate", None, 0, || format!("{fate:?}"));
-        match fate {
-            Fate::Away { down, .. } => self.take_down(host, down)?,
-            Fate::Lost { .. } if can_spare => self.lose_host(host)?,
-            Fate::Wiped { down, is_registered, .. } if can_spare || is_registered => {
+        self.trace.event(self.now, broker.as_u64(), "fate", None, 0, || format!("{event:?}"));
+        match event {
+            BrokerEvent::Away { down, .. } => self.take_down(host, down)?,
+            BrokerEvent::Lost { .. } if can_spare => self.lose_host(host)?,
+            BrokerEvent::Wiped { down, is_registered, .. } if can_spare || is_registered => {
                 let old = self.hosts[host].replica.disk;
                 self.take_down(host, down)?;
                 self.replace_disk(host);
@@ -377,7 +382,7 @@ impl Cluster {
                     self.follow_metadata();
                 }
             }
-            Fate::Drained { .. } if can_spare => {
+            BrokerEvent::Drained { .. } if can_spare => {
                 managers.apply(Command::SetBrokerState { broker, state: BrokerState::Draining });
             }
             _ => {}

@@ -18,8 +18,8 @@ use crate::full::machine::Machine;
 use crate::full::marks::Mark;
 use crate::full::mutant::Mutant;
 use crate::full::oracle::Request;
-use crate::full::plan::{Death, GroupPlan, Micros, Wish};
-use crate::law::{Breach, Checked, Law};
+use crate::full::plan::{Death, GroupPlan, MembershipRequest, Micros};
+use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream, mix};
 
 /// The longest time between two looks of the operators and of the leaders at the members.
@@ -41,15 +41,20 @@ pub(super) struct Operators {
     founders: Vec<Configuration>,
     /// The hosts that have the log of the group: its members, and those that it has removed. The root group is everywhere.
     holders: Vec<Vec<usize>>,
-    wishes: VecDeque<Wish>,
-    /// The path that is reached when the last wish is fulfilled.
+    membership_requests: VecDeque<MembershipRequest>,
+    /// The path that is reached when the last request is fulfilled.
     begun: Option<Mark>,
     asked: BTreeMap<Ticket, Asked>,
     rng: Rng,
 }
 
 impl Operators {
-    pub(super) fn new(seed: u64, groups: &[GroupPlan], hosts: &[Host], wishes: &[Wish]) -> Self {
+    pub(super) fn new(
+        seed: u64,
+        groups: &[GroupPlan],
+        hosts: &[Host],
+        membership_requests: &[MembershipRequest],
+    ) -> Self {
         let founders = |plan: &GroupPlan| {
             let voters = plan.members.iter().map(|at| hosts[*at].replica);
             Configuration::new(voters).expect("a plan has a lawful number of voters")
@@ -61,7 +66,7 @@ impl Operators {
         Self {
             founders: groups.iter().map(founders).collect(),
             holders: groups.iter().map(holders).collect(),
-            wishes: wishes.iter().copied().collect(),
+            membership_requests: membership_requests.iter().copied().collect(),
             begun: None,
             asked: BTreeMap::new(),
             rng: Rng::new(seed, Stream::Members),
@@ -140,7 +145,7 @@ impl Cluster {
         if let Some(mark) = self.operators.begun.take() {
             self.summary.marks.hit(mark);
         }
-        self.operators.wishes.pop_front().map_or(Ok(()), |wish| self.begin(wish))
+        self.operators.membership_requests.pop_front().map_or(Ok(()), |request| self.begin(request))
     }
 
     pub(super) fn is_there(&self, host: usize) -> bool {
@@ -236,11 +241,11 @@ impl Cluster {
         self.settle(asked)
     }
 
-    fn begin(&mut self, wish: Wish) -> Checked {
+    fn begin(&mut self, request: MembershipRequest) -> Checked {
         let (hosts, groups) = (self.hosts.len(), self.plan.groups.len());
         let place = |number: u64, len: usize| (number % len as u64) as usize;
-        match wish {
-            Wish::NewDisk { host, down } => {
+        match request {
+            MembershipRequest::NewDisk { host, down } => {
                 let host = place(host, hosts);
                 // With two replicas, the other one is no majority.
                 let is_safe = |plan: &GroupPlan| plan.members.len() >= 3 || !plan.members.contains(&host);
@@ -250,7 +255,7 @@ impl Cluster {
                     self.operators.begun = Some(Mark::DiskReplaced);
                 }
             }
-            Wish::Leave { group, member, down } => {
+            MembershipRequest::Leave { group, member, down } => {
                 let plan = &mut self.plan.groups[place(group, groups)];
                 if plan.members.len() >= 3 {
                     let host = plan.members.remove(place(member, plan.members.len()));
@@ -258,7 +263,7 @@ impl Cluster {
                     self.operators.begun = Some(Mark::VoterRemoved);
                 }
             }
-            Wish::Join { group, host, leaves } => {
+            MembershipRequest::Join { group, host, leaves } => {
                 let at = place(group, groups);
                 let plan = &mut self.plan.groups[at];
                 let others: Vec<usize> = (0..hosts).filter(|host| !plan.members.contains(host)).collect();
@@ -276,7 +281,7 @@ impl Cluster {
                     Some(if leaves.is_some() { Mark::VoterMoved } else { Mark::VoterAdded });
             }
         }
-        self.trace.event(self.now, 0, "wish", None, 0, || format!("{wish:?}"));
+        self.trace.event(self.now, 0, "wish", None, 0, || format!("{request:?}"));
         Ok(())
     }
 
@@ -310,12 +315,12 @@ impl Cluster {
             if !self.is_as_wanted(at) {
                 let present = self.leading(at).map(|(_, core)| core.membership());
                 let seen = format!("has the members {present:?}, and should have {:?}", self.wanted(at));
-                return Err(Breach::new(Law::V10, seen).within(*group));
+                return Err(Violation::new(Invariant::V10, seen).within(*group));
             }
             for host in self.operators.holders[at].iter().filter(|host| !members.contains(host)) {
                 if self.thinks_it_votes(*host, *group) && !self.is_told(*host, *group) {
                     let seen = "was removed, and still takes itself for a voter";
-                    return Err(Breach::by(self.hosts[*host].id(), Law::V10, seen).within(*group));
+                    return Err(Violation::by(self.hosts[*host].id(), Invariant::V10, seen).within(*group));
                 }
             }
         }

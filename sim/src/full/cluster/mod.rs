@@ -32,7 +32,7 @@ use crate::full::oracle::Oracle;
 use crate::full::plan::{Death, Micros, Plan};
 use crate::full::report::Summary;
 use crate::full::trace::Trace;
-use crate::law::{Breach, Checked, Law};
+use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream, mix};
 
 use clients::What;
@@ -110,8 +110,9 @@ impl Cluster {
             let voters: Vec<ReplicaId> = group.members.iter().map(|at| hosts[*at].replica).collect();
             oracle.add_group(group.group, &voters, Path::new(WAL_DIR), group.app.model(options.mutant));
         }
-        let operators = members::Operators::new(seed, &plan.groups, &hosts, &plan.wishes);
-        let managers = options.has_managers().then(|| Managers::new(seed, &plan.groups, &hosts, &plan.fates));
+        let operators = members::Operators::new(seed, &plan.groups, &hosts, &plan.membership_requests);
+        let managers =
+            options.has_managers().then(|| Managers::new(seed, &plan.groups, &hosts, &plan.broker_events));
         let summary = Summary { seed, nodes: plan.nodes, groups: plan.groups.len(), ..Summary::default() };
         Self {
             network: Network::new(plan.nodes, plan.network.clone(), Rng::new(seed, Stream::Network)),
@@ -150,7 +151,7 @@ impl Cluster {
         }
         self.schedule(100_000, Event::Client);
         self.start_consumers();
-        if !self.plan.wishes.is_empty() || self.managers.is_some() {
+        if !self.plan.membership_requests.is_empty() || self.managers.is_some() {
             self.schedule(500_000, Event::Operate);
         }
         if self.managers.is_some() {
@@ -173,10 +174,10 @@ impl Cluster {
             };
             checked = self.oracle.at_the_end(self.now, life);
         }
-        if let Err(breach) = checked {
-            let node = breach.node.map_or(0, NodeId::as_u64);
-            self.trace.event(self.now, node, "BREACH", breach.group, 0, || breach.to_string());
-            self.summary.breach = Some((self.now, *breach));
+        if let Err(violation) = checked {
+            let node = violation.node.map_or(0, NodeId::as_u64);
+            self.trace.event(self.now, node, "BREACH", violation.group, 0, || violation.to_string());
+            self.summary.violation = Some((self.now, *violation));
         }
         self.summary.simulated = self.now;
         self.summary.hash = self.trace.hash();
@@ -272,6 +273,6 @@ impl Cluster {
     }
 }
 
-fn wrong(node: NodeId, group: GroupId, error: &dyn std::fmt::Display) -> Box<Breach> {
-    Breach::by(node, Law::S1, error.to_string()).within(group)
+fn wrong(node: NodeId, group: GroupId, error: &dyn std::fmt::Display) -> Box<Violation> {
+    Violation::by(node, Invariant::S1, error.to_string()).within(group)
 }

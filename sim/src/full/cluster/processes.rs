@@ -7,7 +7,7 @@ use raft_wal::Round;
 use super::{Cluster, Event};
 use crate::full::machine::{Observations, Shown};
 use crate::full::plan::{Death, Micros};
-use crate::law::{Breach, Checked, Law};
+use crate::invariant::{Checked, Invariant, Violation};
 
 impl Cluster {
     pub(super) fn boot(&mut self, at: usize, fuse: Option<u64>, death: Death) -> Checked {
@@ -31,7 +31,7 @@ impl Cluster {
             }
             Err(error) => {
                 let seen = format!("its log does not open: {error}");
-                return Err(Breach::by(id, Law::L8, seen));
+                return Err(Violation::by(id, Invariant::L8, seen));
             }
         };
         self.note(at, "boot", None, life, || format!("life {life}"));
@@ -150,7 +150,7 @@ impl Cluster {
         let Some(process) = &mut self.hosts[at].process else { return Ok(()) };
         process.observations.drain_into(&mut self.shown);
         if let Err(error) = process.look_at_logs(&mut self.shown) {
-            return Err(Breach::by(id, Law::S1, error.to_string()));
+            return Err(Violation::by(id, Invariant::S1, error.to_string()));
         }
         // Within a step, a replica first learns the leader, then its log changes, then it applies.
         self.shown.sort_by_key(|(_, shown)| match shown {

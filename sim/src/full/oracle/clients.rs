@@ -12,7 +12,7 @@ use raft_net::sans_io::Ticket;
 
 use super::group::Group;
 use crate::full::machine::Reply;
-use crate::law::{Breach, Checked, Law};
+use crate::invariant::{Checked, Invariant, Violation};
 
 /// A request of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,7 +114,7 @@ impl Clients {
     ) -> Checked<Option<Answered<'a>>> {
         let Some(pending) = self.pending.remove(&ticket) else {
             let seen = format!("request {} ended twice, or was never asked: {outcome:?}", ticket.0);
-            return Err(Breach::by(node, Law::X4, seen));
+            return Err(Violation::by(node, Invariant::X4, seen));
         };
         let Pending { group, request, .. } = pending;
         let Some(known) = groups.get(&group) else { return Ok(None) };
@@ -126,7 +126,7 @@ impl Clients {
                 self.ended[0] += 1;
                 let Some((reply, answer)) = Reply::decode(response) else {
                     let seen = format!("{request:?} was answered with {response:?}");
-                    return Err(Breach::by(node, Law::X2, seen).within(group));
+                    return Err(Violation::by(node, Invariant::X2, seen).within(group));
                 };
                 self.done(node, &pending, reply, known)?;
                 Ok(Some(Answered { group, request, answer }))
@@ -137,7 +137,7 @@ impl Clients {
                 self.note(group, number, Answer::Refused);
                 let Some(index) = known.index_of(number) else { return Ok(None) };
                 let seen = format!("operation {number} is entry {index}, and was refused: {refusal}");
-                Err(Breach::by(node, Law::X2, seen).within(group))
+                Err(Violation::by(node, Invariant::X2, seen).within(group))
             }
             Outcome::Unknown(_) => {
                 self.ended[2] += 1;
@@ -154,11 +154,11 @@ impl Clients {
 
     fn done(&mut self, node: NodeId, pending: &Pending, reply: Reply, known: &Group) -> Checked {
         let Pending { group, request, floor, .. } = *pending;
-        let breach = |law, seen: String| Err(Breach::by(node, law, seen).within(group));
+        let violation = |invariant, seen: String| Err(Violation::by(node, invariant, seen).within(group));
         let is_true = reply.index == 0 || known.digest(reply.index) == Some(reply.digest);
         if reply.index > known.committed() || !is_true {
-            return breach(
-                Law::X1,
+            return violation(
+                Invariant::X1,
                 format!("{request:?} was answered from a state that never was: {reply:?}"),
             );
         }
@@ -171,14 +171,14 @@ impl Clients {
                 if index != Some(reply.index) {
                     let seen =
                         format!("operation {number} was answered as entry {}, and is {index:?}", reply.index);
-                    return breach(Law::X2, seen);
+                    return violation(Invariant::X2, seen);
                 }
                 self.note(group, number, Answer::Done);
             }
             Request::Read if reply.index < floor => {
                 let seen =
                     format!("read entry {}, and {floor} was answered before it was asked", reply.index);
-                return breach(Law::X1, seen);
+                return violation(Invariant::X1, seen);
             }
             Request::Read => {}
             Request::Reconcile(_) | Request::LocalRead | Request::Change => return Ok(()),
@@ -190,17 +190,20 @@ impl Clients {
 
     /// An operation was applied as the entry at `index` (X1, X2).
     pub(crate) fn applied(&self, group: GroupId, node: NodeId, number: u64, index: u64) -> Checked {
-        let breach = |law, seen: String| Err(Breach::by(node, law, seen).within(group));
+        let violation = |invariant, seen: String| Err(Violation::by(node, invariant, seen).within(group));
         match self.operations.get(&(group, number)) {
-            None => breach(Law::X1, format!("operation {number} is applied, and no client has asked for it")),
+            None => violation(
+                Invariant::X1,
+                format!("operation {number} is applied, and no client has asked for it"),
+            ),
             Some(Operation { answer: Answer::Refused, .. }) => {
-                breach(Law::X2, format!("operation {number} was refused, and is applied"))
+                violation(Invariant::X2, format!("operation {number} was refused, and is applied"))
             }
             Some(Operation { floor, .. }) if index <= *floor => {
                 let seen = format!(
                     "operation {number} is entry {index}, and {floor} was answered before it was asked"
                 );
-                breach(Law::X1, seen)
+                violation(Invariant::X1, seen)
             }
             Some(_) => Ok(()),
         }
@@ -217,14 +220,14 @@ impl Clients {
             let is_there = groups.get(group).is_none_or(|known| known.index_of(*number).is_some());
             if operation.answer == Answer::Done && !is_there {
                 let seen = format!("operation {number} was done, and is nowhere");
-                return Err(Breach::new(Law::X2, seen).within(*group));
+                return Err(Violation::new(Invariant::X2, seen).within(*group));
             }
         }
         let late = |(_, p): &(&Ticket, &Pending)| p.due < now && life(p.node) == Some(p.life);
         match self.pending.iter().find(late) {
             Some((ticket, Pending { group, node, request, .. })) => {
                 let seen = format!("request {} ({request:?}) has no end", ticket.0);
-                Err(Breach::by(*node, Law::X4, seen).within(*group))
+                Err(Violation::by(*node, Invariant::X4, seen).within(*group))
             }
             None => Ok(()),
         }
@@ -268,8 +271,8 @@ mod tests {
         clients.answered(NODE, Ticket(1), outcome, &groups()).map(drop)
     }
 
-    fn law<T: std::fmt::Debug>(checked: Checked<T>) -> Law {
-        checked.unwrap_err().law
+    fn invariant<T: std::fmt::Debug>(checked: Checked<T>) -> Invariant {
+        checked.unwrap_err().invariant
     }
 
     /// An idempotent producer repeats a batch, and gets the answer of the first one.
@@ -277,7 +280,7 @@ mod tests {
     fn a_batch_may_be_answered_by_another_entry_and_must_not_be_applied_then() {
         let mut clients = Clients::default();
         end(&mut clients, Request::Batch(7), &done(2, 60)).unwrap();
-        assert_eq!(law(clients.applied(GROUP, NODE, 7, 3)), Law::X2);
+        assert_eq!(invariant(clients.applied(GROUP, NODE, 7, 3)), Invariant::X2);
     }
 
     #[test]
@@ -285,8 +288,8 @@ mod tests {
         let answer = |index, digest| end(&mut Clients::default(), Request::Read, &done(index, digest));
         answer(0, 0).unwrap();
         answer(1, 50).unwrap();
-        assert_eq!(law(answer(1, 51)), Law::X1);
-        assert_eq!(law(answer(3, 70)), Law::X1, "nothing is committed there");
+        assert_eq!(invariant(answer(1, 51)), Invariant::X1);
+        assert_eq!(invariant(answer(3, 70)), Invariant::X1, "nothing is committed there");
     }
 
     #[test]
@@ -296,42 +299,50 @@ mod tests {
         assert!(clients.is_done(GROUP, 6));
         end(&mut clients, Request::Read, &done(2, 60)).unwrap();
         end(&mut clients, Request::LocalRead, &done(1, 50)).unwrap();
-        assert_eq!(law(end(&mut clients, Request::Read, &done(1, 50))), Law::X1);
+        assert_eq!(invariant(end(&mut clients, Request::Read, &done(1, 50))), Invariant::X1);
     }
 
     #[test]
     fn an_operation_that_takes_effect_before_it_was_asked_for_breaks_x1() {
         let mut clients = Clients::default();
-        assert_eq!(law(clients.applied(GROUP, NODE, 5, 1)), Law::X1, "no client has asked for it");
+        assert_eq!(
+            invariant(clients.applied(GROUP, NODE, 5, 1)),
+            Invariant::X1,
+            "no client has asked for it"
+        );
         end(&mut clients, Request::Read, &done(1, 50)).unwrap();
         ask(&mut clients, Request::Command(6));
         clients.applied(GROUP, NODE, 6, 2).unwrap();
         ask(&mut clients, Request::Command(5));
-        assert_eq!(law(clients.applied(GROUP, NODE, 5, 1)), Law::X1, "a client has seen entry 1 already");
+        assert_eq!(
+            invariant(clients.applied(GROUP, NODE, 5, 1)),
+            Invariant::X1,
+            "a client has seen entry 1 already"
+        );
     }
 
     #[test]
     fn an_operation_that_is_done_as_another_entry_breaks_x2() {
-        assert_eq!(law(end(&mut Clients::default(), Request::Command(7), &done(1, 50))), Law::X2);
-        assert_eq!(law(end(&mut Clients::default(), Request::Command(6), &done(1, 50))), Law::X2);
+        assert_eq!(invariant(end(&mut Clients::default(), Request::Command(7), &done(1, 50))), Invariant::X2);
+        assert_eq!(invariant(end(&mut Clients::default(), Request::Command(6), &done(1, 50))), Invariant::X2);
     }
 
     #[test]
     fn an_operation_that_is_refused_and_applied_breaks_x2_in_either_order() {
-        assert_eq!(law(end(&mut Clients::default(), Request::Command(5), &refused())), Law::X2);
+        assert_eq!(invariant(end(&mut Clients::default(), Request::Command(5), &refused())), Invariant::X2);
         let mut clients = Clients::default();
         end(&mut clients, Request::Command(7), &refused()).unwrap();
-        assert_eq!(law(clients.applied(GROUP, NODE, 7, 3)), Law::X2);
+        assert_eq!(invariant(clients.applied(GROUP, NODE, 7, 3)), Invariant::X2);
     }
 
     #[test]
     fn ending_twice_or_never_breaks_x4() {
         let mut clients = Clients::default();
         ask(&mut clients, Request::LocalRead);
-        assert_eq!(law(clients.at_the_end(11, |_| Some(1), &groups())), Law::X4);
+        assert_eq!(invariant(clients.at_the_end(11, |_| Some(1), &groups())), Invariant::X4);
         clients.at_the_end(11, |_| Some(2), &groups()).unwrap();
         clients.answered(NODE, Ticket(1), &refused(), &groups()).unwrap();
         clients.at_the_end(11, |_| Some(1), &groups()).unwrap();
-        assert_eq!(law(clients.answered(NODE, Ticket(1), &refused(), &groups())), Law::X4);
+        assert_eq!(invariant(clients.answered(NODE, Ticket(1), &refused(), &groups())), Invariant::X4);
     }
 }

@@ -1,7 +1,7 @@
-//! The oracle of the full tier: it sees what nodes do, and reports it to the laws.
+//! The oracle of the full tier: it sees what nodes do, and reports it to the invariants.
 //!
 //! It stands outside the product. It knows how the logs of the nodes change, what their state machines apply, which frames
-//! leave them and which answers clients get. It decodes the bytes on the disks itself (`image.rs`, `rows.rs`), and never uses the
+//! leave them and which answers clients get. It decodes the bytes on the disks itself (`image/`), and never uses the
 //! log that is being tested.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use raft_wal::GroupState;
 use crate::full::app::Model;
 use crate::full::disk::{SimDisk, WAL_DIR};
 use crate::full::machine::Shown;
-use crate::law::{Breach, Checked, Law};
+use crate::invariant::{Checked, Invariant, Violation};
 
 mod clients;
 mod group;
@@ -67,14 +67,14 @@ impl Oracle {
         &mut *self.apps.get_mut(&group).expect("each group has an application").model
     }
 
-    /// Reports something to the laws of a group.
+    /// Reports something to the invariants of a group.
     fn report<T: Default>(
         &mut self,
         group: GroupId,
         report: impl FnOnce(&mut Group) -> Checked<T>,
     ) -> Checked<T> {
         let reported = self.groups.get_mut(&group).map_or_else(|| Ok(T::default()), report);
-        reported.map_err(|breach| breach.within(group))
+        reported.map_err(|violation| violation.within(group))
     }
 
     /// Something on a node's disk may have become durable.
@@ -92,9 +92,9 @@ impl Oracle {
                     && *group != GroupId::ROOT
                 {
                     let seen = "has a snapshot that does not say who the members are";
-                    return Err(Breach::by(node, Law::L11, seen).within(*group));
+                    return Err(Violation::by(node, Invariant::L11, seen).within(*group));
                 }
-                known.durable(node, &item).map_err(|breach| breach.within(*group))?;
+                known.durable(node, &item).map_err(|violation| violation.within(*group))?;
             }
         }
         Ok(())
@@ -148,7 +148,7 @@ impl Oracle {
                     image.states()
                 ),
             };
-            return Err(Breach::by(node, Law::L8, seen).within(*group));
+            return Err(Violation::by(node, Invariant::L8, seen).within(*group));
         }
         Ok(())
     }
@@ -179,7 +179,7 @@ impl Oracle {
         let is_done = self.groups.get(&group).is_none_or(|group| group.has_changed(change));
         let seen =
             || format!("answers that a change is done, which no committed membership shows: {change:?}");
-        if is_done { Ok(()) } else { Err(Breach::by(node, Law::X2, seen()).within(group)) }
+        if is_done { Ok(()) } else { Err(Violation::by(node, Invariant::X2, seen()).within(group)) }
     }
 
     /// A node's process is gone.
@@ -226,8 +226,8 @@ impl Oracle {
         match (applied, self.apps.get_mut(&group)) {
             (Some((index, effect)), Some(app)) if index > app.until => {
                 app.until = index;
-                let judged = app.model.applied(&effect);
-                judged.map_err(|seen| Breach::by(node, app.model.law(), seen).within(group))
+                let verdict = app.model.applied(&effect);
+                verdict.map_err(|seen| Violation::by(node, app.model.invariant(), seen).within(group))
             }
             _ => Ok(()),
         }
@@ -236,23 +236,23 @@ impl Oracle {
     /// A step of a node is over: its cores are sound (S1), and what they take for committed is.
     pub(crate) fn stepped(&mut self, id: NodeId, node: &Node) -> Checked {
         if let Some(copy) = node.older_copy() {
-            return Err(Breach::by(id, Law::L8, copy.to_string()).within(GroupId::ROOT));
+            return Err(Violation::by(id, Invariant::L8, copy.to_string()).within(GroupId::ROOT));
         }
         for (group, known) in &mut self.groups {
             if !self.images.contains_key(&(id, *group)) {
                 continue;
             }
             let checked = match node.core(*group) {
-                None => Err(Breach::by(id, Law::S1, "has lost the group")),
+                None => Err(Violation::by(id, Invariant::S1, "has lost the group")),
                 Some(core) => match (core.fault(), core.check_invariants()) {
                     (Some(fault), _) => {
-                        Err(Breach::by(id, Law::S1, format!("has fenced the group: {fault}")))
+                        Err(Violation::by(id, Invariant::S1, format!("has fenced the group: {fault}")))
                     }
-                    (None, Err(invariant)) => Err(Breach::by(id, Law::S1, invariant.to_string())),
+                    (None, Err(invariant)) => Err(Violation::by(id, Invariant::S1, invariant.to_string())),
                     (None, Ok(())) => known.commits(id, core.commit()),
                 },
             };
-            checked.map_err(|breach| breach.within(*group))?;
+            checked.map_err(|violation| violation.within(*group))?;
             known.stepped(id);
         }
         Ok(())
@@ -285,12 +285,12 @@ impl Oracle {
         let answered = self.clients.answered(node, ticket, outcome, &self.groups)?;
         let Some(Answered { group, request, answer }) = answered else { return Ok(()) };
         let model = self.model(group);
-        let judged = match request {
+        let verdict = match request {
             Request::Command(number) | Request::Batch(number) => model.answered(number, answer),
             Request::Reconcile(answers) => model.reconciles(answers, answer),
             Request::Read | Request::LocalRead | Request::Change => Ok(()),
         };
-        judged.map_err(|seen| Breach::by(node, model.law(), seen).within(group))
+        verdict.map_err(|seen| Violation::by(node, model.invariant(), seen).within(group))
     }
 
     /// The history is over.
@@ -312,7 +312,7 @@ impl Oracle {
             let odd = all.iter().find(|(_, progress)| *progress != first || !progress.is_some_and(is_done));
             if let Some((node, progress)) = odd {
                 let seen = format!("has come to {progress:?}, and another member to {first:?}");
-                return Err(Breach::by(*node, Law::V5, seen).within(*group));
+                return Err(Violation::by(*node, Invariant::V5, seen).within(*group));
             }
         }
         Ok(())
@@ -364,13 +364,16 @@ mod tests {
             damage: None,
         };
         oracle.recovered(node, &[]).unwrap();
-        assert_eq!(oracle.recovered(node, &[state(TermRuns::default())]).unwrap_err().law, Law::L8);
+        assert_eq!(
+            oracle.recovered(node, &[state(TermRuns::default())]).unwrap_err().invariant,
+            Invariant::L8
+        );
         oracle.groups.insert(GROUP, Group::having_applied(&[7, 8]));
         oracle.images.get_mut(&(node, GROUP)).unwrap().create();
-        assert_eq!(oracle.recovered(node, &[]).unwrap_err().law, Law::L8);
+        assert_eq!(oracle.recovered(node, &[]).unwrap_err().invariant, Invariant::L8);
         let mut runs = TermRuns::default();
         runs.append(Term::new(1), 1);
-        assert_eq!(oracle.recovered(node, &[state(runs.clone())]).unwrap_err().law, Law::L8);
+        assert_eq!(oracle.recovered(node, &[state(runs.clone())]).unwrap_err().invariant, Invariant::L8);
         runs.append(Term::new(1), 1);
         oracle.recovered(node, &[state(runs)]).unwrap();
     }
@@ -381,7 +384,10 @@ mod tests {
         oracle.agreement().unwrap();
         let first = Group::having_applied(&[7]);
         oracle.groups.insert(GROUP, first);
-        let breach = oracle.agreement().unwrap_err();
-        assert_eq!((breach.law, breach.group, breach.node), (Law::V5, Some(GROUP), Some(NodeId::new(2))));
+        let violation = oracle.agreement().unwrap_err();
+        assert_eq!(
+            (violation.invariant, violation.group, violation.node),
+            (Invariant::V5, Some(GROUP), Some(NodeId::new(2)))
+        );
     }
 }

@@ -3,8 +3,8 @@
 //! Swarm testing (Groce et al. 2012): half of the seeds lack each class of faults, because one class can hide the effects of
 //! another. Rates and sizes differ from seed to seed. Each seed has two crashes and a partition at least.
 
-mod fates;
-mod wishes;
+mod broker_events;
+mod membership_requests;
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use crate::full::app::App;
 use crate::full::disk::Survival;
 use crate::rng::{Rng, Stream};
 
-pub(crate) use fates::{Fate, MANAGERS};
-pub(crate) use wishes::Wish;
+pub(crate) use broker_events::{BrokerEvent, MANAGERS};
+pub(crate) use membership_requests::MembershipRequest;
 
 /// Simulated microseconds.
 pub(crate) type Micros = u64;
@@ -179,9 +179,9 @@ pub(crate) struct Plan {
     /// In the order of time.
     pub(crate) actions: Vec<Action>,
     /// What operators want of the members, in this order.
-    pub(crate) wishes: Vec<Wish>,
+    pub(crate) membership_requests: Vec<MembershipRequest>,
     /// What happens to brokers, in this order. Empty unless managers move partitions.
-    pub(crate) fates: Vec<Fate>,
+    pub(crate) broker_events: Vec<BrokerEvent>,
 }
 
 impl Plan {
@@ -225,17 +225,21 @@ impl Plan {
         let faults_until = rng.between(4_000, 7_000) * MS;
         let groups = draw_groups(rng, nodes);
         let mut actions = draw_actions(rng, &mut Rng::new(seed, Stream::Nemesis), faults_until);
-        let wishes = if nodes >= 3 { wishes::draw(&mut Rng::new(seed, Stream::Members)) } else { Vec::new() };
-        if !wishes.is_empty() {
+        let membership_requests = if nodes >= 3 {
+            membership_requests::draw(&mut Rng::new(seed, Stream::Members))
+        } else {
+            Vec::new()
+        };
+        if !membership_requests.is_empty() {
             // A replica without its log and one whose disk is replaced are two of three.
             actions.retain(|action| !matches!(action.fault, Fault::Lose { .. } | Fault::Rot { .. }));
         }
-        if wishes.iter().any(|wish| matches!(wish, Wish::NewDisk { .. })) {
+        if membership_requests.iter().any(|request| matches!(request, MembershipRequest::NewDisk { .. })) {
             // The runtime takes no frame of an earlier connection, and that of an earlier disk says too much of the new one.
             network.stragglers = 0;
         }
         // One host more, which has only the root group at first.
-        let nodes = nodes + usize::from(!wishes.is_empty() && nodes < MAX_VOTERS);
+        let nodes = nodes + usize::from(!membership_requests.is_empty() && nodes < MAX_VOTERS);
         // Small, so that logs move on while a replica is away.
         let snapshot_interval = if rng.chance(750) { rng.tailed(200, 500) } else { u64::MAX };
         Self {
@@ -249,8 +253,8 @@ impl Plan {
             snapshot_interval,
             faults_until,
             actions,
-            wishes,
-            fates: Vec::new(),
+            membership_requests,
+            broker_events: Vec::new(),
         }
     }
 }
@@ -450,14 +454,14 @@ mod tests {
     }
 
     #[test]
-    fn each_wish_is_in_many_plans_and_many_have_none() {
-        let count = |is: fn(&Wish) -> bool| {
-            (0..300).filter(|seed| Plan::draw(*seed, 3).wishes.iter().any(is)).count()
+    fn each_membership_request_is_in_many_plans_and_many_have_none() {
+        let count = |is: fn(&MembershipRequest) -> bool| {
+            (0..300).filter(|seed| Plan::draw(*seed, 3).membership_requests.iter().any(is)).count()
         };
         assert!(count(|_| true) < 150);
-        assert!(count(|wish| matches!(wish, Wish::NewDisk { .. })) > 20);
-        assert!(count(|wish| matches!(wish, Wish::Leave { .. })) > 20);
-        assert!(count(|wish| matches!(wish, Wish::Join { .. })) > 20);
+        assert!(count(|request| matches!(request, MembershipRequest::NewDisk { .. })) > 20);
+        assert!(count(|request| matches!(request, MembershipRequest::Leave { .. })) > 20);
+        assert!(count(|request| matches!(request, MembershipRequest::Join { .. })) > 20);
     }
 
     #[test]

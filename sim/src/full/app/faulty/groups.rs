@@ -8,9 +8,9 @@ use bytes::Bytes;
 use raft_core::{LogId, SoftState};
 use raft_net::{Body, CannotApply, LogMachine, WriteState};
 
-pub(crate) struct Deaf(pub(crate) GroupMachine);
+pub(crate) struct IgnoresClock(pub(crate) GroupMachine);
 
-impl LogMachine for Deaf {
+impl LogMachine for IgnoresClock {
     fn knows(&self, command: &[u8]) -> bool {
         self.0.knows(command)
     }

@@ -15,19 +15,19 @@ use crate::full::mutant::Mutant;
 pub(crate) type End = Arc<AtomicI64>;
 
 /// The real partition, and the end of its log.
-pub(crate) struct Lying {
+pub(crate) struct WrongOffsets {
     pub(crate) real: PartitionMachine,
     pub(crate) end: End,
     pub(crate) mutant: Option<Mutant>,
 }
 
-impl Lying {
+impl WrongOffsets {
     fn note_end(&self) {
         self.end.store(self.real.appended_end().as_i64(), Ordering::Relaxed);
     }
 }
 
-impl LogMachine for Lying {
+impl LogMachine for WrongOffsets {
     fn prepare(&mut self, at: LogId, batch: Bytes) -> Prepared {
         match self.real.prepare(at, batch) {
             Prepared::Answer(answer) if self.mutant == Some(Mutant::M35) => {

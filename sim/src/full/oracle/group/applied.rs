@@ -4,8 +4,8 @@ use raft_core::{LogId, NodeId};
 
 use super::{Content, Group, Replica};
 use crate::full::machine::Reply;
-use crate::law::{Checked, ensure};
-use crate::real::laws::EntryNo;
+use crate::invariant::{Checked, ensure};
+use crate::real::invariants::EntryNo;
 
 impl Group {
     /// A state machine has applied an entry and come to a state (R5, X3).

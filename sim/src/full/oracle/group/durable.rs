@@ -5,8 +5,8 @@ use raft_core::{LogId, LogIndex, Membership, NodeId, TermRuns};
 use super::{Disk, Group, Replica};
 use crate::full::oracle::image::News;
 use crate::full::oracle::state::State;
-use crate::law::{Breach, Checked, Law, ensure};
-use crate::real::laws::{ROOT, check_hard_state};
+use crate::invariant::{Checked, Invariant, Violation, ensure};
+use crate::real::invariants::{ROOT, check_hard_state};
 
 impl Group {
     /// Something has become durable on the disk of a node (R3, R6, R7, L2).
@@ -30,7 +30,7 @@ impl Group {
                 let Replica { me, disk, .. } = *self.replica(node);
                 let left = self.entries.ancestor(disk.log, after.as_u64() as u32);
                 self.replica(node).disk.log = left;
-                self.judge.history.check_cut(me, disk.log, left, &self.entries)
+                self.checker.history.check_cut(me, disk.log, left, &self.entries)
             }
             News::HardState(before, after) => check_hard_state(self.replica(node).me, before, after),
             News::Removed => {
@@ -57,7 +57,7 @@ impl Group {
                 (disk.log, disk.start) = (log, log);
                 Ok(())
             }
-            News::Nonsense(what) => Err(Breach::by(node, Law::S1, format!("writes {what}"))),
+            News::Nonsense(what) => Err(Violation::by(node, Invariant::S1, format!("writes {what}"))),
         }
     }
 
@@ -65,9 +65,9 @@ impl Group {
     fn snapshot_counts(&mut self, node: NodeId, last: LogId, state: Option<&State>) -> Checked {
         let (number, no) = (node.as_u64(), self.committed_entry(node, last)?);
         let Some(State { hash, reply, has_members }) = state.copied() else {
-            return Err(Breach::by(
+            return Err(Violation::by(
                 node,
-                Law::L11,
+                Invariant::L11,
                 format!("counts a snapshot up to {last} that is not on its disk"),
             ));
         };

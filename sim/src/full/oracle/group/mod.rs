@@ -1,4 +1,4 @@
-//! A group of the full tier. It turns observations of the replicas into reports to the laws.
+//! A group of the full tier. It turns observations of the replicas into reports to the invariants.
 //!
 //! The full tier sees entries as bytes. Here each entry gets its number: two entries with one index and term must have the
 //! same bytes and follow the same entries (R3).
@@ -17,8 +17,8 @@ use raft_core::{
 use raft_net::sans_io::{Origin, RequestId};
 
 use super::image::Held;
-use crate::law::{Breach, Checked, Law, ensure};
-use crate::real::laws::{Commit, Entries, EntryNo, Judge, ROOT, Speaker};
+use crate::invariant::{Checked, Invariant, Violation, ensure};
+use crate::real::invariants::{Checker, Commit, Entries, EntryNo, ROOT, Speaker};
 
 /// The content of an entry.
 #[derive(Clone, Copy, Debug, Default)]
@@ -84,7 +84,7 @@ pub(crate) struct Progress {
 #[derive(Debug)]
 pub(crate) struct Group {
     entries: Entries,
-    judge: Judge,
+    checker: Checker,
     replicas: BTreeMap<NodeId, Replica>,
     /// The logs of disks that are gone for good.
     gone: BTreeMap<ReplicaId, EntryNo>,
@@ -111,7 +111,7 @@ impl Group {
             Configuration::new(voters.iter().copied()).expect("a plan has a lawful number of voters");
         Self {
             entries: Entries::new(genesis.into()),
-            judge: Judge::default(),
+            checker: Checker::default(),
             replicas: voters.iter().map(|voter| (voter.node, Replica::new(*voter))).collect(),
             gone: BTreeMap::new(),
             begun_with_snapshot: 0,
@@ -126,12 +126,12 @@ impl Group {
 
     /// How many entries are committed.
     pub(crate) fn committed(&self) -> u64 {
-        self.judge.history.committed().into()
+        self.checker.history.committed().into()
     }
 
     /// How many terms had a leader.
     pub(crate) fn elections(&self) -> u64 {
-        self.judge.history.elections()
+        self.checker.history.elections()
     }
 
     /// The index at which an operation was applied.
@@ -175,18 +175,18 @@ impl Group {
 
     /// The leader of the latest term.
     pub(crate) fn leader(&self) -> Option<ReplicaId> {
-        self.judge.history.leader(self.judge.history.last_term())
+        self.checker.history.leader(self.checker.history.last_term())
     }
 
     /// Whether a replica is no member any more, by the committed entries.
     pub(crate) fn is_removed(&self, node: NodeId) -> bool {
-        let present = self.entries.membership(self.judge.history.last_committed());
+        let present = self.entries.membership(self.checker.history.last_committed());
         self.replicas.get(&node).is_some_and(|replica| !present.is_member(replica.me))
     }
 
     /// Whether some committed membership is as after this change.
     pub(crate) fn has_changed(&self, change: &MembershipChange) -> bool {
-        let memberships = self.entries.memberships(ROOT, self.judge.history.last_committed());
+        let memberships = self.entries.memberships(ROOT, self.checker.history.last_committed());
         memberships.iter().any(|(_, membership)| match change {
             MembershipChange::AddLearner(learner) => membership.is_member(learner.replica),
             MembershipChange::RemoveLearner(replica) => !membership.is_member(*replica),
@@ -222,7 +222,7 @@ impl Group {
             Some(no) => no,
             None => {
                 let (term, membership) = (id.term.as_u64() as u32, membership.cloned());
-                let no = self.judge.append(me, term, log, membership, &mut self.entries)?;
+                let no = self.checker.append(me, term, log, membership, &mut self.entries)?;
                 self.contents.push(Content { shown, operation, ..Content::default() });
                 self.at_index.resize(self.at_index.len().max(id.index.as_u64() as usize + 1), Vec::new());
                 self.at_index[id.index.as_u64() as usize].push(no);
@@ -248,7 +248,7 @@ impl Group {
     /// The bytes of an entry are on the disk of a node, or in a frame that it sends (R3).
     pub(crate) fn seen(&mut self, node: NodeId, id: LogId, held: &Held) -> Checked<EntryNo> {
         let Some(no) = self.find(id) else {
-            return Err(Breach::by(node, Law::R3, format!("has {id}, which was never appended")));
+            return Err(Violation::by(node, Invariant::R3, format!("has {id}, which was never appended")));
         };
         let content = &mut self.contents[no as usize];
         ensure!(
@@ -264,12 +264,12 @@ impl Group {
 
     /// The entry with which a snapshot ends. It must be committed (L11).
     fn committed_entry(&self, node: NodeId, last: LogId) -> Checked<EntryNo> {
-        let no = self.judge.history.committed_at(last.index.as_u64() as u32);
+        let no = self.checker.history.committed_at(last.index.as_u64() as u32);
         match no.filter(|no| self.entries.id(*no) == last) {
             Some(no) => Ok(no),
-            None => Err(Breach::by(
+            None => Err(Violation::by(
                 node,
-                Law::L11,
+                Invariant::L11,
                 format!("has a snapshot up to {last}, which is not committed"),
             )),
         }
@@ -278,7 +278,7 @@ impl Group {
     /// A snapshot has replaced a log, in memory or on a disk (L2). Returns the new log.
     fn replaced(&self, node: NodeId, log: EntryNo, snapshot: EntryNo) -> Checked<EntryNo> {
         let me = self.replicas.get(&node).expect("only members of the group report to it").me;
-        self.judge.history.check_cut(me, log, snapshot, &self.entries)?;
+        self.checker.history.check_cut(me, log, snapshot, &self.entries)?;
         Ok(snapshot)
     }
 
@@ -294,7 +294,7 @@ impl Group {
             "leads term {}, and cuts its log after {after}",
             state.term
         );
-        self.judge.history.check_cut(me, log, left, &self.entries)
+        self.checker.history.check_cut(me, log, left, &self.entries)
     }
 
     /// A snapshot is in the place of the log of a replica (R2, L2, L11).
@@ -320,10 +320,10 @@ impl Group {
             (RoleKind::Leader, _) => {
                 replica.leads = Some(state.term);
                 let (me, log, term) = (replica.me, replica.log, state.term.as_u64() as u32);
-                if self.judge.history.leader(term) == Some(me) {
+                if self.checker.history.leader(term) == Some(me) {
                     return Ok(());
                 }
-                self.judge.elected(me, term, log, disk, &self.entries)
+                self.checker.elected(me, term, log, disk, &self.entries)
             }
             (_, Some(leader)) => self.follows(node, state.term, leader),
             _ => Ok(()),
@@ -332,20 +332,20 @@ impl Group {
 
     /// A node takes another one for the leader of a term (R1). The node need not have a replica.
     pub(crate) fn follows(&self, node: NodeId, term: Term, leader: NodeId) -> Checked {
-        self.judge.history.check_leader(node.as_u64(), term.as_u64() as u32, leader.as_u64())
+        self.checker.history.check_leader(node.as_u64(), term.as_u64() as u32, leader.as_u64())
     }
 
     /// A replica is about to send a message (L4, R1, R6). `disk` is its term and vote on the disk.
     pub(crate) fn says(&mut self, node: NodeId, to: NodeId, message: &Message, disk: &HardState) -> Checked {
         let Replica { me, disk: Disk { log, .. }, .. } = *self.replica(node);
         let speaker = Speaker { me, hard_state: disk, log, snapshot: ROOT, lost: 0 };
-        self.judge.check_claims(&speaker, to, message, &self.entries)?;
-        self.judge.note_vote(&speaker, message)
+        self.checker.check_claims(&speaker, to, message, &self.entries)?;
+        self.checker.note_vote(&speaker, message)
     }
 
     /// A replica takes its log for committed up to an index (R4, R5, R8).
     pub(crate) fn commits(&mut self, node: NodeId, index: LogIndex) -> Checked {
-        let known = self.judge.history.committed();
+        let known = self.checker.history.committed();
         let replica = self.replicas.get_mut(&node).expect("only members commit");
         let Replica { me, log, state, leads, .. } = *replica;
         if index.as_u64() <= replica.committed {
@@ -359,9 +359,9 @@ impl Group {
                 let (entries, disks) = (&self.entries, Disks(&self.replicas, &self.gone));
                 let membership = entries.membership(log);
                 let commit = Commit { leader: me, term: term.as_u64() as u32, log, index, membership };
-                self.judge.commit(&commit, entries, |voter, no| disks.have_held(voter, no, entries))
+                self.checker.commit(&commit, entries, |voter, no| disks.have_held(voter, no, entries))
             }
-            None => self.judge.history.check_committed(me, log, index, &self.entries),
+            None => self.checker.history.check_committed(me, log, index, &self.entries),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Each test tells a group a short history that breaks one law.
+//! Each test tells a group a short history that breaks one invariant.
 
 use raft_core::{DiskId, VoteReply};
 
@@ -70,8 +70,8 @@ fn store(group: &mut Group, at: u64, term: u64, index: u64, content: u64) {
     group.durable(node(at), &News::Entry(id(term, index), held(content, content, None))).unwrap();
 }
 
-fn law<T: std::fmt::Debug>(checked: Checked<T>) -> Law {
-    checked.unwrap_err().law
+fn invariant<T: std::fmt::Debug>(checked: Checked<T>) -> Invariant {
+    checked.unwrap_err().invariant
 }
 
 #[test]
@@ -82,15 +82,23 @@ fn another_entry_or_another_past_under_the_same_id_breaks_r3() {
         append(&mut group, &[1, 2], 1, 2, 20);
         group
     };
-    assert_eq!(law(group().appended(node(3), id(1, 1), (11, None), None)), Law::R3);
-    assert_eq!(law(group().appended(node(3), id(1, 2), (20, None), None)), Law::R3, "a gap");
+    assert_eq!(invariant(group().appended(node(3), id(1, 1), (11, None), None)), Invariant::R3);
+    assert_eq!(invariant(group().appended(node(3), id(1, 2), (20, None), None)), Invariant::R3, "a gap");
     let mut group = group();
     elect(&mut group, 3, 2).unwrap();
     append(&mut group, &[3], 2, 1, 30);
-    assert_eq!(law(group.appended(node(3), id(1, 2), (20, None), None)), Law::R3, "a term that falls");
+    assert_eq!(
+        invariant(group.appended(node(3), id(1, 2), (20, None), None)),
+        Invariant::R3,
+        "a term that falls"
+    );
     group.seen(node(1), id(1, 1), &held(10, 5, None)).unwrap();
-    assert_eq!(law(group.seen(node(2), id(1, 1), &held(10, 6, None))), Law::R3);
-    assert_eq!(law(group.seen(node(2), id(9, 1), &held(10, 5, None))), Law::R3, "it was never appended");
+    assert_eq!(invariant(group.seen(node(2), id(1, 1), &held(10, 6, None))), Invariant::R3);
+    assert_eq!(
+        invariant(group.seen(node(2), id(9, 1), &held(10, 5, None))),
+        Invariant::R3,
+        "it was never appended"
+    );
 }
 
 #[test]
@@ -98,9 +106,9 @@ fn a_leader_that_cuts_its_log_or_takes_entries_of_another_term_breaks_r2() {
     let mut group = led(3, 1);
     append(&mut group, &[1, 2], 1, 1, 10);
     append(&mut group, &[1], 1, 2, 20);
-    assert_eq!(law(group.truncated(node(1), LogIndex::new(1))), Law::R2);
+    assert_eq!(invariant(group.truncated(node(1), LogIndex::new(1))), Invariant::R2);
     elect(&mut group, 2, 2).unwrap();
-    assert_eq!(law(group.appended(node(2), id(1, 2), (20, None), None)), Law::R2);
+    assert_eq!(invariant(group.appended(node(2), id(1, 2), (20, None), None)), Invariant::R2);
 }
 
 #[test]
@@ -108,7 +116,7 @@ fn a_commit_counts_what_is_on_disks_or_was_lost() {
     let mut group = led(3, 1);
     append(&mut group, &[1, 2], 1, 1, 10);
     store(&mut group, 1, 1, 1, 10);
-    assert_eq!(law(group.commits(node(1), LogIndex::new(1))), Law::R8);
+    assert_eq!(invariant(group.commits(node(1), LogIndex::new(1))), Invariant::R8);
     group.opened(replica(1));
     elect(&mut group, 1, 1).unwrap();
     append(&mut group, &[1], 1, 1, 10);
@@ -116,7 +124,7 @@ fn a_commit_counts_what_is_on_disks_or_was_lost() {
     group.lost(node(2));
     group.commits(node(1), LogIndex::new(1)).unwrap();
     group.commits(node(2), LogIndex::new(1)).unwrap();
-    assert_eq!(law(group.truncated(node(2), LogIndex::ZERO)), Law::L2);
+    assert_eq!(invariant(group.truncated(node(2), LogIndex::ZERO)), Invariant::L2);
 }
 
 #[test]
@@ -124,10 +132,10 @@ fn applying_with_a_gap_or_to_another_state_breaks_r5() {
     let mut group = led(3, 1);
     append(&mut group, &[1, 2], 1, 1, 10);
     append(&mut group, &[1, 2], 1, 2, 20);
-    assert_eq!(law(group.applied(node(1), id(1, 2), 20, Some(20), 0)), Law::R5);
+    assert_eq!(invariant(group.applied(node(1), id(1, 2), 20, Some(20), 0)), Invariant::R5);
     group.applied(node(1), id(1, 1), 10, Some(10), 5).unwrap();
-    assert_eq!(law(group.applied(node(2), id(1, 1), 10, Some(10), 6)), Law::R5);
-    assert_eq!(law(group.applied(node(1), id(1, 1), 10, Some(10), 5)), Law::R5, "twice");
+    assert_eq!(invariant(group.applied(node(2), id(1, 1), 10, Some(10), 6)), Invariant::R5);
+    assert_eq!(invariant(group.applied(node(1), id(1, 1), 10, Some(10), 5)), Invariant::R5, "twice");
 }
 
 #[test]
@@ -141,11 +149,11 @@ fn a_snapshot_that_is_not_the_state_after_its_last_entry_breaks_l11() {
         Group::having_applied(&[5, 6]).durable(node(1), &News::State(id(1, last), state))
     };
     counts(2, Some((2, 60))).unwrap();
-    assert_eq!(law(counts(2, None)), Law::L11, "it is not whole");
-    assert_eq!(law(counts(2, Some((2, 61)))), Law::L11);
-    assert_eq!(law(counts(2, Some((1, 50)))), Law::L11, "it lacks an entry");
-    assert_eq!(law(counts(1, Some((2, 60)))), Law::L11, "it has one too many");
-    assert_eq!(law(counts(3, Some((2, 60)))), Law::L11, "it is not committed");
+    assert_eq!(invariant(counts(2, None)), Invariant::L11, "it is not whole");
+    assert_eq!(invariant(counts(2, Some((2, 61)))), Invariant::L11);
+    assert_eq!(invariant(counts(2, Some((1, 50)))), Invariant::L11, "it lacks an entry");
+    assert_eq!(invariant(counts(1, Some((2, 60)))), Invariant::L11, "it has one too many");
+    assert_eq!(invariant(counts(3, Some((2, 60)))), Invariant::L11, "it is not committed");
 }
 
 #[test]
@@ -158,9 +166,9 @@ fn a_replica_that_continues_from_another_state_breaks_r5() {
         group.commits(node(1), LogIndex::new(index)).unwrap();
         group.applied(node(1), id(1, index), index, Some(index), index * 10).unwrap();
     }
-    assert_eq!(law(group.restarted(node(2), id(1, 3))), Law::L11, "it is not committed");
+    assert_eq!(invariant(group.restarted(node(2), id(1, 3))), Invariant::L11, "it is not committed");
     group.restarted(node(2), id(1, 2)).unwrap();
-    assert_eq!(law(group.restored(node(2), Reply { index: 2, digest: 10 })), Law::R5);
+    assert_eq!(invariant(group.restored(node(2), Reply { index: 2, digest: 10 })), Invariant::R5);
     group.restored(node(2), Reply { index: 2, digest: 20 }).unwrap();
     assert_eq!(group.progress(node(2)).unwrap().log, id(1, 2));
 }
@@ -177,7 +185,7 @@ fn a_repeated_operation_is_skipped_and_applying_it_breaks_x3() {
         if is_skipped {
             group.applied(node(1), id(1, 4), 40, Some(40), 7).unwrap();
         } else {
-            assert_eq!(law(group.applied(node(1), id(1, 3), 10, Some(10), 7)), Law::X3);
+            assert_eq!(invariant(group.applied(node(1), id(1, 3), 10, Some(10), 7)), Invariant::X3);
         }
     }
 }
@@ -185,7 +193,7 @@ fn a_repeated_operation_is_skipped_and_applying_it_breaks_x3() {
 /// A command that is sent again may come so late that its origin has given it up: every replica skips it.
 #[test]
 fn a_command_is_skipped_once_its_origin_has_given_it_up() {
-    for (sequence, is_lawful) in [(3, true), (5, false)] {
+    for (sequence, is_valid) in [(3, true), (5, false)] {
         let mut group = led(1, 1);
         let origin = Origin { node: node(1), boot: 1 };
         for (index, sequence, answered_below) in [(1, 4, 4), (2, sequence, 1), (3, 6, 4)] {
@@ -194,6 +202,6 @@ fn a_command_is_skipped_once_its_origin_has_given_it_up() {
             group.seen(node(1), id(1, index), &held(index, 0, Some(request))).unwrap();
         }
         group.applied(node(1), id(1, 1), 1, Some(1), 7).unwrap();
-        assert_eq!(group.applied(node(1), id(1, 3), 3, Some(3), 8).is_ok(), is_lawful);
+        assert_eq!(group.applied(node(1), id(1, 3), 3, Some(3), 8).is_ok(), is_valid);
     }
 }

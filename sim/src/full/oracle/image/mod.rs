@@ -1,6 +1,6 @@
 //! The log of one group on one disk, as a power cut would leave it.
 //!
-//! An image follows the group's row ([`crate::full::journal`]), which has the term, the vote and the list of segments, and then decodes
+//! An image follows the group's metadata ([`crate::full::journal`]), which has the term, the vote and the list of segments, and then decodes
 //! the segments. It has its own rules and never uses the log that is being tested.
 
 mod segments;
@@ -18,7 +18,7 @@ use raft_net::sans_io::RequestId;
 use super::state::State;
 use crate::full::content;
 use crate::full::disk::SimDisk;
-use crate::full::journal::{self, Change, Journaled, Row, Segment};
+use crate::full::journal::{self, Change, GroupMeta, Journaled, Segment};
 
 use segments::Place;
 
@@ -83,7 +83,7 @@ pub(crate) struct Image {
     wal_dir: PathBuf,
     /// The directory of this life of the group.
     dir: PathBuf,
-    rows: journal::Place,
+    position: journal::Place,
     /// The bytes that the next opening writes to the segments again.
     journaled: Vec<Journaled>,
     place: Option<Place>,
@@ -93,9 +93,9 @@ pub(crate) struct Image {
     is_created: bool,
     /// How often the group was created on this disk.
     life: u32,
-    /// The segments that count, according to the row.
+    /// The segments that count, according to the metadata.
     segments: Vec<Segment>,
-    /// All segments that the row has ever named, and those that were not read yet.
+    /// All segments that the metadata has ever named, and those that were not read yet.
     known: BTreeSet<(u64, u64)>,
     ahead: VecDeque<Segment>,
     hard_state: HardState,
@@ -117,7 +117,7 @@ impl Image {
             group,
             wal_dir: wal_dir.to_path_buf(),
             dir: dir_of(wal_dir, group, 0),
-            rows: journal::Place::default(),
+            position: journal::Place::default(),
             journaled: Vec::new(),
             place: None,
             sequence: 0,
@@ -175,23 +175,23 @@ impl Image {
 
     /// Reads everything that has become durable since the last call, and adds it to `news`.
     pub(crate) fn refresh(&mut self, disk: &SimDisk, news: &mut Vec<News>) {
-        let (mut rows, dir) = (self.rows, self.wal_dir.clone());
-        let checkpoint = rows.read_on(disk, &dir, self.group, |change, mut journaled| {
+        let (mut position, dir) = (self.position, self.wal_dir.clone());
+        let checkpoint = position.read_on(disk, &dir, self.group, |change, mut journaled| {
             let is_present = !matches!(&change, Change::Log(_, life, ..) if *life != self.life);
             self.remember(change, disk, news);
             if is_present {
                 self.journaled.append(&mut journaled);
             }
         });
-        self.rows = rows;
+        self.position = position;
         self.journaled.retain(|journaled| journaled.round > checkpoint);
         self.read_log(disk, news);
     }
 
-    /// Takes in a change of the group's row.
+    /// Takes in a change of the group's metadata.
     fn remember(&mut self, change: Change, disk: &SimDisk, news: &mut Vec<News>) {
         match change {
-            Change::Row(group, row) if group == self.group => self.begin(row, disk, news),
+            Change::GroupMeta(group, meta) if group == self.group => self.begin(meta, disk, news),
             Change::HardState(group, hard_state) if group == self.group => self.vote(hard_state, news),
             Change::Log(group, life, part, _) if group == self.group && life == self.life => {
                 for segment in part.segments {
@@ -287,25 +287,25 @@ impl Image {
         (chosen < files.len()).then(|| self.dir.join(files.swap_remove(chosen)))
     }
 
-    /// The group was created or removed, or its row is in a new checkpoint.
-    fn begin(&mut self, row: Row, disk: &SimDisk, news: &mut Vec<News>) {
-        let start = row.log.entries.before();
-        let is_new = row.life != self.life;
-        match row.states.first().filter(|first| is_new && self.is_created && first.0 == start) {
-            Some(first) => self.restart(row.life, first, disk, news),
-            None if self.is_created && (row.genesis.is_none() || is_new) => {
+    /// The group was created or removed, or its metadata is in a new checkpoint.
+    fn begin(&mut self, meta: GroupMeta, disk: &SimDisk, news: &mut Vec<News>) {
+        let start = meta.log.entries.before();
+        let is_new = meta.life != self.life;
+        match meta.states.first().filter(|first| is_new && self.is_created && first.0 == start) {
+            Some(first) => self.restart(meta.life, first, disk, news),
+            None if self.is_created && (meta.genesis.is_none() || is_new) => {
                 self.start_anew(LogIndex::ZERO);
                 news.push(News::Removed);
             }
             None => {}
         }
-        if row.life != self.life {
-            self.begin_life(row.life);
+        if meta.life != self.life {
+            self.begin_life(meta.life);
         }
-        self.is_created = row.genesis.is_some();
-        self.is_lost &= row.doubt.is_some();
+        self.is_created = meta.genesis.is_some();
+        self.is_lost &= meta.doubt.is_some();
         // The checkpoint can show a state first, or a new start, like a segment that replaces a damaged one.
-        for state in &row.states {
+        for state in &meta.states {
             if !self.states.contains(&state.0) {
                 self.keep_state(state, disk, news);
             }
@@ -313,14 +313,14 @@ impl Image {
         if start.index > self.start {
             self.start_after(start, news);
         }
-        self.segments = row.log.segments;
+        self.segments = meta.log.segments;
         // A new segment before a known one has replaced a damaged one, whose entries were read already. The checkpoint can show
         // that first, if the process died right after it wrote the change.
         let is_known = |segment: &Segment| self.known.contains(&segment.id());
         let mended = self.segments.iter().rposition(is_known).unwrap_or(0);
         self.known.extend(self.segments[..mended].iter().map(Segment::id));
         self.segments.clone().into_iter().for_each(|segment| self.learn(segment));
-        self.vote(row.hard_state, news);
+        self.vote(meta.hard_state, news);
     }
 
     fn vote(&mut self, hard_state: HardState, news: &mut Vec<News>) {

@@ -1,4 +1,4 @@
-//! Decodes the durable frames of the segments that the row names, from their files and from the journal.
+//! Decodes the durable frames of the segments that the metadata names, from their files and from the journal.
 
 use raft_core::LogId;
 use raft_wal::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN, Seed, SegmentHeader};
@@ -19,7 +19,7 @@ impl Image {
     /// Reads the entries that have become durable.
     pub(super) fn read_log(&mut self, disk: &SimDisk, news: &mut Vec<News>) {
         if !self.is_created {
-            return; // Files without a row are left from a creation that was cut short.
+            return; // Files without metadata are left from a creation that was cut short.
         }
         loop {
             if let Some(Place { segment, .. }) = self.place {
@@ -38,7 +38,7 @@ impl Image {
         }
     }
 
-    /// Continues with the next segment that the row names. This skips what the log has dropped or what was torn before it.
+    /// Continues with the next segment that the metadata names. This skips what the log has dropped or what was torn before it.
     fn go_on(&mut self, disk: &SimDisk, news: &mut Vec<News>) -> bool {
         if self.ahead.is_empty() {
             return false;

@@ -13,7 +13,7 @@ const BROKERS: usize = 4;
 
 /// The number chooses the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum BrokerEvent {
     /// A broker dies, and returns after `down`. Others may have its partitions by then.
     Away { broker: u64, down: Micros },
     /// A broker dies for good.
@@ -24,13 +24,13 @@ pub(crate) enum Fate {
     Drained { broker: u64 },
 }
 
-fn draw(rng: &mut Rng) -> Fate {
+fn draw(rng: &mut Rng) -> BrokerEvent {
     let (broker, down) = (rng.any(), rng.between(100, 5_000) * MS);
     match rng.below(5) {
-        0 | 1 => Fate::Away { broker, down },
-        2 => Fate::Lost { broker },
-        3 => Fate::Wiped { broker, down: down / 5, is_registered: rng.chance(500) },
-        _ => Fate::Drained { broker },
+        0 | 1 => BrokerEvent::Away { broker, down },
+        2 => BrokerEvent::Lost { broker },
+        3 => BrokerEvent::Wiped { broker, down: down / 5, is_registered: rng.chance(500) },
+        _ => BrokerEvent::Drained { broker },
     }
 }
 
@@ -39,8 +39,8 @@ impl Plan {
     pub(crate) fn with_managers(mut self, seed: u64) -> Self {
         let rng = &mut Rng::new(seed, Stream::Moves);
         self.nodes = MANAGERS + BROKERS;
-        self.wishes.clear();
-        self.fates = (0..rng.between(1, 3)).map(|_| draw(rng)).collect();
+        self.membership_requests.clear();
+        self.broker_events = (0..rng.between(1, 3)).map(|_| draw(rng)).collect();
         if self.groups.len() == 1 {
             let app = App::ALL[rng.below(App::ALL.len() as u64) as usize];
             self.groups.push(GroupPlan { group: GroupId::new(1, 1), app, members: Vec::new() });
@@ -52,7 +52,7 @@ impl Plan {
                 _ => (first..first + 3).map(|at| MANAGERS + at % BROKERS).collect(),
             };
         }
-        // As with wishes: a disk may be replaced.
+        // As with membership requests: a disk may be replaced.
         self.actions.retain(|action| !matches!(action.fault, Fault::Lose { .. } | Fault::Rot { .. }));
         self.network.stragglers = 0;
         // Moves take their time.

@@ -1,4 +1,4 @@
-//! The judge of a simulated group. It has the [`History`], and also remembers the logs of leaders and all votes.
+//! The checker of a simulated group. It has the [`History`], and also remembers the logs of leaders and all votes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use super::claims::{Speaker, check_claims};
 use super::entries::{Entries, EntryNo};
 use super::history::{Commit, History, quorums_meet};
 use super::raft_core::{HardState, Membership, Message, NodeId, ReplicaId};
-use crate::law::{Checked, ensure};
+use crate::invariant::{Checked, ensure};
 
 /// The log of the leader of a term.
 #[derive(Clone, Copy, Debug, Default)]
@@ -18,7 +18,7 @@ struct LeadersLog {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Judge {
+pub(crate) struct Checker {
     pub(crate) history: History,
     /// By term.
     logs: Vec<LeadersLog>,
@@ -28,7 +28,7 @@ pub(crate) struct Judge {
     votes: BTreeMap<(ReplicaId, u32), ReplicaId>,
 }
 
-impl Judge {
+impl Checker {
     /// The log of the leader of a term; the root if the term has no leader.
     pub(crate) fn leaders_log(&self, term: u32) -> EntryNo {
         self.logs.get(term as usize).map_or_else(EntryNo::default, |log| log.now)
@@ -170,7 +170,7 @@ mod tests {
     use super::super::entries::ROOT;
     use super::super::raft_core::{Configuration, DiskId, Term, Vote, VoteReply};
     use super::*;
-    use crate::law::Law;
+    use crate::invariant::Invariant;
 
     fn replica(number: u64) -> ReplicaId {
         ReplicaId::new(NodeId::new(number), DiskId::new(number.into()))
@@ -182,12 +182,12 @@ mod tests {
 
     struct Scene {
         entries: Entries,
-        judge: Judge,
+        checker: Checker,
     }
 
     /// Replicas 1, 2 and 3 vote.
     fn scene() -> Scene {
-        Scene { entries: Entries::new(voters(&[1, 2, 3]).into()), judge: Judge::default() }
+        Scene { entries: Entries::new(voters(&[1, 2, 3]).into()), checker: Checker::default() }
     }
 
     impl Scene {
@@ -202,29 +202,29 @@ mod tests {
             } else {
                 Message::VoteReply(VoteReply { term, granted: true })
             };
-            self.judge.note_vote(&speaker, &message)
+            self.checker.note_vote(&speaker, &message)
         }
 
         /// A replica leads a term, with its own vote on its disk.
         fn leads(&mut self, leader: u64, term: u32, log: EntryNo) -> Checked {
             let hard_state = HardState { term: Term::new(term.into()), vote: Some(replica(leader)) };
-            self.judge.elected(replica(leader), term, log, &hard_state, &self.entries)
+            self.checker.elected(replica(leader), term, log, &hard_state, &self.entries)
         }
 
         fn append(&mut self, leader: u64, log: EntryNo, membership: Option<Membership>) -> Checked<EntryNo> {
-            self.judge.append(replica(leader), 1, log, membership, &mut self.entries)
+            self.checker.append(replica(leader), 1, log, membership, &mut self.entries)
         }
 
         fn commit(&mut self, leader: u64, log: EntryNo) -> Checked {
             let index = self.entries.index(log);
             let membership = self.entries.membership(log);
             let commit = Commit { leader: replica(leader), term: 1, log, index, membership };
-            self.judge.commit(&commit, &self.entries, |_, _| true)
+            self.checker.commit(&commit, &self.entries, |_, _| true)
         }
     }
 
-    fn law<T: std::fmt::Debug>(checked: Checked<T>) -> Law {
-        checked.unwrap_err().law
+    fn invariant<T: std::fmt::Debug>(checked: Checked<T>) -> Invariant {
+        checked.unwrap_err().invariant
     }
 
     #[test]
@@ -233,21 +233,21 @@ mod tests {
         scene.votes(2, 5, 1).unwrap();
         scene.votes(2, 5, 1).unwrap();
         scene.votes(2, 6, 3).unwrap();
-        assert_eq!(law(scene.votes(2, 5, 3)), Law::R6);
-        assert_eq!(law(scene.votes(2, 6, 2)), Law::R6, "a vote for itself is one, too");
+        assert_eq!(invariant(scene.votes(2, 5, 3)), Invariant::R6);
+        assert_eq!(invariant(scene.votes(2, 6, 2)), Invariant::R6, "a vote for itself is one, too");
     }
 
     #[test]
     fn a_leader_without_the_votes_of_a_quorum_breaks_r10_and_so_does_a_learner() {
         let mut scene = scene();
         scene.votes(2, 1, 3).unwrap();
-        assert_eq!(law(scene.leads(1, 1, ROOT)), Law::R10);
+        assert_eq!(invariant(scene.leads(1, 1, ROOT)), Invariant::R10);
         scene.votes(3, 1, 1).unwrap();
-        assert_eq!(law(scene.leads(4, 1, ROOT)), Law::R10);
+        assert_eq!(invariant(scene.leads(4, 1, ROOT)), Invariant::R10);
         scene.leads(1, 1, ROOT).unwrap();
         let elsewhere = HardState { term: Term::new(2), vote: None };
-        let led = scene.judge.elected(replica(1), 2, ROOT, &elsewhere, &scene.entries);
-        assert_eq!(law(led), Law::L4);
+        let led = scene.checker.elected(replica(1), 2, ROOT, &elsewhere, &scene.entries);
+        assert_eq!(invariant(led), Invariant::L4);
     }
 
     #[test]
@@ -256,9 +256,9 @@ mod tests {
         scene.votes(2, 1, 1).unwrap();
         scene.leads(1, 1, ROOT).unwrap();
         let first = scene.append(1, ROOT, None).unwrap();
-        assert_eq!(law(scene.append(2, first, None)), Law::R1);
-        assert_eq!(law(scene.append(1, ROOT, None)), Law::R2);
-        assert_eq!(scene.judge.leaders_log(1), first);
+        assert_eq!(invariant(scene.append(2, first, None)), Invariant::R1);
+        assert_eq!(invariant(scene.append(1, ROOT, None)), Invariant::R2);
+        assert_eq!(scene.checker.leaders_log(1), first);
     }
 
     #[test]
@@ -269,11 +269,11 @@ mod tests {
         let first = scene.append(1, ROOT, None).unwrap();
         scene.votes(3, 2, 2).unwrap();
         scene.leads(2, 2, ROOT).unwrap();
-        assert_eq!(law(scene.commit(1, first)), Law::R4);
+        assert_eq!(invariant(scene.commit(1, first)), Invariant::R4);
     }
 
     /// The leader of term 1 was frozen, and a later leader had committed its first entry. It committed that entry too,
-    /// and went on with a change of membership. The judge took that for a change before its first commit.
+    /// and went on with a change of membership. The checker took that for a change before its first commit.
     #[test]
     fn a_leader_can_change_the_membership_after_it_commits_what_a_later_one_committed_first() {
         let mut scene = scene();
@@ -282,13 +282,13 @@ mod tests {
         let first = scene.append(1, ROOT, None).unwrap();
         scene.votes(3, 2, 2).unwrap();
         scene.leads(2, 2, first).unwrap();
-        let second = scene.judge.append(replica(2), 2, first, None, &mut scene.entries).unwrap();
+        let second = scene.checker.append(replica(2), 2, first, None, &mut scene.entries).unwrap();
         let membership = scene.entries.membership(second);
         let commit = Commit { leader: replica(2), term: 2, log: second, index: 2, membership };
-        scene.judge.commit(&commit, &scene.entries, |_, _| true).unwrap();
+        scene.checker.commit(&commit, &scene.entries, |_, _| true).unwrap();
 
         let next = Membership::from(voters(&[1, 2]));
-        assert_eq!(law(scene.append(1, first, Some(next.clone()))), Law::R9);
+        assert_eq!(invariant(scene.append(1, first, Some(next.clone()))), Invariant::R9);
         scene.commit(1, first).unwrap();
         scene.append(1, first, Some(next)).unwrap();
     }
@@ -299,12 +299,24 @@ mod tests {
         scene.votes(2, 1, 1).unwrap();
         scene.leads(1, 1, ROOT).unwrap();
         let next = Membership::from(voters(&[1, 2]));
-        assert_eq!(law(scene.append(1, ROOT, Some(next.clone()))), Law::R9, "before a commit of its term");
+        assert_eq!(
+            invariant(scene.append(1, ROOT, Some(next.clone()))),
+            Invariant::R9,
+            "before a commit of its term"
+        );
         let first = scene.append(1, ROOT, None).unwrap();
         scene.commit(1, first).unwrap();
         let alone = Membership::from(voters(&[1]));
-        assert_eq!(law(scene.append(1, first, Some(alone.clone()))), Law::R9, "2 and 3 are a quorum, too");
+        assert_eq!(
+            invariant(scene.append(1, first, Some(alone.clone()))),
+            Invariant::R9,
+            "2 and 3 are a quorum, too"
+        );
         let second = scene.append(1, first, Some(next)).unwrap();
-        assert_eq!(law(scene.append(1, second, Some(alone))), Law::R9, "the change before is not committed");
+        assert_eq!(
+            invariant(scene.append(1, second, Some(alone))),
+            Invariant::R9,
+            "the change before is not committed"
+        );
     }
 }

@@ -1,19 +1,19 @@
-//! Reports each step of a search to the laws, and brings the history of the state up to date.
+//! Reports each step of a search to the invariants, and brings the history of the state up to date.
 //!
 //! Most steps change neither a log nor a commit index nor who leads, and cost nothing here.
 
 use super::raft_core::{ReplicaId, RoleKind, Term};
 
 use super::input::Input;
-use super::laws::{Commit, EntryNo, History};
+use super::invariants::{Commit, EntryNo, History};
 use super::replica::id;
 use super::state::State;
 use super::steps::{Model, Step};
-use crate::law::{Checked, ensure};
+use crate::invariant::{Checked, ensure};
 
 impl Model {
     /// Checks the replica at `at`, which has changed, against the others and against the history of the state.
-    pub(super) fn judge(
+    pub(super) fn check_step(
         &mut self,
         state: &mut State,
         at: usize,

@@ -4,7 +4,7 @@
 
 use super::entries::{Entries, EntryNo};
 use super::raft_core::{AppendOutcome, DoubtReply, HardState, Message, NodeId, ReplicaId};
-use crate::law::{Checked, ensure};
+use crate::invariant::{Checked, ensure};
 
 /// A replica that is about to send a message, and what its disk holds.
 #[derive(Clone, Copy, Debug)]
@@ -149,7 +149,7 @@ mod tests {
         TimeoutNow, Vote, VoteReply,
     };
     use super::*;
-    use crate::law::Law;
+    use crate::invariant::Invariant;
 
     fn replica(number: u64) -> ReplicaId {
         ReplicaId::new(NodeId::new(number), DiskId::new(number.into()))
@@ -171,7 +171,7 @@ mod tests {
     }
 
     impl Scene {
-        fn says(&self, message: Message) -> Option<Law> {
+        fn says(&self, message: Message) -> Option<Invariant> {
             let Scene { hard_state, log, lost, .. } = self;
             let speaker = Speaker { me: replica(2), hard_state, log: *log, snapshot: ROOT, lost: *lost };
             let said = check_claims(
@@ -182,7 +182,7 @@ mod tests {
                 self.leaders_log,
                 &self.entries,
             );
-            said.err().map(|breach| breach.law)
+            said.err().map(|violation| violation.invariant)
         }
 
         fn writes(&mut self, term: u64, vote: Option<u64>) {
@@ -204,14 +204,14 @@ mod tests {
     fn an_acknowledgement_needs_the_term_and_the_leaders_entries_on_the_disk() {
         let mut scene = scene();
         scene.log = scene.leaders_log;
-        assert_eq!(scene.says(matched(3)), Some(Law::L4), "the term is not on the disk");
+        assert_eq!(scene.says(matched(3)), Some(Invariant::L4), "the term is not on the disk");
         scene.writes(2, None);
         assert_eq!(scene.says(matched(3)), None);
-        assert_eq!(scene.says(matched(4)), Some(Law::L4), "the leader has made three");
+        assert_eq!(scene.says(matched(4)), Some(Invariant::L4), "the leader has made three");
         scene.log = scene.part(1);
-        assert_eq!(scene.says(matched(2)), Some(Law::L4));
+        assert_eq!(scene.says(matched(2)), Some(Invariant::L4));
         scene.log = scene.entries.add(scene.part(1), 1, None);
-        assert_eq!(scene.says(matched(2)), Some(Law::L4), "another entry is not the leader's");
+        assert_eq!(scene.says(matched(2)), Some(Invariant::L4), "another entry is not the leader's");
         assert_eq!(scene.says(matched(1)), None);
     }
 
@@ -238,9 +238,12 @@ mod tests {
         let mut scene = scene();
         scene.writes(2, None);
         let last = scene.entries.id(scene.leaders_log);
-        assert_eq!(scene.says(Message::TimeoutNow(TimeoutNow { term: Term::new(2), last })), Some(Law::R1));
+        assert_eq!(
+            scene.says(Message::TimeoutNow(TimeoutNow { term: Term::new(2), last })),
+            Some(Invariant::R1)
+        );
         let sleeps = || Message::SleepReply(SleepReply { term: Term::new(2), last, round: 1, asleep: true });
-        assert_eq!(scene.says(sleeps()), Some(Law::L4));
+        assert_eq!(scene.says(sleeps()), Some(Invariant::L4));
         scene.log = scene.leaders_log;
         assert_eq!(scene.says(sleeps()), None);
     }
@@ -256,7 +259,7 @@ mod tests {
             Message::VoteReply(VoteReply { term, granted: false }),
         ];
         for message in &all {
-            assert_eq!(scene.says(message.clone()), Some(Law::L4));
+            assert_eq!(scene.says(message.clone()), Some(Invariant::L4));
         }
         assert_eq!(scene.says(Message::ReadIndex(ReadIndexRequest { term, read: 1 })), None);
         scene.writes(2, None);
@@ -276,26 +279,28 @@ mod tests {
         };
         assert_eq!(scene.says(nack(1)), None);
         scene.log = scene.part(2);
-        assert_eq!(scene.says(nack(1)), Some(Law::L4), "it holds the first of the lost entries");
+        assert_eq!(scene.says(nack(1)), Some(Invariant::L4), "it holds the first of the lost entries");
         assert_eq!(scene.says(nack(2)), None);
         scene.log = scene.entries.add(scene.part(1), 3, None);
         assert_eq!(scene.says(nack(1)), None, "an entry of a later term is another one");
         (scene.log, scene.lost) = (ROOT, 3);
-        assert_eq!(scene.says(nack(2)), Some(Law::L4), "it cannot read the end of its own log");
+        assert_eq!(scene.says(nack(2)), Some(Invariant::L4), "it cannot read the end of its own log");
         scene.lost = 2;
         assert_eq!(scene.says(nack(2)), None, "what it lost ends before");
         scene.writes(2, None);
-        assert_eq!(scene.says(nack(2)), Some(Law::L4), "the leader of the extent may still send it");
+        assert_eq!(scene.says(nack(2)), Some(Invariant::L4), "the leader of the extent may still send it");
     }
 
     #[test]
     fn a_lower_term_breaks_r7_and_another_vote_in_the_same_term_breaks_r6() {
         let state = |term, vote: Option<u64>| HardState { term: Term::new(term), vote: vote.map(replica) };
-        let check = |before, next| check_hard_state(replica(1), &before, &next).map_err(|breach| breach.law);
+        let check = |before, next| {
+            check_hard_state(replica(1), &before, &next).map_err(|violation| violation.invariant)
+        };
         assert_eq!(check(state(1, None), state(1, Some(1))), Ok(()));
         assert_eq!(check(state(1, Some(1)), state(2, Some(3))), Ok(()));
-        assert_eq!(check(state(2, None), state(1, None)), Err(Law::R7));
-        assert_eq!(check(state(1, Some(1)), state(1, Some(2))), Err(Law::R6));
-        assert_eq!(check(state(1, Some(1)), state(1, None)), Err(Law::R6), "a vote is not forgotten");
+        assert_eq!(check(state(2, None), state(1, None)), Err(Invariant::R7));
+        assert_eq!(check(state(1, Some(1)), state(1, Some(2))), Err(Invariant::R6));
+        assert_eq!(check(state(1, Some(1)), state(1, None)), Err(Invariant::R6), "a vote is not forgotten");
     }
 }

@@ -1,23 +1,23 @@
-//! The laws that every history keeps, by name, and how a breach of one is reported.
+//! The invariants that every history keeps, by name, and how a violation of one is reported.
 //!
-//! All simulators report breaches by these names, whichever build of the core broke the law. The codes are those of the
-//! literature where it has any. The checks themselves are in [`crate::real::laws`], and beside the one simulator that can
-//! see what a law speaks of.
+//! All simulators report violations by these names, whichever build of the core broke the invariant. The codes are
+//! those of the literature where it has any. The checks themselves are in [`crate::real::invariants`], and beside the
+//! one simulator that can see what an invariant speaks of.
 
 use std::fmt;
 
 use raft_core::{GroupId, NodeId};
 
-macro_rules! laws {
+macro_rules! invariants {
     ($($(#[$doc:meta])* $code:ident = $sentence:literal,)*) => {
-        /// A law that every step of every history keeps. Ordered by code.
+        /// An invariant that every step of every history keeps. Ordered by code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum Law {
+        pub enum Invariant {
             $($(#[$doc])* $code,)*
         }
 
-        impl Law {
-            /// The law in one sentence.
+        impl Invariant {
+            /// The invariant in one sentence.
             pub fn sentence(self) -> &'static str {
                 match self {
                     $(Self::$code => $sentence,)*
@@ -27,7 +27,7 @@ macro_rules! laws {
     };
 }
 
-laws! {
+invariants! {
     /// Neither in memory nor over a restart that noted it on the disk.
     L1 = "a replica's commit index never falls",
     /// Neither in memory nor on a disk.
@@ -110,46 +110,46 @@ laws! {
     X9 = "the consumers of a healed group share all partitions",
 }
 
-impl fmt::Display for Law {
+impl fmt::Display for Invariant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)
     }
 }
 
-/// A broken law.
+/// A broken invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Breach {
-    /// The law.
-    pub law: Law,
+pub struct Violation {
+    /// The invariant.
+    pub invariant: Invariant,
     /// The group, where there are several.
     pub group: Option<GroupId>,
     /// The node that broke it; `None` when all of them did, as when a healed group does nothing.
     pub node: Option<NodeId>,
-    /// A description of the breach. The node is its subject.
+    /// A description of the violation. The node is its subject.
     pub seen: String,
 }
 
-impl Breach {
-    /// A breach by no node in particular.
-    pub(crate) fn new(law: Law, seen: impl Into<String>) -> Box<Self> {
-        Box::new(Self { law, group: None, node: None, seen: seen.into() })
+impl Violation {
+    /// A violation by no node in particular.
+    pub(crate) fn new(invariant: Invariant, seen: impl Into<String>) -> Box<Self> {
+        Box::new(Self { invariant, group: None, node: None, seen: seen.into() })
     }
 
-    /// A breach by one node.
-    pub(crate) fn by(node: NodeId, law: Law, seen: impl Into<String>) -> Box<Self> {
-        Box::new(Self { node: Some(node), ..*Self::new(law, seen) })
+    /// A violation by one node.
+    pub(crate) fn by(node: NodeId, invariant: Invariant, seen: impl Into<String>) -> Box<Self> {
+        Box::new(Self { node: Some(node), ..*Self::new(invariant, seen) })
     }
 
-    /// The same breach, in this group.
+    /// The same violation, in this group.
     pub(crate) fn within(mut self: Box<Self>, group: GroupId) -> Box<Self> {
         self.group = Some(group);
         self
     }
 }
 
-impl fmt::Display for Breach {
+impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.law, self.law.sentence())?;
+        write!(f, "{} ({})", self.invariant, self.invariant.sentence())?;
         if let Some(group) = self.group {
             write!(f, ", group {group}")?;
         }
@@ -160,20 +160,21 @@ impl fmt::Display for Breach {
     }
 }
 
-/// The result of a check. The breach is boxed, as it is rare and every step returns one of these.
-pub(crate) type Checked<T = ()> = Result<T, Box<Breach>>;
+/// The result of a check. The violation is boxed, as it is rare and every step returns one of these.
+pub(crate) type Checked<T = ()> = Result<T, Box<Violation>>;
 
-/// A breach by the node with this number, from 1. It makes its text only now: most checks pass, a million times a second.
+/// A violation by the node with this number, from 1. It makes its text only now: most checks pass, a million times a
+/// second.
 #[cold]
-pub(crate) fn breach(law: Law, node: u64, seen: fmt::Arguments<'_>) -> Box<Breach> {
-    Breach::by(NodeId::new(node), law, seen.to_string())
+pub(crate) fn violation(invariant: Invariant, node: u64, seen: fmt::Arguments<'_>) -> Box<Violation> {
+    Violation::by(NodeId::new(node), invariant, seen.to_string())
 }
 
-/// Returns a breach from a function unless a condition holds. The third argument is the number of the node, from 1.
+/// Returns a violation from a function unless a condition holds. The third argument is the number of the node, from 1.
 macro_rules! ensure {
-    ($holds:expr, $law:ident, $node:expr, $($text:tt)*) => {
+    ($holds:expr, $invariant:ident, $node:expr, $($text:tt)*) => {
         if !$holds {
-            return Err($crate::law::breach($crate::law::Law::$law, $node, format_args!($($text)*)));
+            return Err($crate::invariant::violation($crate::invariant::Invariant::$invariant, $node, format_args!($($text)*)));
         }
     };
 }

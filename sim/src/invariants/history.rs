@@ -4,7 +4,7 @@
 
 use super::entries::{Entries, EntryNo, ROOT};
 use super::raft_core::{Membership, ReplicaId};
-use crate::law::{Checked, ensure};
+use crate::invariant::{Checked, ensure};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct History {
@@ -229,7 +229,7 @@ pub(crate) fn quorums_meet(one: &Membership, other: &Membership) -> bool {
 mod tests {
     use super::super::raft_core::{Configuration, DiskId, NodeId};
     use super::*;
-    use crate::law::Law;
+    use crate::invariant::Invariant;
 
     fn replica(number: u64) -> ReplicaId {
         ReplicaId::new(NodeId::new(number), DiskId::new(number.into()))
@@ -265,17 +265,17 @@ mod tests {
         }
     }
 
-    fn law<T: std::fmt::Debug>(checked: Checked<T>) -> Law {
-        checked.unwrap_err().law
+    fn invariant<T: std::fmt::Debug>(checked: Checked<T>) -> Invariant {
+        checked.unwrap_err().invariant
     }
 
     #[test]
     fn a_second_leader_of_a_term_breaks_r1_and_so_does_a_replica_that_follows_another() {
         let mut scene = scene();
-        assert_eq!(law(scene.elect(2, 1, ROOT)), Law::R1);
+        assert_eq!(invariant(scene.elect(2, 1, ROOT)), Invariant::R1);
         scene.history.check_leader(2, 1, 1).unwrap();
-        assert_eq!(law(scene.history.check_leader(2, 1, 3)), Law::R1);
-        assert_eq!(law(scene.history.check_leader(2, 2, 1)), Law::R1, "the term has no leader");
+        assert_eq!(invariant(scene.history.check_leader(2, 1, 3)), Invariant::R1);
+        assert_eq!(invariant(scene.history.check_leader(2, 2, 1)), Invariant::R1, "the term has no leader");
     }
 
     #[test]
@@ -283,21 +283,21 @@ mod tests {
         let mut scene = scene();
         let first = scene.entries.add(ROOT, 1, None);
         scene.commit(1, 1, first, &[1, 2]).unwrap();
-        assert_eq!(law(scene.elect(3, 2, ROOT)), Law::R4);
+        assert_eq!(invariant(scene.elect(3, 2, ROOT)), Invariant::R4);
         scene.elect(2, 4, first).unwrap();
         let fourth = scene.entries.add(first, 4, None);
         scene.commit(2, 4, fourth, &[1, 2]).unwrap();
         scene.elect(3, 3, first).unwrap();
-        assert_eq!(law(scene.elect(3, 5, first)), Law::R4);
+        assert_eq!(invariant(scene.elect(3, 5, first)), Invariant::R4);
     }
 
     #[test]
     fn a_commit_without_a_quorum_of_disks_breaks_r8_and_so_does_one_of_an_older_term() {
         let mut scene = scene();
         let first = scene.entries.add(ROOT, 1, None);
-        assert_eq!(law(scene.commit(1, 1, first, &[1])), Law::R8);
+        assert_eq!(invariant(scene.commit(1, 1, first, &[1])), Invariant::R8);
         scene.elect(1, 2, first).unwrap();
-        assert_eq!(law(scene.commit(1, 2, first, &[1, 2])), Law::R8);
+        assert_eq!(invariant(scene.commit(1, 2, first, &[1, 2])), Invariant::R8);
         let second = scene.entries.add(first, 2, None);
         scene.commit(1, 2, second, &[1, 2]).unwrap();
         assert_eq!(scene.history.committed(), 2);
@@ -309,12 +309,12 @@ mod tests {
         let first = scene.entries.add(ROOT, 1, None);
         let check =
             |scene: &Scene, log, index| scene.history.check_committed(replica(3), log, index, &scene.entries);
-        assert_eq!(law(check(&scene, first, 1)), Law::R8);
+        assert_eq!(invariant(check(&scene, first, 1)), Invariant::R8);
         scene.commit(1, 1, first, &[1, 2]).unwrap();
         check(&scene, first, 1).unwrap();
         let other = scene.entries.add(ROOT, 2, None);
-        assert_eq!(law(check(&scene, other, 1)), Law::R5);
-        assert_eq!(law(check(&scene, ROOT, 1)), Law::R5, "its log ends before");
+        assert_eq!(invariant(check(&scene, other, 1)), Invariant::R5);
+        assert_eq!(invariant(check(&scene, ROOT, 1)), Invariant::R5, "its log ends before");
     }
 
     #[test]
@@ -328,7 +328,7 @@ mod tests {
         check(second, first).unwrap();
         check(second, other).unwrap();
         check(first, second).unwrap();
-        assert_eq!(law(check(second, ROOT)), Law::L2);
+        assert_eq!(invariant(check(second, ROOT)), Invariant::L2);
     }
 
     #[test]
@@ -337,7 +337,7 @@ mod tests {
         let one = scene.entries.add(ROOT, 1, Some(voters(&[1, 2]).into()));
         let two = scene.entries.add(one, 1, Some(voters(&[1]).into()));
         let check = |scene: &Scene| scene.history.check_changes(replica(1), two, &scene.entries);
-        assert_eq!(law(check(&scene)), Law::R9);
+        assert_eq!(invariant(check(&scene)), Invariant::R9);
         scene.commit(1, 1, one, &[1, 2]).unwrap();
         check(&scene).unwrap();
     }
