@@ -30,6 +30,7 @@ pub mod core;
 mod ending;
 mod full;
 mod invariant;
+pub mod json;
 mod marks;
 mod mutated;
 mod real;

@@ -6,8 +6,9 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser as _;
+use serde::Serialize;
 use sim::core::commands::{self, Form};
-use sim::{Ending, Failure, FullMark, FullMarks, LEGEND, MIN_STEPS, RunOptions, Summary};
+use sim::{Ending, Failure, FullMark, FullMarks, LEGEND, MIN_STEPS, RunOptions, Summary, json};
 
 use crate::cli::{Cli, Command, Tier, TierArgs};
 
@@ -113,10 +114,9 @@ fn swarm(seeds: Range<u64>, options: &RunOptions, args: &TierArgs, needs_marks: 
     }
     let seconds = began.elapsed().as_secs_f64();
     if args.json {
-        print_verdict(&format!(
-            "{{\"seeds\":{ran},\"events\":{events},\"steps\":{steps},\"fewest_steps\":{fewest},\
-             \"seconds\":{seconds:.3},\"breach\":null}}"
-        ));
+        let seconds = json::seconds(seconds);
+        let totals = SwarmJson { seeds: ran, events, steps, fewest_steps: fewest, seconds, breach: () };
+        print_verdict(&json::line(&totals));
     } else {
         print_verdict(&format!(
             "seeds {}..{}: no law was broken; {events} events in {seconds:.1} s ({:.0}/s), at least {fewest} steps a \
@@ -132,6 +132,18 @@ fn swarm(seeds: Range<u64>, options: &RunOptions, args: &TierArgs, needs_marks: 
         }
     }
     if needs_marks && !marks.missing().is_empty() { Ending::NotReached } else { Ending::Clean }
+}
+
+/// The totals of a swarm as `--json` prints them.
+#[derive(Serialize)]
+struct SwarmJson {
+    seeds: u64,
+    events: u64,
+    steps: u64,
+    fewest_steps: u64,
+    seconds: f64,
+    /// Always `null`: a violation ends the swarm with the line of its seed.
+    breach: (),
 }
 
 fn report_violation(summary: &Summary, args: &TierArgs) {

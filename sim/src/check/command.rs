@@ -3,10 +3,12 @@
 use std::io::{self, Write};
 
 use clap::Args;
+use serde::Serialize;
 
 use super::found::{End, Found};
 use super::scope::{Bounds, Budget, Scope};
 use super::{search, search_mutant};
+use crate::json;
 
 /// The options of `sim check`. Without a scope, it searches all scopes.
 #[derive(Args, Clone, Debug, Default)]
@@ -193,22 +195,38 @@ fn write_row(found: &Found, out: &mut impl Write) -> io::Result<()> {
     Ok(())
 }
 
+/// A search as `--json` prints it.
+#[derive(Serialize)]
+struct FoundJson<'a> {
+    scope: &'a str,
+    bounds: String,
+    states: u64,
+    depth: u32,
+    steps: u64,
+    core_inputs: usize,
+    table_bytes: usize,
+    seconds: f64,
+    end: String,
+}
+
 fn write_json(found: &Found, out: &mut impl Write) -> io::Result<()> {
     let end = match &found.end {
         End::Complete => "complete".to_owned(),
         End::Stopped => "stopped".to_owned(),
         End::Broke(example) => example.violation.to_string(),
     };
-    let Found { scope, states, depth, steps, parts, time, bytes, .. } = found;
-    writeln!(
-        out,
-        "{{\"scope\":{:?},\"bounds\":{:?},\"states\":{states},\"depth\":{depth},\"steps\":{steps},\"core_inputs\":{},\
-         \"table_bytes\":{bytes},\"seconds\":{:.3},\"end\":{end:?}}}",
-        scope.name,
-        scope.bounds.to_string(),
-        parts.inputs,
-        time.as_secs_f64()
-    )
+    let line = json::line(&FoundJson {
+        scope: found.scope.name,
+        bounds: found.scope.bounds.to_string(),
+        states: found.states,
+        depth: found.depth,
+        steps: found.steps,
+        core_inputs: found.parts.inputs,
+        table_bytes: found.bytes,
+        seconds: json::seconds(found.time.as_secs_f64()),
+        end,
+    });
+    writeln!(out, "{line}")
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! The commands of the core tier. They print through `say`, and return how the command ended.
 
-use std::fmt::Write as _;
 use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use serde::{Serialize, Serializer};
+
 use super::{Counts, Effort, MIN_STEPS, Mark, Marks, Outcome, Recorder, ScriptFile, Setup, Shrinker, Table};
 use crate::ending::{Ending, Failure};
-use crate::full::report::json_string;
+use crate::json::{self, ViolationJson};
 
 /// Receives the lines of the output.
 pub type Say<'a> = &'a mut dyn FnMut(&str);
@@ -140,7 +141,7 @@ pub fn bench(seconds: u64, say: Say<'_>) -> Ending {
 fn show(form: Form, seed: u64, outcome: &Outcome, say: Say<'_>) {
     match form {
         Form::Text => summarize(seed, outcome, say),
-        Form::Json => say(&json(seed, outcome)),
+        Form::Json => say(&run_json(seed, outcome)),
     }
 }
 
@@ -162,25 +163,40 @@ fn summarize(seed: u64, outcome: &Outcome, say: Say<'_>) {
     say(&format!("history {:016x}", outcome.hash));
 }
 
-/// Formats a run as a JSON object. The names are those of the full tier.
-fn json(seed: u64, outcome: &Outcome) -> String {
+/// A run as `--json` prints it. The keys are those of the full tier.
+#[derive(Serialize)]
+struct RunJson {
+    seed: u64,
+    steps: u64,
+    delivered: u64,
+    writes: u64,
+    timers: u64,
+    requests: u64,
+    crashes: u64,
+    partitions: u64,
+    committed: u64,
+    terms: u64,
+    hash: String,
+    breach: Option<ViolationJson>,
+}
+
+fn run_json(seed: u64, outcome: &Outcome) -> String {
     let Counts { delivered, writes, timers, requests, crashes, partitions, committed, terms } =
         outcome.counts;
-    let violation = outcome.violation.as_ref().map_or("null".to_string(), |violation| {
-        format!(
-            "{{\"law\":\"{}\",\"at_us\":{},\"seen\":{}}}",
-            violation.invariant,
-            outcome.ended_at,
-            json_string(&violation.to_string())
-        )
-    });
-    format!(
-        "{{\"seed\":{seed},\"steps\":{},\"delivered\":{delivered},\"writes\":{writes},\"timers\":{timers},\
-         \"requests\":{requests},\"crashes\":{crashes},\"partitions\":{partitions},\"committed\":{committed},\
-         \"terms\":{terms},\"hash\":\"{:016x}\",\"breach\":{violation}}}",
-        outcome.counts.steps(),
-        outcome.hash,
-    )
+    json::line(&RunJson {
+        seed,
+        steps: outcome.counts.steps(),
+        delivered,
+        writes,
+        timers,
+        requests,
+        crashes,
+        partitions,
+        committed,
+        terms,
+        hash: format!("{:016x}", outcome.hash),
+        breach: outcome.violation.as_ref().map(|violation| ViolationJson::new(outcome.ended_at, violation)),
+    })
 }
 
 /// The options of a swarm.
@@ -244,7 +260,7 @@ pub fn swarm(swarm: &Swarm, say: Say<'_>) -> Ending {
         }
         match swarm.form {
             Form::Text => say(&format!("seed {seed}: {violation}")),
-            Form::Json => say(&json(seed, &outcome)),
+            Form::Json => say(&run_json(seed, &outcome)),
         }
     }
     let seconds = began.elapsed().as_secs_f64();
@@ -301,20 +317,31 @@ fn sum_up(swarm: &Swarm, seen: &Seen, seconds: f64, say: Say<'_>) {
     list_marks(&seen.marks, say);
 }
 
+/// The totals of a swarm as `--json` prints them.
+#[derive(Serialize)]
+struct SwarmJson<'a> {
+    seeds: u64,
+    steps: u64,
+    fewest_steps: Option<u64>,
+    seconds: f64,
+    breaches: u64,
+    #[serde(serialize_with = "counts_by_name")]
+    marks: &'a Marks,
+}
+
+fn counts_by_name<S: Serializer>(marks: &Marks, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(Mark::ALL.iter().map(|mark| (mark.name(), marks.count(*mark))))
+}
+
 fn sum_json(seen: &Seen, seconds: f64) -> String {
-    let mut marks = String::new();
-    for mark in Mark::ALL {
-        let comma = if marks.is_empty() { "" } else { "," };
-        // Writing to a string does not fail.
-        let _ = write!(marks, "{comma}{}:{}", json_string(mark.name()), seen.marks.count(*mark));
-    }
-    format!(
-        "{{\"seeds\":{},\"steps\":{},\"fewest_steps\":{},\"seconds\":{seconds:.3},\"breaches\":{},\"marks\":{{{marks}}}}}",
-        seen.seeds,
-        seen.counts.steps(),
-        seen.fewest.map_or("null".to_string(), |fewest| fewest.to_string()),
-        seen.violations,
-    )
+    json::line(&SwarmJson {
+        seeds: seen.seeds,
+        steps: seen.counts.steps(),
+        fewest_steps: seen.fewest,
+        seconds: json::seconds(seconds),
+        breaches: seen.violations,
+        marks: &seen.marks,
+    })
 }
 
 /// The options of a hunt for mutants.

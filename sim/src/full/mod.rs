@@ -22,7 +22,7 @@ mod mutant;
 mod network;
 mod oracle;
 mod plan;
-pub(crate) mod report;
+mod report;
 mod trace;
 
 pub use cluster::{MIN_STEPS, RunOptions};

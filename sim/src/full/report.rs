@@ -1,10 +1,13 @@
 //! The result of one seed, as text and as JSON.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
+
+use serde::Serialize;
 
 use crate::full::marks::FullMarks;
 use crate::full::plan::Micros;
 use crate::invariant::Violation;
+use crate::json::{self, ViolationJson};
 
 /// The result of one seed.
 #[derive(Clone, Debug, Default)]
@@ -53,60 +56,51 @@ impl Summary {
 
     /// Formats the result as a JSON object on one line.
     pub fn to_json(&self) -> String {
-        format!(
-            "{{\"seed\":{},\"nodes\":{},\"groups\":{},\"events\":{},\"steps\":{},\"delivered\":{},\"rounds\":{},\
-             \"timers\":{},\"crashes\":{},\"partitions\":{},\"committed\":{},\"elections\":{},\"done\":{},\
-             \"refused\":{},\"unknown\":{},\"simulated_us\":{},\"hash\":\"{:016x}\",\"breach\":{}}}",
-            self.seed,
-            self.nodes,
-            self.groups,
-            self.events,
-            self.steps(),
-            self.delivered,
-            self.rounds,
-            self.timers,
-            self.crashes,
-            self.partitions,
-            self.committed,
-            self.elections,
-            self.ended[0],
-            self.ended[1],
-            self.ended[2],
-            self.simulated,
-            self.hash,
-            violation_json(self.violation.as_ref()),
-        )
+        let [done, refused, unknown] = self.ended;
+        json::line(&SummaryJson {
+            seed: self.seed,
+            nodes: self.nodes,
+            groups: self.groups,
+            events: self.events,
+            steps: self.steps(),
+            delivered: self.delivered,
+            rounds: self.rounds,
+            timers: self.timers,
+            crashes: self.crashes,
+            partitions: self.partitions,
+            committed: self.committed,
+            elections: self.elections,
+            done,
+            refused,
+            unknown,
+            simulated_us: self.simulated,
+            hash: format!("{:016x}", self.hash),
+            breach: self.violation.as_ref().map(|(at, violation)| ViolationJson::new(*at, violation)),
+        })
     }
 }
 
-fn violation_json(violation: Option<&(Micros, Violation)>) -> String {
-    match violation {
-        None => "null".to_string(),
-        Some((at, violation)) => {
-            format!(
-                "{{\"law\":\"{}\",\"at_us\":{at},\"seen\":{}}}",
-                violation.invariant,
-                json_string(&violation.to_string())
-            )
-        }
-    }
-}
-
-/// Formats a JSON string.
-pub(crate) fn json_string(text: &str) -> String {
-    let mut out = String::from("\"");
-    for c in text.chars() {
-        match c {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            c if u32::from(c) < 0x20 => {
-                let _ = write!(out, "\\u{:04x}", u32::from(c));
-            }
-            c => out.push(c),
-        }
-    }
-    out.push('"');
-    out
+/// A [`Summary`] as `--json` prints it.
+#[derive(Serialize)]
+struct SummaryJson {
+    seed: u64,
+    nodes: usize,
+    groups: usize,
+    events: u64,
+    steps: u64,
+    delivered: u64,
+    rounds: u64,
+    timers: u64,
+    crashes: u64,
+    partitions: u64,
+    committed: u64,
+    elections: u64,
+    done: u64,
+    refused: u64,
+    unknown: u64,
+    simulated_us: u64,
+    hash: String,
+    breach: Option<ViolationJson>,
 }
 
 /// Formats simulated microseconds as seconds.
@@ -155,11 +149,6 @@ impl fmt::Display for Summary {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn json_strings_are_escaped() {
-        assert_eq!(json_string("a \"b\" \\ \n"), "\"a \\\"b\\\" \\\\ \\u000a\"");
-    }
 
     #[test]
     fn a_summary_is_one_line_of_json() {
