@@ -12,8 +12,8 @@ use std::path::Path;
 use bytes::Bytes;
 use raft_core::DiskId;
 
-use crate::fs::{DiskRequest, Fs};
-use crate::layout;
+use crate::disk::fs::{DiskRequest, Fs};
+use crate::disk::layout;
 
 const MAGIC: &[u8; 8] = b"FLOTDISK";
 const VERSION: u32 = 1;

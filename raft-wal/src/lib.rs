@@ -58,63 +58,46 @@
 //! ```
 #![forbid(unsafe_code)]
 
-mod ballast;
 mod batch;
-mod dump;
+mod disk;
 mod entry;
 mod error;
-mod file_cache;
-pub mod frame;
-mod fs;
 mod identity;
-mod index;
+mod inspect;
 mod journal;
-mod layout;
-mod locate;
-mod maintenance;
-mod membership;
-#[cfg(feature = "memory-disk")]
-pub mod memory_disk;
 mod migrate;
-pub mod open_files;
 mod options;
 mod payload;
-mod peers;
-mod reader;
-mod real_fs;
 mod recovery;
 mod round;
-mod row;
-mod scan;
-mod space;
+mod segment;
 mod state;
-mod table;
-mod tail;
-mod verify;
 mod wal;
-mod window;
-mod writer;
 
 pub use batch::Batch;
-pub use dump::{CrcState, Dump, DumpedEntry, dump, dump_states};
+pub use disk::fs::{Birth, DiskRequest, Fs};
+#[cfg(feature = "memory-disk")]
+pub use disk::memory_disk;
+pub use disk::open_files;
+pub use disk::real_fs::RealFs;
+pub use disk::space::{DiskRoom, Space};
 pub use entry::{Entry, EntryKind};
 pub use error::{
     Damage, InspectError, JournalError, Misplaced, OpenError, OptionsError, ReadError, SegmentName,
     StateError, SubmitError,
 };
-pub use frame::MAX_NOTE_BYTES;
-pub use fs::{Birth, DiskRequest, Fs};
 pub use identity::{ClusterId, Identity, IdentityError};
-pub use maintenance::Maintenance;
-pub use membership::MAX_MEMBERSHIP_BYTES;
+pub use inspect::dump::{CrcState, Dump, DumpedEntry, dump, dump_states};
+pub use inspect::verify::{DamagedFile, Progress, Verification, verify};
 pub use migrate::{Convert, MigrateError, Migration, migrate};
 pub use options::Options;
 pub use payload::Payload;
-pub use reader::LogReader;
-pub use real_fs::RealFs;
 pub use recovery::{GroupState, LogDamage};
 pub use round::{Flush, Round};
-pub use space::{DiskRoom, Space};
+pub use segment::frame;
+pub use segment::frame::MAX_NOTE_BYTES;
+pub use segment::membership::MAX_MEMBERSHIP_BYTES;
+pub use segment::reader::LogReader;
 pub use state::{StateFile, StateId, StateReader, StateWriter, StoredState};
-pub use verify::{DamagedFile, Progress, Verification, verify};
 pub use wal::Wal;
+pub use wal::maintenance::Maintenance;

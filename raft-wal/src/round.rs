@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::fs::DiskRequest;
+use crate::disk::fs::DiskRequest;
 
 /// The number of a submitted batch. Rounds have no gaps. When a round is durable, so are all earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

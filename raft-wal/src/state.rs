@@ -12,10 +12,10 @@ use bytes::{Buf, Bytes};
 use raft_core::{GroupId, LogId, Membership};
 use serde::{Deserialize, Serialize};
 
+use crate::disk::fs::{DiskRequest, Fs};
 use crate::error::StateError;
-use crate::frame::u32_at;
-use crate::fs::{DiskRequest, Fs};
-use crate::writer::Pin;
+use crate::segment::frame::u32_at;
+use crate::segment::writer::Pin;
 
 const MAGIC: [u8; 8] = *b"FLSTATE\0";
 const VERSION: u16 = 1;

@@ -10,14 +10,14 @@ use std::path::Path;
 
 use raft_core::DiskId;
 
+use crate::disk::fs::Fs;
+use crate::disk::layout;
 use crate::error::{JournalError, Unusable};
-use crate::fs::Fs;
+use crate::journal::group_meta::Change;
+use crate::journal::group_table::Table;
 use crate::journal::last_round::LastRound;
 use crate::journal::redo::{self, SegmentData};
 use crate::journal::round::{self, Home, Round, VERSION};
-use crate::layout;
-use crate::row::Change;
-use crate::table::Table;
 
 /// The rows of a disk after its last complete round.
 #[derive(Debug)]

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::DiskId;
 
+use crate::disk::fs::{DiskRequest, Fs};
+use crate::disk::layout;
 use crate::error::{OpenError, Unusable};
-use crate::frame::{u32_at, u64_at};
-use crate::fs::{DiskRequest, Fs};
-use crate::layout;
 use crate::recovery::execute;
-use crate::scan;
+use crate::segment::frame::{u32_at, u64_at};
+use crate::segment::scan;
 
 const LEN: usize = 12;
 

@@ -15,14 +15,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::DiskId;
 
+use crate::disk::fs::{DiskRequest, Fs};
+use crate::disk::layout;
 use crate::error::{JournalError, OpenError};
-use crate::fs::{DiskRequest, Fs};
-use crate::layout;
+use crate::journal::group_table::Table;
 use crate::recovery::execute;
-use crate::table::Table;
 
 mod fold;
+pub(crate) mod group_meta;
+pub(crate) mod group_table;
 mod last_round;
+pub(crate) mod peers;
 mod redo;
 mod round;
 

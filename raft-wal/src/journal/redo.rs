@@ -12,13 +12,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::GroupId;
 
+use crate::disk::fs::{DiskRequest, Fs};
+use crate::disk::layout;
 use crate::error::OpenError;
-use crate::frame::{SEGMENT_HEADER_LEN, SegmentHeader};
-use crate::fs::{DiskRequest, Fs};
-use crate::layout;
+use crate::journal::group_meta::{Change, Redo};
 use crate::recovery::execute;
-use crate::row::{Change, Redo};
-use crate::scan;
+use crate::segment::frame::{SEGMENT_HEADER_LEN, SegmentHeader};
+use crate::segment::scan;
 
 /// Bytes of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]

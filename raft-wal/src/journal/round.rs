@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use raft_core::DiskId;
 
-use crate::frame::{u16_at, u32_at, u64_at, u128_at};
+use crate::segment::frame::{u16_at, u32_at, u64_at, u128_at};
 
 /// Each copy begins at a multiple of this, in bytes.
 pub(crate) const BLOCK: usize = 4096;

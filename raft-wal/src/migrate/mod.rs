@@ -19,12 +19,12 @@ use bytes::Bytes;
 use raft_core::{Configuration, DiskId, GroupId};
 
 use crate::batch::Batch;
-use crate::dump::{disk_of, read_rows};
+use crate::disk::fs::{DiskRequest, Fs};
+use crate::disk::layout;
 use crate::entry::Entry;
 use crate::error::{Damage, InspectError, OpenError, SubmitError};
-use crate::fs::{DiskRequest, Fs};
 use crate::identity::Identity;
-use crate::layout;
+use crate::inspect::dump::{disk_of, read_rows};
 use crate::options::Options;
 use crate::round::Flush;
 use crate::wal::{Wal, journal_bytes};

@@ -8,9 +8,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::v1;
-use crate::fs::{Birth, DiskRequest, Fs};
-use crate::layout;
-use crate::space::Space;
+use crate::disk::fs::{Birth, DiskRequest, Fs};
+use crate::disk::layout;
+use crate::disk::space::Space;
 
 /// The suffix of a new file until the migration commits.
 pub(super) const SUFFIX: &str = ".migrating";

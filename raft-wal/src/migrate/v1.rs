@@ -13,10 +13,10 @@ use bytes::Bytes;
 use raft_core::{Configuration, DiskId, GroupId, HardState, LogId, LogIndex, NodeId, ReplicaId, Term};
 
 use super::MigrateError;
+use crate::disk::fs::Fs;
+use crate::disk::layout;
 use crate::entry::{Entry, EntryKind};
 use crate::error::Damage;
-use crate::fs::Fs;
-use crate::layout;
 use crate::payload::Payload;
 
 const VERSION: u32 = 1;

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, HashSet};
 
 use super::flush::Life;
-use crate::fs::DiskRequest;
-use crate::writer::SegmentWrite;
+use crate::disk::fs::DiskRequest;
+use crate::segment::writer::SegmentWrite;
 
 /// The delayed writes of all logs. There are never more bytes than the two files of the journal hold.
 #[derive(Debug, Default)]

@@ -15,11 +15,11 @@ use bytes::Bytes;
 use raft_core::GroupId;
 
 use super::Wal;
-use crate::fs::DiskRequest;
-use crate::layout;
+use crate::disk::fs::DiskRequest;
+use crate::disk::layout;
+use crate::journal::group_meta::{Change, LogPart, Redo, Segment};
 use crate::round::{Flush, Round};
-use crate::row::{Change, LogPart, Redo, Segment};
-use crate::writer::{GroupWrite, Pin, SegmentWrite};
+use crate::segment::writer::{GroupWrite, Pin, SegmentWrite};
 
 /// The most bytes of entries in one flush. One write is always taken, whatever its size. A node takes a slow flush for a
 /// stalled disk.

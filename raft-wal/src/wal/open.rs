@@ -9,19 +9,19 @@ use bytes::BytesMut;
 use raft_core::{DiskId, GroupId};
 
 use super::{Delayed, Removed, Scrub, Wal};
-use crate::ballast;
+use crate::disk::ballast;
+use crate::disk::fs::{DiskRequest, Fs};
+use crate::disk::layout;
 use crate::error::{JournalError, OpenError, Unusable};
-use crate::fs::{DiskRequest, Fs};
 use crate::identity::{Identity, IdentityError};
-use crate::index::{Common, Index, Shared};
+use crate::journal::group_table::Table;
 use crate::journal::{Data, Folded, Journal, redo};
-use crate::layout;
 use crate::options::{JOURNAL_BYTES_MIN, Options};
 use crate::recovery::{self, Files, GroupState, LastEnd, Reading, execute};
 use crate::round::Round;
-use crate::table::Table;
-use crate::tail::TailCache;
-use crate::writer::{Group, KeptState, Pin};
+use crate::segment::index::{Common, Index, Shared};
+use crate::segment::tail::TailCache;
+use crate::segment::writer::{Group, KeptState, Pin};
 
 impl Wal {
     /// Opens the log directory `dir` and recovers all groups, sorted by id. Creates the directory if it does not exist.

@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use raft_core::{GroupId, LogIndex, TermRuns};
 
 use super::Wal;
+use crate::disk::fs::DiskRequest;
 use crate::error::SegmentName;
-use crate::fs::DiskRequest;
-use crate::index::{Place, Shared};
-use crate::reader::Part;
-use crate::scan;
+use crate::segment::index::{Place, Shared};
+use crate::segment::reader::Part;
+use crate::segment::scan;
 
 /// The most entries in one piece, and the most bytes of payload. One entry may be larger.
 const PIECE_ENTRIES: u64 = 4096;

@@ -13,16 +13,16 @@ use raft_core::{GroupId, HardState, LogId, Term, TermRuns};
 use super::flush::{Life, Pending};
 use super::{Removed, Wal};
 use crate::batch::{Batch, LogChange, Operation};
+use crate::disk::fs::DiskRequest;
+use crate::disk::layout;
 use crate::entry::{Entry, EntryKind};
 use crate::error::SubmitError;
-use crate::frame::{FRAME_HEADER_LEN, MAX_NOTE_BYTES};
-use crate::fs::DiskRequest;
-use crate::index::{Index, Shared};
-use crate::layout;
+use crate::journal::group_meta::{Change, Genesis, Row};
 use crate::round::Round;
-use crate::row::{Change, Genesis, Row};
+use crate::segment::frame::{FRAME_HEADER_LEN, MAX_NOTE_BYTES};
+use crate::segment::index::{Index, Shared};
+use crate::segment::writer::{Group, GroupWrite, GroupWriter, KeptState, LogEnd};
 use crate::state::StateFile;
-use crate::writer::{Group, GroupWrite, GroupWriter, KeptState, LogEnd};
 
 /// Why a lookup of a group cannot fail after the check.
 const CHECKED: &str = "the check refuses operations on a group that does not exist";

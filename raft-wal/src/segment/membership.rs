@@ -8,7 +8,7 @@ use raft_core::{LogId, Membership};
 
 use crate::entry::{Entry, EntryKind};
 use crate::error::Damage;
-use crate::frame::FrameHeader;
+use crate::segment::frame::FrameHeader;
 
 /// The largest payload of an entry that holds a membership, inclusive.
 pub const MAX_MEMBERSHIP_BYTES: usize = 1024;

@@ -24,15 +24,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::{Configuration, DiskId, GroupId, HardState, LogId, LogIndex, Membership, Term, TermRuns};
 
+use crate::disk::fs::{DiskRequest, Fs};
+use crate::disk::layout;
 use crate::error::{Damage, OpenError, SegmentName, StateError};
-use crate::frame::Seed;
-use crate::fs::{DiskRequest, Fs};
-use crate::index::SegmentFile;
-use crate::layout;
-use crate::row::Row;
-use crate::scan::{self, Names};
+use crate::journal::group_meta::Row;
+use crate::segment::frame::Seed;
+use crate::segment::index::SegmentFile;
+use crate::segment::scan::{self, Names};
+use crate::segment::writer::{LogEnd, Pin};
 use crate::state::{self, StateId};
-use crate::writer::{LogEnd, Pin};
 
 use extent::{Bad, Extent, lacks_first_state, read_log};
 

@@ -12,14 +12,14 @@ use raft_core::{GroupId, LogId, LogIndex, Term, TermRuns};
 
 use crate::entry::Entry;
 use crate::error::{Damage, ReadError};
-use crate::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN};
-use crate::index::{Index, Place, SegmentFile, Shared};
-use crate::locate;
-use crate::membership;
+use crate::journal::group_meta::Segment;
 use crate::payload::Payload;
-use crate::row::Segment;
-use crate::scan;
-use crate::window::Window;
+use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN};
+use crate::segment::index::{Index, Place, SegmentFile, Shared};
+use crate::segment::locate;
+use crate::segment::membership;
+use crate::segment::scan;
+use crate::segment::window::Window;
 
 /// The smallest and the largest read from a file, in bytes.
 const AHEAD_MIN: u64 = 16 * 1024;

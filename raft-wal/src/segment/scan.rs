@@ -8,13 +8,13 @@ use std::path::Path;
 use raft_core::LogIndex;
 use rustix::io::Errno;
 
+use crate::disk::fs::Fs;
+use crate::disk::layout;
 use crate::error::{Damage, Misplaced, SegmentName};
-use crate::frame::{
+use crate::segment::frame::{
     self, FRAME_HEADER_LEN, FRAME_MAGIC, FrameHeader, Link, SEGMENT_HEADER_LEN, SegmentHeader,
 };
-use crate::fs::Fs;
-use crate::index::SegmentFile;
-use crate::layout;
+use crate::segment::index::SegmentFile;
 
 /// The size of one read, in bytes.
 pub(crate) const PIECE: usize = 1024 * 1024;

@@ -7,11 +7,11 @@ use std::io;
 
 use raft_core::LogIndex;
 
+use crate::disk::fs::Fs;
 use crate::error::Damage;
-use crate::frame::{FRAME_HEADER_LEN, FRAME_MAGIC, FrameHeader};
-use crate::fs::Fs;
-use crate::index::{Place, SegmentFile};
-use crate::window::Window;
+use crate::segment::frame::{FRAME_HEADER_LEN, FRAME_MAGIC, FrameHeader};
+use crate::segment::index::{Place, SegmentFile};
+use crate::segment::window::Window;
 
 /// The search ends when the entry is at most this many bytes away. It then goes from frame to frame.
 const NEAR: u64 = 128 * 1024;

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::entry::EntryKind;
 use crate::error::Damage;
-use crate::membership::MAX_MEMBERSHIP_BYTES;
+use crate::segment::membership::MAX_MEMBERSHIP_BYTES;
 
 /// The length of a frame header in bytes. The payload follows it, then the next frame.
 pub const FRAME_HEADER_LEN: usize = 56;

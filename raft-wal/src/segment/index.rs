@@ -1,8 +1,8 @@
 //! The part of a log that its writer and its readers share: the terms of its entries, its segments, and the newest
 //! entries.
 //!
-//! There is no index of places in the files. [`crate::locate`] finds an entry in its segment, and readers remember where
-//! they stopped. So a log takes the same memory whatever its length, and needs none to open.
+//! There is no index of places in the files. [`crate::segment::locate`] finds an entry in its segment, and readers
+//! remember where they stopped. So a log takes the same memory whatever its length, and needs none to open.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -10,11 +10,11 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGua
 
 use raft_core::{DiskId, GroupId, LogId, LogIndex, TermRuns};
 
+use crate::disk::fs::Fs;
+use crate::disk::layout;
 use crate::entry::Entry;
-use crate::frame::Seed;
-use crate::fs::Fs;
-use crate::layout;
-use crate::row::{Segment, drop_before};
+use crate::journal::group_meta::{Segment, drop_before};
+use crate::segment::frame::Seed;
 
 /// The approximate memory that an entry takes beyond its payload.
 const ENTRY_OVERHEAD: u64 = 96;

@@ -1,11 +1,11 @@
-//! What [`RealFs`](super::RealFs) can rely on, depending on the kernel, the file system and the C library.
+//! What [`RealFs`](crate::RealFs) can rely on, depending on the kernel, the file system and the C library.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use crate::fs::Birth;
+use crate::disk::fs::Birth;
 
 /// Whether syncfs(2) on this directory makes all writes durable, and reports every one that has failed.
 #[cfg(target_os = "linux")]

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use raft_core::{Configuration, DiskId, GroupId, HardState, LogId, LogIndex, Membership, TermRuns};
 use serde::{Deserialize, Serialize};
 
-use crate::frame::Link;
-use crate::fs::Birth;
+use crate::disk::fs::Birth;
+use crate::segment::frame::Link;
 use crate::state::StateId;
 
 /// A group's first configuration and its note.

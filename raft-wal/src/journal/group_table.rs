@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use raft_core::{GroupId, LogId};
 
-use crate::fs::Birth;
-use crate::peers::Peers;
-use crate::row::{Change, LogPart, Mark, Row};
+use crate::disk::fs::Birth;
+use crate::journal::group_meta::{Change, LogPart, Mark, Row};
+use crate::journal::peers::Peers;
 
 /// The result of all changes so far.
 #[derive(Clone, Debug, Default)]

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::space::Space;
+use crate::disk::space::Space;
 
 /// One change of the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]

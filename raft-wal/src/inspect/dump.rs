@@ -13,22 +13,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::{DiskId, GroupId, LogId, LogIndex, Membership, Term};
 
+use crate::disk::fs::Fs;
+use crate::disk::layout;
 use crate::entry::EntryKind;
 use crate::error::{InspectError, JournalError, Unusable};
-use crate::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN, Seed};
-use crate::fs::Fs;
 use crate::identity::Identity;
-use crate::index::SegmentFile;
+use crate::journal::group_meta::{Row, Segment};
+use crate::journal::group_table::Table;
 use crate::journal::{Folded, Redone};
-use crate::layout;
-use crate::membership;
 use crate::options::{JOURNAL_BYTES_MIN, Options};
-use crate::row::{Row, Segment};
-use crate::scan;
+use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN, Seed};
+use crate::segment::index::SegmentFile;
+use crate::segment::membership;
+use crate::segment::scan;
+use crate::segment::window::Window;
 use crate::state::StoredState;
-use crate::table::Table;
 use crate::wal::journal_bytes;
-use crate::window::Window;
 
 /// The size of one read, in bytes.
 const AHEAD: u64 = 64 * 1024;

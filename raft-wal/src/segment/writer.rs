@@ -11,11 +11,11 @@ use bytes::{Bytes, BytesMut};
 use raft_core::{GroupId, HardState, LogId};
 
 use crate::batch::LogChange;
+use crate::disk::fs::DiskRequest;
 use crate::entry::Entry;
-use crate::frame::{FRAME_HEADER_LEN, FrameHeader, Link, SEGMENT_HEADER_LEN, SegmentHeader};
-use crate::fs::DiskRequest;
-use crate::index::{Index, SegmentFile, Shared};
-use crate::row::{LogPart, Mark, Segment};
+use crate::journal::group_meta::{LogPart, Mark, Segment};
+use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, Link, SEGMENT_HEADER_LEN, SegmentHeader};
+use crate::segment::index::{Index, SegmentFile, Shared};
 
 /// A group as the owner of the log sees it.
 #[derive(Debug)]

@@ -5,7 +5,8 @@
 
 mod delayed;
 mod flush;
-mod mending;
+mod hole_repair;
+pub(crate) mod maintenance;
 mod open;
 mod scrub;
 mod submit;
@@ -20,24 +21,24 @@ use bytes::BytesMut;
 use raft_core::{DiskId, GroupId, HardState, LogId, TermRuns};
 
 use crate::batch::{Batch, Operation};
+use crate::disk::fs::DiskRequest;
+use crate::disk::layout;
 use crate::entry::Entry;
 use crate::error::{ReadError, StateError};
-use crate::frame::SEGMENT_HEADER_LEN;
-use crate::fs::DiskRequest;
 use crate::identity::{ClusterId, Identity, IdentityError};
-use crate::index::{Common, Shared};
 use crate::journal::Journal;
-use crate::layout;
-use crate::maintenance::Maintenance;
+use crate::journal::group_meta::{Change, LogPart};
+use crate::journal::peers::Peers;
 use crate::options::{Options, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN};
-use crate::peers::Peers;
-use crate::reader::{self, LogReader};
 use crate::round::Round;
-use crate::row::{Change, LogPart};
-use crate::scan;
+use crate::segment::frame::SEGMENT_HEADER_LEN;
+use crate::segment::index::{Common, Shared};
+use crate::segment::reader::{self, LogReader};
+use crate::segment::scan;
+use crate::segment::tail::TailCache;
+use crate::segment::writer::{Group, Pin};
 use crate::state::{self, StateId, StateWriter, StoredState};
-use crate::tail::TailCache;
-use crate::writer::{Group, Pin};
+use crate::wal::maintenance::Maintenance;
 
 use delayed::Delayed;
 use flush::{InFlight, Life, Pending, Pinned};

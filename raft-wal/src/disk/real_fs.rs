@@ -9,8 +9,6 @@
 //! The kernel may forget that a write has failed once the file is closed. Where syncfs(2) is reliable, it still reports
 //! that. Elsewhere a file is synced before it is closed, and syncfs(2) is never called.
 
-mod platform;
-
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -23,11 +21,12 @@ use rustix::buffer::spare_capacity;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::pread;
 
-use crate::file_cache::FileCache;
-use crate::fs::{Birth, DiskRequest, Fs};
-use crate::layout;
-use crate::open_files;
-use crate::space::Space;
+use crate::disk::file_cache::FileCache;
+use crate::disk::fs::{Birth, DiskRequest, Fs};
+use crate::disk::layout;
+use crate::disk::open_files;
+use crate::disk::platform;
+use crate::disk::space::Space;
 
 /// The largest number of cached files.
 const DESCRIPTORS: usize = 512;

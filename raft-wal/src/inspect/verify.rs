@@ -11,19 +11,19 @@ use std::sync::Arc;
 use raft_core::{DiskId, GroupId, LogId, LogIndex};
 use serde::Serialize;
 
-use crate::dump::{disk_of, read_rows};
+use crate::disk::fs::Fs;
+use crate::disk::layout;
 use crate::error::{Damage, InspectError, JournalError, SegmentName, StateError};
-use crate::frame::{SEGMENT_HEADER_LEN, Seed};
-use crate::fs::Fs;
 use crate::identity::IdentityError;
-use crate::index::SegmentFile;
+use crate::inspect::dump::{disk_of, read_rows};
 use crate::journal::Redone;
-use crate::layout;
-use crate::membership;
-use crate::row::{Row, Segment};
-use crate::scan::{self, Scanner, Step};
+use crate::journal::group_meta::{Row, Segment};
+use crate::journal::group_table::Table;
+use crate::segment::frame::{SEGMENT_HEADER_LEN, Seed};
+use crate::segment::index::SegmentFile;
+use crate::segment::membership;
+use crate::segment::scan::{self, Scanner, Step};
 use crate::state::StateReader;
-use crate::table::Table;
 
 /// What [`verify`] has found.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize)]

@@ -10,12 +10,12 @@ use std::sync::{Arc, PoisonError};
 use raft_core::{GroupId, LogId, LogIndex, TermRuns};
 
 use super::Wal;
+use crate::disk::fs::DiskRequest;
 use crate::entry::Entry;
-use crate::fs::DiskRequest;
-use crate::index::Index;
-use crate::row::{Change, Mark, Segment};
+use crate::journal::group_meta::{Change, Mark, Segment};
+use crate::segment::index::Index;
+use crate::segment::writer::{Group, GroupWrite, GroupWriter, LogEnd, Mending};
 use crate::wal::flush::{Mended, Pending};
-use crate::writer::{Group, GroupWrite, GroupWriter, LogEnd, Mending};
 
 impl Group {
     /// The first damaged segment that the log still needs, with the entries that it held.

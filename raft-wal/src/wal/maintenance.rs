@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use raft_core::DiskId;
 
+use crate::disk::fs::{DiskRequest, Fs};
 use crate::error::OpenError;
-use crate::fs::{DiskRequest, Fs};
 use crate::journal;
 use crate::recovery::execute;
 use crate::wal::Piece;

@@ -15,8 +15,8 @@ use std::ops::Bound;
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::fs::{DiskRequest, Fs};
-use crate::space::Space;
+use crate::disk::fs::{DiskRequest, Fs};
+use crate::disk::space::Space;
 
 /// The unit that a power cut keeps or loses as a whole, in bytes.
 const SECTOR: usize = 512;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rustix::io::Errno;
 
-use crate::fs::Fs;
-use crate::index::SegmentFile;
+use crate::disk::fs::Fs;
+use crate::segment::index::SegmentFile;
 
 #[derive(Default)]
 pub(crate) struct Window {

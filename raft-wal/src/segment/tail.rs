@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::index::Shared;
 use crate::round::Round;
+use crate::segment::index::Shared;
 
 /// The approximate size of an item in the eviction order. It counts, so that an item also leaves when all its entries
 /// were truncated.

@@ -1,0 +1,13 @@
+//! File access: the [`Fs`] trait, its two implementations, the names of files, and free space. Nothing here knows what the
+//! files contain.
+
+pub(crate) mod ballast;
+mod file_cache;
+pub(crate) mod fs;
+pub(crate) mod layout;
+#[cfg(feature = "memory-disk")]
+pub mod memory_disk;
+pub mod open_files;
+mod platform;
+pub(crate) mod real_fs;
+pub(crate) mod space;

@@ -1,0 +1,12 @@
+//! The segment files that hold the entries of a group: their frames, and how they are written, indexed and read.
+//! `docs/formats/segment.md` describes the bytes.
+
+pub mod frame;
+pub(crate) mod index;
+pub(crate) mod locate;
+pub(crate) mod membership;
+pub(crate) mod reader;
+pub(crate) mod scan;
+pub(crate) mod tail;
+pub(crate) mod window;
+pub(crate) mod writer;
