@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft_core::{Configuration, GroupId, HardState, LogId, LogIndex};
 
 use crate::entry::Entry;
-use crate::state::StateFile;
+use crate::state_id::StateFile;
 
 /// Operations on groups. [`crate::Wal::batch`] makes a batch, and [`crate::Wal::submit`] takes it.
 #[derive(Debug, Default)]

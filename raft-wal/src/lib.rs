@@ -72,6 +72,8 @@ mod recovery;
 mod round;
 mod segment;
 mod state;
+mod state_id;
+mod version;
 mod wal;
 
 pub use batch::Batch;
@@ -98,6 +100,7 @@ pub use segment::frame;
 pub use segment::frame::MAX_NOTE_BYTES;
 pub use segment::membership::MAX_MEMBERSHIP_BYTES;
 pub use segment::reader::LogReader;
-pub use state::{StateFile, StateId, StateReader, StateWriter, StoredState};
+pub use state::{StateReader, StateWriter, StoredState};
+pub use state_id::{StateFile, StateId};
 pub use wal::Wal;
 pub use wal::maintenance::Maintenance;

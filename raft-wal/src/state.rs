@@ -16,21 +16,13 @@ use crate::disk::fs::{DiskRequest, Fs};
 use crate::error::StateError;
 use crate::segment::frame::u32_at;
 use crate::segment::writer::Pin;
+use crate::state_id::{StateFile, StateId};
 
 const MAGIC: [u8; 8] = *b"FLSTATE\0";
 const VERSION: u16 = 1;
 /// The bytes of content in each chunk but the last one.
 const CHUNK_BYTES: usize = 64 * 1024;
 const CHUNK_HEADER_LEN: u64 = 8;
-
-/// The entry that a state includes last, and the membership in force at that entry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StateId {
-    /// The last entry that the state includes.
-    pub last: LogId,
-    /// The membership at that entry.
-    pub membership: Membership,
-}
 
 /// The first chunk of a file.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,22 +62,6 @@ impl std::fmt::Debug for StateWriter {
             .field("group", &self.group)
             .field("id", &self.id)
             .finish_non_exhaustive()
-    }
-}
-
-/// A state file that is complete and durable, but does not count yet.
-#[derive(Debug)]
-#[must_use = "the state counts only after `Batch::keep_state` or `Batch::restart`"]
-pub struct StateFile {
-    pub(crate) group: GroupId,
-    pub(crate) life: u32,
-    pub(crate) id: StateId,
-}
-
-impl StateFile {
-    /// The entry and the membership that the state belongs to.
-    pub fn id(&self) -> &StateId {
-        &self.id
     }
 }
 

@@ -3,11 +3,11 @@
 use std::io;
 use std::path::Path;
 
+use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
 use crate::disk::layout;
 use crate::disk::space::Space;
 use crate::error::OpenError;
-use crate::recovery::execute;
 
 /// A block of 4 KiB for each of 12,288 logs.
 const BLOCKS_BYTES: u64 = 48 << 20;

@@ -11,3 +11,11 @@ pub mod open_files;
 mod platform;
 pub(crate) mod real_fs;
 pub(crate) mod space;
+
+use crate::error::OpenError;
+use fs::{DiskRequest, Fs};
+
+/// Executes a request during an opening or a maintenance.
+pub(crate) fn execute(fs: &dyn Fs, request: DiskRequest) -> Result<(), OpenError> {
+    fs.execute(&request).map_err(OpenError::io(request.name(), request.path()))
+}

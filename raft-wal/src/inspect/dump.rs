@@ -18,16 +18,18 @@ use crate::disk::layout;
 use crate::entry::EntryKind;
 use crate::error::{InspectError, JournalError, Unusable};
 use crate::identity::Identity;
-use crate::journal::group_meta::{Row, Segment};
+use crate::journal::group_meta::Row;
 use crate::journal::group_table::Table;
 use crate::journal::{Folded, Redone};
 use crate::options::{JOURNAL_BYTES_MIN, Options};
 use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN, Seed};
 use crate::segment::index::SegmentFile;
 use crate::segment::membership;
+use crate::segment::part::Segment;
 use crate::segment::scan;
 use crate::segment::window::Window;
 use crate::state::StoredState;
+use crate::version;
 use crate::wal::journal_bytes;
 
 /// The size of one read, in bytes.
@@ -238,7 +240,7 @@ pub(crate) fn read_rows<'a>(
 ) -> Result<(Table, Redone<'a>), InspectError> {
     let has_groups = fs.list(&dir.join(layout::GROUPS)).is_ok_and(|names| !names.is_empty());
     let mut folded = Folded::of_disk(fs, dir, disk);
-    if folded.is_err() && crate::migrate::is_needed(fs, dir) {
+    if folded.is_err() && version::needs_migration(fs, dir) {
         return Err(InspectError::NeedsMigration { dir: dir.to_path_buf() });
     }
     for _ in 0..TRIES {

@@ -17,11 +17,12 @@ use crate::error::{Damage, InspectError, JournalError, SegmentName, StateError};
 use crate::identity::IdentityError;
 use crate::inspect::dump::{disk_of, read_rows};
 use crate::journal::Redone;
-use crate::journal::group_meta::{Row, Segment};
+use crate::journal::group_meta::Row;
 use crate::journal::group_table::Table;
 use crate::segment::frame::{SEGMENT_HEADER_LEN, Seed};
 use crate::segment::index::SegmentFile;
 use crate::segment::membership;
+use crate::segment::part::Segment;
 use crate::segment::scan::{self, Scanner, Step};
 use crate::state::StateReader;
 

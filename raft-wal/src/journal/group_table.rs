@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use raft_core::{GroupId, LogId};
 
 use crate::disk::fs::Birth;
-use crate::journal::group_meta::{Change, LogPart, Mark, Row};
+use crate::journal::group_meta::{Change, Row};
 use crate::journal::peers::Peers;
+use crate::segment::part::{LogPart, Mark};
 
 /// The result of all changes so far.
 #[derive(Clone, Debug, Default)]

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::DiskId;
 
+use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
 use crate::disk::layout;
 use crate::error::{OpenError, Unusable};
-use crate::recovery::execute;
 use crate::segment::frame::{u32_at, u64_at};
 use crate::segment::scan;
 

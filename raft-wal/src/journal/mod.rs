@@ -15,11 +15,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::DiskId;
 
+use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
 use crate::disk::layout;
 use crate::error::{JournalError, OpenError};
 use crate::journal::group_table::Table;
-use crate::recovery::execute;
 
 mod fold;
 pub(crate) mod group_meta;

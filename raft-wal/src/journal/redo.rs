@@ -12,11 +12,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::GroupId;
 
+use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
 use crate::disk::layout;
 use crate::error::OpenError;
 use crate::journal::group_meta::{Change, Redo};
-use crate::recovery::execute;
 use crate::segment::frame::{SEGMENT_HEADER_LEN, SegmentHeader};
 use crate::segment::scan;
 

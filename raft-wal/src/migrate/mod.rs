@@ -27,13 +27,11 @@ use crate::identity::Identity;
 use crate::inspect::dump::{disk_of, read_rows};
 use crate::options::Options;
 use crate::round::Flush;
+use crate::version::{self, GUARD, Phase, SUFFIX};
 use crate::wal::{Wal, journal_bytes};
-use staging::{SUFFIX, Staging};
+use staging::Staging;
 use v1::Record;
 
-/// An empty file in `groups`, which stays. Version 1 takes it for the directory of a removed group, fails to delete it, and
-/// does not start. Otherwise it would see no groups, and vote again as a disk that has forgotten its log.
-const GUARD: &str = "needs-a-newer-version.removed";
 /// How many bytes of records go into one flush.
 const BATCH_BYTES: usize = 8 << 20;
 /// What a record counts towards [`BATCH_BYTES`] besides its payload.
@@ -183,7 +181,7 @@ pub fn migrate(
         _ => MigrateError::io("lock", dir)(error),
     })?;
     let directory = Directory { fs: &**fs, dir, groups: layout::path(dir, layout::GROUPS) };
-    match directory.phase()? {
+    match Phase::of(&**fs, dir)? {
         Phase::Current => {
             read_rows(&**fs, dir, disk)?;
             Ok(Migration::Current)
@@ -204,21 +202,6 @@ pub fn migrate(
     }
 }
 
-/// Whether the directory has version 1, or a migration of it was interrupted.
-pub(crate) fn is_needed(fs: &dyn Fs, dir: &Path) -> bool {
-    let directory = Directory { fs, dir, groups: layout::path(dir, layout::GROUPS) };
-    matches!(directory.phase(), Ok(Phase::Old(_) | Phase::Committed))
-}
-
-enum Phase {
-    /// The log of version 1 counts. There may be staged files.
-    Old(Identity),
-    /// The new log counts, but its files do not all have their names yet.
-    Committed,
-    /// There is nothing to migrate. The directory may be damaged.
-    Current,
-}
-
 struct Directory<'a> {
     fs: &'a dyn Fs,
     dir: &'a Path,
@@ -226,29 +209,6 @@ struct Directory<'a> {
 }
 
 impl Directory<'_> {
-    fn phase(&self) -> Result<Phase, MigrateError> {
-        let files = self.list(self.dir)?;
-        let has = |name: &str| files.iter().any(|file| file == name);
-        if has(layout::CHECKPOINT) || !has(layout::GROUPS) {
-            return Ok(Phase::Current);
-        }
-        let groups = self.list(&self.groups)?;
-        let is_staged = has(&format!("{}{SUFFIX}", layout::CHECKPOINT));
-        if groups.iter().any(|name| name == GUARD) {
-            return Ok(if is_staged { Phase::Committed } else { Phase::Current });
-        }
-        let has_new_groups = groups.iter().any(|name| layout::parse_group(name).is_some());
-        if has(layout::JOURNAL) || has(layout::LAST_ROUND) || (has_new_groups && !is_staged) {
-            return Ok(Phase::Current);
-        }
-        // A member of a cluster that has no groups has lost them, whatever its version.
-        let has_old_groups = groups.iter().any(|name| v1::is_group_dir(name));
-        Ok(match Identity::load(self.fs, self.dir) {
-            Ok(Some(identity)) if has_old_groups || identity.cluster.is_none() => Phase::Old(identity),
-            _ => Phase::Current,
-        })
-    }
-
     /// Passes each converted record of each old group to `sink`.
     fn read(
         &self,
@@ -257,7 +217,7 @@ impl Directory<'_> {
         mut sink: impl FnMut(GroupId, Record) -> Result<(), MigrateError>,
     ) -> Result<(), MigrateError> {
         let refused = |why| MigrateError::Refused { dir: self.dir.to_path_buf(), why };
-        for group in self.list(&self.groups)?.iter().filter_map(|name| v1::parse_group(name)) {
+        for group in self.list(&self.groups)?.iter().filter_map(|name| version::parse_v1_group(name)) {
             v1::read_group(self.fs, &self.groups, disk, group, &mut |record| {
                 let converted = match record {
                     Record::Create { genesis, note } => {
@@ -292,7 +252,7 @@ impl Directory<'_> {
         let space = self.fs.space(self.dir).map_err(MigrateError::io("measure", self.dir))?;
         let Some(space) = space else { return Ok(()) };
         let mut needed = 2 * journal_bytes(self.fs, self.dir, options)?;
-        for group in self.list(&self.groups)?.iter().filter(|name| v1::parse_group(name).is_some()) {
+        for group in self.list(&self.groups)?.iter().filter(|name| version::parse_v1_group(name).is_some()) {
             let group = self.groups.join(group);
             needed += GROUP_BYTES;
             for path in self.list(&group)?.iter().map(|name| group.join(name)) {
@@ -347,7 +307,7 @@ impl Directory<'_> {
     fn finish(&self) -> Result<(), MigrateError> {
         // The guard must be durable before the first old group goes.
         self.sync(&self.groups)?;
-        self.remove_groups(v1::is_group_dir)?;
+        self.remove_groups(version::is_v1_group_dir)?;
         let staged = |name| layout::path(self.dir, &format!("{name}{SUFFIX}"));
         // The identity file has the same format in both versions, and only the old one names the cluster.
         self.execute(DiskRequest::RemoveFile { path: staged(layout::IDENTITY) })?;

@@ -7,13 +7,10 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::v1;
 use crate::disk::fs::{Birth, DiskRequest, Fs};
 use crate::disk::layout;
 use crate::disk::space::Space;
-
-/// The suffix of a new file until the migration commits.
-pub(super) const SUFFIX: &str = ".migrating";
+use crate::version::{self, SUFFIX};
 
 /// The view. Its creator must hold the lock of `dir`.
 pub(super) struct Staging {
@@ -64,7 +61,7 @@ impl Fs for Staging {
         if *dir == *self.dir {
             names = names.iter().filter_map(|name| name.strip_suffix(SUFFIX)).map(str::to_owned).collect();
         } else if dir == self.dir.join(layout::GROUPS) {
-            names.retain(|name| !v1::is_group_dir(name));
+            names.retain(|name| !version::is_v1_group_dir(name));
         }
         Ok(names)
     }

@@ -30,20 +30,6 @@ const MAX_SEGMENT_BYTES: u64 = 2 << 30;
 /// The most bytes that the torn creation of a group leaves behind.
 const MAX_TORN_CREATION_BYTES: u64 = 4096;
 
-/// The suffix of a group directory that version 1 removes when it starts.
-pub(super) const REMOVED: &str = ".removed";
-
-/// The group whose directory has this name.
-pub(super) fn parse_group(name: &str) -> Option<GroupId> {
-    let id = u64::from_str_radix(name, 16).ok()?;
-    (name == format!("{id:016x}")).then(|| GroupId::from_u64(id))
-}
-
-/// Whether this name in `groups` is a directory of version 1.
-pub(super) fn is_group_dir(name: &str) -> bool {
-    parse_group(name.strip_suffix(REMOVED).unwrap_or(name)).is_some()
-}
-
 /// A change of a group. The first one is always its creation.
 pub(super) enum Record {
     Create { genesis: Configuration, note: Bytes },

@@ -6,10 +6,11 @@ use raft_core::{LogId, LogIndex, Term, TermRuns};
 
 use super::Files;
 use crate::error::{Damage, OpenError};
-use crate::journal::group_meta::{LogPart, Mark, Row, Segment};
+use crate::journal::group_meta::Row;
 use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, Link, SEGMENT_HEADER_LEN};
 use crate::segment::index::SegmentFile;
 use crate::segment::membership;
+use crate::segment::part::{LogPart, Mark, Segment};
 use crate::segment::scan::{self, Names, Scanner, Step};
 
 /// The first bytes that do not continue the log.

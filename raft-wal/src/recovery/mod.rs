@@ -24,6 +24,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::{Configuration, DiskId, GroupId, HardState, LogId, LogIndex, Membership, Term, TermRuns};
 
+use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
 use crate::disk::layout;
 use crate::error::{Damage, OpenError, SegmentName, StateError};
@@ -32,7 +33,8 @@ use crate::segment::frame::Seed;
 use crate::segment::index::SegmentFile;
 use crate::segment::scan::{self, Names};
 use crate::segment::writer::{LogEnd, Pin};
-use crate::state::{self, StateId};
+use crate::state;
+use crate::state_id::StateId;
 
 use extent::{Bad, Extent, lacks_first_state, read_log};
 
@@ -80,11 +82,6 @@ impl std::fmt::Display for LogDamage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} at byte {}: {}", self.file.display(), self.offset, self.damage)
     }
-}
-
-/// Executes a request during an opening or a maintenance.
-pub(crate) fn execute(fs: &dyn Fs, request: DiskRequest) -> Result<(), OpenError> {
-    fs.execute(&request).map_err(OpenError::io(request.name(), request.path()))
 }
 
 /// The log of a group on a disk.

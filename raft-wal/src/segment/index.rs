@@ -13,8 +13,8 @@ use raft_core::{DiskId, GroupId, LogId, LogIndex, TermRuns};
 use crate::disk::fs::Fs;
 use crate::disk::layout;
 use crate::entry::Entry;
-use crate::journal::group_meta::{Segment, drop_before};
 use crate::segment::frame::Seed;
+use crate::segment::part::{Segment, drop_before};
 
 /// The approximate memory that an entry takes beyond its payload.
 const ENTRY_OVERHEAD: u64 = 96;

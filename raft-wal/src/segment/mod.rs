@@ -5,6 +5,7 @@ pub mod frame;
 pub(crate) mod index;
 pub(crate) mod locate;
 pub(crate) mod membership;
+pub(crate) mod part;
 pub(crate) mod reader;
 pub(crate) mod scan;
 pub(crate) mod tail;

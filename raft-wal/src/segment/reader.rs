@@ -12,12 +12,12 @@ use raft_core::{GroupId, LogId, LogIndex, Term, TermRuns};
 
 use crate::entry::Entry;
 use crate::error::{Damage, ReadError};
-use crate::journal::group_meta::Segment;
 use crate::payload::Payload;
 use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN};
 use crate::segment::index::{Index, Place, SegmentFile, Shared};
 use crate::segment::locate;
 use crate::segment::membership;
+use crate::segment::part::Segment;
 use crate::segment::scan;
 use crate::segment::window::Window;
 

@@ -13,9 +13,9 @@ use raft_core::{GroupId, HardState, LogId};
 use crate::batch::LogChange;
 use crate::disk::fs::DiskRequest;
 use crate::entry::Entry;
-use crate::journal::group_meta::{LogPart, Mark, Segment};
 use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, Link, SEGMENT_HEADER_LEN, SegmentHeader};
 use crate::segment::index::{Index, SegmentFile, Shared};
+use crate::segment::part::{LogPart, Mark, Segment};
 
 /// A group as the owner of the log sees it.
 #[derive(Debug)]

@@ -17,8 +17,9 @@ use raft_core::GroupId;
 use super::Wal;
 use crate::disk::fs::DiskRequest;
 use crate::disk::layout;
-use crate::journal::group_meta::{Change, LogPart, Redo, Segment};
+use crate::journal::group_meta::{Change, Redo};
 use crate::round::{Flush, Round};
+use crate::segment::part::{LogPart, Segment};
 use crate::segment::writer::{GroupWrite, Pin, SegmentWrite};
 
 /// The most bytes of entries in one flush. One write is always taken, whatever its size. A node takes a slow flush for a

@@ -12,8 +12,9 @@ use raft_core::{GroupId, LogId, LogIndex, TermRuns};
 use super::Wal;
 use crate::disk::fs::DiskRequest;
 use crate::entry::Entry;
-use crate::journal::group_meta::{Change, Mark, Segment};
+use crate::journal::group_meta::Change;
 use crate::segment::index::Index;
+use crate::segment::part::{Mark, Segment};
 use crate::segment::writer::{Group, GroupWrite, GroupWriter, LogEnd, Mending};
 use crate::wal::flush::{Mended, Pending};
 

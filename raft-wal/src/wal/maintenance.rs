@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use raft_core::DiskId;
 
+use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
 use crate::error::OpenError;
 use crate::journal;
-use crate::recovery::execute;
-use crate::wal::Piece;
+use crate::wal::scrub::Piece;
 
 /// Work for a thread that may block, from [`crate::Wal::maintenance`]. It keeps the directory locked.
 #[must_use = "without it, the journal fills up and writes stop"]

@@ -27,22 +27,23 @@ use crate::entry::Entry;
 use crate::error::{ReadError, StateError};
 use crate::identity::{ClusterId, Identity, IdentityError};
 use crate::journal::Journal;
-use crate::journal::group_meta::{Change, LogPart};
+use crate::journal::group_meta::Change;
 use crate::journal::peers::Peers;
 use crate::options::{Options, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN};
 use crate::round::Round;
 use crate::segment::frame::SEGMENT_HEADER_LEN;
 use crate::segment::index::{Common, Shared};
+use crate::segment::part::LogPart;
 use crate::segment::reader::{self, LogReader};
 use crate::segment::scan;
 use crate::segment::tail::TailCache;
 use crate::segment::writer::{Group, Pin};
-use crate::state::{self, StateId, StateWriter, StoredState};
+use crate::state::{self, StateWriter, StoredState};
+use crate::state_id::StateId;
 use crate::wal::maintenance::Maintenance;
 
 use delayed::Delayed;
 use flush::{InFlight, Life, Pending, Pinned};
-pub(crate) use scrub::Piece;
 use scrub::Scrub;
 
 /// The most segments of a log that [`Wal::roll_segment`] causes.

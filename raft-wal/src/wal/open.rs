@@ -10,6 +10,7 @@ use raft_core::{DiskId, GroupId};
 
 use super::{Delayed, Removed, Scrub, Wal};
 use crate::disk::ballast;
+use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
 use crate::disk::layout;
 use crate::error::{JournalError, OpenError, Unusable};
@@ -17,11 +18,12 @@ use crate::identity::{Identity, IdentityError};
 use crate::journal::group_table::Table;
 use crate::journal::{Data, Folded, Journal, redo};
 use crate::options::{JOURNAL_BYTES_MIN, Options};
-use crate::recovery::{self, Files, GroupState, LastEnd, Reading, execute};
+use crate::recovery::{self, Files, GroupState, LastEnd, Reading};
 use crate::round::Round;
 use crate::segment::index::{Common, Index, Shared};
 use crate::segment::tail::TailCache;
 use crate::segment::writer::{Group, KeptState, Pin};
+use crate::version;
 
 impl Wal {
     /// Opens the log directory `dir` and recovers all groups, sorted by id. Creates the directory if it does not exist.
@@ -231,7 +233,7 @@ fn identify(
     let refuse = |reason| OpenError::Identity { path: dir.join(layout::IDENTITY), reason };
     if let Some(identity) = Identity::load(fs, dir).map_err(refuse)? {
         let folded = Folded::of_disk(fs, dir, identity.disk).map_err(|unusable| {
-            match crate::migrate::is_needed(fs, dir) {
+            match version::needs_migration(fs, dir) {
                 true => OpenError::NeedsMigration { dir: dir.to_path_buf() },
                 false => unusable.into(),
             }

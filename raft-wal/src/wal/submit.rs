@@ -22,7 +22,7 @@ use crate::round::Round;
 use crate::segment::frame::{FRAME_HEADER_LEN, MAX_NOTE_BYTES};
 use crate::segment::index::{Index, Shared};
 use crate::segment::writer::{Group, GroupWrite, GroupWriter, KeptState, LogEnd};
-use crate::state::StateFile;
+use crate::state_id::StateFile;
 
 /// Why a lookup of a group cannot fail after the check.
 const CHECKED: &str = "the check refuses operations on a group that does not exist";
