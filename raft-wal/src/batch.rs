@@ -89,6 +89,7 @@ impl Batch {
 
     /// Gives back entries that the log has lost to damage: the first ones of [`crate::Wal::missing`]. Entries that the
     /// log does not miss, or not any more, are ignored.
+    #[doc(alias("repair", "repair_hole"))]
     pub fn mend(&mut self, group: GroupId, entries: Vec<Entry>) {
         self.operations.push((group, Operation::Mend(entries)));
     }

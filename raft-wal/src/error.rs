@@ -327,7 +327,7 @@ fn needs_migration(dir: &Path) -> String {
     )
 }
 
-/// Why a file of the rows cannot be used.
+/// Why a file of the journal cannot be used.
 #[derive(Debug)]
 pub(crate) struct Unusable {
     pub(crate) path: PathBuf,

@@ -149,6 +149,7 @@ impl Write for StateWriter {
 
 /// A kept state, for any thread. The file stays until this and all its readers are dropped.
 #[derive(Clone)]
+#[doc(alias = "Snapshot")]
 pub struct StoredState {
     fs: Arc<dyn Fs>,
     path: Arc<Path>,

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// The entry that a state includes last, and the membership in force at that entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(alias = "SnapshotId")]
 pub struct StateId {
     /// The last entry that the state includes.
     pub last: LogId,

@@ -15,7 +15,7 @@ pub(crate) const GUARD: &str = "needs-a-newer-version.removed";
 /// The suffix of a new file until the migration commits.
 pub(crate) const SUFFIX: &str = ".migrating";
 /// The suffix of a group directory that version 1 removes when it starts.
-pub(crate) const REMOVED: &str = ".removed";
+const REMOVED: &str = ".removed";
 
 /// How far the migration of a directory is.
 pub(crate) enum Phase {

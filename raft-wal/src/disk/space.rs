@@ -16,6 +16,7 @@ pub struct Space {
 
 /// How much a node can still take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
+#[doc(alias = "FreeSpace")]
 pub enum DiskRoom {
     /// There is room for everything.
     #[default]

@@ -18,8 +18,8 @@ use crate::disk::layout;
 use crate::entry::EntryKind;
 use crate::error::{InspectError, JournalError, Unusable};
 use crate::identity::Identity;
-use crate::journal::group_meta::Row;
-use crate::journal::group_table::Table;
+use crate::journal::group_meta::GroupMeta;
+use crate::journal::group_table::GroupTable;
 use crate::journal::{Folded, Redone};
 use crate::options::{JOURNAL_BYTES_MIN, Options};
 use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN, Seed};
@@ -34,7 +34,7 @@ use crate::wal::journal_bytes;
 
 /// The size of one read, in bytes.
 const AHEAD: u64 = 64 * 1024;
-/// How often to read the rows again that the owner changes meanwhile.
+/// How often to read the table again if the owner changes it meanwhile.
 const TRIES: usize = 100;
 
 /// Whether the bytes of an entry are intact.
@@ -208,19 +208,19 @@ impl Iterator for Dump<'_> {
 /// # Errors
 /// See [`InspectError`].
 pub fn dump_states(fs: &Arc<dyn Fs>, dir: &Path, group: GroupId) -> Result<Vec<StoredState>, InspectError> {
-    let (table, _) = read_rows(&**fs, dir, disk_of(&**fs, dir)?)?;
-    let row = row_of(table, dir, group)?;
-    let group_dir = layout::group_dir(&dir.join(layout::GROUPS), group, row.life);
+    let (table, _) = read_table(&**fs, dir, disk_of(&**fs, dir)?)?;
+    let meta = meta_of(table, dir, group)?;
+    let group_dir = layout::group_dir(&dir.join(layout::GROUPS), group, meta.life);
     let stored = |last: LogId| {
         let path = layout::state_path(&group_dir, last.index);
         StoredState::new(fs.clone(), path, group, last, Arc::new(()))
     };
-    Ok(row.states.into_iter().map(|state| stored(state.last)).collect())
+    Ok(meta.states.into_iter().map(|state| stored(state.last)).collect())
 }
 
-fn row_of(mut table: Table, dir: &Path, group: GroupId) -> Result<Row, InspectError> {
-    let row = table.groups.remove(&group).filter(|row| row.genesis.is_some());
-    row.ok_or_else(|| InspectError::UnknownGroup { dir: dir.to_path_buf(), group })
+fn meta_of(mut table: GroupTable, dir: &Path, group: GroupId) -> Result<GroupMeta, InspectError> {
+    let meta = table.groups.remove(&group).filter(|meta| meta.genesis.is_some());
+    meta.ok_or_else(|| InspectError::UnknownGroup { dir: dir.to_path_buf(), group })
 }
 
 /// The disk that this directory belongs to.
@@ -232,12 +232,12 @@ pub(crate) fn disk_of(fs: &dyn Fs, dir: &Path) -> Result<DiskId, InspectError> {
     }
 }
 
-/// Reads the rows of all groups, also while their owner changes them. The segments are to be read through the result.
-pub(crate) fn read_rows<'a>(
+/// Reads the metadata of all groups, also while their owner changes it. The segments are to be read through the result.
+pub(crate) fn read_table<'a>(
     fs: &'a dyn Fs,
     dir: &Path,
     disk: DiskId,
-) -> Result<(Table, Redone<'a>), InspectError> {
+) -> Result<(GroupTable, Redone<'a>), InspectError> {
     let has_groups = fs.list(&dir.join(layout::GROUPS)).is_ok_and(|names| !names.is_empty());
     let mut folded = Folded::of_disk(fs, dir, disk);
     if folded.is_err() && version::needs_migration(fs, dir) {
@@ -278,14 +278,14 @@ fn cut_short(fs: &dyn Fs, dir: &Path) -> Option<usize> {
 /// See [`InspectError`]. Each entry may also be an error.
 pub fn dump<'a>(fs: &'a dyn Fs, dir: &Path, group: GroupId) -> Result<Dump<'a>, InspectError> {
     let disk = disk_of(fs, dir)?;
-    let (table, fs) = read_rows(fs, dir, disk)?;
-    let row = row_of(table, dir, group)?;
-    let group_dir = layout::group_dir(&dir.join(layout::GROUPS), group, row.life);
-    let start = row.log.entries.before();
-    let durable = row.log.entries.last_id().max(row.doubt.unwrap_or(LogId::ZERO));
-    let segments = row.log.segments.into_iter().map(|segment| {
+    let (table, fs) = read_table(fs, dir, disk)?;
+    let meta = meta_of(table, dir, group)?;
+    let group_dir = layout::group_dir(&dir.join(layout::GROUPS), group, meta.life);
+    let start = meta.log.entries.before();
+    let durable = meta.log.entries.last_id().max(meta.doubt.unwrap_or(LogId::ZERO));
+    let segments = meta.log.segments.into_iter().map(|segment| {
         let path = layout::segment_path(&group_dir, segment.number);
-        (SegmentFile { path, seed: Seed::new(disk, group, row.life, segment.number) }, segment)
+        (SegmentFile { path, seed: Seed::new(disk, group, meta.life, segment.number) }, segment)
     });
     let mut dump = Dump {
         fs,

@@ -1,7 +1,7 @@
 //! Checks every file of a log directory, without changing any.
 //!
 //! It takes no lock, so it also works while the owner runs. Only records that are marked as durable count. If a file
-//! looks damaged, the rows are read again, because the owner may have replaced the file meanwhile.
+//! looks damaged, the table is read again, because the owner may have replaced the file meanwhile.
 
 use std::fmt;
 use std::io;
@@ -15,10 +15,10 @@ use crate::disk::fs::Fs;
 use crate::disk::layout;
 use crate::error::{Damage, InspectError, JournalError, SegmentName, StateError};
 use crate::identity::IdentityError;
-use crate::inspect::dump::{disk_of, read_rows};
+use crate::inspect::dump::{disk_of, read_table};
 use crate::journal::Redone;
-use crate::journal::group_meta::Row;
-use crate::journal::group_table::Table;
+use crate::journal::group_meta::GroupMeta;
+use crate::journal::group_table::GroupTable;
 use crate::segment::frame::{SEGMENT_HEADER_LEN, Seed};
 use crate::segment::index::SegmentFile;
 use crate::segment::membership;
@@ -96,7 +96,7 @@ impl fmt::Display for Progress {
     }
 }
 
-/// A file that a row names.
+/// A file that the metadata names.
 #[derive(Clone, Copy)]
 enum Name {
     Segment(u64),
@@ -113,30 +113,30 @@ pub fn verify(
     mut progress: impl FnMut(Progress),
 ) -> Result<Verification, InspectError> {
     let mut found = Verification::default();
-    let opened = disk_of(&**fs, dir).and_then(|disk| Ok((disk, read_rows(&**fs, dir, disk)?)));
-    let (disk, (rows, segments)) = match opened {
+    let opened = disk_of(&**fs, dir).and_then(|disk| Ok((disk, read_table(&**fs, dir, disk)?)));
+    let (disk, (table, segments)) = match opened {
         Ok(opened) => opened,
         Err(error) => {
-            found.damaged.push(damage_of_rows(error)?);
+            found.damaged.push(damage_of_table(error)?);
             return Ok(found);
         }
     };
-    let mut check = Check { fs, dir, disk, rows, segments };
-    let present = check.rows.groups.iter().filter(|(_, row)| row.genesis.is_some());
+    let mut check = Check { fs, dir, disk, table, segments };
+    let present = check.table.groups.iter().filter(|(_, meta)| meta.genesis.is_some());
     let mut files = Vec::new();
-    for (group, row) in present {
+    for (group, meta) in present {
         found.groups += 1;
-        if row.doubt.is_some() {
-            let file = check.group_dir(*group, row).to_path_buf();
+        if meta.doubt.is_some() {
+            let file = check.group_dir(*group, meta).to_path_buf();
             let reason =
                 "entries at the end of this log may be lost, until a leader has repaired it".to_owned();
             found.damaged.push(DamagedFile { file, offset: 0, reason });
         }
-        let segments = row.log.segments.iter().map(|segment| Name::Segment(segment.number));
-        let states = row.states.iter().map(|state| Name::State(state.last));
+        let segments = meta.log.segments.iter().map(|segment| Name::Segment(segment.number));
+        let states = meta.states.iter().map(|state| Name::State(state.last));
         for name in segments.chain(states) {
             // A missing file is found below.
-            files.push((*group, name, fs.len(&check.path(*group, row, name)).unwrap_or(0)));
+            files.push((*group, name, fs.len(&check.path(*group, meta, name)).unwrap_or(0)));
         }
     }
     let mut at = Progress { done: 0, total: files.iter().map(|(.., len)| len).sum() };
@@ -150,8 +150,8 @@ pub fn verify(
     Ok(found)
 }
 
-/// The damage that keeps the rows from being read. Other errors say nothing about the bytes.
-fn damage_of_rows(error: InspectError) -> Result<DamagedFile, InspectError> {
+/// The damage that keeps the metadata from being read. Other errors say nothing about the bytes.
+fn damage_of_table(error: InspectError) -> Result<DamagedFile, InspectError> {
     match &error {
         InspectError::Identity { path, reason: IdentityError::Damaged }
         | InspectError::Journal {
@@ -176,17 +176,17 @@ struct Check<'a> {
     fs: &'a Arc<dyn Fs>,
     dir: &'a Path,
     disk: DiskId,
-    rows: Table,
+    table: GroupTable,
     segments: Redone<'a>,
 }
 
 impl Check<'_> {
-    fn group_dir(&self, group: GroupId, row: &Row) -> Arc<Path> {
-        layout::group_dir(&self.dir.join(layout::GROUPS), group, row.life)
+    fn group_dir(&self, group: GroupId, meta: &GroupMeta) -> Arc<Path> {
+        layout::group_dir(&self.dir.join(layout::GROUPS), group, meta.life)
     }
 
-    fn path(&self, group: GroupId, row: &Row, name: Name) -> Arc<Path> {
-        let dir = self.group_dir(group, row);
+    fn path(&self, group: GroupId, meta: &GroupMeta, name: Name) -> Arc<Path> {
+        let dir = self.group_dir(group, meta);
         match name {
             Name::Segment(number) => layout::segment_path(&dir, number),
             Name::State(last) => layout::state_path(&dir, last.index),
@@ -197,41 +197,47 @@ impl Check<'_> {
     fn file(&mut self, group: GroupId, name: Name) -> Result<Option<DamagedFile>, InspectError> {
         loop {
             let Some(use_of_file) = self.use_of(group, name) else { return Ok(None) };
-            let row = &self.rows.groups[&group];
-            let path = self.path(group, row, name);
+            let meta = &self.table.groups[&group];
+            let path = self.path(group, meta, name);
             let checked = match name {
-                Name::Segment(_) => self.segment(group, row, use_of_file, &path),
+                Name::Segment(_) => self.segment(group, meta, use_of_file, &path),
                 Name::State(last) => self.state(group, last, &path),
             };
             let checked = checked.map_err(|source| InspectError::Io { path: path.to_path_buf(), source })?;
             let Err((offset, reason)) = checked else { return Ok(None) };
-            (self.rows, self.segments) = read_rows(&**self.fs, self.dir, self.disk)?;
+            (self.table, self.segments) = read_table(&**self.fs, self.dir, self.disk)?;
             if self.use_of(group, name) == Some(use_of_file) {
                 return Ok(Some(DamagedFile { file: path.to_path_buf(), offset, reason }));
             }
         }
     }
 
-    /// What the row says about a file: the life of the group, the segment, and the first entry of the next one. `None`
-    /// if the file does not count.
+    /// What the metadata says about a file: the life of the group, the segment, and the first entry of the next one.
+    /// `None` if the file does not count.
     fn use_of(&self, group: GroupId, name: Name) -> Option<Use> {
-        let row = self.rows.groups.get(&group).filter(|row| row.genesis.is_some())?;
+        let meta = self.table.groups.get(&group).filter(|meta| meta.genesis.is_some())?;
         match name {
             Name::Segment(number) => {
-                let segments = &row.log.segments;
+                let segments = &meta.log.segments;
                 let at = segments.iter().position(|segment| segment.number == number)?;
                 let next = segments.get(at + 1).map(|next| next.first);
-                Some(Use { life: row.life, segment: Some(segments[at]), next })
+                Some(Use { life: meta.life, segment: Some(segments[at]), next })
             }
             Name::State(last) => {
-                let is_kept = row.states.iter().any(|state| state.last == last);
-                is_kept.then_some(Use { life: row.life, segment: None, next: None })
+                let is_kept = meta.states.iter().any(|state| state.last == last);
+                is_kept.then_some(Use { life: meta.life, segment: None, next: None })
             }
         }
     }
 
     /// Reads a segment up to the first entry of the next one, or up to the marked record. Returns the damage.
-    fn segment(&self, group: GroupId, row: &Row, use_of_file: Use, path: &Arc<Path>) -> io::Result<Checked> {
+    fn segment(
+        &self,
+        group: GroupId,
+        meta: &GroupMeta,
+        use_of_file: Use,
+        path: &Arc<Path>,
+    ) -> io::Result<Checked> {
         let Use { life, segment: Some(segment), next } = use_of_file else { return Ok(Ok(())) };
         let bad = |offset: u64, damage: Damage| Ok(Err((offset, damage.to_string())));
         let number = segment.number;
@@ -243,7 +249,7 @@ impl Check<'_> {
             }
             Err(damage) => return bad(0, damage),
         };
-        let mark = Some(row.log.mark).filter(|mark| mark.segment == number);
+        let mark = Some(meta.log.mark).filter(|mark| mark.segment == number);
         if next.is_none() && mark.is_none_or(|mark| mark.offset == 0) {
             return Ok(Ok(()));
         }
@@ -261,7 +267,7 @@ impl Check<'_> {
                 Ok(Step::End) => return bad(offset, Damage::Short { expected: 1, found: 0 }),
                 Err(error) => return bad(offset, scan::damage_of(error)?),
             };
-            let term = row.log.entries.term_at(index);
+            let term = meta.log.entries.term_at(index);
             if header.index != index || term.is_some_and(|term| term != header.term) {
                 let (expected, term) = ("the entry that the row names", header.term);
                 return bad(offset, Damage::Impossible { expected, index: header.index, term });

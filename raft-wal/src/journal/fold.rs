@@ -14,15 +14,15 @@ use crate::disk::fs::Fs;
 use crate::disk::layout;
 use crate::error::{JournalError, Unusable};
 use crate::journal::group_meta::Change;
-use crate::journal::group_table::Table;
+use crate::journal::group_table::GroupTable;
 use crate::journal::last_round::LastRound;
 use crate::journal::redo::{self, SegmentData};
 use crate::journal::round::{self, Home, Round, VERSION};
 
-/// The rows of a disk after its last complete round.
+/// The metadata of a disk after its last complete round.
 #[derive(Debug)]
 pub(crate) struct Folded {
-    pub(crate) table: Table,
+    pub(crate) table: GroupTable,
     pub(crate) number: u64,
     /// Higher than the number of every round that was written, even in part.
     pub(crate) next: u64,
@@ -165,7 +165,7 @@ impl Folded {
 
     fn checkpoint(file: &Source<'_>) -> Result<Self, JournalError> {
         let round = round::at(&file.bytes, Home::Checkpoint, 0).ok_or(JournalError::Damaged)?;
-        let (table, number) = (Table::default(), round.head.number);
+        let (table, number) = (GroupTable::default(), round.head.number);
         let mut folded = Self {
             table,
             number,

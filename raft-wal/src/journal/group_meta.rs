@@ -1,7 +1,7 @@
 //! The facts about a group that the disk keeps outside its log.
 //!
-//! A group gets its row when it is created, and keeps it when it is removed. `docs/formats/journal.md` describes the
-//! bytes.
+//! A group gets its metadata when it is created, and keeps it when it is removed. `docs/formats/journal.md` describes
+//! the bytes.
 
 use bytes::Bytes;
 use raft_core::{Configuration, DiskId, GroupId, HardState, LogId, Membership};
@@ -29,9 +29,9 @@ pub(crate) struct Redo {
     pub(crate) crc: u32,
 }
 
-/// The row of a group.
+/// The metadata of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct Row {
+pub(crate) struct GroupMeta {
     /// How often the group was created on this disk.
     pub(crate) life: u32,
     /// `None` after the group was removed.
@@ -44,7 +44,7 @@ pub(crate) struct Row {
     pub(crate) log: LogPart,
 }
 
-impl Row {
+impl GroupMeta {
     /// Whether this disk commits entries alone, by the latest membership.
     pub(crate) fn is_only_voter(&self, disk: DiskId) -> bool {
         let of_log = self.log.memberships.last().map(|(_, membership)| membership);
@@ -59,8 +59,8 @@ impl Row {
 /// A change of the facts that a disk keeps about its groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Change {
-    /// The group has this row now: it was created, or removed.
-    Row(GroupId, Box<Row>),
+    /// The group has this metadata now: it was created, or removed.
+    GroupMeta(GroupId, Box<GroupMeta>),
     HardState(GroupId, HardState),
     /// The log of the group has grown, in this life of the group. The round holds some of the bytes.
     Log(GroupId, u32, LogPart, Vec<Redo>),
@@ -115,9 +115,10 @@ mod tests {
         let hard_state = HardState { term: Term::new(9), vote: Some(replica(2)) };
         let state = StateId { last: id(1, 4), membership: Membership::default() };
         let states = vec![state.clone()];
-        let row = Row { life: 2, genesis, hard_state, doubt: Some(id(1, 2)), states, log: log.clone() };
+        let meta =
+            GroupMeta { life: 2, genesis, hard_state, doubt: Some(id(1, 2)), states, log: log.clone() };
         let all = [
-            Change::Row(group, Box::new(row)),
+            Change::GroupMeta(group, Box::new(meta)),
             Change::HardState(group, hard_state),
             Change::Log(group, 2, log, vec![Redo { segment: 1, offset: 96, len: 700, crc: 9 }]),
             Change::Doubt(group, None),

@@ -1,10 +1,9 @@
 //! The journal and the checkpoint: what a disk knows about its groups, outside their logs.
 //!
-//! The *checkpoint* holds the rows of all groups as of a round. The *journal* holds the changes since then, in rounds,
-//! and the newest bytes of many segments ([`redo`]).
-//! It has two files of fixed size, which are overwritten in turn. When one is full, the other one takes over, and a
-//! [`Maintenance`](crate::Maintenance) makes a new checkpoint from the old one and the full file. Only then may that
-//! file be overwritten.
+//! The *checkpoint* holds the metadata of all groups as of a round. The *journal* holds the changes since then, in
+//! rounds, and the newest bytes of many segments ([`redo`]). It has two files of fixed size, which are overwritten in
+//! turn. When one is full, the other one takes over, and a [`Maintenance`](crate::Maintenance) makes a new checkpoint
+//! from the old one and the full file. Only then may that file be overwritten.
 //!
 //! So nothing here depends on what the process has in memory: a checkpoint holds exactly what an opening would find.
 //! `docs/formats/journal.md` describes the bytes.
@@ -19,7 +18,7 @@ use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
 use crate::disk::layout;
 use crate::error::{JournalError, OpenError};
-use crate::journal::group_table::Table;
+use crate::journal::group_table::GroupTable;
 
 mod fold;
 pub(crate) mod group_meta;
@@ -83,12 +82,12 @@ impl Journal {
     }
 
     /// Writes `table` as the checkpoint, durably, and begins the journal anew. `next` and `marks` are those of the
-    /// [`Folded`] rows; for a new disk 1 and 0.
+    /// [`Folded`] table; for a new disk 1 and 0.
     pub(crate) fn begin(
         fs: &dyn Fs,
         dir: &Path,
         disk: DiskId,
-        table: &Table,
+        table: &GroupTable,
         next: u64,
         marks: u64,
     ) -> Result<Self, OpenError> {
@@ -231,7 +230,7 @@ pub(crate) fn fold_file(fs: &dyn Fs, dir: &Path, disk: DiskId, file: usize) -> R
 }
 
 /// Replaces the checkpoint. Durable on return.
-fn write_checkpoint(fs: &dyn Fs, dir: &Path, head: &Head, table: &Table) -> Result<(), OpenError> {
+fn write_checkpoint(fs: &dyn Fs, dir: &Path, head: &Head, table: &GroupTable) -> Result<(), OpenError> {
     let (new, path) = (layout::path(dir, layout::CHECKPOINT_NEW), layout::path(dir, layout::CHECKPOINT));
     let data = round::encode(head, table.encode().into(), Vec::new(), Home::Checkpoint, 0);
     // An earlier process may have died before the rename.

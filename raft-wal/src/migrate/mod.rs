@@ -24,7 +24,7 @@ use crate::disk::layout;
 use crate::entry::Entry;
 use crate::error::{Damage, InspectError, OpenError, SubmitError};
 use crate::identity::Identity;
-use crate::inspect::dump::{disk_of, read_rows};
+use crate::inspect::dump::{disk_of, read_table};
 use crate::options::Options;
 use crate::round::Flush;
 use crate::version::{self, GUARD, Phase, SUFFIX};
@@ -183,7 +183,7 @@ pub fn migrate(
     let directory = Directory { fs: &**fs, dir, groups: layout::path(dir, layout::GROUPS) };
     match Phase::of(&**fs, dir)? {
         Phase::Current => {
-            read_rows(&**fs, dir, disk)?;
+            read_table(&**fs, dir, disk)?;
             Ok(Migration::Current)
         }
         Phase::Committed => directory.finish().map(|()| Migration::Resumed),

@@ -6,7 +6,7 @@ use raft_core::{LogId, LogIndex, Term, TermRuns};
 
 use super::Files;
 use crate::error::{Damage, OpenError};
-use crate::journal::group_meta::Row;
+use crate::journal::group_meta::GroupMeta;
 use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, Link, SEGMENT_HEADER_LEN};
 use crate::segment::index::SegmentFile;
 use crate::segment::membership;
@@ -33,12 +33,12 @@ pub(super) struct Extent {
 ///
 /// The state at the start of the log may be missing, as long as a later one within the log is intact. The log keeps its
 /// start then, because readers may need the entries before that later state.
-pub(super) fn read_log(files: &Files<'_>, names: &Names, row: &Row) -> Result<Extent, OpenError> {
-    let extent = read_end(files, row)?;
-    if !lacks_first_state(names, row) {
+pub(super) fn read_log(files: &Files<'_>, names: &Names, meta: &GroupMeta) -> Result<Extent, OpenError> {
+    let extent = read_end(files, meta)?;
+    if !lacks_first_state(names, meta) {
         return Ok(extent);
     }
-    for state in row.states.iter().rev().filter(|state| extent.log.entries.contains(state.last)) {
+    for state in meta.states.iter().rev().filter(|state| extent.log.entries.contains(state.last)) {
         if names.states.contains(&state.last.index) && files.has_intact_state(state.last)? {
             return Ok(extent);
         }
@@ -47,20 +47,20 @@ pub(super) fn read_log(files: &Files<'_>, names: &Names, row: &Row) -> Result<Ex
     Ok(Extent { log: LogPart::default(), end: 0, bad: Some(bad) })
 }
 
-pub(super) fn lacks_first_state(names: &Names, row: &Row) -> bool {
-    let start = row.log.entries.before();
+pub(super) fn lacks_first_state(names: &Names, meta: &GroupMeta) -> bool {
+    let start = meta.log.entries.before();
     start != LogId::ZERO && !names.states.contains(&start.index)
 }
 
-/// Reads what lies behind the mark in the row. If the marked record is not there, it reads the whole segment, and if
-/// the segment cannot be read at all, the one before it. Segments before that are not read: the log finds damage there
-/// when it reads their entries.
-fn read_end(files: &Files<'_>, row: &Row) -> Result<Extent, OpenError> {
-    let mut extent = Extent { log: row.log.clone(), end: 0, bad: None };
+/// Reads what lies behind the mark in the metadata. If the marked record is not there, it reads the whole segment, and
+/// if the segment cannot be read at all, the one before it. Segments before that are not read: the log finds damage
+/// there when it reads their entries.
+fn read_end(files: &Files<'_>, meta: &GroupMeta) -> Result<Extent, OpenError> {
+    let mut extent = Extent { log: meta.log.clone(), end: 0, bad: None };
     // The entries of a segment count only below this.
     let mut bound = None;
     while let Some(segment) = extent.log.segments.last().copied() {
-        let Err(damage) = read_segment(files, segment, bound, row.log.mark, &mut extent)? else {
+        let Err(damage) = read_segment(files, segment, bound, meta.log.mark, &mut extent)? else {
             return Ok(extent);
         };
         extent.bad.get_or_insert(Bad { segment: segment.number, offset: 0, damage });
@@ -159,7 +159,7 @@ fn read_segment(
     Ok(Ok(()))
 }
 
-/// Checks the record that the row marks. Returns its end.
+/// Checks the record that the metadata marks. Returns its end.
 fn marked_record(
     files: &Files<'_>,
     file: &SegmentFile,
@@ -211,7 +211,7 @@ fn take(log: &mut LogPart, next: LogIndex, header: &FrameHeader, payload: &[u8])
     Ok(())
 }
 
-/// Checks the CRC of the record that the row marks. Accepts all other records.
+/// Checks the CRC of the record that the metadata marks. Accepts all other records.
 fn check_mark(record: Link, mark: Link) -> Result<(), Damage> {
     if record.sequence == mark.sequence && record.crc != mark.crc {
         return Err(Damage::HeaderCrc { expected: mark.crc, found: record.crc });

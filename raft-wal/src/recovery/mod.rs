@@ -3,7 +3,7 @@
 //! A process or machine that stops during a write leaves incomplete records at the end of a log. They were never
 //! acknowledged, so recovery drops them. This is a *torn write*.
 //!
-//! But if the group's row, or a later record, says that an unreadable record was durable, then it may have been
+//! But if the group's metadata, or a later record, says that an unreadable record was durable, then it may have been
 //! acknowledged. Recovery ends the log before it as well, but puts it **in doubt**, and keeps the damaged files until a
 //! leader has repaired the log. A read error of the disk means damage, unless the log has no other copy: then it stops
 //! the opening.
@@ -13,7 +13,7 @@
 //! too, but in doubt.
 //!
 //! Recovery cuts no file and overwrites no byte. The next write begins a new segment, which says where the log before
-//! it ends. Until then, the row says so.
+//! it ends. Until then, the metadata says so.
 
 mod extent;
 
@@ -28,7 +28,7 @@ use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
 use crate::disk::layout;
 use crate::error::{Damage, OpenError, SegmentName, StateError};
-use crate::journal::group_meta::Row;
+use crate::journal::group_meta::GroupMeta;
 use crate::segment::frame::Seed;
 use crate::segment::index::SegmentFile;
 use crate::segment::scan::{self, Names};
@@ -188,8 +188,8 @@ fn is_never_torn(damage: &Damage, end: LastEnd) -> bool {
 /// A group as its files show it. Nothing has changed yet.
 pub(crate) struct Reading {
     pub(crate) group: GroupId,
-    /// The row as it is now, with the whole log.
-    pub(crate) row: Row,
+    /// The metadata as it is now, with the whole log.
+    pub(crate) meta: GroupMeta,
     pub(crate) end: LogEnd,
     pub(crate) damage: Option<LogDamage>,
     /// The file with the last records, and the part of it that may exist only in the page cache.
@@ -202,17 +202,17 @@ pub(crate) struct Reading {
     pub(crate) unused_states: Vec<Arc<Path>>,
 }
 
-/// Reads a group that exists according to its row.
-pub(crate) fn read(files: &Files<'_>, row: &Row, last_end: LastEnd) -> Result<Reading, OpenError> {
+/// Reads a group that exists according to its metadata.
+pub(crate) fn read(files: &Files<'_>, meta: &GroupMeta, last_end: LastEnd) -> Result<Reading, OpenError> {
     let names = files.names()?;
-    let Extent { mut log, end, bad } = read_log(files, &names, row)?;
+    let Extent { mut log, end, bad } = read_log(files, &names, meta)?;
     let numbers = &names.segments;
-    bad.iter().try_for_each(|bad| refuse_to_judge(files, row, bad))?;
+    bad.iter().try_for_each(|bad| refuse_to_judge(files, meta, bad))?;
 
-    let mark = row.log.mark;
+    let mark = meta.log.mark;
     let (last, last_link) = (log.entries.last_id(), log.mark.link);
     // Segments that were begun later show how far the log was durable. After damage, the rest of its segment does too.
-    let is_listed = |number: &u64| row.log.segments.iter().any(|segment| segment.number == *number);
+    let is_listed = |number: &u64| meta.log.segments.iter().any(|segment| segment.number == *number);
     let is_later = |number: &&u64| **number > log.mark.segment && !is_listed(number);
     let is_bad = |number: &&u64| bad.as_ref().is_some_and(|bad| bad.segment == **number);
     let telling: Vec<u64> =
@@ -220,8 +220,8 @@ pub(crate) fn read(files: &Files<'_>, row: &Row, last_end: LastEnd) -> Result<Re
     let claim = files.evidence(&telling, bad.as_ref(), last_link.sequence + 1)?;
     let is_known = last_link == mark.link && mark.highest > last_link.sequence;
     let has_no_start = bad.as_ref().is_some_and(|bad| bad.segment == 0);
-    // The row names a state only once the log is durable up to it.
-    let has_later_state = row.states.last().is_some_and(|state| state.last.index > last.index);
+    // The metadata names a state only once the log is durable up to it.
+    let has_later_state = meta.states.last().is_some_and(|state| state.last.index > last.index);
     let is_lost = has_no_start
         || has_later_state
         || last_link.sequence < mark.link.sequence
@@ -229,7 +229,7 @@ pub(crate) fn read(files: &Files<'_>, row: &Row, last_end: LastEnd) -> Result<Re
         || (!is_known && bad.as_ref().is_some_and(|bad| is_never_torn(&bad.damage, last_end)));
     let is_cut = is_lost || is_known || bad.is_some();
 
-    let mut row = row.clone();
+    let mut meta = meta.clone();
     let mut damage = None;
     // After a torn end, the next opening must know that nothing else is lost.
     log.mark.highest = mark.highest.max(last_link.sequence + u64::from(bad.is_some()));
@@ -243,41 +243,41 @@ pub(crate) fn read(files: &Files<'_>, row: &Row, last_end: LastEnd) -> Result<Re
             }
         };
         let file = match segment {
-            0 => files.state(row.log.entries.before().index),
+            0 => files.state(meta.log.entries.before().index),
             _ => files.segment(segment).path,
         };
         let file = file.to_path_buf();
         damage = Some(LogDamage { file, offset, damage: kind });
-        put_in_doubt(&mut row, last, last_end == LastEnd::Clean);
-    } else if lacks_first_state(&names, &row) {
+        put_in_doubt(&mut meta, last, last_end == LastEnd::Clean);
+    } else if lacks_first_state(&names, &meta) {
         let file = files.state(log.entries.before().index).to_path_buf();
         damage = Some(LogDamage { file, offset: 0, damage: Damage::Missing });
     }
-    if row.hard_state.term < last.term {
-        // A power cut kept the entry, but not the change of the row to its term. So the replica sent no vote in that
-        // term.
-        row.hard_state = HardState { term: last.term, vote: None };
+    if meta.hard_state.term < last.term {
+        // A power cut kept the entry, but not the change of the metadata to its term. So the replica sent no vote in
+        // that term.
+        meta.hard_state = HardState { term: last.term, vote: None };
     }
     let segment = log.mark.segment;
     let unsynced = (last_link.sequence > mark.link.sequence).then(|| {
         let from = if mark.segment == segment { mark.offset } else { 0 };
         (files.segment(segment).path, from..end)
     });
-    // The row keeps the state at the start even without its file, for the membership there.
+    // The metadata keeps the state at the start even without its file, for the membership there.
     let is_there = |last: LogId| last == log.entries.before() || names.states.contains(&last.index);
-    row.states.retain(|state| log.entries.contains(state.last) && is_there(state.last));
+    meta.states.retain(|state| log.entries.contains(state.last) && is_there(state.last));
     let is_used = |number: &u64| log.segments.iter().any(|segment| segment.number == *number);
     let unused = numbers.iter().filter(|number| !is_used(number));
     let unused = unused.map(|number| files.segment(*number).path).collect();
     let sealed = log.segments.iter().rev().skip(1).map(|segment| segment.number);
     let damaged = sealed.filter(|number| !numbers.contains(number)).collect();
-    let is_kept = |last: &LogIndex| row.states.iter().any(|state| state.last.index == *last);
+    let is_kept = |last: &LogIndex| meta.states.iter().any(|state| state.last.index == *last);
     // A state after the end has committed entries that the log has lost, and may be their last copy. It stays until the log
     // reaches it again.
     let reached = names.states.iter().filter(|index| **index <= last.index);
     let unused_states = reached.filter(|index| !is_kept(index));
     let unused_states = unused_states.map(|last| files.state(*last)).collect();
-    let listed = row.log.segments.iter().map(|segment| segment.number);
+    let listed = meta.log.segments.iter().map(|segment| segment.number);
     let highest = listed.chain(numbers.iter().copied()).max().unwrap_or(0);
     let end = LogEnd {
         segment,
@@ -289,36 +289,36 @@ pub(crate) fn read(files: &Files<'_>, row: &Row, last_end: LastEnd) -> Result<Re
         durable: last_link.sequence,
         has_dir: names.has_dir,
     };
-    row.log = log;
-    Ok(Reading { group: files.group, row, end, damage, unsynced, damaged, unused, unused_states })
+    meta.log = log;
+    Ok(Reading { group: files.group, meta, end, damage, unsynced, damaged, unused, unused_states })
 }
 
 /// Fails if the bytes of a bad end may be sound, and nothing would bring them back.
-fn refuse_to_judge(files: &Files<'_>, row: &Row, bad: &Bad) -> Result<(), OpenError> {
+fn refuse_to_judge(files: &Files<'_>, meta: &GroupMeta, bad: &Bad) -> Result<(), OpenError> {
     let (group, file, offset) = (files.group, files.segment(bad.segment).path.to_path_buf(), bad.offset);
     match &bad.damage {
         damage @ (Damage::Unknown { .. } | Damage::Version { .. }) => {
             Err(OpenError::OtherVersion { group, file, offset, damage: damage.clone() })
         }
-        Damage::Unreadable { .. } if row.is_only_voter(files.disk) => {
+        Damage::Unreadable { .. } if meta.is_only_voter(files.disk) => {
             Err(OpenError::OnlyCopy { group, file, offset })
         }
         _ => Ok(()),
     }
 }
 
-/// Records in the row that entries after `last` may be lost, and how far they went.
-fn put_in_doubt(row: &mut Row, last: LogId, is_clean: bool) {
-    let marked = row.log.entries.last_id();
-    let terms = [row.hard_state.term, last.term, marked.term, row.doubt.unwrap_or(LogId::ZERO).term];
+/// Records in the metadata that entries after `last` may be lost, and how far they went.
+fn put_in_doubt(meta: &mut GroupMeta, last: LogId, is_clean: bool) {
+    let marked = meta.log.entries.last_id();
+    let terms = [meta.hard_state.term, last.term, marked.term, meta.doubt.unwrap_or(LogId::ZERO).term];
     let term = terms.into_iter().max().unwrap_or_default();
     if is_clean && marked > last {
-        row.doubt = row.doubt.max(Some(marked));
+        meta.doubt = meta.doubt.max(Some(marked));
     } else if term > Term::ZERO {
         // The log may have had any number of entries in that term. So the replica moves on to the next term. The first
         // entry of the next leader then comes after all entries that may be lost, and ends the doubt.
-        row.doubt = Some(LogId::new(term, LogIndex::new(u64::MAX)));
-        row.hard_state = HardState { term: term.next(), vote: None };
+        meta.doubt = Some(LogId::new(term, LogIndex::new(u64::MAX)));
+        meta.hard_state = HardState { term: term.next(), vote: None };
     }
 }
 
@@ -343,16 +343,16 @@ impl Reading {
 
     /// What [`crate::Wal::open`] returns for the group; `None` if it was removed.
     pub(crate) fn state(&self) -> Option<GroupState> {
-        let genesis = self.row.genesis.clone()?;
+        let genesis = self.meta.genesis.clone()?;
         Some(GroupState {
             group: self.group,
             genesis: genesis.configuration,
             note: genesis.note,
-            hard_state: self.row.hard_state,
-            runs: self.row.log.entries.clone(),
-            memberships: self.row.log.memberships.clone(),
-            states: self.row.states.clone(),
-            doubt: self.row.doubt,
+            hard_state: self.meta.hard_state,
+            runs: self.meta.log.entries.clone(),
+            memberships: self.meta.log.memberships.clone(),
+            states: self.meta.states.clone(),
+            doubt: self.meta.doubt,
             damage: self.damage.clone(),
         })
     }

@@ -28,7 +28,7 @@ pub(crate) struct Mark {
     pub(crate) highest: u64,
 }
 
-/// A part of a log. The row of a group holds the whole log up to its mark, and each later part extends it.
+/// A part of a log. The metadata of a group holds the whole log up to its mark, and each later part extends it.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct LogPart {
     /// The terms of the entries. An older part may hold entries after [`TermRuns::before`]; they were dropped.
@@ -46,7 +46,7 @@ impl LogPart {
         Self { entries: TermRuns::empty(last), memberships: Vec::new(), segments: Vec::new(), mark }
     }
 
-    /// Whether there is a segment for the first entry, as in the log of each row. A later part need not have one.
+    /// Whether there is a segment for the first entry, as in the log of a `GroupMeta`. A later part need not have one.
     pub(crate) fn is_whole(&self) -> bool {
         let first = self.entries.before().index.next();
         self.entries.is_empty() || self.segments.first().is_some_and(|segment| segment.first <= first)

@@ -28,7 +28,7 @@ pub(crate) struct Group {
     /// The numbers of damaged segments in the middle of the log.
     pub(crate) damaged: Vec<u64>,
     /// In a box, because most groups never need it.
-    pub(crate) mending: Option<Box<Mending>>,
+    pub(crate) hole_repair: Option<Box<HoleRepair>>,
     /// Files that the log does not use any more, but keeps while it is in doubt.
     pub(crate) aside: Vec<Arc<Path>>,
     /// Held while state files in the group's directory are read or written. The directory stays until then.
@@ -43,7 +43,7 @@ pub(crate) type Pin = Arc<dyn Debug + Send + Sync>;
 
 /// A new segment file with the entries of a damaged one, as far as they have arrived.
 #[derive(Debug)]
-pub(crate) struct Mending {
+pub(crate) struct HoleRepair {
     /// The number of the damaged segment.
     pub(crate) old: u64,
     pub(crate) end: LogEnd,

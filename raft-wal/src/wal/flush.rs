@@ -1,9 +1,9 @@
 //! Writes submitted rounds to the disk: as many as are pending, in one flush.
 //!
-//! A flush writes a round of the journal. The round has the rows that have changed, and the bytes for segments, so that
-//! one fdatasync is enough for all groups. The segments get these bytes later ([`Delayed`](super::delayed)). Only groups
-//! with much to write are written and synced by themselves, before the round. They change their rows later, with a mark,
-//! unless they begin a segment.
+//! A flush writes a round of the journal. The round has the metadata that has changed, and the bytes for segments, so
+//! that one fdatasync is enough for all groups. The segments get these bytes later ([`Delayed`](super::delayed)). Only
+//! groups with much to write are written and synced by themselves, before the round. They change their metadata later,
+//! with a mark, unless they begin a segment.
 //!
 //! One flush is in flight at a time. Meanwhile further rounds collect.
 
@@ -27,7 +27,7 @@ use crate::segment::writer::{GroupWrite, Pin, SegmentWrite};
 const FLUSH_BYTES: usize = 4 << 20;
 /// The most segments that one flush syncs.
 const FLUSH_FILES: usize = 64;
-/// The most bytes that the change of a row takes in the journal besides the data, apart from rare cases.
+/// The most bytes that the change of a `GroupMeta` takes in the journal besides the data, apart from rare cases.
 const CHANGE_BYTES: usize = 128;
 
 /// A group and its life on this disk.
@@ -37,10 +37,11 @@ pub(super) type Life = (GroupId, u32);
 #[derive(Debug, Default)]
 pub(super) struct Pending {
     pub(super) round: Round,
-    /// Changes of rows, encoded. They are written before the logs of the round, because a group must have a row first.
+    /// Changes of metadata, encoded. They are written before the logs of the round, because a group must have metadata
+    /// first.
     pub(super) changes: Vec<u8>,
     pub(super) writes: VecDeque<GroupWrite>,
-    /// Changes of rows that need the entries of this round and of earlier ones.
+    /// Changes of metadata that need the entries of this round and of earlier ones.
     pub(super) last_changes: Vec<u8>,
     /// Logs that must be marked before `last_changes`.
     pub(super) marks: Vec<Life>,
@@ -332,7 +333,7 @@ impl Wal {
             }
             let Some(part) = group.part else { continue };
             let mut written = Written { life, last: part.mark.link.sequence, delayed, unmarked: None };
-            // A segment counts only if its row names it.
+            // A segment counts only if its metadata names it.
             if is_journaled || !part.segments.is_empty() || draft.marks.contains(&life) {
                 self.add_unmarked(life, part);
                 self.journal_mark(life, redo, &mut draft.changes);

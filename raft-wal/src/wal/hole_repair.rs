@@ -2,7 +2,7 @@
 //!
 //! The entries after the damage are intact, so the log is not cut. The host gets the missing entries from another
 //! replica that has entries of the same terms at these places, so they are the same entries (Raft §5.3). They go into a
-//! new file, and once that is durable and complete, the row names it instead of the old one.
+//! new file, and once that is durable and complete, the metadata names it instead of the old one.
 
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
@@ -15,7 +15,7 @@ use crate::entry::Entry;
 use crate::journal::group_meta::Change;
 use crate::segment::index::Index;
 use crate::segment::part::{Mark, Segment};
-use crate::segment::writer::{Group, GroupWrite, GroupWriter, LogEnd, Mending};
+use crate::segment::writer::{Group, GroupWrite, GroupWriter, HoleRepair, LogEnd};
 use crate::wal::flush::{Mended, Pending};
 
 impl Group {
@@ -27,11 +27,11 @@ impl Group {
     }
 
     /// Whether the entries that have arrived belong to this part.
-    fn is_mending(&self, segment: Segment, first: LogIndex) -> Option<&Mending> {
-        self.mending.as_deref().filter(|mending| {
-            let next = mending.index.runs().last_index().next();
-            mending.old == segment.number
-                && mending.index.runs().before().index.next() <= first
+    fn is_mending(&self, segment: Segment, first: LogIndex) -> Option<&HoleRepair> {
+        self.hole_repair.as_deref().filter(|hole_repair| {
+            let next = hole_repair.index.runs().last_index().next();
+            hole_repair.old == segment.number
+                && hole_repair.index.runs().before().index.next() <= first
                 && next >= first
         })
     }
@@ -121,9 +121,9 @@ impl Wal {
             group.end.next_segment += 1;
             let index = Index::new(life, TermRuns::empty(before), Vec::new());
             let mark = Mark::default();
-            group.mending = Some(Box::new(Mending { old: segment.number, end, index, mark }));
+            group.hole_repair = Some(Box::new(HoleRepair { old: segment.number, end, index, mark }));
         }
-        let Some(Mending { old, end, index, mark }) = group.mending.as_deref_mut() else { return };
+        let Some(HoleRepair { old, end, index, mark }) = group.hole_repair.as_deref_mut() else { return };
         let mut writer = GroupWriter::new(end, &shared, index, &mut self.arena, u64::MAX);
         entries
             .into_iter()
@@ -136,7 +136,7 @@ impl Wal {
         if index.runs().last_index() >= last
             && let Some(new) = index.segments().first().copied()
         {
-            // The row must have the whole segment before another one can take its place.
+            // The metadata must have the whole segment before another one can take its place.
             pending.marks.push((id, life));
             Change::Mended(id, life, *old, new, *mark).encode(&mut pending.last_changes);
             pending.mended.push(Mended { life: (id, life), old: *old, new });
@@ -145,7 +145,7 @@ impl Wal {
         pending.writes.push_back(GroupWrite { group: id, life, new_dir: None, writes, part });
     }
 
-    /// The new segments are durable, and the rows name them.
+    /// The new segments are durable, and the metadata names them.
     pub(super) fn replace_damaged(&mut self, mended: Vec<Mended>) {
         let mut removals = Vec::new();
         for Mended { life: (id, life), old, new } in mended {
@@ -157,7 +157,7 @@ impl Wal {
             }
             drop(index);
             group.damaged.retain(|number| *number != old);
-            group.mending = None;
+            group.hole_repair = None;
         }
         self.remove_files(removals);
     }
@@ -166,7 +166,7 @@ impl Wal {
 impl Group {
     /// Forgets the entries that have arrived for a damaged segment.
     pub(super) fn abandon_mending(&mut self, pending: &mut Pending) {
-        let file = self.mending.take().and_then(|mending| mending.end.file);
+        let file = self.hole_repair.take().and_then(|hole_repair| hole_repair.end.file);
         pending.removals.extend(file.map(|file| DiskRequest::RemoveFile { path: file.path }));
     }
 }

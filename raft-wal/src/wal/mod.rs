@@ -69,7 +69,7 @@ pub struct Wal {
     removed: BTreeMap<GroupId, Removed>,
     /// The sizes of segments that were chosen for single groups.
     segment_bytes: BTreeMap<GroupId, u64>,
-    /// Lives of groups that have left files, but no row.
+    /// Lives of groups that have left files, but no metadata.
     orphans: BTreeMap<GroupId, u32>,
     peers: Peers,
     journal: Journal,

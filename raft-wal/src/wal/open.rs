@@ -1,4 +1,4 @@
-//! Opens a log directory: identifies the disk, loads its rows, and recovers its groups.
+//! Opens a log directory: identifies the disk, loads its metadata, and recovers its groups.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -15,7 +15,7 @@ use crate::disk::fs::{DiskRequest, Fs};
 use crate::disk::layout;
 use crate::error::{JournalError, OpenError, Unusable};
 use crate::identity::{Identity, IdentityError};
-use crate::journal::group_table::Table;
+use crate::journal::group_table::GroupTable;
 use crate::journal::{Data, Folded, Journal, redo};
 use crate::options::{JOURNAL_BYTES_MIN, Options};
 use crate::recovery::{self, Files, GroupState, LastEnd, Reading};
@@ -49,7 +49,7 @@ impl Wal {
         let is_unused = folded.as_ref().is_some_and(|folded| folded.is_unused);
         let (mut table, next, marks, is_clean, data) = match folded {
             Some(Folded { table, next, marks, is_clean, data, .. }) => (table, next, marks, is_clean, data),
-            None => (Table::default(), 1, 0, false, Vec::new()),
+            None => (GroupTable::default(), 1, 0, false, Vec::new()),
         };
         refuse_copy(&*fs, dir, &options, &mut table)?;
         let end = match boot {
@@ -68,7 +68,7 @@ impl Wal {
         }
         for reading in &mut readings {
             reading.sync(&*fs)?;
-            table.groups.insert(reading.group, reading.row.clone());
+            table.groups.insert(reading.group, reading.meta.clone());
         }
         // A killed process may have created directories that no sync has reached.
         execute(&*fs, DiskRequest::SyncDir { path: groups_dir.clone() })?;
@@ -85,9 +85,10 @@ impl Wal {
             identity.store(&*fs, dir).map_err(refuse)?;
         }
 
-        let past = table.groups.iter().filter(|(_, row)| row.genesis.is_none());
-        let removed = past
-            .map(|(id, row)| (*id, Removed { life: row.life, hard_state: row.hard_state, last: row.doubt }));
+        let past = table.groups.iter().filter(|(_, meta)| meta.genesis.is_none());
+        let removed = past.map(|(id, meta)| {
+            (*id, Removed { life: meta.life, hard_state: meta.hard_state, last: meta.doubt })
+        });
         let mut wal = Wal {
             tail: TailCache::new(options.tail_cache_bytes),
             dir: dir.to_path_buf(),
@@ -138,19 +139,19 @@ impl Wal {
 
     fn adopt(&mut self, reading: Reading) -> Option<GroupState> {
         let state = reading.state()?;
-        let Reading { group: id, row, end, damaged, unused, .. } = reading;
-        // The row has memberships and marks too, but only a restart needs them.
+        let Reading { group: id, meta, end, damaged, unused, .. } = reading;
+        // The metadata has memberships and marks too, but only a restart needs them.
         let pin: Pin = Arc::new(());
-        let states = row.states.iter().map(|state| KeptState::new(state.last, &pin)).collect();
-        let index = Index::new(row.life, row.log.entries, row.log.segments);
+        let states = meta.states.iter().map(|state| KeptState::new(state.last, &pin)).collect();
+        let index = Index::new(meta.life, meta.log.entries, meta.log.segments);
         let shared = Shared::new(self.common.clone(), id, index);
         let mut group = Group {
-            hard_state: row.hard_state,
-            doubt: row.doubt,
+            hard_state: meta.hard_state,
+            doubt: meta.doubt,
             end,
             states,
             damaged,
-            mending: None,
+            hole_repair: None,
             aside: Vec::new(),
             pin,
             next_pin: OnceLock::new(),
@@ -189,7 +190,7 @@ fn list_groups(fs: &dyn Fs, dir: &Path, groups: &Arc<Path>) -> Result<Vec<String
 }
 
 /// Tells a copy of the directory by its lock file, and notes that file for the next opening.
-fn refuse_copy(fs: &dyn Fs, dir: &Path, options: &Options, table: &mut Table) -> Result<(), OpenError> {
+fn refuse_copy(fs: &dyn Fs, dir: &Path, options: &Options, table: &mut GroupTable) -> Result<(), OpenError> {
     let lock_path = dir.join(layout::LOCK);
     let birth = fs.birth(&lock_path).map_err(OpenError::io("look at", &lock_path))?;
     if !options.moved && matches!((table.lock, birth), (Some(known), Some(found)) if !known.matches(found)) {
@@ -223,7 +224,7 @@ fn create_dir_durably(fs: &dyn Fs, dir: &Path) -> Result<(), OpenError> {
     execute(fs, DiskRequest::SyncDir { path: parent.into() })
 }
 
-/// Loads the identity of the disk, and its rows. The rows are `None` if the directory is new.
+/// Loads the identity of the disk, and its group table. The table is `None` if the directory is new.
 fn identify(
     fs: &dyn Fs,
     dir: &Path,
@@ -242,15 +243,15 @@ fn identify(
         return Ok((identity, Some(folded)));
     }
     // If an earlier process died while it formatted the directory, there may be a checkpoint, but none of a group.
-    let has_no_rows = |files: &[usize]| {
+    let is_table_empty = |files: &[usize]| {
         Folded::read(fs, dir, None, files, Data::Bytes, 0).map(|folded| folded.table.groups.is_empty())
     };
-    let is_new = match has_no_rows(&[0, 1]) {
-        Err(Unusable { reason: JournalError::Missing, .. }) => match has_no_rows(&[]) {
+    let is_new = match is_table_empty(&[0, 1]) {
+        Err(Unusable { reason: JournalError::Missing, .. }) => match is_table_empty(&[]) {
             Err(Unusable { reason: JournalError::Missing, .. }) => true,
             checkpoint => checkpoint.unwrap_or(false),
         },
-        rows => rows.unwrap_or(false),
+        is_empty => is_empty.unwrap_or(false),
     };
     if !has_no_groups || !is_new {
         return Err(refuse(IdentityError::Missing));
@@ -284,17 +285,17 @@ fn damaged_journal(dir: &Path, file: usize) -> OpenError {
     OpenError::Journal { path: layout::journal_path(dir, file).to_path_buf(), reason: JournalError::Damaged }
 }
 
-/// Reads the log of each group that exists according to its row.
+/// Reads the log of each group that exists according to its metadata.
 fn read_groups(
     fs: &Arc<dyn Fs>,
     groups: &Path,
     disk: DiskId,
-    table: &Table,
+    table: &GroupTable,
     end: LastEnd,
 ) -> Result<Vec<Reading>, OpenError> {
-    let present = table.groups.iter().filter(|(_, row)| row.genesis.is_some());
+    let present = table.groups.iter().filter(|(_, meta)| meta.genesis.is_some());
     let files = |group, life| Files { fs, groups, disk, group, life };
-    present.map(|(group, row)| recovery::read(&files(*group, row.life), row, end)).collect()
+    present.map(|(group, meta)| recovery::read(&files(*group, meta.life), meta, end)).collect()
 }
 
 /// Finds directories that belong to no group, or to an earlier life of one. A crash interrupted their creation or their
@@ -305,16 +306,16 @@ fn find_orphans(
     groups: &Path,
     disk: DiskId,
     names: &[String],
-    table: &Table,
+    table: &GroupTable,
 ) -> Result<Vec<(GroupId, u32)>, OpenError> {
     let mut orphans = Vec::new();
     for (group, life) in names.iter().filter_map(|name| layout::parse_group(name)) {
-        let row = table.groups.get(&group);
-        if row.is_some_and(|row| row.life == life && row.genesis.is_some()) {
+        let meta = table.groups.get(&group);
+        if meta.is_some_and(|meta| meta.life == life && meta.genesis.is_some()) {
             continue;
         }
-        // A record is called durable only after the row of its group is durable too.
-        let is_known = row.is_some_and(|row| row.life >= life);
+        // A record is called durable only after the metadata of its group is durable too.
+        let is_known = meta.is_some_and(|meta| meta.life >= life);
         if !is_known && (Files { fs, groups, disk, group, life }).hold_durable_records()? {
             let path = dir.join(layout::CHECKPOINT);
             return Err(OpenError::Journal { path, reason: JournalError::Forgets { group } });

@@ -17,7 +17,7 @@ use crate::disk::fs::DiskRequest;
 use crate::disk::layout;
 use crate::entry::{Entry, EntryKind};
 use crate::error::SubmitError;
-use crate::journal::group_meta::{Change, Genesis, Row};
+use crate::journal::group_meta::{Change, Genesis, GroupMeta};
 use crate::round::Round;
 use crate::segment::frame::{FRAME_HEADER_LEN, MAX_NOTE_BYTES};
 use crate::segment::index::{Index, Shared};
@@ -137,7 +137,7 @@ impl Wal {
             let path = layout::state_path(&dir, state.last.index);
             (state.pin, DiskRequest::RemoveFile { path })
         }));
-        // The row must have the entry before the log can start after it.
+        // The metadata must have the entry before the log can start after it.
         pending.marks.push((id, life));
         Change::Start(id, life, start).encode(&mut pending.last_changes);
     }
@@ -161,7 +161,7 @@ impl Wal {
         // They are in the old directory.
         group.aside.clear();
         group.damaged.clear();
-        group.mending = None;
+        group.hole_repair = None;
         group.states = vec![KeptState::new(state.last, &group.pin)];
         Change::Restart(id, life, state).encode(&mut pending.changes);
     }
@@ -178,18 +178,18 @@ impl Wal {
             end,
             states: Vec::new(),
             damaged: Vec::new(),
-            mending: None,
+            hole_repair: None,
             aside: Vec::new(),
             pin: Arc::new(()),
             next_pin: OnceLock::new(),
             shared,
         };
         self.groups.insert(id, Box::new(group));
-        let row = Row { life, genesis: Some(genesis), hard_state, doubt, ..Row::default() };
-        Change::Row(id, Box::new(row)).encode(&mut pending.changes);
+        let meta = GroupMeta { life, genesis: Some(genesis), hard_state, doubt, ..GroupMeta::default() };
+        Change::GroupMeta(id, Box::new(meta)).encode(&mut pending.changes);
     }
 
-    /// Removes the group. Its row remembers how it ended, and its files go once that is durable.
+    /// Removes the group. Its metadata remembers how it ended, and its files go once that is durable.
     fn remove(&mut self, id: GroupId, pending: &mut Pending) {
         let mut group = self.groups.remove(&id).expect(CHECKED);
         self.segment_bytes.remove(&id);
@@ -210,8 +210,8 @@ impl Wal {
             pending.pinned.push((pin, DiskRequest::RemoveDir { path: group.shared.dir(last_life) }));
         }
         self.removed.insert(id, Removed { life: last_life, hard_state, last });
-        let row = Row { life: last_life, hard_state, doubt: last, ..Row::default() };
-        Change::Row(id, Box::new(row)).encode(&mut pending.changes);
+        let meta = GroupMeta { life: last_life, hard_state, doubt: last, ..GroupMeta::default() };
+        Change::GroupMeta(id, Box::new(meta)).encode(&mut pending.changes);
     }
 
     /// Lets `write` write to the group's log.
