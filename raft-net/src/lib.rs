@@ -88,20 +88,16 @@
 #![forbid(unsafe_code)]
 
 mod address;
-mod authority;
-mod certificates;
 mod codec;
-mod counters;
 mod formation;
 mod founders;
 mod frame;
 mod handshake;
-mod histogram;
-mod load;
 mod logged;
 mod machine;
-mod migrate_log;
+mod metrics;
 mod node;
+mod offline;
 mod older_copy;
 mod outcome;
 mod places;
@@ -110,22 +106,19 @@ mod request;
 mod runtime;
 pub mod sans_io;
 mod state_machine;
-mod stored;
-mod verify_log;
+mod tls;
 
 pub use address::{AddressError, HostPort};
-pub use authority::{AUTHORITY_KEY_FILE, Authority, AuthorityError};
-pub use certificates::{
-    AUTHORITY_FILE, CertificateError, Certificates, Owner, Trust, client_config, node_files, node_name,
-};
-pub use counters::Counts;
 pub use founders::{Founders, FoundersError};
-pub use histogram::{Histogram, Times};
-pub use load::{Load, Queue, QueueUnit};
 pub use logged::{Logged, LoggedEntry};
 pub use machine::{Body, CannotApply, LogMachine, Prepared, WriteState};
-pub use migrate_log::migrate_log;
+pub use metrics::counters::Counts;
+pub use metrics::histogram::{Histogram, Times};
+pub use metrics::load::{Load, Queue, QueueUnit};
 pub use node::{GroupSpec, GroupStatus, NodeStatus, OpenGroupError, Progress, Throttle};
+pub use offline::migrate_log::migrate_log;
+pub use offline::stored::{StoredError, StoredGroup, read_snapshot, read_stored};
+pub use offline::verify_log::verify_log;
 pub use older_copy::OlderCopy;
 pub use outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason};
 pub use places::{Place, Places};
@@ -136,6 +129,8 @@ pub use runtime::{
     ResolveError, Resolver, StartError, start, start_log_machine, start_with,
 };
 pub use state_machine::StateMachine;
-pub use stored::{StoredError, StoredGroup, read_snapshot, read_stored};
-pub use verify_log::verify_log;
+pub use tls::authority::{AUTHORITY_KEY_FILE, Authority, AuthorityError};
+pub use tls::certificates::{
+    AUTHORITY_FILE, CertificateError, Certificates, Owner, Trust, client_config, node_files, node_name,
+};
 pub use {bytes, raft_core, raft_wal};

@@ -7,8 +7,8 @@ use raft_core::{LogId, LogIndex, SoftState};
 use raft_wal::{Entry, EntryKind};
 
 use crate::machine::{Body, CannotApply, LogMachine, Prepared, WriteState};
-use crate::node::dedup::Dedup;
-use crate::node::unapplied::Unapplied;
+use crate::node::request::dedup::Dedup;
+use crate::node::request::unapplied::Unapplied;
 use crate::request::{self, RequestId};
 
 /// Why the machine must be there.

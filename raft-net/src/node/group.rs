@@ -13,19 +13,19 @@ use raft_core::{
 };
 use raft_wal::{Entry, EntryKind, Payload, ReadError, Wal};
 
-use crate::counters::count;
 use crate::frame::FrameBody;
 use crate::machine::LogMachine;
+use crate::metrics::counters::count;
 use crate::node::applier::Applier;
-use crate::node::campaigns::Contest;
-use crate::node::disk::Owed;
 use crate::node::host::Host;
-use crate::node::log_reads::{LogRead, Purpose};
 use crate::node::output::Ticket;
-use crate::node::progress::Progress;
-use crate::node::snapshots::Snapshots;
+use crate::node::peer::campaigns::Contest;
+use crate::node::peer::progress::Progress;
+use crate::node::request::waiting::Waiting;
 use crate::node::status::GroupStatus;
-use crate::node::waiting::Waiting;
+use crate::node::storage::disk::Owed;
+use crate::node::storage::log_reads::{LogRead, Purpose};
+use crate::node::storage::snapshots::Snapshots;
 use crate::outcome::{Outcome, Refusal, UnknownReason};
 
 /// The most bytes of entries that one read returns for the state machine. One entry is always read, whatever its size.

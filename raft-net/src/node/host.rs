@@ -8,16 +8,16 @@ use bytes::Bytes;
 use raft_core::{BootId, GroupId, NodeId, ReplicaId, Term, Time};
 use raft_wal::{Batch, Entry};
 
-use crate::counters::Counters;
 use crate::frame::{Frame, FrameBody};
-use crate::node::delays::Delays;
-use crate::node::disk::Owed;
-use crate::node::liveness::Neighbours;
-use crate::node::log_reads::LogReads;
+use crate::metrics::counters::Counters;
 use crate::node::output::{Output, Ticket};
-use crate::node::requests::Requests;
-use crate::node::state_work::StateWorks;
-use crate::node::throttles::Throttles;
+use crate::node::peer::delays::Delays;
+use crate::node::peer::liveness::Neighbours;
+use crate::node::peer::throttles::Throttles;
+use crate::node::request::requests::Requests;
+use crate::node::storage::disk::Owed;
+use crate::node::storage::log_reads::LogReads;
+use crate::node::storage::state_work::StateWorks;
 use crate::outcome::Outcome;
 
 /// The most groups, on this node or elsewhere, whose leader a node remembers.

@@ -2,21 +2,13 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `receive.rs`, `completions.rs` | inputs from other nodes, and from the disk |
+//! | `receive.rs` | inputs from other nodes |
 //! | `turn.rs` | serves the groups, hands out outputs |
 //! | `group.rs`, `applier.rs`, `replicate.rs` | one group: its core, its state machine, its followers |
-//! | `commands.rs`, `batches.rs`, `queries.rs`, `changes.rs` | the four kinds of requests |
-//! | `admission.rs`, `requests.rs`, `waiting.rs` | which requests are taken, and what each waits for |
-//! | `disk.rs`, `log_reads.rs` | what waits for writes; reads, in a bounded number |
-//! | `full_disks.rs` | taking no records that a majority has no room for |
-//! | `liveness.rs`, `campaigns.rs` | which nodes live, so that idle groups can sleep; who campaigns when a node dies |
-//! | `throttles.rs` | how fast learners receive their logs |
-//! | `delays.rs` | how slow the peers are, and how far that stretches timeouts |
-//! | `removed.rs` | telling a replica that it was removed while it was away |
-//! | `mending.rs` | getting back entries that the disk has lost |
-//! | `snapshots.rs`, `state_work.rs` | taking, sending and loading states |
-//! | `dedup.rs`, `unapplied.rs` | why a command that arrives twice is applied once |
-//! | `progress.rs`, `behind.rs` | asking the other members how far they are; telling all nodes who is behind |
+//! | `host.rs` | what the groups share |
+//! | `request/` | commands, batches, queries and membership changes |
+//! | `storage/` | writes, reads, snapshots and hole repair |
+//! | `peer/` | liveness, delays and progress of other nodes |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,61 +17,41 @@ use raft_core::{Configuration, GroupId, NodeId, Raft, ReplicaId, Time};
 use raft_wal::{GroupState, Space, Wal};
 
 use crate::codec::MAX_PAYLOAD_BYTES;
-use crate::counters::Counters;
-use crate::load::{Load, Queue};
+use crate::metrics::counters::Counters;
+use crate::metrics::load::{Load, Queue};
 use crate::older_copy::OlderCopy;
 use crate::request::ENVELOPE_BYTES;
 
-mod admission;
 mod applier;
-mod batches;
-mod behind;
-mod campaigns;
-mod changes;
-mod commands;
-mod completions;
-mod dedup;
-mod delays;
-mod disk;
-mod full_disks;
 mod group;
 mod host;
 mod limits;
-mod liveness;
-mod log_reads;
-mod mending;
 mod open;
 mod output;
-mod progress;
-mod queries;
+mod peer;
 mod receive;
-mod removed;
 mod replicate;
-mod requests;
-mod snapshots;
-mod state_work;
+mod request;
 mod status;
-mod throttles;
+mod storage;
 mod turn;
-mod unapplied;
-mod waiting;
 
 pub use limits::Limits;
 pub(crate) use limits::SILENCE;
-pub use log_reads::{LogRead, LogReadDone};
 pub(crate) use open::membership_at_start;
 pub use open::{GroupSpec, OpenGroupError};
 pub use output::{Output, Ticket};
-pub use progress::{Progress, Question};
-pub(crate) use state_work::read_state;
-pub use state_work::{StateWork, StateWorkDone};
+pub use peer::progress::{Progress, Question};
+pub use peer::throttles::Throttle;
 pub use status::{GroupStatus, NodeStatus};
-pub use throttles::Throttle;
+pub use storage::log_reads::{LogRead, LogReadDone};
+pub(crate) use storage::state_work::read_state;
+pub use storage::state_work::{StateWork, StateWorkDone};
 
-use campaigns::Campaigns;
-use disk::Disk;
 use group::Group;
 use host::Host;
+use peer::campaigns::Campaigns;
+use storage::disk::Disk;
 
 /// The most groups that one tick, and one pump, serves. Thousands of groups may wake at once. The node must read the
 /// answers to what some of them have sent before the others send, or it would read ever older answers.
@@ -181,7 +153,7 @@ pub struct Node {
     /// When they next offer it to replicas with room.
     offer_to_room_at: Time,
     older_copy: Option<OlderCopy>,
-    questions: progress::Questions,
+    questions: peer::progress::Questions,
 }
 
 impl Node {
@@ -222,7 +194,7 @@ impl Node {
             hand_over_at: Time::ZERO,
             offer_to_room_at: Time::ZERO,
             older_copy: None,
-            questions: progress::Questions::default(),
+            questions: peer::progress::Questions::default(),
             options,
         }
     }

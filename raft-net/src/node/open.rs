@@ -8,9 +8,9 @@ use raft_wal::{GroupState, LogReader, SubmitError, Wal};
 
 use crate::machine::LogMachine;
 use crate::node::Node;
-use crate::node::disk::Owed;
 use crate::node::group::Group;
 use crate::node::output::Ticket;
+use crate::node::storage::disk::Owed;
 use crate::older_copy::LOST;
 use crate::outcome::Outcome;
 use crate::recover::Recovery;

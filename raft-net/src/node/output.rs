@@ -3,8 +3,8 @@
 use raft_wal::{DiskRequest, Maintenance, Round};
 
 use crate::frame::Frame;
-use crate::node::log_reads::LogRead;
-use crate::node::state_work::StateWork;
+use crate::node::storage::log_reads::LogRead;
+use crate::node::storage::state_work::StateWork;
 use crate::outcome::Outcome;
 
 /// The driver's name for a request. The answer carries it. Use each number once.

@@ -6,8 +6,8 @@ use raft_core::{Fault, GroupId, NodeId, Time};
 use raft_wal::{DiskRoom, Flush};
 
 use crate::frame::FrameBody;
-use crate::node::disk::Owed;
 use crate::node::group::Group;
+use crate::node::storage::disk::Owed;
 use crate::node::{GROUPS_AT_ONCE, Node, NodeStatus, Output, limits};
 use crate::outcome::{Outcome, UnknownReason};
 

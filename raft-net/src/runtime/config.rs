@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use raft_core::NodeId;
 
 use crate::address::HostPort;
-use crate::certificates::Trust;
 use crate::founders::Founders;
 use crate::node::OpenGroupError;
+use crate::tls::certificates::Trust;
 
 /// The smallest `max_entry_bytes` with which a node works. An entry that holds a membership has up to 1 KiB.
 const MIN_ENTRY_BYTES: u64 = 4 << 10;

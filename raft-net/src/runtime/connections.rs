@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raft_core::NodeId;
 
 use crate::frame::Frame;
-use crate::load::Queue;
+use crate::metrics::load::Queue;
 use crate::node::Node;
 use crate::runtime::outbox::{Outbox, QUEUE_BYTES, QUEUE_FRAMES};
 

@@ -16,7 +16,7 @@ use raft_core::NodeId;
 use raft_wal::{DiskRequest, Fs, OpenError, RealFs, Round};
 use tokio::sync::mpsc;
 
-use crate::counters::Counters;
+use crate::metrics::counters::Counters;
 use crate::older_copy::OlderCopy;
 
 /// The exit code of a process whose disk has failed: `EX_IOERR` of sysexits.h.

@@ -13,12 +13,12 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::codec::encode;
-use crate::counters::count;
 use crate::frame::{Frame, FrameBody};
 use crate::handshake::{
     Admitted, Greeting, GreetingError, HandshakeRefusal, Hello, PREAMBLE_BYTES, Purpose, RefusalCode,
     RefusalReason,
 };
+use crate::metrics::counters::count;
 use crate::runtime::event::Event;
 use crate::runtime::resolver::{ResolveError, Resolver};
 use crate::runtime::shared::Shared;

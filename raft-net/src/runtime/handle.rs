@@ -13,7 +13,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::address::HostPort;
-use crate::counters::Counters;
+use crate::metrics::counters::Counters;
 use crate::node::{GroupSpec, Node, NodeStatus, OpenGroupError};
 use crate::older_copy::LOST;
 use crate::outcome::{Consistency, Outcome, Refusal, UnknownReason};

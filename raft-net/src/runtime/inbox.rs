@@ -10,7 +10,7 @@ use raft_wal::LogReader;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::address::HostPort;
-use crate::load::{Load, Queue};
+use crate::metrics::load::{Load, Queue};
 use crate::node::{GroupSpec, Node, OpenGroupError};
 use crate::outcome::{Consistency, Outcome, Refusal};
 use crate::runtime::cuts::Cut;

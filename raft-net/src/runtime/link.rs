@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tracing::Instrument;
 
 use crate::codec::{DecodeError, Decoder};
-use crate::counters::count;
 use crate::frame::Frame;
+use crate::metrics::counters::count;
 use crate::runtime::event::Event;
 use crate::runtime::outbox::{Queue, outbox};
 use crate::runtime::shared::Shared;

@@ -56,7 +56,6 @@ pub use handle::{FoundLog, NodeHandle, Proposal};
 pub use observe::Heard;
 pub use resolver::{ResolveError, Resolver};
 
-use crate::certificates::Trust;
 use crate::formation::{self, Formation};
 use crate::handshake::{Hello, Policy, Purpose, founders_digest};
 use crate::machine::LogMachine;
@@ -64,6 +63,7 @@ use crate::node::{Limits, Node, NodeOptions, NodeStatus};
 use crate::older_copy;
 use crate::recover::{is_alone_since_recovery, other_owner};
 use crate::state_machine::StateMachine;
+use crate::tls::certificates::Trust;
 
 use driver::Driver;
 use group::Pending;

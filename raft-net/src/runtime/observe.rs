@@ -8,8 +8,8 @@ use raft_core::{GroupId, Membership, NodeId, ReplicaId, Term};
 use raft_wal::ClusterId;
 use tokio::sync::{oneshot, watch};
 
-use crate::counters::Counts;
-use crate::load::Load;
+use crate::metrics::counters::Counts;
+use crate::metrics::load::Load;
 use crate::node::{GroupStatus, Node, NodeStatus, Progress};
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::Request;

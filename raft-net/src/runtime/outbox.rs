@@ -15,8 +15,8 @@ use raft_core::GroupId;
 use tokio::sync::{Notify, mpsc};
 
 use crate::codec::encode;
-use crate::counters::{Counters, count};
 use crate::frame::{Frame, FrameBody};
+use crate::metrics::counters::{Counters, count};
 
 /// The most frames in the queue.
 pub(crate) const QUEUE_FRAMES: usize = 4096;

@@ -13,15 +13,15 @@ use raft_core::{Configuration, DiskId, NodeId, ReplicaId};
 use raft_wal::ClusterId;
 use tokio::sync::{Notify, Semaphore, mpsc};
 
-use crate::certificates::Certificates;
-use crate::counters::{Counters, count};
 use crate::handshake::{Admitted, Hello, Policy, Purpose, RefusalCode, RefusalReason, admit};
-use crate::load::Queue;
+use crate::metrics::counters::{Counters, count};
+use crate::metrics::load::Queue;
 use crate::node::SILENCE;
 use crate::runtime::ClusterRole;
 use crate::runtime::event::Event;
 use crate::runtime::foreign::Foreign;
 use crate::runtime::reports::Reports;
+use crate::tls::certificates::Certificates;
 
 /// The most bytes of received frames that wait for the node's task, over all connections.
 const FRAME_BYTES: usize = 64 << 20;

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::rustls;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-use crate::certificates::{self, Certificates};
+use crate::tls::certificates::{self, Certificates};
 
 /// A connection to another node.
 pub(crate) enum Stream {

@@ -15,11 +15,11 @@ use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tracing::Instrument;
 
 use crate::address::HostPort;
-use crate::counters::count;
 use crate::formation::{Formation, Trouble};
 use crate::frame::{Frame, FrameBody};
-use crate::load::Load;
 use crate::machine::LogMachine;
+use crate::metrics::counters::count;
+use crate::metrics::load::Load;
 use crate::node::{LogReadDone, Node, NodeStatus, OpenGroupError, Output, StateWorkDone};
 use crate::older_copy;
 use crate::outcome::Refusal;

@@ -8,7 +8,7 @@ use raft_wal::{DiskRoom, Entry, EntryKind};
 
 use crate::machine::Prepared;
 use crate::node::output::Ticket;
-use crate::node::requests::{Kind, Pending};
+use crate::node::request::requests::{Kind, Pending};
 use crate::node::{ADMITTED, Node};
 use crate::outcome::{Outcome, Refusal, UnknownReason};
 

@@ -70,7 +70,7 @@ impl Group {
 
 impl Node {
     /// Another node says that the replica here was not in the group after the entry `committed`.
-    pub(super) fn on_removed(&mut self, from: NodeId, id: GroupId, committed: LogId) {
+    pub(in crate::node) fn on_removed(&mut self, from: NodeId, id: GroupId, committed: LogId) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         if group.hear_of_removal(committed) {
             tracing::warn!(

@@ -3,8 +3,6 @@
 //! All nodes of a cluster have certificates of one authority. That of a node names the node's id, so it proves who is at the
 //! other end, whatever its address is. Certificates of clients name no node.
 
-mod limits;
-
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -25,6 +23,8 @@ use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use limits::{ExplainingVerifier, unsupported, unsupported_key};
+
+use crate::tls::limits;
 
 /// The file with the certificate of the authority.
 pub const AUTHORITY_FILE: &str = "ca.pem";

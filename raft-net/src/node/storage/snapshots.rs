@@ -24,11 +24,11 @@ use std::time::Duration;
 use raft_core::{Fault, GroupId, LogId, LogIndex, Membership, NodeId, Snapshot, Time};
 use raft_wal::{DiskRoom, Entry, EntryKind, Payload, StateFile, StateId, StateWriter, Wal};
 
-use crate::counters::count;
 use crate::frame::{FrameBody, StatePiece};
+use crate::metrics::counters::count;
 use crate::node::group::Group;
 use crate::node::host::Host;
-use crate::node::state_work::{Finished, Kind, Loaded, Purpose, Task};
+use crate::node::storage::state_work::{Finished, Kind, Loaded, Purpose, Task};
 use crate::outcome::{Outcome, UnknownReason};
 
 /// How long to wait for a part of a state before asking again.

@@ -11,7 +11,7 @@ use raft_wal::{Entry, EntryKind};
 
 use crate::frame::{FrameBody, Taken};
 use crate::node::output::Ticket;
-use crate::node::requests::{Command, Holder, Kind, Pending};
+use crate::node::request::requests::{Command, Holder, Kind, Pending};
 use crate::node::{ENDS_WITH_GROUP, Node, limits};
 use crate::outcome::{Outcome, Refusal, UnknownReason};
 use crate::request::{self, Origin, RequestId};
@@ -40,7 +40,7 @@ impl Node {
     }
 
     /// Gives a command to the leader, if one is known and can be reached.
-    pub(super) fn forward_command(&mut self, now: Time, ticket: Ticket, id: GroupId) {
+    pub(in crate::node) fn forward_command(&mut self, now: Time, ticket: Ticket, id: GroupId) {
         self.host.requests.retry_later(now);
         let SoftState { leader, term, .. } = self.groups.get(&id).expect(ENDS_WITH_GROUP).core.soft_state();
         let Some(leader) = leader else { return };
@@ -64,12 +64,12 @@ impl Node {
     }
 
     /// Sends a request to the leader. This replica wakes, too, in case that one lives and does not answer.
-    pub(super) fn forward(&mut self, now: Time, id: GroupId, leader: NodeId, request: FrameBody) {
+    pub(in crate::node) fn forward(&mut self, now: Time, id: GroupId, leader: NodeId, request: FrameBody) {
         self.host.send(id, leader, request);
         self.wake(now, id);
     }
 
-    pub(super) fn wake(&mut self, now: Time, id: GroupId) {
+    pub(in crate::node) fn wake(&mut self, now: Time, id: GroupId) {
         if let Some(group) = self.groups.get_mut(&id) {
             group.core.wake(now);
             self.ready.insert(id);
@@ -77,7 +77,7 @@ impl Node {
     }
 
     /// Gives every request that no leader has to the present one, and plans the next attempt.
-    pub(super) fn forward_unheld(&mut self, now: Time) {
+    pub(in crate::node) fn forward_unheld(&mut self, now: Time) {
         let resend_after = limits::RESEND_AFTER.as_micros() as u64;
         let stale = Time::from_micros(now.as_micros().saturating_sub(resend_after));
         for (ticket, group) in self.host.requests.unheld(now, stale, self.me.node) {
@@ -130,7 +130,7 @@ impl Node {
     }
 
     /// Another node forwards a command.
-    pub(super) fn on_submit(
+    pub(in crate::node) fn on_submit(
         &mut self,
         now: Time,
         from: NodeId,
@@ -148,7 +148,7 @@ impl Node {
     }
 
     /// A node to which this one forwarded a command says what it did.
-    pub(super) fn on_submit_reply(
+    pub(in crate::node) fn on_submit_reply(
         &mut self,
         now: Time,
         from: NodeId,

@@ -73,7 +73,7 @@ impl Delays {
     }
 
     /// A Raft message has arrived. The responses to all open probes are behind it.
-    pub(super) fn heard(&mut self, now: Time, from: NodeId, message: &Message) {
+    pub(in crate::node) fn heard(&mut self, now: Time, from: NodeId, message: &Message) {
         if !self.is_enabled {
             return;
         }
@@ -94,7 +94,7 @@ impl Delays {
     }
 
     /// Takes a confirmation of withdrawals, if it echoes a probe. Earlier probes are lost then.
-    pub(super) fn echoed(&mut self, now: Time, from: NodeId, terms: &[(GroupId, Term)]) {
+    pub(in crate::node) fn echoed(&mut self, now: Time, from: NodeId, terms: &[(GroupId, Term)]) {
         let ([(token, Term::ZERO)], Some(delay)) = (terms, self.peers.get_mut(&from)) else { return };
         let sent = Time::from_micros(token.as_u64());
         if let Ok(position) = delay.probes.binary_search(&sent) {
@@ -104,7 +104,7 @@ impl Delays {
     }
 
     /// The connection is lost, and the open probes with it.
-    pub(super) fn disconnected(&mut self, node: NodeId) {
+    pub(in crate::node) fn disconnected(&mut self, node: NodeId) {
         if let Some(delay) = self.peers.get_mut(&node) {
             delay.probes.clear();
             delay.messages = 0;
@@ -132,12 +132,12 @@ impl Delays {
     }
 
     /// How long an election may take in a group with this stretch, if no one opposes the candidate.
-    pub(super) fn election_time(&self, stretch: u8) -> Duration {
+    pub(in crate::node) fn election_time(&self, stretch: u8) -> Duration {
         self.election_timeout.saturating_mul(stretch.max(UNOPPOSED_STRETCH).into()) / 2
     }
 
     /// The stretch for the slowest peer.
-    pub(super) fn max_stretch(&self) -> u8 {
+    pub(in crate::node) fn max_stretch(&self) -> u8 {
         self.stretch_for(self.peak)
     }
 
@@ -155,7 +155,7 @@ impl Delays {
     }
 
     /// How many pings a peer may miss before it counts as silent.
-    pub(super) fn tolerated_pings(&self, node: NodeId) -> u32 {
+    pub(in crate::node) fn tolerated_pings(&self, node: NodeId) -> u32 {
         let silence = self.peers.get(&node).map_or(SILENCE, Delay::tolerated_silence);
         (silence.as_millis() / PING_INTERVAL.as_millis()) as u32
     }
@@ -184,7 +184,7 @@ impl Delay {
 
 impl Group {
     /// Adapts the timeouts of the core to the nodes that it waits for: the leader, or else all connected members.
-    pub(super) fn stretch_timeouts(&mut self, host: &Host) {
+    pub(in crate::node) fn stretch_timeouts(&mut self, host: &Host) {
         let state = self.core.soft_state();
         let of = |node| if host.peers.contains_key(&node) { host.delays.stretch(node) } else { 1 };
         self.stretch = match state.leader {
@@ -200,7 +200,7 @@ impl Group {
 }
 
 impl Node {
-    pub(super) fn probe_delays(&mut self, now: Time) {
+    pub(in crate::node) fn probe_delays(&mut self, now: Time) {
         self.host.delays.is_enabled = self.groups.len() >= MANY_GROUPS;
         for (to, probe) in self.host.delays.on_ping(now) {
             self.host.send(GroupId::ROOT, to, probe);

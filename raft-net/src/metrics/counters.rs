@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::histogram::{Histogram, Times};
+use crate::metrics::histogram::{Histogram, Times};
 
 /// The counters. All tasks of the node add to them.
 #[derive(Debug, Default)]

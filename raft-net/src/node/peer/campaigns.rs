@@ -39,7 +39,7 @@ pub(crate) struct Contest {
     /// This pre-candidate leaves the election to another one.
     has_yielded: bool,
     /// A voter has refused this candidate.
-    pub(super) is_refused: bool,
+    pub(in crate::node) is_refused: bool,
 }
 
 impl Campaigns {
@@ -74,20 +74,20 @@ impl Campaigns {
     }
 
     /// A refusal ends a campaign, until the core tries again.
-    pub(super) fn heard(&mut self, group: GroupId, message: &Message) {
+    pub(in crate::node) fn heard(&mut self, group: GroupId, message: &Message) {
         if matches!(message, Message::PreVoteReply(reply) if !reply.granted) {
             self.ended(group);
         }
     }
 
     /// The group is removed from this node.
-    pub(super) fn removed(&mut self, group: GroupId) {
+    pub(in crate::node) fn removed(&mut self, group: GroupId) {
         self.running.remove(&group);
         self.waiting.iter_mut().for_each(|waiting| waiting.retain(|other| *other != group));
     }
 
     /// The replica does not campaign, or it leads and serves.
-    pub(super) fn ended(&mut self, group: GroupId) {
+    pub(in crate::node) fn ended(&mut self, group: GroupId) {
         self.running.remove(&group);
     }
 }
@@ -97,7 +97,7 @@ impl Group {
     ///
     /// When two pre-votes cross, both would succeed, and the vote might be split. So the replica that comes later in the
     /// order of the voters ignores the grants for its attempt. If its rival does not win, it tries again as usual.
-    pub(super) fn arbitrate(&mut self, from: NodeId, message: &Message) -> bool {
+    pub(in crate::node) fn arbitrate(&mut self, from: NodeId, message: &Message) -> bool {
         match message {
             Message::PreVote(rival) if self.core.soft_state().role == RoleKind::PreCandidate => {
                 let can_win =
@@ -132,7 +132,7 @@ impl Group {
     }
 
     /// Whether this replica campaigns, or has just won and does not serve yet.
-    pub(super) fn is_electing(&self) -> bool {
+    pub(in crate::node) fn is_electing(&self) -> bool {
         match self.core.soft_state().role {
             RoleKind::Follower => false,
             RoleKind::PreCandidate | RoleKind::Candidate => true,
@@ -143,7 +143,7 @@ impl Group {
 
 impl Node {
     /// Tells a group the time, unless it would campaign and has to wait for that.
-    pub(super) fn tick_group(&mut self, now: Time, id: GroupId) {
+    pub(in crate::node) fn tick_group(&mut self, now: Time, id: GroupId) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         group.stretch_timeouts(&self.host);
         let is_reachable = |node| node == self.me.node || self.host.peers.contains_key(&node);
@@ -170,7 +170,7 @@ impl Node {
     }
 
     /// This node has not opened the group yet. It says so, because a campaign without an answer keeps others waiting.
-    pub(super) fn refuse_pre_vote(&mut self, group: GroupId, to: NodeId, message: &Message) {
+    pub(in crate::node) fn refuse_pre_vote(&mut self, group: GroupId, to: NodeId, message: &Message) {
         if let Message::PreVote(PreVote { attempt, .. }) = *message {
             let reply = PreVoteReply { term: Term::ZERO, attempt, granted: false };
             let message = Message::PreVoteReply(reply);
@@ -179,7 +179,7 @@ impl Node {
     }
 
     /// Lets waiting groups campaign, as many as there is room for.
-    pub(super) fn begin_campaigns(&mut self, now: Time) {
+    pub(in crate::node) fn begin_campaigns(&mut self, now: Time) {
         self.campaigns.window = (RUNNING / usize::from(self.host.delays.max_stretch())).max(MIN_RUNNING);
         while let Some(id) = self.campaigns.next() {
             match self.groups.get_mut(&id) {

@@ -4,7 +4,7 @@ use raft_core::{GroupId, Time};
 
 use crate::node::group::Group;
 use crate::node::output::Ticket;
-use crate::node::requests::{Kind, Pending, Query};
+use crate::node::request::requests::{Kind, Pending, Query};
 use crate::node::{ENDS_WITH_GROUP, Node};
 use crate::outcome::{Refusal, UnknownReason};
 
@@ -25,14 +25,14 @@ impl Node {
     }
 
     /// Whether a command or batch of `size` bytes is taken now.
-    pub(super) fn admit_write(&self, group: GroupId, size: usize) -> Result<(), Refusal> {
+    pub(in crate::node) fn admit_write(&self, group: GroupId, size: usize) -> Result<(), Refusal> {
         self.admit(group, size)?;
         let limit = self.options.limits.unwritten_bytes;
         if self.has_room() { Ok(()) } else { Err(Refusal::Overloaded { limit }) }
     }
 
     /// Whether a request of `size` bytes is taken now. Only requests to open groups are.
-    pub(super) fn admit(&self, group: GroupId, size: usize) -> Result<(), Refusal> {
+    pub(in crate::node) fn admit(&self, group: GroupId, size: usize) -> Result<(), Refusal> {
         let limits = &self.options.limits;
         if self.is_stopping {
             return Err(Refusal::Stopping);
@@ -50,13 +50,13 @@ impl Node {
     }
 
     /// Refuses a request that waits for later entries, if this replica gets none. All nodes follow the root group.
-    pub(super) fn check_follows(&self, group: GroupId) -> Result<(), Refusal> {
+    pub(in crate::node) fn check_follows(&self, group: GroupId) -> Result<(), Refusal> {
         let is_removed = group != GroupId::ROOT && self.groups.get(&group).is_some_and(Group::is_removed);
         if is_removed { Err(Refusal::Removed(group)) } else { Ok(()) }
     }
 
     /// Ends the requests whose time has run out.
-    pub(super) fn end_overdue(&mut self, now: Time) {
+    pub(in crate::node) fn end_overdue(&mut self, now: Time) {
         while let Some((ticket, pending)) = self.host.requests.take_overdue(now) {
             self.forget(ticket, &pending);
             self.host.answer(ticket, pending.timed_out());

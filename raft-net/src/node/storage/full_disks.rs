@@ -9,7 +9,7 @@ use crate::node::host::Host;
 
 impl Host {
     /// A node says whether its disk has room for records.
-    pub(super) fn heard_room(&mut self, from: NodeId, has_room: bool) {
+    pub(in crate::node) fn heard_room(&mut self, from: NodeId, has_room: bool) {
         if has_room {
             self.full.remove(&from);
         } else {
@@ -18,7 +18,7 @@ impl Host {
     }
 
     /// Forgets what nodes have said that are not connected and have no group in common with this one.
-    pub(super) fn forget_strangers(&mut self) {
+    pub(in crate::node) fn forget_strangers(&mut self) {
         self.full.retain(|node| self.peers.contains_key(node) || self.neighbours.contains(*node));
     }
 
@@ -26,7 +26,7 @@ impl Host {
     /// some, live, and are not `behind` are no majority. Before one that is behind has copied the log, it may have no room.
     ///
     /// Without a full disk, silent voters do not matter here: the records wait for them.
-    pub(super) fn majority_has_room(
+    pub(in crate::node) fn majority_has_room(
         &self,
         me: ReplicaId,
         membership: &Membership,

@@ -19,7 +19,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::address::HostPort;
-use crate::certificates::{AUTHORITY_FILE, NODES, node_files, node_name, without_boms};
+use crate::tls::certificates::{AUTHORITY_FILE, NODES, node_files, node_name, without_boms};
 
 /// The file with the private key of the authority.
 pub const AUTHORITY_KEY_FILE: &str = "ca.key";

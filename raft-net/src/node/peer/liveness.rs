@@ -96,7 +96,7 @@ impl Neighbours {
 }
 
 impl Host {
-    pub(super) fn liveness(&self, node: NodeId) -> Liveness {
+    pub(in crate::node) fn liveness(&self, node: NodeId) -> Liveness {
         match self.peers.get(&node) {
             Some(peer) if !peer.is_silent => Liveness::Live(peer.life),
             _ => Liveness::Silent,
@@ -175,7 +175,7 @@ impl Node {
 
     /// Delivers some of the reports. The next pumps deliver the rest: if a node with thousands of groups were busy with
     /// them for long, it would miss its own pings, and the others would suspect it.
-    pub(super) fn send_reports(&mut self, now: Time) {
+    pub(in crate::node) fn send_reports(&mut self, now: Time) {
         for _ in 0..GROUPS_AT_ONCE {
             let Some((node, id)) = self.reports.pop_first() else { return };
             self.tell_group(now, id, node);
@@ -195,7 +195,7 @@ impl Node {
     }
 
     /// Tells all peers that this node lives, unless its disk hangs.
-    pub(super) fn ping(&mut self, now: Time) {
+    pub(in crate::node) fn ping(&mut self, now: Time) {
         if self.disk.is_stalled(now) {
             return;
         }
@@ -214,7 +214,7 @@ impl Node {
         self.host.send(GroupId::ROOT, to.node, FrameBody::Ping { marks, remembered, has_room });
     }
 
-    pub(super) fn heard_ping(&mut self, now: Time, from: NodeId) {
+    pub(in crate::node) fn heard_ping(&mut self, now: Time, from: NodeId) {
         let Some(peer) = self.host.peers.get_mut(&from) else { return };
         peer.missing_pings = 0;
         if std::mem::take(&mut peer.is_silent) {
@@ -224,7 +224,7 @@ impl Node {
 
     /// Expects a ping of each connected node by the next time. The node counts instead of reading the clock, so it does
     /// not suspect all others after it was paused itself.
-    pub(super) fn count_missing_pings(&mut self, now: Time) {
+    pub(in crate::node) fn count_missing_pings(&mut self, now: Time) {
         let mut silent = Vec::new();
         for (node, peer) in &mut self.host.peers {
             peer.missing_pings = peer.missing_pings.saturating_add(1);
@@ -263,7 +263,7 @@ impl Node {
     }
 
     /// Another node has led these groups in these terms, and leads them no more.
-    pub(super) fn on_withdraw(&mut self, now: Time, from: NodeId, terms: Vec<(GroupId, Term)>) {
+    pub(in crate::node) fn on_withdraw(&mut self, now: Time, from: NodeId, terms: Vec<(GroupId, Term)>) {
         // Term zero marks a probe of the delay.
         for (id, term) in terms.iter().filter(|(_, term)| *term > Term::ZERO) {
             if let Some(group) = self.groups.get_mut(id) {
@@ -275,7 +275,7 @@ impl Node {
         self.host.send(GroupId::ROOT, from, FrameBody::WithdrawReply { terms });
     }
 
-    pub(super) fn on_withdraw_reply(&mut self, now: Time, from: NodeId, terms: &[(GroupId, Term)]) {
+    pub(in crate::node) fn on_withdraw_reply(&mut self, now: Time, from: NodeId, terms: &[(GroupId, Term)]) {
         self.host.delays.echoed(now, from, terms);
         self.host.neighbours.confirmed(from, terms);
     }

@@ -8,7 +8,7 @@ use raft_core::Time;
 use raft_wal::{DiskRoom, Maintenance, ReadError, Round, Space};
 
 use crate::frame::{FrameBody, StatePiece};
-use crate::node::disk::Owed;
+use crate::node::storage::disk::Owed;
 use crate::node::{LogReadDone, Node, StateWorkDone};
 use crate::outcome::Outcome;
 
@@ -91,13 +91,13 @@ impl Node {
         }
     }
 
-    pub(super) fn disk_room(&self) -> DiskRoom {
+    pub(in crate::node) fn disk_room(&self) -> DiskRoom {
         self.space.map_or(DiskRoom::Enough, |space| space.room_after(self.needed_room()))
     }
 
     /// Like [`Node::disk_room`], but a quarter of the reserve still counts as low. A follower takes records until half of it
     /// is left, and then needs a state to get rid of them.
-    pub(super) fn room_for_states(&self) -> DiskRoom {
+    pub(in crate::node) fn room_for_states(&self) -> DiskRoom {
         let is_low = |space: Space| space.free.saturating_sub(self.needed_room()) >= space.reserve() / 4;
         match self.disk_room() {
             DiskRoom::Full if self.space.is_some_and(is_low) => DiskRoom::Low,
@@ -106,7 +106,7 @@ impl Node {
     }
 
     /// Counts a part of a state against the free space, until that is measured again. `false` if there is no room for it.
-    pub(super) fn take_room_for(&mut self, piece: &StatePiece) -> bool {
+    pub(in crate::node) fn take_room_for(&mut self, piece: &StatePiece) -> bool {
         let (StatePiece::Next(content) | StatePiece::Last(content)) = piece else { return true };
         let has_room = self.room_for_states() != DiskRoom::Full;
         if let Some(space) = self.space.as_mut().filter(|_| has_room) {

@@ -34,7 +34,7 @@ const MAX_BEHIND: usize = MAX_VOTERS + MAX_LEARNERS;
 
 impl Group {
     /// This replica leads now. Until the others have answered it, they count as behind, unless the group is new.
-    pub(super) fn begin_comparing(&mut self, host: &Host, now: Time) {
+    pub(in crate::node) fn begin_comparing(&mut self, host: &Host, now: Time) {
         // The others need a moment to say that they are of no use.
         self.make_way_at = self.make_way_at.max(now.after(UNFIT_FOR));
         self.compared = self.core.commit();
@@ -91,7 +91,7 @@ impl Group {
     }
 
     /// Begins to hand leadership to a member that is not behind and has room. Returns that member.
-    pub(super) fn hand_over_to_complete(&mut self, host: &mut Host, now: Time) -> Option<NodeId> {
+    pub(in crate::node) fn hand_over_to_complete(&mut self, host: &mut Host, now: Time) -> Option<NodeId> {
         let is_fit = |node: &NodeId| {
             host.peers.contains_key(node) && !host.full.contains(node) && !self.behind.contains(node)
         };
@@ -110,7 +110,7 @@ impl Node {
     }
 
     /// Compares the members of all groups that this node leads, if it is time.
-    pub(super) fn compare_members(&mut self, now: Time) {
+    pub(in crate::node) fn compare_members(&mut self, now: Time) {
         let led: Vec<GroupId> = if now < self.compare_at {
             // A member should not count as behind for longer than necessary.
             let host = &self.host;
@@ -143,7 +143,13 @@ impl Node {
 
 impl Host {
     /// A leader says which members are behind. Ignores a leader that is not the newest one.
-    pub(super) fn heard_behind(&mut self, group: GroupId, term: Term, leader: NodeId, behind: Vec<NodeId>) {
+    pub(in crate::node) fn heard_behind(
+        &mut self,
+        group: GroupId,
+        term: Term,
+        leader: NodeId,
+        behind: Vec<NodeId>,
+    ) {
         if self.leaders.get(&group) != Some(&(term, leader)) || behind.len() > MAX_BEHIND {
             return;
         }

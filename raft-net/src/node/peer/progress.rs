@@ -79,7 +79,7 @@ type Answers = BTreeMap<(GroupId, NodeId), Option<Progress>>;
 
 /// The replicas that this node has asked although it may not hold their groups.
 #[derive(Default)]
-pub(super) struct Questions {
+pub(in crate::node) struct Questions {
     last: u64,
     open: BTreeMap<Question, Answers>,
 }
@@ -107,7 +107,7 @@ impl Node {
     }
 
     /// How far the replica on this node is. `None` if it holds none.
-    pub(super) fn own_progress(&self, group: GroupId) -> Option<Progress> {
+    pub(in crate::node) fn own_progress(&self, group: GroupId) -> Option<Progress> {
         let has_room = self.disk_room() == DiskRoom::Enough;
         let group = self.groups.get(&group)?;
         let mut progress = group.own_progress(self.me, has_room);
@@ -118,7 +118,7 @@ impl Node {
     }
 
     /// Lets each replica that could not lead say so, in an answer without a vote.
-    pub(super) fn report_unfit(&mut self) {
+    pub(in crate::node) fn report_unfit(&mut self) {
         let has_room = self.disk_room() == DiskRoom::Enough;
         for group in self.groups.values() {
             // A replica with a gap still votes. Only its leader hears of it, because others might count that vote.
@@ -155,7 +155,13 @@ impl Node {
         self.questions.open.get(&question).is_some_and(|answers| answers.iter().any(waits))
     }
 
-    pub(super) fn take_progress(&mut self, now: Time, from: NodeId, id: GroupId, progress: Progress) {
+    pub(in crate::node) fn take_progress(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        id: GroupId,
+        progress: Progress,
+    ) {
         for answers in self.questions.open.values_mut() {
             if let Some(answer) = answers.get_mut(&(id, from)) {
                 *answer = Some(progress.clone());
@@ -171,7 +177,7 @@ impl Node {
 impl Group {
     /// Whether the log starts after entries that readers need. A machine that has not caught up may still name entries that
     /// are no longer needed.
-    pub(super) fn has_gap(&self) -> bool {
+    pub(in crate::node) fn has_gap(&self) -> bool {
         let has_caught_up = self.applier.is_ready() && self.applier.applied() >= self.core.commit();
         has_caught_up && self.may_have_gap()
     }
@@ -181,7 +187,7 @@ impl Group {
     }
 
     /// Tells a member that this replica could not lead.
-    pub(super) fn say_unfit(&self, host: &mut Host, to: NodeId, has_room: bool) {
+    pub(in crate::node) fn say_unfit(&self, host: &mut Host, to: NodeId, has_room: bool) {
         let me = self.core.me();
         let mut progress = Progress { votes: false, ..self.own_progress(me, has_room) };
         if self.id == GroupId::ROOT && !progress.members.contains(&me.node) {

@@ -1,14 +1,14 @@
 //! The requests that wait for something to happen in the log of one group.
 //!
-//! Deadlines are in [`Requests`](crate::node::requests::Requests), so a ticket that is taken out here may have been
-//! answered already.
+//! Deadlines are in [`Requests`](crate::node::request::requests::Requests), so a ticket that is taken out here may have
+//! been answered already.
 
 use std::collections::BTreeMap;
 
 use raft_core::{LogId, LogIndex};
 
 use crate::node::output::Ticket;
-use crate::node::requests::Kind;
+use crate::node::request::requests::Kind;
 
 #[derive(Debug, Default)]
 pub(crate) struct Waiting {
@@ -116,7 +116,7 @@ mod tests {
     use raft_core::ReadId;
 
     use super::*;
-    use crate::node::requests::Query;
+    use crate::node::request::requests::Query;
 
     /// While a replica could not apply its log, clients went on trying to read, and each attempt kept some memory.
     #[test]

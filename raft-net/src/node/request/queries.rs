@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft_core::{GroupId, ReadId, Time};
 
 use crate::node::output::Ticket;
-use crate::node::requests::{Kind, Pending, Query};
+use crate::node::request::requests::{Kind, Pending, Query};
 use crate::node::{ADMITTED, ENDS_WITH_GROUP, Node};
 use crate::outcome::{Consistency, Outcome};
 
@@ -40,7 +40,7 @@ impl Node {
     }
 
     /// Asks the core which entry must be applied before the query may be answered (ReadIndex, thesis §6.4).
-    pub(super) fn confirm_read(&mut self, now: Time, ticket: Ticket, id: GroupId) {
+    pub(in crate::node) fn confirm_read(&mut self, now: Time, ticket: Ticket, id: GroupId) {
         self.host.requests.retry_later(now);
         let group = self.groups.get_mut(&id).expect(ENDS_WITH_GROUP);
         let query = self.host.requests.query_mut(ticket).expect("the query is pending");

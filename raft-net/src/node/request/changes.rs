@@ -8,7 +8,7 @@ use raft_core::{ChangeError, GroupId, LogId, MembershipChange, NodeId, SoftState
 
 use crate::frame::{ChangeAnswer, FrameBody};
 use crate::node::output::Ticket;
-use crate::node::requests::{Change, Kind, Pending, Stage};
+use crate::node::request::requests::{Change, Kind, Pending, Stage};
 use crate::node::{ADMITTED, ENDS_WITH_GROUP, Node};
 use crate::outcome::{Outcome, Refusal};
 
@@ -32,7 +32,7 @@ impl Node {
     }
 
     /// Gives a change of the members to the leader, if one is known and can be reached.
-    pub(super) fn forward_change(&mut self, now: Time, ticket: Ticket, id: GroupId) {
+    pub(in crate::node) fn forward_change(&mut self, now: Time, ticket: Ticket, id: GroupId) {
         self.host.requests.retry_later(now);
         let SoftState { leader, term, .. } = self.groups.get(&id).expect(ENDS_WITH_GROUP).core.soft_state();
         let Some(leader) = leader else { return };
@@ -67,7 +67,7 @@ impl Node {
     }
 
     /// Another node forwards a change of the members.
-    pub(super) fn on_change(
+    pub(in crate::node) fn on_change(
         &mut self,
         now: Time,
         from: NodeId,
@@ -81,7 +81,7 @@ impl Node {
     }
 
     /// A node to which this one forwarded a change of the members says what it did.
-    pub(super) fn on_change_reply(
+    pub(in crate::node) fn on_change_reply(
         &mut self,
         now: Time,
         from: NodeId,

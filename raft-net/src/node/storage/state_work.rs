@@ -13,7 +13,7 @@ use raft_wal::{StateError, StateFile, StateReader, StateWriter, StoredState};
 
 use crate::frame::StatePiece;
 use crate::machine::{LogMachine, WriteState};
-use crate::node::dedup::Dedup;
+use crate::node::request::dedup::Dedup;
 
 /// The most bytes of a state in one frame.
 const PIECE_BYTES: usize = 1 << 20;

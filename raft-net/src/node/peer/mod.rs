@@ -1,0 +1,17 @@
+//! What a node knows about its peers, and how its groups react.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `liveness.rs`, `neighbours.rs`, `campaigns.rs` | which nodes live, so that idle groups can sleep; who campaigns when a node dies |
+//! | `throttles.rs` | how fast learners receive their logs |
+//! | `delays.rs`, `stretch.rs` | how slow the peers are, and how far that stretches timeouts |
+//! | `removed.rs` | telling a replica that it was removed while it was away |
+//! | `progress.rs`, `behind.rs` | asking the other members how far they are; telling all nodes who is behind |
+
+pub(super) mod behind;
+pub(super) mod campaigns;
+pub(super) mod delays;
+pub(super) mod liveness;
+pub(super) mod progress;
+pub(super) mod removed;
+pub(super) mod throttles;

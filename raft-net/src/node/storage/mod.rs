@@ -1,0 +1,17 @@
+//! What a node asks of its disk, and what it does with the results.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `completions.rs` | inputs from the disk |
+//! | `disk.rs`, `log_reads.rs` | what waits for writes; reads, in a bounded number |
+//! | `full_disks.rs` | taking no records that a majority has no room for |
+//! | `hole_repair.rs` | getting back entries that the disk has lost |
+//! | `snapshots.rs`, `snapshot_state.rs`, `state_work.rs` | taking, sending and loading states |
+
+pub(super) mod completions;
+pub(super) mod disk;
+pub(super) mod full_disks;
+pub(super) mod hole_repair;
+pub(super) mod log_reads;
+pub(super) mod snapshots;
+pub(super) mod state_work;

@@ -1,0 +1,5 @@
+//! Mutual TLS between nodes: the certificate authority of a cluster, and loading and checking certificates.
+
+pub(crate) mod authority;
+pub(crate) mod certificates;
+mod limits;
