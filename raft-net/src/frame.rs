@@ -8,7 +8,7 @@ use raft_core::{ChangeError, GroupId, LogId, MembershipChange, Message, NodeId, 
 use raft_wal::Entry;
 use serde::{Deserialize, Serialize};
 
-use crate::node::Progress;
+use crate::progress::Progress;
 use crate::request::RequestId;
 
 /// An addressed message.

@@ -117,7 +117,7 @@ fn progress() -> impl Strategy<Value = FrameBody> {
     let rest = (any::<bool>(), any::<bool>(), members);
     (role, term(), index(), index(), rest).prop_map(
         |(role, term, last, commit, (votes, has_room, members))| {
-            FrameBody::ProgressReply(crate::node::Progress {
+            FrameBody::ProgressReply(crate::progress::Progress {
                 role,
                 term,
                 last,

@@ -19,14 +19,13 @@ use crate::metrics::counters::count;
 use crate::node::applier::Applier;
 use crate::node::host::Host;
 use crate::node::output::Ticket;
-use crate::node::peer::campaigns::Contest;
-use crate::node::peer::progress::Progress;
 use crate::node::request::waiting::Waiting;
 use crate::node::status::GroupStatus;
 use crate::node::storage::disk::Owed;
 use crate::node::storage::log_reads::{LogRead, Purpose};
-use crate::node::storage::snapshots::Snapshots;
+use crate::node::storage::snapshot_state::Snapshots;
 use crate::outcome::{Outcome, Refusal, UnknownReason};
+use crate::progress::Progress;
 
 /// The most bytes of entries that one read returns for the state machine. One entry is always read, whatever its size.
 const APPLY_READ_BYTES: u64 = 1 << 20;
@@ -41,6 +40,15 @@ pub(crate) struct Mending {
     /// The member that was asked last. It has not answered yet if `retry_at` is in the future.
     pub(crate) asked: Option<NodeId>,
     pub(crate) retry_at: Option<Time>,
+}
+
+/// What a replica has heard from its rivals during its present attempt.
+#[derive(Debug, Default)]
+pub(crate) struct Contest {
+    /// This pre-candidate leaves the election to another one.
+    pub(crate) has_yielded: bool,
+    /// A voter has refused this candidate.
+    pub(crate) is_refused: bool,
 }
 
 pub(crate) struct Group {

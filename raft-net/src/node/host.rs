@@ -12,7 +12,7 @@ use crate::frame::{Frame, FrameBody};
 use crate::metrics::counters::Counters;
 use crate::node::output::{Output, Ticket};
 use crate::node::peer::delays::Delays;
-use crate::node::peer::liveness::Neighbours;
+use crate::node::peer::neighbours::Neighbours;
 use crate::node::peer::throttles::Throttles;
 use crate::node::request::requests::Requests;
 use crate::node::storage::disk::Owed;

@@ -38,10 +38,9 @@ mod turn;
 
 pub use limits::Limits;
 pub(crate) use limits::SILENCE;
-pub(crate) use open::membership_at_start;
 pub use open::{GroupSpec, OpenGroupError};
 pub use output::{Output, Ticket};
-pub use peer::progress::{Progress, Question};
+pub use peer::progress::Question;
 pub use peer::throttles::Throttle;
 pub use status::{GroupStatus, NodeStatus};
 pub use storage::log_reads::{LogRead, LogReadDone};

@@ -13,7 +13,7 @@ use crate::node::output::Ticket;
 use crate::node::storage::disk::Owed;
 use crate::older_copy::LOST;
 use crate::outcome::Outcome;
-use crate::recover::Recovery;
+use crate::recover::{Recovery, membership_at_start};
 
 /// A group to open on this node.
 pub struct GroupSpec {
@@ -155,14 +155,6 @@ impl Node {
         } else {
             self.host.answer(ticket, Outcome::Done(Bytes::new()));
         }
-    }
-}
-
-/// The membership in force at the start of the log.
-pub(crate) fn membership_at_start(state: &GroupState) -> Membership {
-    match state.states.first() {
-        Some(first) if first.last == state.runs.before() => first.membership.clone(),
-        _ => state.genesis.clone().into(),
     }
 }
 

@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use raft_core::{DiskId, GroupId, LogId, Membership, NodeId, ReplicaId};
 use raft_wal::GroupState;
 
-use crate::node::membership_at_start;
-
 /// The copy of a group on one disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -36,6 +34,14 @@ pub enum Need {
     ThisCopy,
     /// This copy, or one of those on these nodes.
     OneCopy(Vec<NodeId>),
+}
+
+/// The membership in force at the start of the log.
+pub(crate) fn membership_at_start(state: &GroupState) -> Membership {
+    match state.states.first() {
+        Some(first) if first.last == state.runs.before() => first.membership.clone(),
+        _ => state.genesis.clone().into(),
+    }
 }
 
 /// The latest membership in a log, committed or not.

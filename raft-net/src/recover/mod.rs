@@ -32,6 +32,7 @@ use raft_wal::{
 use uuid::Uuid;
 
 pub use catch_up::CatchUpError;
+pub(crate) use copy::membership_at_start;
 pub use copy::{Need, StoredCopy};
 pub use print::recover_log;
 

@@ -10,7 +10,8 @@ use tokio::sync::{oneshot, watch};
 
 use crate::metrics::counters::Counts;
 use crate::metrics::load::Load;
-use crate::node::{GroupStatus, Node, NodeStatus, Progress};
+use crate::node::{GroupStatus, Node, NodeStatus};
+use crate::progress::Progress;
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::Request;
 

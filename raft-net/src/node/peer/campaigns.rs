@@ -33,15 +33,6 @@ pub(crate) struct Campaigns {
     random: u64,
 }
 
-/// What a replica has heard from its rivals during its present attempt.
-#[derive(Debug, Default)]
-pub(crate) struct Contest {
-    /// This pre-candidate leaves the election to another one.
-    has_yielded: bool,
-    /// A voter has refused this candidate.
-    pub(in crate::node) is_refused: bool,
-}
-
 impl Campaigns {
     pub(crate) fn new(seed: u64) -> Self {
         Self { window: RUNNING, random: seed, ..Self::default() }

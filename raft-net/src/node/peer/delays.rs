@@ -13,12 +13,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use raft_core::{GroupId, Message, NodeId, RoleKind, Term, Time};
+use raft_core::{GroupId, Message, NodeId, Term, Time};
 
 use crate::frame::FrameBody;
-use crate::node::Node;
-use crate::node::group::Group;
-use crate::node::host::Host;
 use crate::node::limits::{MAX_SILENCE, PING_INTERVAL, SILENCE};
 
 /// Timeouts stay as configured while this many round trips fit into an election timeout.
@@ -36,11 +33,11 @@ const TRIPS_UNTIL_SILENT: u32 = 8;
 const BUSY_MESSAGES: u32 = 4;
 /// A node with fewer groups keeps its timeouts as configured. Their elections add no load that would prolong a delay, and a
 /// stretch would only slow the recovery from a pause.
-const MANY_GROUPS: usize = 8;
+pub(super) const MANY_GROUPS: usize = 8;
 /// The most unanswered probes to one peer.
 const MAX_PROBES: usize = 128;
 /// The stretch of a candidate that no voter has refused. Its votes are late rather than split, so a new term would not help.
-const UNOPPOSED_STRETCH: u8 = 3;
+pub(super) const UNOPPOSED_STRETCH: u8 = 3;
 
 /// The delays of all peers. They outlive a connection, which may have been closed for being slow.
 #[derive(Debug)]
@@ -50,7 +47,7 @@ pub(crate) struct Delays {
     /// The highest peak among the peers.
     peak: Duration,
     /// Whether the node had [`MANY_GROUPS`] at the last ping.
-    is_enabled: bool,
+    pub(super) is_enabled: bool,
 }
 
 #[derive(Debug, Default)]
@@ -112,7 +109,7 @@ impl Delays {
     }
 
     /// Ages the measurements by one ping. Returns the probes to send.
-    fn on_ping(&mut self, now: Time) -> Vec<(NodeId, FrameBody)> {
+    pub(super) fn on_ping(&mut self, now: Time) -> Vec<(NodeId, FrameBody)> {
         let mut probes = Vec::new();
         let enough = if self.max_stretch() > 1 { 1 } else { BUSY_MESSAGES };
         self.peers.retain(|node, delay| {
@@ -141,7 +138,7 @@ impl Delays {
         self.stretch_for(self.peak)
     }
 
-    fn stretch(&self, node: NodeId) -> u8 {
+    pub(super) fn stretch(&self, node: NodeId) -> u8 {
         self.peers.get(&node).map_or(1, |delay| self.stretch_for(delay.peak))
     }
 
@@ -152,6 +149,11 @@ impl Delays {
         let stretch =
             (delay * TRIPS_STRETCHED).as_micros().div_ceil(self.election_timeout.as_micros().max(1));
         stretch.min(MAX_STRETCH.into()) as u8
+    }
+
+    /// The longest silence that any peer is allowed.
+    pub(super) fn tolerated_silence(&self) -> Duration {
+        self.peers.values().map(Delay::tolerated_silence).max().unwrap_or(SILENCE)
     }
 
     /// How many pings a peer may miss before it counts as silent.
@@ -179,37 +181,6 @@ impl Delay {
 
     fn tolerated_silence(&self) -> Duration {
         (self.sustained * TRIPS_UNTIL_SILENT).clamp(SILENCE, MAX_SILENCE)
-    }
-}
-
-impl Group {
-    /// Adapts the timeouts of the core to the nodes that it waits for: the leader, or else all connected members.
-    pub(in crate::node) fn stretch_timeouts(&mut self, host: &Host) {
-        let state = self.core.soft_state();
-        let of = |node| if host.peers.contains_key(&node) { host.delays.stretch(node) } else { 1 };
-        self.stretch = match state.leader {
-            _ if host.delays.max_stretch() == 1 => 1,
-            Some(leader) if leader != host.id => of(leader),
-            _ => self.others().map(of).max().unwrap_or(1),
-        };
-        if state.role == RoleKind::Candidate && !self.contest.is_refused && host.delays.is_enabled {
-            self.stretch = self.stretch.max(UNOPPOSED_STRETCH);
-        }
-        self.core.stretch_timeouts(self.stretch);
-    }
-}
-
-impl Node {
-    pub(in crate::node) fn probe_delays(&mut self, now: Time) {
-        self.host.delays.is_enabled = self.groups.len() >= MANY_GROUPS;
-        for (to, probe) in self.host.delays.on_ping(now) {
-            self.host.send(GroupId::ROOT, to, probe);
-        }
-    }
-
-    /// How long a connection may be silent before the runtime closes it.
-    pub(crate) fn tolerated_silence(&self) -> Duration {
-        self.host.delays.peers.values().map(Delay::tolerated_silence).max().unwrap_or(SILENCE)
     }
 }
 

@@ -15,85 +15,17 @@
 //! A confirmation counts although the other process may restart and forget: no frame that was sent before reaches the
 //! new process, so no request to sleep under the former leader does.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use raft_core::{BootId, GroupId, Liveness, NodeId, ReplicaId, Term, Time};
 use raft_wal::DiskRoom;
 
 use crate::frame::FrameBody;
 use crate::node::group::Group;
 use crate::node::host::{Host, Peer};
+use crate::node::peer::neighbours::{Neighbour, Withdrawal};
 use crate::node::{GROUPS_AT_ONCE, Node};
 
 /// The most withdrawals in one frame.
 const WITHDRAWALS: usize = 8192;
-
-/// What this node has in common with the others.
-#[derive(Debug, Default)]
-pub(crate) struct Neighbours {
-    nodes: BTreeMap<NodeId, Neighbour>,
-}
-
-#[derive(Debug, Default)]
-struct Neighbour {
-    /// The groups here that have a replica there.
-    groups: BTreeSet<GroupId>,
-    /// The latest term in which this node led each group and stepped down, until the neighbour confirms that it knows.
-    withdrawn: BTreeMap<GroupId, Withdrawal>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Withdrawal {
-    term: Term,
-    /// The successor of a transfer, and until when the withdrawal waits for it. A follower that hears of the withdrawal
-    /// campaigns, and would compete with the successor.
-    successor: Option<(NodeId, Time)>,
-}
-
-impl Neighbours {
-    /// The other replicas of a group are on these nodes now.
-    fn set_members(&mut self, group: GroupId, members: &[NodeId]) {
-        self.nodes.retain(|node, neighbour| {
-            if !members.contains(node) {
-                neighbour.groups.remove(&group);
-            }
-            !neighbour.groups.is_empty() || !neighbour.withdrawn.is_empty()
-        });
-        for node in members {
-            self.add(group, *node);
-        }
-    }
-
-    /// A replica of the group is on this node, too.
-    pub(crate) fn add(&mut self, group: GroupId, node: NodeId) {
-        self.nodes.entry(node).or_default().groups.insert(group);
-    }
-
-    /// The group is no longer on this node.
-    pub(crate) fn forget(&mut self, group: GroupId) {
-        self.set_members(group, &[]);
-    }
-
-    pub(crate) fn contains(&self, node: NodeId) -> bool {
-        self.nodes.contains_key(&node)
-    }
-
-    fn withdraw(&mut self, node: NodeId, group: GroupId, withdrawal: Withdrawal) {
-        let known = self.nodes.entry(node).or_default().withdrawn.entry(group).or_insert(withdrawal);
-        if known.term <= withdrawal.term {
-            *known = withdrawal;
-        }
-    }
-
-    fn confirmed(&mut self, node: NodeId, terms: &[(GroupId, Term)]) {
-        let Some(neighbour) = self.nodes.get_mut(&node) else { return };
-        for (group, term) in terms {
-            if neighbour.withdrawn.get(group).is_some_and(|withdrawn| withdrawn.term <= *term) {
-                neighbour.withdrawn.remove(group);
-            }
-        }
-    }
-}
 
 impl Host {
     pub(in crate::node) fn liveness(&self, node: NodeId) -> Liveness {

@@ -8,10 +8,12 @@
 //! | `removed.rs` | telling a replica that it was removed while it was away |
 //! | `progress.rs`, `behind.rs` | asking the other members how far they are; telling all nodes who is behind |
 
-pub(super) mod behind;
+mod behind;
 pub(super) mod campaigns;
 pub(super) mod delays;
-pub(super) mod liveness;
+mod liveness;
+pub(super) mod neighbours;
 pub(super) mod progress;
-pub(super) mod removed;
+mod removed;
+mod stretch;
 pub(super) mod throttles;

@@ -6,12 +6,12 @@
 //! | `admission.rs`, `requests.rs`, `waiting.rs` | which requests are taken, and what each waits for |
 //! | `dedup.rs`, `unapplied.rs` | why a command that arrives twice is applied once |
 
-pub(super) mod admission;
-pub(super) mod batches;
-pub(super) mod changes;
-pub(super) mod commands;
+mod admission;
+mod batches;
+mod changes;
+mod commands;
 pub(super) mod dedup;
-pub(super) mod queries;
+mod queries;
 pub(super) mod requests;
 pub(super) mod unapplied;
 pub(super) mod waiting;

@@ -8,10 +8,11 @@
 //! | `hole_repair.rs` | getting back entries that the disk has lost |
 //! | `snapshots.rs`, `snapshot_state.rs`, `state_work.rs` | taking, sending and loading states |
 
-pub(super) mod completions;
+mod completions;
 pub(super) mod disk;
-pub(super) mod full_disks;
-pub(super) mod hole_repair;
+mod full_disks;
+mod hole_repair;
 pub(super) mod log_reads;
-pub(super) mod snapshots;
+pub(super) mod snapshot_state;
+mod snapshots;
 pub(super) mod state_work;

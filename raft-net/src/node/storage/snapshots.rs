@@ -18,16 +18,16 @@
 //! states in it. The log can later start after any of them. If they need none of it, a disk that is nearly full gets all
 //! of it back, and so does an application that asks for it.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use raft_core::{Fault, GroupId, LogId, LogIndex, Membership, NodeId, Snapshot, Time};
-use raft_wal::{DiskRoom, Entry, EntryKind, Payload, StateFile, StateId, StateWriter, Wal};
+use raft_core::{Fault, GroupId, LogId, LogIndex, NodeId, Snapshot, Time};
+use raft_wal::{DiskRoom, Entry, EntryKind, Payload, StateFile, StateId, Wal};
 
 use crate::frame::{FrameBody, StatePiece};
 use crate::metrics::counters::count;
 use crate::node::group::Group;
 use crate::node::host::Host;
+use crate::node::storage::snapshot_state::{Incoming, Snapshots, Stage};
 use crate::node::storage::state_work::{Finished, Kind, Loaded, Purpose, Task};
 use crate::outcome::{Outcome, UnknownReason};
 
@@ -42,100 +42,6 @@ const STATES_PER_INTERVAL: u64 = 8;
 const SMALL_STATE_BYTES: u64 = 1024 * 1024;
 /// There it takes one only to give back at least so many bytes of log.
 const WORTH_DROPPING_BYTES: u64 = 64 * 1024;
-/// What an entry counts in the log beside its payload, in bytes.
-const ENTRY_BYTES: u64 = 64;
-
-/// The states that a group takes, sends and receives.
-#[derive(Debug, Default)]
-pub(crate) struct Snapshots {
-    /// The last entry of the newest state.
-    pub(crate) newest: LogIndex,
-    /// The bytes of log that were applied since the last state was taken.
-    applied_bytes: u64,
-    /// The length of the last state in bytes.
-    state_bytes: u64,
-    /// Whether to take a state now, however short the log is.
-    pub(crate) is_requested: bool,
-    /// Whether the application has asked to drop the whole log, however short it is.
-    pub(crate) is_discard_requested: bool,
-    /// The last entry of the state that is being written.
-    taking: Option<LogId>,
-    /// Whether the log may drop entries, as soon as no follower needs them.
-    is_log_too_long: bool,
-    /// The last entry that readers did not need when the log was last dropped.
-    unneeded: LogIndex,
-    /// Another replica has dropped the entries up to here, so readers do not need them.
-    pub(crate) dropped_elsewhere: LogIndex,
-    /// The followers that need a state.
-    pub(crate) wanted: BTreeSet<NodeId>,
-    /// The states that could not be read.
-    damaged: BTreeSet<LogId>,
-    /// The last entry for which a disk that is nearly full has requested a state.
-    requested_for_room: LogIndex,
-    /// The followers for which this replica has tried to hand leadership over, because its oldest state is damaged.
-    passed_on: BTreeSet<NodeId>,
-    incoming: Option<Incoming>,
-    /// A state that has arrived. The core is about to put it in the place of the log.
-    received: Option<StateFile>,
-}
-
-/// A state that another replica sends.
-#[derive(Debug)]
-struct Incoming {
-    from: NodeId,
-    last: LogId,
-    /// Whether the log has the entries after it. Then the state does not replace the whole log.
-    is_in_log: bool,
-    stage: Stage,
-    /// The bytes that have arrived.
-    offset: u64,
-    attempts: u32,
-    /// When to ask for the next part, perhaps again. `None` while one is written.
-    ask_at: Option<Time>,
-}
-
-#[derive(Debug)]
-enum Stage {
-    Offered(Membership),
-    Waiting(StateWriter),
-    /// Another thread writes a part.
-    Writing,
-}
-
-impl Snapshots {
-    pub(crate) fn new(newest: LogIndex) -> Self {
-        Self { newest, ..Self::default() }
-    }
-
-    /// Entries were applied.
-    pub(crate) fn applied(&mut self, entries: usize, payload_bytes: u64) {
-        self.applied_bytes += entries as u64 * ENTRY_BYTES + payload_bytes;
-    }
-
-    /// When this group asks for a part of a state.
-    pub(crate) fn next_deadline(&self) -> Option<Time> {
-        self.incoming.as_ref().and_then(|incoming| incoming.ask_at)
-    }
-
-    /// Begins to install a state that the leader offers.
-    pub(crate) fn offered(&mut self, from: NodeId, snapshot: Snapshot) {
-        self.incoming = Some(Incoming::new(from, snapshot, false));
-    }
-
-    /// The state that replaces the log, if it ends with `last`.
-    pub(crate) fn take_received(&mut self, last: LogId) -> Option<StateFile> {
-        let received = self.received.take_if(|state| state.id().last == last)?;
-        *self = Self::new(last.index);
-        Some(received)
-    }
-}
-
-impl Incoming {
-    fn new(from: NodeId, Snapshot { last, membership }: Snapshot, is_in_log: bool) -> Self {
-        let (stage, ask_at) = (Stage::Offered(membership), Some(Time::ZERO));
-        Self { from, last, is_in_log, stage, offset: 0, attempts: 0, ask_at }
-    }
-}
 
 impl Group {
     fn state_purpose(&self, kind: Kind) -> Purpose {

@@ -1,0 +1,101 @@
+//! What a group remembers about the snapshots that it takes, sends and receives. [`super::snapshots`] acts on it.
+
+use std::collections::BTreeSet;
+
+use raft_core::{LogId, LogIndex, Membership, NodeId, Snapshot, Time};
+use raft_wal::{StateFile, StateWriter};
+
+/// What an entry counts in the log beside its payload, in bytes.
+const ENTRY_BYTES: u64 = 64;
+
+/// The states that a group takes, sends and receives.
+#[derive(Debug, Default)]
+pub(crate) struct Snapshots {
+    /// The last entry of the newest state.
+    pub(crate) newest: LogIndex,
+    /// The bytes of log that were applied since the last state was taken.
+    pub(super) applied_bytes: u64,
+    /// The length of the last state in bytes.
+    pub(super) state_bytes: u64,
+    /// Whether to take a state now, however short the log is.
+    pub(crate) is_requested: bool,
+    /// Whether the application has asked to drop the whole log, however short it is.
+    pub(crate) is_discard_requested: bool,
+    /// The last entry of the state that is being written.
+    pub(super) taking: Option<LogId>,
+    /// Whether the log may drop entries, as soon as no follower needs them.
+    pub(super) is_log_too_long: bool,
+    /// The last entry that readers did not need when the log was last dropped.
+    pub(super) unneeded: LogIndex,
+    /// Another replica has dropped the entries up to here, so readers do not need them.
+    pub(crate) dropped_elsewhere: LogIndex,
+    /// The followers that need a state.
+    pub(crate) wanted: BTreeSet<NodeId>,
+    /// The states that could not be read.
+    pub(super) damaged: BTreeSet<LogId>,
+    /// The last entry for which a disk that is nearly full has requested a state.
+    pub(super) requested_for_room: LogIndex,
+    /// The followers for which this replica has tried to hand leadership over, because its oldest state is damaged.
+    pub(super) passed_on: BTreeSet<NodeId>,
+    pub(super) incoming: Option<Incoming>,
+    /// A state that has arrived. The core is about to put it in the place of the log.
+    pub(super) received: Option<StateFile>,
+}
+
+/// A state that another replica sends.
+#[derive(Debug)]
+pub(super) struct Incoming {
+    pub(super) from: NodeId,
+    pub(super) last: LogId,
+    /// Whether the log has the entries after it. Then the state does not replace the whole log.
+    pub(super) is_in_log: bool,
+    pub(super) stage: Stage,
+    /// The bytes that have arrived.
+    pub(super) offset: u64,
+    pub(super) attempts: u32,
+    /// When to ask for the next part, perhaps again. `None` while one is written.
+    pub(super) ask_at: Option<Time>,
+}
+
+#[derive(Debug)]
+pub(super) enum Stage {
+    Offered(Membership),
+    Waiting(StateWriter),
+    /// Another thread writes a part.
+    Writing,
+}
+
+impl Snapshots {
+    pub(crate) fn new(newest: LogIndex) -> Self {
+        Self { newest, ..Self::default() }
+    }
+
+    /// Entries were applied.
+    pub(crate) fn applied(&mut self, entries: usize, payload_bytes: u64) {
+        self.applied_bytes += entries as u64 * ENTRY_BYTES + payload_bytes;
+    }
+
+    /// When this group asks for a part of a state.
+    pub(crate) fn next_deadline(&self) -> Option<Time> {
+        self.incoming.as_ref().and_then(|incoming| incoming.ask_at)
+    }
+
+    /// Begins to install a state that the leader offers.
+    pub(crate) fn offered(&mut self, from: NodeId, snapshot: Snapshot) {
+        self.incoming = Some(Incoming::new(from, snapshot, false));
+    }
+
+    /// The state that replaces the log, if it ends with `last`.
+    pub(crate) fn take_received(&mut self, last: LogId) -> Option<StateFile> {
+        let received = self.received.take_if(|state| state.id().last == last)?;
+        *self = Self::new(last.index);
+        Some(received)
+    }
+}
+
+impl Incoming {
+    pub(super) fn new(from: NodeId, Snapshot { last, membership }: Snapshot, is_in_log: bool) -> Self {
+        let (stage, ask_at) = (Stage::Offered(membership), Some(Time::ZERO));
+        Self { from, last, is_in_log, stage, offset: 0, attempts: 0, ask_at }
+    }
+}
