@@ -8,6 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The places for connections.
 #[derive(Debug)]
+#[doc(alias = "ConnectionLimits")]
 pub struct Places {
     /// One permit for each connection that may still be opened.
     free: Arc<Semaphore>,
@@ -19,6 +20,7 @@ pub struct Places {
 
 /// The place of one connection. It is free again when this is dropped.
 #[derive(Debug)]
+#[doc(alias = "ConnectionPermit")]
 pub struct Place {
     places: Arc<Places>,
     address: IpAddr,

@@ -29,12 +29,12 @@ use crate::progress::Progress;
 
 /// The most bytes of entries that one read returns for the state machine. One entry is always read, whatever its size.
 const APPLY_READ_BYTES: u64 = 1 << 20;
-/// The most bytes of entries that one read returns to mend a log. One entry is always read.
-const MENDING_READ_BYTES: u64 = 1 << 20;
+/// The most bytes of entries that one read returns to repair a log. One entry is always read.
+const REPAIR_READ_BYTES: u64 = 1 << 20;
 
 /// A group whose log has a hole.
 #[derive(Debug, Default)]
-pub(crate) struct Mending {
+pub(crate) struct HoleRepair {
     /// The next missing entry cannot be read here.
     pub(crate) is_lost: bool,
     /// The member that was asked last. It has not answered yet if `retry_at` is in the future.
@@ -64,7 +64,7 @@ pub(crate) struct Group {
     /// Whether the log is marked as in doubt. The mark is removed when the core calls the log whole again.
     is_in_doubt: bool,
     /// `Some` while the log has a hole.
-    pub(crate) mending: Option<Mending>,
+    pub(crate) hole_repair: Option<HoleRepair>,
     /// The nodes that were members until a recovery, and have kept their disks. They can still fill a hole.
     pub(crate) former: Vec<NodeId>,
     pub(crate) snapshots: Snapshots,
@@ -111,7 +111,7 @@ impl Group {
             waiting: Waiting::default(),
             give_up_at: None,
             is_in_doubt,
-            mending: None,
+            hole_repair: None,
             former: Vec::new(),
             snapshots,
             progress: BTreeMap::new(),
@@ -140,7 +140,7 @@ impl Group {
             last: self.core.log().last_index(),
             start: self.core.log().before().index,
             snapshot: self.snapshots.newest,
-            in_doubt: self.core.is_in_doubt() || self.mending.is_some(),
+            in_doubt: self.core.is_in_doubt() || self.hole_repair.is_some(),
             fenced: self.core.fault(),
             removed: self.is_removed(),
         }
@@ -157,7 +157,7 @@ impl Group {
 
     /// When this group needs the time. A stretched timeout is checked again at `recheck_at`, since the stretch may fall.
     pub(crate) fn next_deadline(&self, recheck_at: Time) -> Option<Time> {
-        let retry_at = self.mending.as_ref().and_then(|mending| mending.retry_at);
+        let retry_at = self.hole_repair.as_ref().and_then(|hole_repair| hole_repair.retry_at);
         let is_idle = self.waits_for_turn || self.is_told_of_removal;
         let is_waiting = is_idle && self.core.soft_state().leader.is_none();
         let of_core = self.core.next_deadline().filter(|_| !is_waiting);
@@ -414,7 +414,7 @@ impl Group {
         self.applier.is_ready()
             && self.applier.applied() < self.core.commit()
             && self.core.fault().is_none()
-            && self.mending.is_none()
+            && self.hole_repair.is_none()
             && !host.reads.contains(self.purpose(None))
     }
 
@@ -510,7 +510,7 @@ impl Group {
 
     /// Requests a read of entries that another node has lost, or this one if `to` is `None`. Reads them as far as the
     /// log has them.
-    pub(crate) fn read_for_mending(
+    pub(crate) fn read_for_repair(
         &self,
         host: &mut Host,
         wal: &Wal,
@@ -524,12 +524,12 @@ impl Group {
             return host.send(self.id, to, FrameBody::EntriesReply { terms, entries: Vec::new() });
         }
         let reader = wal.reader(self.id).expect("an open group has a log");
-        let purpose = Purpose { is_mending: true, ..self.purpose(to) };
-        host.reads.request(LogRead::new(purpose, reader, range, MENDING_READ_BYTES));
+        let purpose = Purpose { is_repair: true, ..self.purpose(to) };
+        host.reads.request(LogRead::new(purpose, reader, range, REPAIR_READ_BYTES));
     }
 
     fn purpose(&self, follower: Option<NodeId>) -> Purpose {
-        Purpose { follower, is_mending: false, group: self.id, instance: self.instance }
+        Purpose { follower, is_repair: false, group: self.id, instance: self.instance }
     }
 }
 

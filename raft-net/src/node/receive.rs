@@ -38,7 +38,7 @@ impl Node {
             FrameBody::WithdrawReply { terms } => self.on_withdraw_reply(now, from, &terms),
             FrameBody::EntriesRequest { terms } => {
                 if let Some(group) = self.groups.get(&id) {
-                    group.read_for_mending(&mut self.host, &self.wal, Some(from), terms);
+                    group.read_for_repair(&mut self.host, &self.wal, Some(from), terms);
                 }
             }
             FrameBody::EntriesReply { terms, entries } => {

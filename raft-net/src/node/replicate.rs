@@ -34,7 +34,7 @@ impl Group {
                 };
                 let bytes = if frames == 0 { None } else { self.send_append(host, to, find) };
                 // With a hole, the read could fail at once, again and again, until this leader has stepped down.
-                if let Some((range, max_bytes)) = missing.filter(|_| self.mending.is_none()) {
+                if let Some((range, max_bytes)) = missing.filter(|_| self.hole_repair.is_none()) {
                     self.request_read(host, wal, Some(to), range, max_bytes);
                 }
                 if is_blocked && let Some(peer) = host.peers.get_mut(&to) {

@@ -115,7 +115,7 @@ impl Node {
     fn serve_groups(&mut self, now: Time) {
         let limits = &self.options.limits;
         let is_stalled = self.disk.is_stalled(now);
-        let (room, can_mend) = (self.room_for_states(), self.disk_room() != DiskRoom::Full);
+        let (room, can_repair) = (self.room_for_states(), self.disk_room() != DiskRoom::Full);
         let mut budget = limits::PUMP_BYTES;
         for _ in 0..self.ready.len().min(GROUPS_AT_ONCE) {
             let next = self.ready.range(self.next_served..).next().or(self.ready.first()).copied();
@@ -124,7 +124,7 @@ impl Node {
             self.next_served = GroupId::from_u64(id.as_u64().wrapping_add(1));
             let Some(group) = self.groups.get_mut(&id) else { continue }; // It was removed.
             group.check_damage(&mut self.host, now, &self.wal);
-            group.ask_for_entries(&mut self.host, now, &self.wal, can_mend);
+            group.ask_for_entries(&mut self.host, now, &self.wal, can_repair);
             group.care_for_states(&mut self.host, now, &self.wal, limits.snapshot_interval, room);
             let mut moved = group.apply(&mut self.host, now, &self.wal, limits::APPLY_BYTES);
             if !is_stalled {

@@ -135,18 +135,18 @@ impl Node {
             return;
         }
         self.ready.insert(purpose.group);
-        let is_for_machine = purpose.follower.is_none() && !purpose.is_mending;
+        let is_for_machine = purpose.follower.is_none() && !purpose.is_repair;
         if is_for_machine && !group.applies_after(range.before().index) {
             return; // A snapshot has replaced these entries.
         }
         match (result, purpose.follower) {
-            (read, None) if purpose.is_mending => group.take_own(&mut self.host, read),
-            (Ok(entries), Some(to)) if purpose.is_mending => {
+            (read, None) if purpose.is_repair => group.take_own(&mut self.host, read),
+            (Ok(entries), Some(to)) if purpose.is_repair => {
                 let last = entries.last().map_or(range.before().index, |entry| entry.id.index);
                 let terms = range.slice(range.before().index, last).unwrap_or_default();
                 self.host.send(purpose.group, to, FrameBody::EntriesReply { terms, entries });
             }
-            (Err(_), Some(_)) if purpose.is_mending => {} // Another member may have them.
+            (Err(_), Some(_)) if purpose.is_repair => {} // Another member may have them.
             (Ok(entries), None) => drop(group.apply_entries(&mut self.host, now, &entries)),
             (Ok(entries), Some(to)) if !is_stalled => group.feed(&mut self.host, to, entries),
             (Ok(_), Some(_)) => {}

@@ -14,7 +14,7 @@ use raft_core::{Fault, LogId, NodeId, StorageHealth, TermRuns, Time};
 use raft_wal::{Entry, ReadError, Wal};
 
 use crate::frame::FrameBody;
-use crate::node::group::{Group, Mending};
+use crate::node::group::{Group, HoleRepair};
 use crate::node::host::Host;
 
 /// How long to wait for an answer before another member is asked.
@@ -26,13 +26,13 @@ impl Group {
     /// Begins or ends the mending, as the log says.
     pub(crate) fn check_damage(&mut self, host: &mut Host, now: Time, wal: &Wal) {
         let is_damaged = wal.is_damaged(self.id);
-        if is_damaged == self.mending.is_some() || self.core.fault().is_some() {
+        if is_damaged == self.hole_repair.is_some() || self.core.fault().is_some() {
             return;
         }
         host.unpublished.insert(self.id);
         if !is_damaged {
             tracing::info!(group = %self.id, "the log is mended");
-            self.mending = None;
+            self.hole_repair = None;
             self.core.storage_health(now, StorageHealth::Good);
         } else {
             let file = wal.damaged_file(self.id).map(|file| file.display().to_string());
@@ -41,7 +41,7 @@ impl Group {
                 "this log is damaged in the middle; the replica does not lead until it has the missing entries again, \
                  or a snapshot that includes them"
             );
-            self.mending = Some(Mending::default());
+            self.hole_repair = Some(HoleRepair::default());
             self.core.storage_health(now, StorageHealth::Stalled);
         }
         self.drain(host, now, Vec::new());
@@ -56,11 +56,11 @@ impl Group {
     /// Asks a member for missing entries, unless one was asked a moment ago. They go into a copy of their segment, so
     /// without room on the disk, the mending waits.
     pub(crate) fn ask_for_entries(&mut self, host: &mut Host, now: Time, wal: &Wal, has_room: bool) {
-        let is_due = |mending: &&Mending| mending.retry_at.is_none_or(|at| at <= now);
-        let Some(mending) = self.mending.as_ref().filter(is_due) else { return };
+        let is_due = |hole_repair: &&HoleRepair| hole_repair.retry_at.is_none_or(|at| at <= now);
+        let Some(hole_repair) = self.hole_repair.as_ref().filter(is_due) else { return };
         let Some(missing) = wal.missing(self.id) else {
             // All entries are there, but not durable yet. Nothing else would wake an idle group.
-            self.mending = Some(Mending { retry_at: Some(now.after(REPLACED)), ..*mending });
+            self.hole_repair = Some(HoleRepair { retry_at: Some(now.after(REPLACED)), ..*hole_repair });
             return;
         };
         if !self.applier.is_ready() && wal.states(self.id).is_some_and(|states| !states.is_empty()) {
@@ -70,17 +70,17 @@ impl Group {
             return self.start_log_after(host, start);
         }
         if !has_room {
-            self.mending = Some(Mending { retry_at: Some(now.after(RETRY)), ..*mending });
+            self.hole_repair = Some(HoleRepair { retry_at: Some(now.after(RETRY)), ..*hole_repair });
             return;
         }
-        if !mending.is_lost {
+        if !hole_repair.is_lost {
             // The answer comes back to `take_own`.
-            return self.read_for_mending(host, wal, None, missing);
+            return self.read_for_repair(host, wal, None, missing);
         }
         let has_others = self.others().next().is_some();
         if !has_others && self.former.is_empty() && self.core.membership().is_member(self.core.me()) {
             tracing::error!(group = %self.id, "the log is damaged, and no other replica has its entries");
-            self.mending = None;
+            self.hole_repair = None;
             self.core.fence(Fault::UnreadableLog);
             return self.drain(host, now, Vec::new());
         }
@@ -90,12 +90,12 @@ impl Group {
         let mut connected: Vec<NodeId> =
             self.others().chain(instead).filter(|node| host.peers.contains_key(node)).collect();
         connected.sort_unstable();
-        let next = connected.iter().find(|node| Some(**node) > mending.asked).or(connected.first());
+        let next = connected.iter().find(|node| Some(**node) > hole_repair.asked).or(connected.first());
         if let Some(to) = next.copied() {
             host.send(self.id, to, FrameBody::EntriesRequest { terms: missing });
         }
-        self.mending =
-            Some(Mending { is_lost: true, asked: next.copied(), retry_at: Some(now.after(RETRY)) });
+        self.hole_repair =
+            Some(HoleRepair { is_lost: true, asked: next.copied(), retry_at: Some(now.after(RETRY)) });
     }
 
     /// A state that makes some of the missing entries unnecessary.
@@ -117,10 +117,10 @@ impl Group {
 
     /// Takes missing entries that could be read here after all.
     pub(crate) fn take_own(&mut self, host: &mut Host, read: Result<Vec<Entry>, ReadError>) {
-        let Some(mending) = &mut self.mending else { return };
+        let Some(hole_repair) = &mut self.hole_repair else { return };
         match read {
             Ok(entries) if !entries.is_empty() => host.batch.mend(self.id, entries),
-            _ => mending.is_lost = true,
+            _ => hole_repair.is_lost = true,
         }
     }
 
@@ -134,7 +134,9 @@ impl Group {
         terms: &TermRuns,
         entries: Vec<Entry>,
     ) {
-        let Some(mending) = self.mending.as_mut().filter(|mending| mending.asked == Some(from)) else {
+        let Some(hole_repair) =
+            self.hole_repair.as_mut().filter(|hole_repair| hole_repair.asked == Some(from))
+        else {
             return;
         };
         let Some(missing) = wal.missing(self.id) else { return };
@@ -146,7 +148,7 @@ impl Group {
         if is_next && !terms.is_empty() && missing.first_conflict(terms).is_none() {
             // Ask the same member again, once the log has taken these.
             let before = NodeId::new(from.as_u64().saturating_sub(1));
-            *mending = Mending { is_lost: false, asked: Some(before), retry_at: Some(now) };
+            *hole_repair = HoleRepair { is_lost: false, asked: Some(before), retry_at: Some(now) };
             host.batch.mend(self.id, entries);
         }
     }

@@ -18,7 +18,7 @@ pub(crate) struct Purpose {
     /// The node that needs them, or `None` for the state machine on this node.
     pub(crate) follower: Option<NodeId>,
     /// Whether that node has lost them to damage. Otherwise it has never had them.
-    pub(crate) is_mending: bool,
+    pub(crate) is_repair: bool,
     pub(crate) group: GroupId,
     /// [`Group::instance`](crate::node::group::Group::instance)
     pub(crate) instance: u64,
@@ -139,7 +139,7 @@ mod tests {
         let mut request = |follower: Option<u64>, group: u32| {
             let reader = wal.reader(GroupId::new(1, 1)).unwrap();
             let follower = follower.map(NodeId::new);
-            let purpose = Purpose { follower, is_mending: false, group: GroupId::new(group, 1), instance: 1 };
+            let purpose = Purpose { follower, is_repair: false, group: GroupId::new(group, 1), instance: 1 };
             reads.request(LogRead::new(purpose, reader, TermRuns::default(), 10));
         };
         (1..=1_000).for_each(|group| request(Some(2), group));
