@@ -71,7 +71,7 @@ impl Atms {
 
     /// The ATM that leads, as soon as there is one.
     pub(super) async fn leader(&self) -> Result<usize> {
-        let mut patience = Patience::new("an ATM leads");
+        let mut deadline = Deadline::new("an ATM leads");
         loop {
             for id in self.running() {
                 if let Reply::Done(Report::Status { view, .. }) = self.exec(id, "status").await?
@@ -80,7 +80,7 @@ impl Atms {
                     return Ok(id);
                 }
             }
-            patience.wait().await?;
+            deadline.wait().await?;
         }
     }
 
@@ -94,7 +94,7 @@ impl Atms {
 
     /// Waits until all running ATMs have the same log, and know it to be committed.
     pub(super) async fn settle(&self) -> Result<()> {
-        let mut patience = Patience::new("all logs are the same");
+        let mut deadline = Deadline::new("all logs are the same");
         loop {
             let mut logs = Vec::new();
             for id in self.running() {
@@ -104,7 +104,7 @@ impl Atms {
             if is_committed && logs.iter().all(|log| *log == logs[0]) {
                 return Ok(());
             }
-            patience.wait().await?;
+            deadline.wait().await?;
         }
     }
 
@@ -129,12 +129,12 @@ impl Atms {
 }
 
 /// Waits for something that usually takes less than a second, but not without end.
-pub(super) struct Patience {
+pub(super) struct Deadline {
     what: &'static str,
     began: Instant,
 }
 
-impl Patience {
+impl Deadline {
     const LIMIT: Duration = Duration::from_secs(60);
 
     pub(super) fn new(what: &'static str) -> Self {

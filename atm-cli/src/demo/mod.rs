@@ -12,7 +12,7 @@ use anyhow::{Result, bail, ensure};
 use atm_cli::reply::{RefusedBy, Reply};
 
 use crate::output::{errln, outln};
-use atms::{Atms, Patience};
+use atms::{Atms, Deadline};
 
 /// Who decides when the next step begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,7 +147,7 @@ impl Story {
 
     /// Types a command, and repeats it while there is no leader, as a person would.
     async fn settles(&self, id: usize, line: &str, expected: &str) -> Result<()> {
-        let mut patience = Patience::new("a leader answers");
+        let mut deadline = Deadline::new("a leader answers");
         let mut next = line;
         let reply = loop {
             match self.atms.exec(id, next).await? {
@@ -155,7 +155,7 @@ impl Story {
                 Reply::Unknown { .. } | Reply::Refused { by: RefusedBy::Group | RefusedBy::Atm, .. } => {}
                 reply => break reply,
             }
-            patience.wait().await?;
+            deadline.wait().await?;
         };
         self.shows(id, line, &reply);
         ensure!(reply.to_string() == expected, "ATM {id} should say: {expected}");
