@@ -45,6 +45,7 @@ POINTS = {
     "retention": "retention",
     "admin": "admin",
     "differential": "differential",
+    "interface": "interface",
     "clients": "clients",
     "frameworks": "frameworks",
     "mirror": "mirrored",

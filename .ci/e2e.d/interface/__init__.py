@@ -1,0 +1,1 @@
+"""Records the names that other programs rely on. See README.md."""

@@ -1,0 +1,31 @@
+"""Rewrites the recording of the programs' interface, and the reference pages. It never drops a recorded name."""
+
+import argparse
+import sys
+
+from stage import Stage
+
+from . import coverage, recording, survey
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        prog=".ci/interface",
+        description=__doc__,
+        epilog="`.ci/e2e interface` compares without writing. E2E_BIN=DIR takes the programs from DIR.",
+    )
+    parser.add_argument("command", choices=["record"])
+    parser.parse_args()
+    with Stage("interface") as stage:
+        found = survey.take(stage)
+    if gaps := coverage.gaps(found.names):
+        sys.exit("\n  ".join(["nothing was recorded, because the survey is incomplete:", *gaps]))
+    try:
+        added = recording.write(found.names, found.texts)
+    except recording.BrokenPromise as gone:
+        sys.exit("\n  ".join(["nothing was recorded, because programs rely on these missing names:", *gone.args]))
+    print(*added, f"recorded {len(found.names)} names, of which {len(added)} are new", sep="\n")
+
+
+if __name__ == "__main__":
+    main()

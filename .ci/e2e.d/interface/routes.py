@@ -1,0 +1,69 @@
+"""The HTTP routes: those that a server has, and their descriptions in endpoints.toml."""
+
+import re
+import tomllib
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from http.client import HTTPConnection, HTTPResponse
+from pathlib import Path
+
+from .recording import Name
+
+
+@dataclass(frozen=True)
+class Description:
+    does: str
+    access: str
+    query: dict[str, str] = field(default_factory=dict)
+    body: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Server:
+    """An HTTP port of a broker or a manager, on the loopback address."""
+
+    program: str
+    port: int
+    token: str = ""
+
+    def request(self, method: str, target: str, body: bytes | None = None) -> tuple[HTTPResponse, str]:
+        connection = HTTPConnection("127.0.0.1", self.port, timeout=60)
+        try:
+            connection.request(method, target, body, {"Authorization": f"Bearer {self.token}"} if self.token else {})
+            response = connection.getresponse()
+            return response, response.read().decode()
+        finally:
+            connection.close()
+
+
+def described() -> dict[str, Description]:
+    programs = tomllib.loads(Path(__file__).with_name("endpoints.toml").read_text(encoding="utf-8"))
+    return {
+        f"{program} {route}": Description(**entry)
+        for program, entries in programs.items()
+        for route, entry in entries.items()
+    }
+
+
+def is_console_file(route: str) -> bool:
+    return "." in route
+
+
+def discover(server: Server, paths: set[str]) -> Iterator[Name]:
+    """Asks a server which of the paths it has, and with which methods and query parameters."""
+    for path in paths:
+        target = re.sub(r"\{\w+\}", "0", path)
+        response, _ = server.request("OPTIONS", target)
+        for method in set(re.findall(r"\w+", response.getheader("Allow", ""))) - {"HEAD"}:
+            subject = f"{server.program} {method} {path}"
+            yield Name("routes", subject, "exists")
+            # A manager would ignore the unknown parameter of a change, and make the change.
+            if method == "GET" or server.program == "broker":
+                yield from (Name("routes", subject, f"?{name}") for name in _parameters(server, method, target))
+
+
+def _parameters(server: Server, method: str, target: str) -> set[str]:
+    """The error for an unknown parameter ends with a list of the known ones."""
+    _, error = server.request(method, f"{target}?unknown=1")
+    listed = re.search(r"unknown parameter.*? ((?:\w+, )*\w+)\W*$", error)
+    return set(listed[1].split(", ")) - {"none"} if listed else set()

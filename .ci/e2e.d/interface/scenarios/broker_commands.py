@@ -1,0 +1,61 @@
+"""The commands of `broker` that talk to a cluster."""
+
+from collections.abc import Callable
+from typing import Any
+
+from cluster import Cluster
+from stage import binary
+
+from ..observer import WITHIN, Observer
+
+Broker = Callable[..., str]
+
+
+def play(observer: Observer, cluster: Cluster) -> None:
+    def broker(name: str, *arguments: object, **expected: Any) -> str:
+        return observer.command(f"broker {name}", *arguments, "--json", "--bootstrap", cluster.kafka(1), **expected)
+
+    _topics(broker)
+    _groups(broker, cluster)
+    _security(broker, cluster)
+    broker("produce", "lines", "text")
+    broker("consume", "lines", "--from-beginning", "--count", 2, filled=".all_headers[]")
+    broker("verify", "--seconds", 1)
+    broker("bench", "--seconds", 1, "--partitions", 1, "--records-of", 10)
+
+
+def _topics(broker: Broker) -> None:
+    broker("topic create", "orders")
+    broker("topic create", "orders", case="exists", status=1)
+    broker("topic alter", "orders", "--partitions", 2, case="partitions")
+    broker("topic alter", "lines", "--config", "retention.ms=86400000", "--reset", "segment.ms", case="configs")
+    broker("topic list", filled=".[]")
+    broker("topic describe", "lines", filled=".partitions[] .settings.")
+    broker("topic describe", "absent", case="unknown", status=1)
+    broker("topic delete", "orders", "--yes")
+
+
+def _groups(broker: Broker, cluster: Cluster) -> None:
+    consume = [binary("broker"), "consume", "lines", "--group", "live", "--follow", "--bootstrap", cluster.bootstrap]
+    broker("group reset-offsets", "idle", "--topic", "lines", "--to", "earliest", filled=".partitions[]")
+    member = cluster.stage.process("member", consume).start()
+    broker("group describe", "live", filled=".members[] .partitions[]")
+    member.terminate(WITHIN)
+    broker("group list", filled=".[]")
+    broker("group delete", "idle", "--yes")
+    broker("group describe", "absent", case="unknown", status=1)
+
+
+def _security(broker: Broker, cluster: Cluster) -> None:
+    password = cluster.stage.dir / "password"
+    password.write_text("only for this test\n")
+    broker("user create", "app", "--new-password-file", password)
+    broker("user list", filled=".[]")
+    broker("acl allow", "app", "read", "--topic", "lines", filled=".[]")
+    broker("acl deny", "app", "write", "--topic", "lines", filled=".[]")
+    broker("acl list", filled=".[]")
+    broker("acl remove", "app", "read,write", "--topic", "lines", filled=".[]")
+    broker("quota set", "app", "--write", "1M", filled=".[]")
+    broker("quota list", filled=".[]")
+    broker("quota remove", "app")
+    broker("user delete", "app", "--yes")

@@ -1,0 +1,37 @@
+"""`broker dev`. Only its nodes have every route, so the routes are discovered here."""
+
+from stage import Stage, binary
+from until import until
+
+from .. import routes, source
+from ..observer import WITHIN, Observer
+
+
+def play(observer: Observer, stage: Stage) -> None:
+    ports = {name: _three_ports(stage) for name in ("kafka", "peer", "manager", "http", "queue")}
+    flags = ["--brokers", 1, "--verify", "--data", stage.dir / "dev"]
+    flags += [f"--{name}-port={port}" for name, port in ports.items()]
+    dev = stage.process("dev", [binary("broker"), "dev", *flags]).start()
+    manager, broker = routes.Server("manager", ports["http"]), routes.Server("broker", ports["queue"])
+    observer.request(manager, "GET /v1/dev", filled=".verify.")
+    paths = source.paths(source.read())
+    found = {*routes.discover(manager, paths), *routes.discover(broker, paths)}
+    observer.names |= found
+    for name in found:
+        if routes.is_console_file(name.subject):
+            observer.request(manager, name.subject.removeprefix("manager "))
+    act = "POST /v1/dev/nodes/{id}/{action}"
+    observer.request(manager, act, id=1, action="start", case="running", status=409)
+    for action in ("cut", "heal", "pause", "resume", "kill", "start"):
+        observer.request(manager, act, id=103, action=action, case=action)
+    dev.terminate(WITHIN)
+
+
+def _three_ports(stage: Stage) -> int:
+    """The first of three free ports in a row. It is a multiple of three, so no two results overlap."""
+
+    def candidate() -> int | None:
+        port = stage.port()
+        return port if port % 3 == 0 and stage.is_free(port + 1) and stage.is_free(port + 2) else None
+
+    return until("three ports in a row are free", candidate, WITHIN, every=0)
