@@ -23,6 +23,7 @@ import wire  # noqa: E402
 from clients import EAGER, PythonProducer, consumer  # noqa: E402
 from cluster import NOT_YET, Cluster  # noqa: E402
 from confluent_kafka import Producer, TopicPartition  # noqa: E402
+from paired import against  # noqa: E402
 from stage import Stage, binary, run, target_directory  # noqa: E402
 from until import until  # noqa: E402
 
@@ -39,7 +40,7 @@ def main():
         prog=".ci/bench", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     words.add_argument("--no-build", action="store_true", help="use the programs that are already built")
-    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka 4)")
+    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka 4; with --against 0.25)")
     words.add_argument("--partitions", type=int, default=6, help="of the topic for throughput (default: 6)")
     words.add_argument("--failovers", type=int, default=5, help="how often a leader is killed (default: 5)")
     words.add_argument(
@@ -59,10 +60,17 @@ def main():
     )
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
-        "--warm", type=float, default=25, metavar="S", help="with --kafka: seconds of load before the measurement (default: 25)"
+        "--warm", type=float, default=60, metavar="S", help="with --kafka: the longest warm-up of a side under one load (default: 60)"
+    )
+    words.add_argument(
+        "--against", nargs=2, metavar=("DIR", "ROUNDS"), help="only compare the CPU per record with that of the programs in DIR"
     )
     given = words.parse_args()
-    given.seconds = given.seconds or (4 if given.kafka else 10)
+    if given.against and not (given.against[1].isdecimal() and int(given.against[1]) >= against.MIN_ROUNDS):
+        words.error(f"--against needs at least {against.MIN_ROUNDS} rounds")
+    if given.against and not all(shutil.which(name, path=given.against[0]) for name in ("broker", "manager")):
+        words.error(f"{given.against[0]} lacks the program broker or manager")
+    given.seconds = given.seconds or (4 if given.kafka else 0.25 if given.against else 10)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped by SIGTERM"))
 
     say(f"{os.cpu_count()} cores, {platform.machine()}, Linux {platform.release()}; loads of {given.seconds:g} s")
@@ -71,6 +79,8 @@ def main():
     say(f"records of {RECORD_BYTES} bytes, acks=all, {REPLICAS} replicas")
     if given.kafka:
         return print(beside_kafka.measure(given.seconds, given.kafka, given.warm))
+    if given.against:
+        return print(against.measure(given.against[0], int(given.against[1]), given.seconds))
     if given.tls:
         return print(measure_tls(given.tls, given.partitions, given.seconds))
     if given.backlog:

@@ -34,9 +34,10 @@ class Refused(Exception):
 class Load:
     """What all threads of a load did."""
 
-    def __init__(self, records, seconds):
+    def __init__(self, records, seconds, latencies):
         self.records = records
         self.seconds = seconds
+        self.latencies = latencies
 
     @property
     def rate(self):
@@ -56,6 +57,11 @@ def write(topic, batch, seconds):
     return _run(_Writer, topic, seconds, batch)
 
 
+def write_singly(topic, batch, seconds):
+    """Like `write`, but waits for each response before it sends the next request, and measures the latencies."""
+    return _run(_SingleWriter, topic, seconds, batch)
+
+
 def read(topic, seconds):
     """Reads all partitions from their first to their last record, again and again."""
     return _run(_Reader, topic, seconds)
@@ -73,7 +79,8 @@ def _run(load, topic, seconds, *what):
         load.socket.close()
         if load.error:
             raise load.error
-    return Load(sum(load.records for load in loads), time.monotonic() - begin)
+    latencies = [latency for load in loads for latency in load.latencies]
+    return Load(sum(load.records for load in loads), time.monotonic() - begin, latencies)
 
 
 class _Connection:
@@ -85,6 +92,7 @@ class _Connection:
         self.partitions = partitions
         self.answer = bytearray(1 << 16)
         self.records = 0
+        self.latencies = []
         self.error = None
 
     def run(self, end):
@@ -134,6 +142,15 @@ class _Writer(_Connection):
             _, error = struct.unpack_from(">ih", answer, 14 + len(self.topic) + 30 * nth)
             if error:
                 raise Refused(f"Produce: Kafka error code {error}")
+
+
+class _SingleWriter(_Writer):
+    def until(self, end):
+        while (begin := time.monotonic()) < end or not self.records:
+            self.socket.sendall(self.request)
+            self.check(self.take())
+            self.latencies.append(time.monotonic() - begin)
+            self.records += self.records_each
 
 
 class _Reader(_Connection):

@@ -1,0 +1,1 @@
+"""Benchmarks in which two clusters take turns under the same loads."""

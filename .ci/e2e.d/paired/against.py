@@ -1,0 +1,74 @@
+"""Compares the CPU per record of our programs with that of another build.
+
+The speed of a shared machine drifts, so each round runs a load briefly on both sides, and only their ratio counts.
+"""
+
+import math
+import os
+import random
+from collections.abc import Iterator
+from pathlib import Path
+from statistics import fmean, median, quantiles
+
+from stage import Stage
+
+from . import loads, side
+
+# With fewer rounds, the bootstrap interval is too narrow.
+MIN_ROUNDS = 20
+# New clusters bound the use of the disk, and average out the luck of a process with its memory and its files.
+ROUNDS_PER_START = 10
+PARTITIONS = 6
+READ = 100_000
+
+
+def measure(programs: str, rounds: int, seconds: float) -> str:
+    costs: dict[str, list[tuple[float, float]]] = {}
+    for first in range(0, rounds, ROUNDS_PER_START):
+        count = min(ROUNDS_PER_START, rounds - first)
+        for name, ours, theirs in _rounds(Path(programs), count, seconds):
+            costs.setdefault(name, []).append((ours, theirs))
+        print(f"<!-- {first + count} of {rounds} rounds -->", flush=True)
+    lines = [f"| us of the servers' CPU for each record | these | {programs} | paired ratio | 95 % interval |"]
+    lines.append("|---|---|---|---|---|")
+    for name, pairs in costs.items():
+        ours, theirs = map(median, zip(*pairs, strict=True))
+        ratio, low, high = paired_ratio(pairs)
+        lines.append(f"| {name} | {ours:.4g} | {theirs:.4g} | {ratio:.3f} | {low:.3f} to {high:.3f} |")
+    return "\n".join(lines)
+
+
+def paired_ratio(pairs: list[tuple[float, float]]) -> tuple[float, float, float]:
+    """The geometric mean of the ratios without their lowest and highest fifth, and its 95 % bootstrap interval."""
+    logs, cut = [math.log(ours / theirs) for ours, theirs in pairs], len(pairs) // 5
+
+    def trimmed(values: list[float]) -> float:
+        return math.exp(fmean(sorted(values)[cut : len(values) - cut]))
+
+    rng = random.Random(0)
+    low, *_, high = quantiles((trimmed(rng.choices(logs, k=len(logs))) for _ in range(2000)), n=40)
+    return trimmed(logs), low, high
+
+
+def _rounds(programs: Path, count: int, seconds: float) -> Iterator[tuple[str, float, float]]:
+    """Starts both clusters. Yields the name of a load, our cost and theirs, for each round."""
+    with Stage("bench") as our_stage, Stage("bench-other") as their_stage:
+        sides = side.flotilla("these", our_stage), side.flotilla(str(programs), their_stage, programs)
+        for ours, theirs in zip(*map(_loads, sides), strict=True):
+            order = random.sample([ours, theirs], 2)
+            for load in order:
+                load.sample(seconds)
+            os.sync()
+            for _ in range(count):
+                order.reverse()
+                cost = {load: load.sample(seconds).server_us for load in order}
+                yield ours.name, cost[ours], cost[theirs]
+
+
+def _loads(one: side.Side) -> list[loads.Load]:
+    return [
+        loads.ProduceSingly(one),
+        loads.Consume(one, PARTITIONS, READ),
+        loads.Produce(one, PARTITIONS, loads.batch(loads.SMALL)),
+        loads.Produce(one, PARTITIONS, loads.Lz4Batch(), "produce 100 bytes with lz4"),
+    ]

@@ -1,0 +1,107 @@
+"""One of the two clusters of a comparison: its topics, and what it uses of CPU and disk."""
+
+import itertools
+import os
+import time
+from contextlib import suppress
+from pathlib import Path
+
+import flow
+from cluster import NOT_YET, Cluster
+from confluent_kafka import KafkaException
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
+from kafka_nodes import NODES, KafkaNodes
+from stage import Process, Stage
+from until import until
+
+REPLICAS = 3
+WITHIN = 120
+RETRIABLE = (*NOT_YET, KafkaException)
+# Clusters count as idle when together they use less than this share of a core.
+IDLE_SHARE = 0.2
+
+
+class Side:
+    def __init__(self, name: str, stage: Stage, bootstrap: str) -> None:
+        self.name, self.stage, self.bootstrap = name, stage, bootstrap
+        self.admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
+        self._numbers = itertools.count()
+        until(f"{name} has three brokers", self._has_all_brokers, WITHIN, ignoring=RETRIABLE)
+
+    def create_topic(self, partitions: int) -> flow.Topic:
+        """Creates a topic, and waits until all its partitions have leaders."""
+        name = f"load-{next(self._numbers)}"
+        self.admin.create_topics([NewTopic(name, partitions, REPLICAS)])[name].result(WITHIN)
+
+        def leaders() -> dict[str, list[int]] | None:
+            cluster = self.admin.list_topics(name, timeout=5)
+            found: dict[str, list[int]] = {}
+            for number, partition in cluster.topics[name].partitions.items():
+                broker = cluster.brokers[partition.leader]
+                found.setdefault(f"{broker.host}:{broker.port}", []).append(number)
+            return found if sum(map(len, found.values())) == partitions else None
+
+        return flow.Topic(name, lambda: until(f"{name} has leaders", leaders, WITHIN, ignoring=RETRIABLE))
+
+    def delete_topic(self, topic: flow.Topic, written_bytes: float) -> None:
+        """Deletes a topic, and waits until nearly all that was written to it has left the disk."""
+        left = self._disk_bytes() - 0.9 * REPLICAS * written_bytes
+        self.admin.delete_topics([topic.name])[topic.name].result(WITHIN)
+        until(f"{self.name} removes the files of {topic.name}", lambda: self._disk_bytes() <= left, WITHIN)
+
+    def cpu_seconds(self) -> float:
+        return sum(map(_cpu_seconds, self.stage.processes))
+
+    def compiler_seconds(self) -> float:
+        """The part of `cpu_seconds` that Java's just-in-time compilers have used."""
+        ticks = 0
+        for process in self.stage.processes:
+            for thread in Path(f"/proc/{process.pid}/task").iterdir():
+                with suppress(OSError):  # The thread has ended.
+                    name, _, fields = (thread / "stat").read_text().rpartition(")")
+                    ticks += sum(map(int, fields.split()[11:13])) if "CompilerThre" in name else 0
+        return ticks / os.sysconf("SC_CLK_TCK")
+
+    def _has_all_brokers(self) -> bool:
+        return len(self.admin.list_topics(timeout=5).brokers) == REPLICAS
+
+    def _disk_bytes(self) -> int:
+        def total() -> int:
+            return sum(file.stat().st_blocks * 512 for file in self.stage.dir.rglob("*"))
+
+        return until("no file disappears while they are counted", total, WITHIN, ignoring=(FileNotFoundError,))
+
+
+def flotilla(name: str, stage: Stage, programs: Path | None = None) -> Side:
+    """Starts our programs, or those in the folder `programs`."""
+    cluster = Cluster(stage)
+    if programs:
+        for process in cluster.nodes.values():
+            process.argv[0] = str(programs.resolve() / Path(process.argv[0]).name)
+    return Side(name, stage, cluster.start().wait_ready().bootstrap)
+
+
+def kafka(stage: Stage) -> Side:
+    side = Side("Kafka", stage, KafkaNodes(stage).bootstrap)
+    # By default the files of a deleted topic stay for a minute, and are written back during the other side's turn.
+    delay = ConfigEntry("log.segment.delete.delay.ms", "200", incremental_operation=AlterConfigOpType.SET)
+    for node in NODES:
+        broker = ConfigResource("broker", str(node), incremental_configs=[delay])
+        side.admin.incremental_alter_configs([broker])[broker].result(WITHIN)
+    return side
+
+
+def settle(sides: list[Side]) -> None:
+    """Writes back all dirty pages, and gives the clusters up to three seconds to become idle."""
+    os.sync()
+    step = 0.1
+    for _ in range(30):
+        before = sum(side.cpu_seconds() for side in sides)
+        time.sleep(step)
+        if sum(side.cpu_seconds() for side in sides) - before < IDLE_SHARE * step:
+            return
+
+
+def _cpu_seconds(process: Process) -> float:
+    # The clock that clock_getcpuclockid(3) returns. The ticks in /proc are too coarse for short rounds.
+    return time.clock_gettime(~process.pid << 3 | 2)
