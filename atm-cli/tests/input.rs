@@ -1,12 +1,10 @@
 //! What people and scripts do to an ATM: numeric accounts, scripts from other editors, idle clients and closed pipes.
 
-mod support;
-
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
 
-use support::{Atms, Ended};
+use crate::support::{self, Atms, Ended};
 
 #[test]
 fn an_existing_account_wins_over_a_count() {

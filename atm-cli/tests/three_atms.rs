@@ -1,13 +1,12 @@
 //! The guarantees of the bank while real ATM processes die, freeze and restart.
 
-mod support;
-
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::time::Instant;
 
 use serde_json::Value;
-use support::{Atms, Ended, until};
+
+use crate::support::{Atms, Ended, until};
 
 /// Checks the reply of an ATM that cannot reach a majority: it confirms nothing and shows no balance.
 fn assert_confirms_nothing(ended: &Ended) {

@@ -1,18 +1,17 @@
 //! Groups under random faults: messages get lost and reordered, disks are slow or damaged, nodes crash. Then all faults
 //! end, and the group must go on. The harness checks the properties of Raft at every step.
 //!
-//! `SEEDS=1000..2000 cargo test -p raft-core --test chaos` runs other seeds than the usual ones, `STEPS=5000` makes
+//! `SEEDS=1000..2000 cargo test -p raft-core --test it chaos::` runs other seeds than the usual ones, `STEPS=5000` makes
 //! each longer, and `SEED=17 TRACE=1` prints one.
-
-mod cluster;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster::{Cluster, ms, node};
 use raft_core::{
     BootId, Configuration, Learner, Liveness, LogIndex, MembershipChange, Options, ReadId, ReplicaId,
     RoleKind, StorageHealth,
 };
+
+use crate::cluster::{Cluster, ms, node};
 
 /// SplitMix64: the same seed gives the same faults.
 struct Chance(u64);

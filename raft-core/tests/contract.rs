@@ -1,12 +1,11 @@
 //! What the documentation tells a host about cases that are easy to get wrong.
 
-mod cluster;
-
-use cluster::{Cluster, replica};
 use raft_core::{
     AppendRequest, Configuration, Effect, Entry, Envelope, HardState, LogChange, LogId, LogIndex, Message,
     NodeId, Options, Payload, Persist, Raft, Replica, Restored, Term, TermRuns, Time,
 };
+
+use crate::cluster::{Cluster, replica};
 
 fn voters() -> Configuration {
     Configuration::new([1, 2, 3].map(replica)).unwrap()

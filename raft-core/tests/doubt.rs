@@ -1,12 +1,11 @@
 //! A log in doubt: the disk has lost the end of a log that this replica may have acknowledged.
 
-mod cluster;
-
-use cluster::{Cluster, id, index, ms, node, replica, term};
 use raft_core::{
     DoubtQuery, DoubtReply, HardState, LogChange, LogId, MembershipChange, Message, RoleKind, Term,
     TimeoutNow, Vote, VoteReply,
 };
+
+use crate::cluster::{self, Cluster, id, index, ms, node, replica, term};
 
 /// Voters with these logs, on nodes 1, 2 and so on. The disk of node 1 can be read up to entry `keep` only.
 fn with_doubt(logs: &[&[u64]], keep: u64) -> Cluster {

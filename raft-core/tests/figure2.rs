@@ -1,13 +1,12 @@
 //! Figure 2 of the Raft paper (extended version), rule by rule, in the order and the words of the paper. A test says so
 //! where this crate differs.
 
-mod cluster;
-
-use cluster::{Cluster, id, index, log_of, ms, replica, term, voters};
 use raft_core::{
     AppendOutcome, AppendReply, AppendRequest, Effect, Fault, HardState, LogId, Message, Options, PreVote,
     Raft, Restored, RoleKind, TermRuns, Time, Vote, VoteReply,
 };
+
+use crate::cluster::{self, Cluster, id, index, log_of, ms, replica, term, voters};
 
 /// Node 1 of three, in term `hard`, with a log of these terms.
 fn open(hard: u64, log: &[u64]) -> Raft {

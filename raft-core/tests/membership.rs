@@ -1,11 +1,12 @@
 //! Membership changes (Raft §6, thesis chapter 4): joint consensus, learners, removal, and changes whose leader fails.
 
-mod cluster;
-
-use cluster::{Cluster, adds, id, incarnation, index, ms, node, replaces, replica, term, voters};
 use raft_core::{
     AppendRequest, ChangeError, Configuration, ConfigurationError, HardState, Learner, MAX_LEARNERS,
     Membership, MembershipChange, Message, Options, PreVote, Raft, Restored, RoleKind, TermRuns, Time, Vote,
+};
+
+use crate::cluster::{
+    self, Cluster, adds, id, incarnation, index, ms, node, replaces, replica, term, voters,
 };
 
 fn led(voters: u64) -> Cluster {

@@ -1,14 +1,13 @@
 //! Property tests: each pure part against a slow and simple version of it, and a group against random faults.
 
-mod cluster;
-
 use std::time::Duration;
 
-use cluster::{Cluster, id, index, replica};
 use proptest::prelude::*;
 use raft_core::{
     Configuration, ConfigurationError, Learner, LogId, LogIndex, Membership, Options, Term, TermRun, TermRuns,
 };
+
+use crate::cluster::{self, Cluster, id, index, replica};
 
 /// The terms of a log as a plain list. They begin with 1 and never fall.
 fn terms(max: usize) -> impl Strategy<Value = Vec<u64>> {

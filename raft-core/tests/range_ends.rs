@@ -1,16 +1,14 @@
 //! Indexes and terms at the end of their range. No group gets there by counting, but a damaged message or disk can put it
 //! there. The replica then refuses what would overflow, and keeps its invariants.
 
-mod cluster;
-mod host;
-
-use cluster::{id, index, replica, voters};
-use host::{Host, Input};
 use proptest::prelude::*;
 use raft_core::{
     AppendRequest, ChangeError, HardState, Learner, LogId, MembershipChange, Message, ProposeError, Restored,
     RoleKind, Snapshot, SnapshotOffer, Term, TermRuns,
 };
+
+use crate::cluster::{id, index, replica, voters};
+use crate::host::{self, Host, Input};
 
 const MAX: u64 = u64::MAX;
 

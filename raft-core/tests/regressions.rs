@@ -1,12 +1,11 @@
 //! Bugs that a review found, here or in other libraries.
 
-mod cluster;
-
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use cluster::{Cluster, index, ms, node};
 use raft_core::{AppendOutcome, Effect, Fault, Message, Options, Restored, RoleKind};
+
+use crate::cluster::{self, Cluster, index, ms, node};
 
 #[test]
 fn a_disk_slower_than_an_election_still_elects_in_the_end() {

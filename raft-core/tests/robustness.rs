@@ -2,13 +2,12 @@
 //! If a message contradicts the rules of Raft, the replica is fenced and does nothing more. `PROPTEST_CASES=20000`
 //! tries more.
 
-mod cluster;
-mod host;
-
-use cluster::replica;
-use host::Input;
 use proptest::prelude::*;
 use raft_core::{AppendReply, Message, Term};
+
+use crate::cluster::replica;
+use crate::host;
+use crate::host::Input;
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 600, failure_persistence: None, ..ProptestConfig::default() })]

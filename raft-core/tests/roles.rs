@@ -1,15 +1,10 @@
 //! Collects all changes of a role, with their causes, from random inputs. The table in the crate's documentation must
 //! list exactly these. `UPDATE=1` writes it into `src/lib.rs`.
 
-mod cluster;
-mod host;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::Path;
 
-use cluster::{id, replica};
-use host::{Host, Input};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
@@ -18,6 +13,9 @@ use raft_core::{
     PreVote, PreVoteReply, ReadIndexReply, ReadIndexRequest, RoleKind, SleepReply, SleepRequest, Snapshot,
     SnapshotOffer, Term, TermRuns, TimeoutNow, Vote, VoteReply, Wake,
 };
+
+use crate::cluster::{self, id, replica};
+use crate::host::{self, Host, Input};
 
 /// The inputs that change one role into another.
 type Transitions = BTreeMap<(u8, u8), BTreeSet<&'static str>>;

@@ -1,15 +1,14 @@
 //! The first things to check of any Raft, one in each test, with three to five replicas.
 
-mod cluster;
-
 use std::time::Duration;
 
-use cluster::{Cluster, id, index, log_of, replica};
 use raft_core::{
     AppendOutcome, AppendReply, AppendRequest, Configuration, Fault, HardState, LogChange, Message, NodeId,
     Options, PreVote, PreVoteReply, Raft, ReadError, ReadId, Restored, RoleKind, Term, TermRun, TermRuns,
     Time, Vote, VoteReply,
 };
+
+use crate::cluster::{Cluster, id, index, log_of, replica};
 
 /// Raft §5.2: a new group elects exactly one leader. Here it does not wait for a timeout.
 #[test]

@@ -14,10 +14,9 @@
 //! `tests/scripts/README.md` lists the commands and the effects. `UPDATE=1` writes the actual effects into the scripts:
 //! read the difference before you keep it. `SCRIPT=name` runs one script.
 
-mod cluster;
-mod script;
-
 use std::path::{Path, PathBuf};
+
+use crate::script;
 
 fn scripts() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");

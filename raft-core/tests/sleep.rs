@@ -1,12 +1,11 @@
 //! Sleep: an idle group stops its heartbeats, and wakes when there is work to do.
 
-mod cluster;
-
-use cluster::{Cluster, adds, id, index, ms, node, replica, term};
 use raft_core::{
     AppendOutcome, BootId, Liveness, Message, PreVote, ReadId, RoleKind, SleepReply, SleepRequest,
     StorageHealth, Wake,
 };
+
+use crate::cluster::{Cluster, adds, id, index, ms, node, replica, term};
 
 /// A sleeping group of `n` voters, led by node 1.
 fn asleep(n: u64) -> Cluster {

@@ -1,12 +1,11 @@
 //! Snapshots and compaction (Raft §7, thesis chapter 5).
 
-mod cluster;
-
-use cluster::{Cluster, adds, id, index, log_of, ms, node, replica, term, voters};
 use raft_core::{
     AppendOutcome, AppendReply, AppendRequest, Content, Effect, Fault, HardState, LogChange, LogId, LogIndex,
     Membership, Message, OfferError, Options, Raft, Restored, Snapshot, SnapshotOffer, TermRuns, Time,
 };
+
+use crate::cluster::{Cluster, adds, id, index, log_of, ms, node, replica, term, voters};
 
 /// Node 1 leads. Node 3 was cut off from the start, and the others have compacted everything since then.
 fn compacted() -> Cluster {

@@ -1,14 +1,12 @@
 //! A host that measures slow peers stretches the timeouts of a replica.
 
-mod cluster;
-mod host;
-
-use cluster::{id, index, replica};
-use host::{Host, Input};
 use raft_core::{
     AppendRequest, BootId, Effect, Liveness, Message, RoleKind, SleepReply, SleepRequest, Term, TermRuns,
     Time,
 };
+
+use crate::cluster::{self, id, index, replica};
+use crate::host::{self, Host, Input};
 
 fn follower() -> Host {
     let mut host = host::host(0, 3);

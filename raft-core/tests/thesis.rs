@@ -2,13 +2,12 @@
 //! `thesis_clients.rs`, and the rules of figure 2 are in `figure2.rs`. Membership, transfer and snapshots have files
 //! with further tests.
 
-mod cluster;
-
-use cluster::{Cluster, adds, id, index, ms, node, replaces, replica, term, voters};
 use raft_core::{
     ChangeError, HardState, Membership, MembershipChange, Message, Options, Raft, Restored, RoleKind, Time,
     TransferError, Vote,
 };
+
+use crate::cluster::{self, Cluster, adds, id, index, ms, node, replaces, replica, term, voters};
 
 fn led(voters: u64) -> Cluster {
     let mut c = Cluster::new(voters);

@@ -1,11 +1,10 @@
 //! Properties of chapter 6 of the Raft thesis (Ongaro, 2014): how clients find the leader, and linearizable reads.
 
-mod cluster;
-
-use cluster::{Cluster, index, ms, node, replica, term, voters};
 use raft_core::{
     AppendOutcome, AppendReply, MembershipChange, Message, ReadError, ReadId, ReadIndexReply, RoleKind,
 };
+
+use crate::cluster::{Cluster, index, ms, node, replica, term, voters};
 
 fn led(voters: u64) -> Cluster {
     let mut c = Cluster::new(voters);

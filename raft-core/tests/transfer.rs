@@ -1,11 +1,10 @@
 //! Leadership transfer (thesis §3.10): on request, or because the leader's disk is full or too slow.
 
-mod cluster;
-
-use cluster::{Cluster, id, ms, node, replica, term};
 use raft_core::{
     ChangeError, HardState, Message, ProposeError, ReadId, RoleKind, StorageHealth, TimeoutNow, TransferError,
 };
+
+use crate::cluster::{self, Cluster, id, ms, node, replica, term};
 
 fn led(voters: u64) -> Cluster {
     let mut c = Cluster::new(voters);

@@ -1,17 +1,17 @@
 //! Strangers and broken peers can close only their own connection, whatever they send.
 
-mod common;
-
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use common::{Cluster, DEADLINE, add, id, leader, sum, until};
 use raft_core::{DiskId, GroupId, ReplicaId};
 use raft_net::sans_io::{Frame, FrameBody, Greeting, HandshakeRefusal, Hello, Purpose, RefusalCode, encode};
 use raft_net::{Consistency, NodeHandle, Outcome};
 use raft_wal::ClusterId;
+
+use crate::common::{self, Cluster, DEADLINE, add, id, leader, sum, until};
+use crate::disk;
 
 /// Reads until the other end closes the connection; fails if it does not.
 fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
@@ -301,7 +301,7 @@ async fn a_failed_disk_stops_the_node_and_pending_requests_end_as_unknown() {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     let cluster = Cluster::new(1);
-    let disk = Arc::new(common::disk::TestDisk::default());
+    let disk = Arc::new(disk::TestDisk::default());
     let failures = Arc::new(AtomicU64::new(0));
     let counted = failures.clone();
     let hooks = DiskHooks {

@@ -1,14 +1,13 @@
 //! Who leads a group, and which voters lack committed entries, as every node sees it.
 
-mod by_hand;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use by_hand::{GROUP, Net};
 use raft_core::{AppendOutcome, AppendReply, Message, NodeId, RoleKind, Term, TimeoutNow};
 use raft_net::NodeStatus;
 use raft_net::sans_io::{Frame, FrameBody, Output};
+
+use crate::by_hand::{GROUP, Net};
 
 /// The published status of each node.
 #[derive(Default)]

@@ -1,14 +1,11 @@
 //! Nodes with certificates work as before, and strangers cannot talk to them.
 
-mod common;
-
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::{Cluster, DEADLINE, add, id, run, sum, until};
 use raft_core::{DiskId, ReplicaId};
 use raft_net::sans_io::{Greeting, Hello, Purpose, RefusalCode};
 use raft_net::{
@@ -21,6 +18,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use x509_parser::oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER;
+
+use crate::common::{Cluster, DEADLINE, add, id, run, sum, until};
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 

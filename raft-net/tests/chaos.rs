@@ -3,16 +3,15 @@
 //! Afterwards every voter has the same state. It holds each command that was answered as done, and none twice. No law
 //! of Raft was broken, and the group works again.
 
-mod by_hand;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use by_hand::{GROUP, Net, TIMEOUT};
 use bytes::Bytes;
 use raft_core::{Configuration, Learner, MembershipChange, NodeId, ReplicaId, RoleKind};
 use raft_net::Outcome;
 use raft_net::sans_io::Ticket;
+
+use crate::by_hand::{self, GROUP, Net, TIMEOUT};
 
 const NODES: u64 = 5;
 

@@ -1,7 +1,5 @@
 //! Real nodes in one process: they form a cluster, forward commands, stop and start again.
 
-mod common;
-
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,12 +7,13 @@ use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::{Cluster, Counter, TIMEOUT, add, command, id, leader, number, run, sum, until};
 use raft_core::{Configuration, GroupId, LogId, ReplicaId, RoleKind};
 use raft_net::{
     Body, CannotApply, ClusterRole, Consistency, Cut, DiskHooks, GroupSpec, LogMachine, NodeHandle,
     OpenGroupError, Outcome, Refusal, StartError, start_log_machine,
 };
+
+use crate::common::{Cluster, Counter, TIMEOUT, add, command, id, leader, number, run, sum, until};
 
 const ROOT: GroupId = GroupId::ROOT;
 /// How long a request waits for a cluster that cannot form.

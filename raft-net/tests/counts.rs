@@ -1,9 +1,8 @@
 //! What a node tells about itself: counts, times, and how full its queues are.
 
-mod common;
-
-use common::{Cluster, add, leader, until};
 use raft_net::{DiskRoom, NodeHandle, QueueUnit};
+
+use crate::common::{Cluster, add, leader, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_counts_its_commits_and_a_disk_its_syncs() {

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-mod by_hand;
-
-use by_hand::{GROUP, Net};
+use crate::by_hand::{GROUP, Net};
 
 fn is_in_segments(net: &Net, node: u64, text: &str) -> bool {
     let list = |dir| std::fs::read_dir(dir).unwrap().map(|file| file.unwrap().path());

@@ -7,9 +7,7 @@ use raft_net::sans_io::Ticket;
 use raft_net::{Outcome, Refusal};
 use raft_wal::Space;
 
-mod by_hand;
-
-use by_hand::{GROUP, Net, TIMEOUT};
+use crate::by_hand::{GROUP, Net, TIMEOUT};
 
 const MIB: u64 = 1 << 20;
 /// Of 1,000 MiB. The node keeps 10 MiB free of records.

@@ -4,16 +4,14 @@
 //! 3 start, and later node 2. Node 1 took the missing log for a new one and voted for node 3, and all 200 commands were
 //! lost.
 
-mod by_hand;
-mod common;
-
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use by_hand::{GROUP, Net};
-use common::{Cluster, add, leader, sum, until};
 use raft_core::{GroupId, RoleKind};
 use raft_net::{Consistency, NodeStatus};
+
+use crate::by_hand::{GROUP, Net};
+use crate::common::{Cluster, add, leader, sum, until};
 
 const COMMANDS: usize = 200;
 

@@ -1,10 +1,7 @@
 //! Changes of members and leaders, while the group works and nodes stop and start.
 
-mod by_hand;
-
 use std::time::Duration;
 
-use by_hand::{GROUP, Net, TIMEOUT};
 use bytes::Bytes;
 use raft_core::{
     ChangeError, Configuration, ConfigurationError, Learner, LogId, LogIndex, Membership, MembershipChange,
@@ -12,6 +9,8 @@ use raft_core::{
 };
 use raft_net::sans_io::{Frame, FrameBody};
 use raft_net::{NodeStatus, Outcome, Refusal, UnknownReason};
+
+use crate::by_hand::{GROUP, Net, TIMEOUT};
 
 const DONE: Outcome = Outcome::Done(Bytes::new());
 

@@ -1,17 +1,16 @@
 //! The promises of a node to its application: commands, batches, reads, recovery and removal.
 
-mod by_hand;
-
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use by_hand::{FROM_THE_FUTURE, GROUP, Net, POISON, TIMEOUT, UNHEARD_OF};
 use bytes::Bytes;
 use raft_core::{Fault, GroupId, Message, NodeId, RoleKind, Time};
 use raft_net::sans_io::{Frame, FrameBody, Output, Ticket};
 use raft_net::{Consistency, NodeStatus, Outcome, Refusal, UnknownReason};
 use raft_wal::Fs;
+
+use crate::by_hand::{FROM_THE_FUTURE, GROUP, Net, POISON, TIMEOUT, UNHEARD_OF};
 
 #[test]
 fn any_member_takes_a_command_and_answers_from_its_own_state() {

@@ -1,16 +1,15 @@
 //! An operator replaces the data directory of a node by an older copy. A peer remembers more marks of that disk, so the
 //! node ends before its group loses votes and records. Normal restarts and crashes raise no alarm.
 
-mod common;
-
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use common::disk::TestDisk;
-use common::{Cluster, Counter, DEADLINE, TIMEOUT, add, leader, sum, until};
 use raft_core::GroupId;
 use raft_net::{Consistency, DiskFailure, DiskHooks, NodeHandle, OlderCopy, StartError, start_log_machine};
 use raft_wal::{RealFs, Wal};
+
+use crate::common::{self, Cluster, Counter, DEADLINE, TIMEOUT, add, leader, sum, until};
+use crate::disk::TestDisk;
 
 /// A running node, and the alarm that would have ended its process.
 struct Running {

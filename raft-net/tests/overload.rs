@@ -1,18 +1,17 @@
 //! While the disk of a node is behind, its callers wait. Nothing is refused or reordered.
 
-mod common;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::disk::TestDisk;
-use common::{Cluster, DEADLINE, leader, number};
 use raft_core::{GroupId, LogId};
 use raft_net::{
     Body, CannotApply, Consistency, DiskHooks, LogMachine, NodeHandle, Outcome, Refusal, start_log_machine,
 };
+
+use crate::common::{Cluster, DEADLINE, leader, number};
+use crate::disk::TestDisk;
 
 /// Answers each batch with the number of batches before it.
 #[derive(Default)]

@@ -1,16 +1,15 @@
 //! A node never reads old entries itself, because one slow read would hold up all its groups.
 
-mod by_hand;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use by_hand::{GROUP, Net, TIMEOUT};
 use bytes::Bytes;
 use raft_core::{GroupId, LogId};
 use raft_net::sans_io::Limits;
 use raft_net::{Body, CannotApply, GroupSpec, LogMachine, Outcome, Refusal};
+
+use crate::by_hand::{GROUP, Net, TIMEOUT};
 
 const OTHER: GroupId = GroupId::new(8, 1);
 

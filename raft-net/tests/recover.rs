@@ -1,19 +1,17 @@
 //! Most disks of a group are lost for good, and an operator lets it go on with one of the copies that are left.
 
-mod by_hand;
-mod common;
-
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use by_hand::{GROUP, Net};
-use common::{Cluster, TIMEOUT, add, id, leader, sum, until};
 use raft_core::{Configuration, Fault, GroupId, Learner, LogId, MembershipChange, NodeId, RoleKind};
 use raft_net::sans_io::{Need, RecoverError, Recovered, recover};
 use raft_net::{Consistency, NodeHandle, Recovery};
 use raft_wal::{Fs, RealFs};
+
+use crate::by_hand::{GROUP, Net};
+use crate::common::{Cluster, TIMEOUT, add, id, leader, sum, until};
 
 const ROOT: GroupId = GroupId::ROOT;
 

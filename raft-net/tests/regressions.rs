@@ -1,10 +1,7 @@
 //! Bugs found in review or by the simulator. Each test tells what happened, and failed before the fix.
 
-mod by_hand;
-
 use std::time::Duration;
 
-use by_hand::{GAP, GROUP, Net, TIMEOUT};
 use bytes::Bytes;
 use raft_core::{
     Configuration, DiskId, GroupId, Learner, LogId, MembershipChange, NodeId, ReplicaId, RoleKind,
@@ -12,6 +9,8 @@ use raft_core::{
 use raft_net::sans_io::{Frame, FrameBody, Limits, Output};
 use raft_net::{Consistency, GroupSpec, Outcome, Refusal};
 use raft_wal::Fs;
+
+use crate::by_hand::{self, GAP, GROUP, Net, TIMEOUT};
 
 #[test]
 fn a_group_sends_frames_only_to_nodes_that_host_it() {

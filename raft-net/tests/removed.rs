@@ -1,14 +1,13 @@
 //! A replica that was removed while it was away.
 
-mod by_hand;
-
 use std::time::Duration;
 
-use by_hand::{GROUP, Net};
 use bytes::Bytes;
 use raft_core::{Learner, LogId, LogIndex, MembershipChange, Message, NodeId, Term};
 use raft_net::sans_io::{Frame, FrameBody};
 use raft_net::{Consistency, GroupStatus, NodeStatus, Outcome, Refusal};
+
+use crate::by_hand::{GROUP, Net};
 
 const DONE: Outcome = Outcome::Done(Bytes::new());
 

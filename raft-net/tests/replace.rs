@@ -1,12 +1,11 @@
 //! Real nodes over loopback: a new node replaces a voter, and leadership moves on request.
 
-mod common;
-
 use std::time::Duration;
 
-use common::{Cluster, TIMEOUT, add, id, leader, sum, until};
 use raft_core::{ConfigurationError, DiskId, GroupId, Learner, MembershipChange, NodeId, ReplicaId};
 use raft_net::{Consistency, NodeHandle, Outcome, Refusal};
+
+use crate::common::{Cluster, TIMEOUT, add, id, leader, sum, until};
 
 const ROOT: GroupId = GroupId::ROOT;
 

@@ -1,9 +1,8 @@
 //! Reports of a node reach the founders without the log.
 
-mod common;
-
 use bytes::Bytes;
-use common::{Cluster, DEADLINE, id, leader};
+
+use crate::common::{Cluster, DEADLINE, id, leader};
 
 #[tokio::test]
 async fn a_founder_has_the_latest_report_of_a_peer() {

@@ -3,20 +3,19 @@
 //! Time is simulated. Each input and output of a node costs CPU time, and a throttled node runs only at the start of each
 //! period, so frames wait in its queue as they do under a container's limit.
 
-mod by_hand;
-
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use by_hand::Tape;
 use bytes::Bytes;
 use raft_core::{Configuration, GroupId, NodeId, Raft, Time};
 use raft_net::sans_io::{Frame, Limits, Node, NodeOptions, Output, Ticket};
 use raft_net::{GroupSpec, Outcome};
 use raft_wal::memory_disk::MemoryDisk;
 use raft_wal::{Fs, Round, Wal};
+
+use crate::by_hand::Tape;
 
 const NODES: usize = 3;
 /// All times are in microseconds.

@@ -1,14 +1,13 @@
 //! Idle groups sleep: they send nothing and have no timer, and their nodes watch each other.
 
-mod by_hand;
-
 use std::time::Duration;
 
-use by_hand::{GROUP, Net, Tape, UNHEARD_OF};
 use bytes::Bytes;
 use raft_core::{Configuration, GroupId, Learner, MembershipChange, Message, NodeId, RoleKind};
 use raft_net::GroupSpec;
 use raft_net::sans_io::{Frame, FrameBody};
+
+use crate::by_hand::{GROUP, Net, Tape, UNHEARD_OF};
 
 fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)

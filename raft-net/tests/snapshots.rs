@@ -1,15 +1,14 @@
 //! Groups whose logs do not keep their first entries.
 
-mod by_hand;
-
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use by_hand::{GROUP, Net};
 use raft_core::{Configuration, Learner, MembershipChange, Message, NodeId};
 use raft_net::Outcome;
 use raft_net::sans_io::{FrameBody, Limits, StatePiece};
+
+use crate::by_hand::{GROUP, Net};
 
 const A_MOMENT: Duration = Duration::from_millis(300);
 

@@ -1,12 +1,11 @@
 //! Throttles slow the transfer of a log to a learner, and nothing else.
 
-mod by_hand;
-
 use std::time::Duration;
 
-use by_hand::{GROUP, Net};
 use raft_core::{Configuration, GroupId, Learner, MembershipChange, NodeId};
 use raft_net::Throttle;
+
+use crate::by_hand::{GROUP, Net};
 
 /// 100 bytes.
 const COMMAND: &str =

@@ -3,11 +3,10 @@
 //!
 //! `CRASH_SEEDS=20` tries that many scripts instead of two.
 
-mod support;
-
 use raft_wal::memory_disk::{RandomSource, Survival};
-use support::Rng;
-use support::world::World;
+
+use crate::support::Rng;
+use crate::support::world::World;
 
 /// More decisions than these are drawn by lot: all combinations of ten are 1,024.
 const DECISIONS: usize = 10;

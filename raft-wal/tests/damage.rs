@@ -1,7 +1,5 @@
 //! Recovery drops a torn write, and puts a damaged log in doubt. It never takes one for the other.
 
-mod support;
-
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,9 +12,10 @@ use raft_wal::memory_disk::{MemoryDisk, Survival};
 use raft_wal::{
     ClusterId, CrcState, Damage, DiskRequest, Entry, Fs, GroupState, OpenError, Options, Wal, dump,
 };
-use support::{
-    DIR, Rng, command, content, die_before_the_journal, edited, flush_all, group, id, mark, open, read_all,
-    run, settle, small, state_file, try_read_all,
+
+use crate::support::{
+    self, DIR, Rng, command, content, die_before_the_journal, edited, flush_all, group, id, mark, open,
+    read_all, run, settle, small, state_file, try_read_all,
 };
 
 fn voters() -> Configuration {

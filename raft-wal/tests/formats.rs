@@ -1,9 +1,7 @@
 //! Directories of earlier versions still open. `tests/fixtures` has one for each version of the format.
 //!
-//! After a change of the format, write the next fixture with `WRITE_FIXTURE=3 cargo test -p raft-wal --test formats`, and
+//! After a change of the format, write the next fixture with `WRITE_FIXTURE=3 cargo test -p raft-wal --test it formats::`, and
 //! add it to [`VERSIONS`]. Never change an old one.
-
-mod support;
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -12,7 +10,8 @@ use bytes::Bytes;
 use raft_core::{Configuration, DiskId, HardState, LogIndex, NodeId, ReplicaId, Term};
 use raft_wal::memory_disk::MemoryDisk;
 use raft_wal::{DiskRequest, Entry, EntryKind, Fs, Payload};
-use support::{DIR, command, content, group, id, open, read_all, run, small, state_file};
+
+use crate::support::{DIR, command, content, group, id, open, read_all, run, small, state_file};
 
 /// The versions of the journal. Segments had version 3 and states version 1 with all of them.
 const VERSIONS: [u32; 1] = [2];

@@ -1,7 +1,5 @@
 //! Small writes are durable in the journal before their segments are.
 
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -9,7 +7,8 @@ use bytes::Bytes;
 use raft_core::{Configuration, LogIndex};
 use raft_wal::memory_disk::{MemoryDisk, Survival};
 use raft_wal::{Batch, DumpedEntry, Entry, Fs, OpenError, Options, Wal, dump, verify};
-use support::{
+
+use crate::support::{
     DIR, Rng, close, command, complete, flush_all, group, group_dir, open, read_all, run, settle, small,
 };
 

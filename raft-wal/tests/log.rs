@@ -1,7 +1,5 @@
 //! The promises of a log to its owner and its readers, mostly on a real disk.
 
-mod support;
-
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,7 +11,8 @@ use raft_wal::{
     CrcState, DiskRequest, Entry, EntryKind, Fs, OpenError, Options, Payload, ReadError, RealFs, Round,
     SubmitError, Wal, dump,
 };
-use support::{command, complete, flush_all, group, id, read_all, run, small};
+
+use crate::support::{self, command, complete, flush_all, group, id, read_all, run, small};
 
 fn create(wal: &mut Wal, fs: &dyn Fs, group: GroupId) {
     run(wal, fs, |batch| batch.create(group, &Configuration::none(), Bytes::from_static(b"orders-0")));

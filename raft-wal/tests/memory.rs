@@ -4,8 +4,6 @@
 //! then lost the directory of its group. It started as if the group were new, and voted for the broker that had been
 //! down. So 600 acknowledged records were lost.
 
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,7 +13,8 @@ use raft_wal::memory_disk::MemoryDisk;
 use raft_wal::{
     ClusterId, Damage, DiskRequest, Flush, Fs, GroupState, JournalError, OpenError, Options, RealFs, Wal,
 };
-use support::{
+
+use crate::support::{
     DIR, Rng, close, command, complete, crash, flush_all, group, group_dir, id, mark, open, read_all, run,
     small,
 };

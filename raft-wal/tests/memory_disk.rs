@@ -1,14 +1,13 @@
 //! The disk in memory on which other tests rely: the data that it keeps, and the data that it loses.
 
-mod support;
-
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_wal::memory_disk::{MemoryDisk, Survival};
 use raft_wal::{DiskRequest, Fs};
-use support::Rng;
+
+use crate::support::Rng;
 
 const SECTOR: usize = 512;
 

@@ -3,8 +3,6 @@
 //! `tests/fixtures/segments-1` is the directory of a killed broker of commit 29af033. Each log has several segments or a torn
 //! end, and one has a truncation. `segments-1.txt` is what that broker's `log dump` prints for the truncated log.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,7 +14,8 @@ use raft_wal::{
     ClusterId, Convert, DiskRequest, Entry, Fs, Identity, InspectError, MigrateError, Migration, OpenError,
     Space, dump, migrate, verify,
 };
-use support::{DIR, Rng, crash, open, read_all, small};
+
+use crate::support::{self, DIR, Rng, crash, open, read_all, small};
 
 const GUARD: &str = "groups/needs-a-newer-version.removed";
 

@@ -4,11 +4,10 @@
 //! of one. The same holds for term and vote, which are checked apart because they survive the removal of their group.
 //! No crash puts a log in doubt.
 
-mod support;
-
 use proptest::prelude::*;
-use support::world::World;
-use support::{crash, open};
+
+use crate::support::world::World;
+use crate::support::{crash, open};
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]

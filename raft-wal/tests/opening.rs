@@ -1,7 +1,5 @@
 //! Opening a log reads what was written last, and no old segment.
 
-mod support;
-
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +9,8 @@ use bytes::Bytes;
 use raft_core::Configuration;
 use raft_wal::memory_disk::MemoryDisk;
 use raft_wal::{DiskRequest, Fs, Options, Wal};
-use support::{DIR, command, group, mark, run};
+
+use crate::support::{DIR, command, group, mark, run};
 
 /// Counts the bytes that are read from segments.
 struct Counting {

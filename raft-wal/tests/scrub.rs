@@ -1,11 +1,10 @@
 //! The slow check of old entries finds damage that readers have not seen.
 
-mod support;
-
 use raft_core::{Configuration, GroupId, LogIndex};
 use raft_wal::Wal;
 use raft_wal::memory_disk::MemoryDisk;
-use support::{command, flush_all, group, group_dir, open, run, small};
+
+use crate::support::{self, command, flush_all, group, group_dir, open, run, small};
 
 /// Three groups with 60 entries each, in several segments, and the first ones not in memory.
 fn written() -> (MemoryDisk, Wal) {

@@ -1,7 +1,5 @@
 //! State files that other threads use while the log goes on.
 
-mod support;
-
 use std::io::{Read, Write};
 use std::path::Path;
 
@@ -10,7 +8,7 @@ use raft_core::{Configuration, Membership};
 use raft_wal::memory_disk::MemoryDisk;
 use raft_wal::{Fs, StateId, Wal};
 
-use support::{command, content, group, id, open, run, small, state_file};
+use crate::support::{self, command, content, group, id, open, run, small, state_file};
 
 fn clean_up(wal: &mut Wal, fs: &MemoryDisk) {
     while let Some(work) = wal.maintenance() {

@@ -1,14 +1,13 @@
 //! `verify` finds damage that counts, and nothing else.
 
-mod support;
-
 use std::path::Path;
 use std::sync::Arc;
 
 use raft_core::{Configuration, LogId};
 use raft_wal::memory_disk::MemoryDisk;
 use raft_wal::{Fs, InspectError, Options, Verification, Wal, verify};
-use support::{DIR, command, group, group_dir, id, mark, open, run, small, state_file};
+
+use crate::support::{DIR, command, group, group_dir, id, mark, open, run, small, state_file};
 
 fn check(fs: &MemoryDisk) -> Verification {
     let fs: Arc<dyn Fs> = Arc::new(fs.clone());

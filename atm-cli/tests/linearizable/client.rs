@@ -11,7 +11,7 @@ use atm_cli::timeout::Timeout;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::history::{Answer, Request};
+use super::history::{Answer, Request};
 use crate::support::LONG;
 
 const ACCOUNTS: [&str; 3] = ["alice", "bob", "carol"];

@@ -8,8 +8,8 @@
 use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 
-use crate::history::Request;
-use crate::ledger::Ledger;
+use super::history::Request;
+use super::ledger::Ledger;
 
 /// A state that the bank could be in.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -3,9 +3,9 @@
 use atm_cli::command::Command;
 use proptest::prelude::*;
 
-use crate::history::{Answer, Request};
-use crate::ledger::Ledger;
-use crate::search::check;
+use super::history::{Answer, Request};
+use super::ledger::Ledger;
+use super::search::check;
 
 /// A command that was sent and answered before the next one of its history was sent.
 fn answered(sent_at: u64, command: &str, text: &str) -> Request {

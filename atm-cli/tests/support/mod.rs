@@ -1,7 +1,6 @@
 //! Runs three real `atm` processes on free loopback ports, and kills, freezes and restarts them.
 //!
 //! All processes end with the test. If the test fails, it prints their logs.
-#![allow(dead_code)] // Each test uses a part of it.
 
 use std::fs::{self, File};
 use std::io::Write;

@@ -4,8 +4,6 @@
 //! each replica and the properties of Raft's figure 3: a term has one leader, a new leader holds all committed entries,
 //! and no two replicas commit different entries at an index.
 
-#![allow(dead_code)] // Each test file uses its own part of it.
-
 mod names;
 mod replica;
 

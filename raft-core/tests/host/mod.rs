@@ -1,8 +1,6 @@
 //! One replica with an honest host, and peers that may send anything. Generates every kind of input with any content,
 //! and checks the effects.
 
-#![allow(dead_code)] // Each test file uses its own part of it.
-
 use std::collections::VecDeque;
 
 use crate::cluster::{self, id, incarnation, index, log_of, ms, replica};

@@ -1,6 +1,5 @@
 //! A few nodes, driven by the test: each has a real log in a temporary directory, the test delivers the frames, and
 //! time moves only when the test says so.
-#![allow(dead_code)] // Each test file uses its own part of it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Read;
@@ -16,11 +15,7 @@ use raft_net::sans_io::{Frame, FrameBody, Limits, LogRead, Node, NodeOptions, Ou
 use raft_net::{Body, CannotApply, Consistency, GroupSpec, LogMachine, Outcome, Prepared, WriteState};
 use raft_wal::{DiskRequest, Fs, Round, Wal};
 
-#[path = "../disk/mod.rs"]
-#[allow(clippy::duplicate_mod)] // Some test files use `common` too.
-mod disk;
-
-use disk::TestDisk;
+use crate::disk::TestDisk;
 
 /// A command that a [`Tape`] cannot apply, as if a newer version of the program had written it.
 pub(crate) const FROM_THE_FUTURE: &str = "from the future";

@@ -1,5 +1,4 @@
 //! Real nodes over loopback and real files, with a counter as their state machine.
-#![allow(dead_code, unreachable_pub)] // Each test file uses a part of it.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -14,17 +13,14 @@ use raft_net::{
     Outcome, StartError, start_log_machine,
 };
 
-#[path = "../disk/mod.rs"]
-pub mod disk;
-
 /// A test fails if it waits longer than this.
-pub const DEADLINE: Duration = Duration::from_secs(20);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 /// The timeout of requests.
-pub const TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Adds up the numbers in its commands. Answers with the sum.
 #[derive(Default)]
-pub struct Counter(u64);
+pub(crate) struct Counter(u64);
 
 impl LogMachine for Counter {
     fn apply(&mut self, _: LogId, body: &Body) -> Result<Bytes, CannotApply> {
@@ -39,20 +35,20 @@ impl LogMachine for Counter {
     }
 }
 
-pub fn number(bytes: &[u8]) -> u64 {
+pub(crate) fn number(bytes: &[u8]) -> u64 {
     u64::from_le_bytes(bytes.try_into().expect("eight bytes"))
 }
 
-pub fn command(number: u64) -> Bytes {
+pub(crate) fn command(number: u64) -> Bytes {
     Bytes::copy_from_slice(&number.to_le_bytes())
 }
 
-pub fn id(node: u64) -> NodeId {
+pub(crate) fn id(node: u64) -> NodeId {
     NodeId::new(node)
 }
 
 /// Starts a node. If its disk fails, the process and the other tests go on.
-pub async fn run(config: NodeConfig) -> Result<NodeHandle, StartError> {
+pub(crate) async fn run(config: NodeConfig) -> Result<NodeHandle, StartError> {
     let on_error = Arc::new(|failure: &DiskFailure| eprintln!("disk: {failure}"));
     let hooks = DiskHooks { on_error, ..DiskHooks::default() };
     start_log_machine(config, Box::new(Counter::default()), hooks).await
@@ -70,27 +66,27 @@ fn free_address() -> SocketAddr {
 }
 
 /// The founders of a cluster. Each has a port and a directory, which remain when the node stops.
-pub struct Cluster {
+pub(crate) struct Cluster {
     home: tempfile::TempDir,
-    pub founders: Founders,
+    pub(crate) founders: Founders,
 }
 
 impl Cluster {
-    pub fn new(founders: u64) -> Self {
+    pub(crate) fn new(founders: u64) -> Self {
         let address = || free_address().try_into().expect("a port");
         let founders = Founders::new((1..=founders).map(|n| (id(n), address()))).expect("a valid list");
         Self { home: tempfile::tempdir().expect("a directory"), founders }
     }
 
-    pub fn dir(&self, node: u64) -> PathBuf {
+    pub(crate) fn dir(&self, node: u64) -> PathBuf {
         self.home.path().join(format!("node-{node}"))
     }
 
-    pub fn address(&self, node: u64) -> SocketAddr {
+    pub(crate) fn address(&self, node: u64) -> SocketAddr {
         self.founders.address(id(node)).expect("a founder").to_string().parse().expect("an IP address")
     }
 
-    pub fn config(&self, node: u64) -> NodeConfig {
+    pub(crate) fn config(&self, node: u64) -> NodeConfig {
         let (dir, founders) = (self.dir(node), self.founders.clone());
         match founders.contains(id(node)) {
             true => NodeConfig { admit_learners: true, ..NodeConfig::founder(node, dir, founders) },
@@ -98,15 +94,15 @@ impl Cluster {
         }
     }
 
-    pub async fn start(&self, node: u64) -> NodeHandle {
+    pub(crate) async fn start(&self, node: u64) -> NodeHandle {
         self.try_start(node).await.expect("the node starts")
     }
 
-    pub async fn try_start(&self, node: u64) -> Result<NodeHandle, StartError> {
+    pub(crate) async fn try_start(&self, node: u64) -> Result<NodeHandle, StartError> {
         run(self.config(node)).await
     }
 
-    pub async fn start_all(&self) -> Vec<NodeHandle> {
+    pub(crate) async fn start_all(&self) -> Vec<NodeHandle> {
         let mut handles = Vec::new();
         for node in 1..=self.founders.len() as u64 {
             handles.push(self.start(node).await);
@@ -114,13 +110,13 @@ impl Cluster {
         handles
     }
 
-    pub fn wipe(&self, node: u64) {
+    pub(crate) fn wipe(&self, node: u64) {
         std::fs::remove_dir_all::<&Path>(&self.dir(node)).expect("its directory");
     }
 }
 
 /// Waits until `is_so` returns true. `what` completes the sentence "node 1 ...".
-pub async fn until(what: &str, handle: &NodeHandle, is_so: impl Fn(&NodeHandle) -> bool) {
+pub(crate) async fn until(what: &str, handle: &NodeHandle, is_so: impl Fn(&NodeHandle) -> bool) {
     let mut changes = handle.changes();
     let waited = tokio::time::timeout(DEADLINE, async {
         while !is_so(handle) {
@@ -133,7 +129,7 @@ pub async fn until(what: &str, handle: &NodeHandle, is_so: impl Fn(&NodeHandle) 
 
 /// Waits until all nodes belong to the cluster and one of them leads and serves the root group. Returns its position in
 /// the list.
-pub async fn leader(handles: &[NodeHandle]) -> usize {
+pub(crate) async fn leader(handles: &[NodeHandle]) -> usize {
     for handle in handles {
         until("belongs to the cluster", handle, |node| node.waiting_for().is_empty()).await;
     }
@@ -149,7 +145,7 @@ pub async fn leader(handles: &[NodeHandle]) -> usize {
 }
 
 /// Adds `n` through this node. Returns the sum.
-pub async fn add(handle: &NodeHandle, n: u64) -> u64 {
+pub(crate) async fn add(handle: &NodeHandle, n: u64) -> u64 {
     match handle.submit(GroupId::ROOT, command(n), TIMEOUT).await {
         Outcome::Done(sum) => number(&sum),
         other => panic!("node {}: add {n}: {other:?}", handle.id()),
@@ -157,7 +153,7 @@ pub async fn add(handle: &NodeHandle, n: u64) -> u64 {
 }
 
 /// Reads the sum on this node.
-pub async fn sum(handle: &NodeHandle, consistency: Consistency) -> u64 {
+pub(crate) async fn sum(handle: &NodeHandle, consistency: Consistency) -> u64 {
     match handle.query(GroupId::ROOT, Bytes::new(), consistency, TIMEOUT).await {
         Outcome::Done(sum) => number(&sum),
         other => panic!("node {}: sum: {other:?}", handle.id()),

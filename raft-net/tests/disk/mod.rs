@@ -1,5 +1,4 @@
 //! The disk of this machine for tests: it counts reads, and hangs or fails on request.
-#![allow(dead_code, unreachable_pub)] // Each test file uses a part of it.
 
 use std::io;
 use std::path::Path;
@@ -9,10 +8,10 @@ use std::sync::{Condvar, Mutex};
 use raft_wal::{DiskRequest, Fs, RealFs};
 
 #[derive(Default)]
-pub struct TestDisk {
+pub(crate) struct TestDisk {
     real: RealFs,
     /// How often a file was read.
-    pub reads: AtomicU64,
+    pub(crate) reads: AtomicU64,
     is_dead: AtomicBool,
     is_stalled: Mutex<bool>,
     changed: Condvar,
@@ -20,12 +19,12 @@ pub struct TestDisk {
 
 impl TestDisk {
     /// Fails all requests from now on. For the process, that is like a crash.
-    pub fn kill(&self) {
+    pub(crate) fn kill(&self) {
         self.is_dead.store(true, Ordering::SeqCst);
     }
 
     /// While the disk is stalled, requests wait.
-    pub fn stall(&self, is_stalled: bool) {
+    pub(crate) fn stall(&self, is_stalled: bool) {
         *self.is_stalled.lock().unwrap() = is_stalled;
         self.changed.notify_all();
     }

@@ -9,9 +9,7 @@ use raft_net::sans_io::{FrameBody, Limits, recover};
 use raft_net::{GroupSpec, NodeStatus, Recovery};
 use raft_wal::{Fs, RealFs, Space};
 
-mod by_hand;
-
-use by_hand::{GROUP, Net};
+use crate::by_hand::{self, GROUP, Net};
 
 const COMMANDS: usize = 200;
 

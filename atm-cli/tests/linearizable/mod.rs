@@ -11,16 +11,15 @@ mod history;
 mod ledger;
 mod search;
 mod search_tests;
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use client::{Atm, Client, Clock};
-use support::Atms;
 use tokio::runtime::Runtime;
+
+use crate::support::Atms;
 
 /// Two at each ATM.
 const CLIENTS: u64 = 6;

@@ -1,13 +1,12 @@
 //! No bytes on a disk make the log panic or take much memory.
 
-mod support;
-
 use std::path::{Path, PathBuf};
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 use raft_wal::Fs as _;
-use support::{DIR, edited};
+
+use crate::support::{DIR, edited};
 
 /// Up to four edits: see `edited.rs`.
 fn edits() -> impl Strategy<Value = Vec<u8>> {

@@ -1,0 +1,8 @@
+//! The integration tests, as one program. A file in this folder runs only if it is listed here.
+
+mod support;
+
+mod demo;
+mod input;
+mod linearizable;
+mod three_atms;

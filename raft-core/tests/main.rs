@@ -1,0 +1,25 @@
+//! The integration tests, as one program. A file in this folder runs only if it is listed here.
+
+mod cluster;
+mod host;
+mod script;
+
+mod chaos;
+mod contract;
+mod doubt;
+mod figure2;
+mod membership;
+mod properties;
+mod range_ends;
+mod readme;
+mod regressions;
+mod robustness;
+mod roles;
+mod scenarios;
+mod scripts;
+mod sleep;
+mod snapshot;
+mod stretch;
+mod thesis;
+mod thesis_clients;
+mod transfer;

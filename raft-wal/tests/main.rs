@@ -1,0 +1,19 @@
+//! The integration tests, as one program. A file in this folder runs only if it is listed here.
+
+mod support;
+
+mod crash_points;
+mod damage;
+mod formats;
+mod full_disk;
+mod fuzz;
+mod journal;
+mod log;
+mod memory;
+mod memory_disk;
+mod migrate;
+mod model;
+mod opening;
+mod scrub;
+mod states;
+mod verify;

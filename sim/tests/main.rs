@@ -1,0 +1,4 @@
+//! The integration tests, as one program. A file in this folder runs only if it is listed here.
+
+mod command;
+mod core;
