@@ -130,7 +130,9 @@ impl DiskThread {
     pub(crate) async fn stop(self) {
         drop(self.batches);
         drop(self.done);
-        let _ = tokio::task::spawn_blocking(move || self.thread.join()).await;
+        if let Ok(Err(_)) = tokio::task::spawn_blocking(move || self.thread.join()).await {
+            tracing::error!("the node ends, because its disk thread has panicked");
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use raft_core::{Configuration, DiskId, GroupId, LogId, MembershipChange, NodeId,
 use raft_wal::LogReader;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use crate::address::HostPort;
 use crate::metrics::counters::Counters;
@@ -62,7 +63,7 @@ pub struct NodeHandle {
     pub(crate) found: Arc<[FoundLog]>,
     pub(crate) removed: Arc<[GroupId]>,
     /// Carries no value. It closes when the node has ended.
-    pub(crate) ended: watch::Receiver<()>,
+    pub(crate) ended: CancellationToken,
 }
 
 impl std::fmt::Debug for NodeHandle {
@@ -408,9 +409,10 @@ impl NodeHandle {
     }
 
     /// Waits until the node has ended, because of [`NodeHandle::stop`] or because its disk has failed, or after a
-    /// [panic](crate::LogMachine#panics). Its directory and its port are free then.
+    /// [panic](crate::LogMachine#panics) of a state machine or of a task that the node needs. Its directory and its port
+    /// are free then.
     pub async fn ended(&self) {
-        let _ = self.ended.clone().changed().await;
+        self.ended.cancelled().await;
     }
 
     /// Reads something of the node. `None` if it has stopped.

@@ -14,8 +14,8 @@ use raft_core::{NodeId, ReplicaId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, error::TrySendError};
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
 use crate::codec::{DecodeError, Decoder};
@@ -50,15 +50,6 @@ enum End {
     Frame(#[from] DecodeError),
     #[error("{0}")]
     Io(#[from] io::Error),
-}
-
-/// Aborts a task when it is dropped.
-pub(crate) struct AbortOnDrop<T>(pub(crate) JoinHandle<T>);
-
-impl<T> Drop for AbortOnDrop<T> {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
 }
 
 /// Tells the node's task that a connection has ended, also if its own task is aborted because the peer has a new address.
@@ -102,11 +93,11 @@ where
     let _down = DownOnDrop { serial, node, events: shared.events.clone() };
     count(&shared.counters.connections);
     tracing::info!(%peer, %address, "connected");
-    let mut writer =
-        AbortOnDrop(tokio::spawn(write_frames(write, queue, shared.clone()).instrument(shared.span.clone())));
+    let writing = write_frames(write, queue, shared.clone()).instrument(shared.span.clone());
+    let mut writer = AbortOnDropHandle::new(tokio::spawn(writing));
     let end = tokio::select! {
         end = read_frames(read, serial, node, shared) => end,
-        end = &mut writer.0 => end.unwrap_or(End::Replaced),
+        end = &mut writer => end.unwrap_or(End::Replaced),
     };
     match &end {
         End::Frame(_) => {

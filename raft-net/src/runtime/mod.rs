@@ -12,6 +12,9 @@
 //!
 //! Every queue between them is bounded. If the queue to the driver is full, senders wait. If the queue to a peer is
 //! full, frames are dropped, and Raft sends them again.
+//!
+//! A panic of the driver, the listener, a dialer or the disk thread ends the node: see [`NodeHandle::ended`]. A panic while
+//! serving an accepted connection closes only that connection.
 
 mod backlog;
 mod callers;
@@ -45,6 +48,7 @@ use raft_core::{Configuration, GroupId, NodeId, ReplicaId};
 use raft_wal::{GroupState, Wal};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 use uuid::Uuid;
 
@@ -118,17 +122,23 @@ pub async fn start_log_machine(
     disk: DiskHooks,
 ) -> Result<NodeHandle, StartError> {
     let (started, result) = oneshot::channel();
-    let run = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(async move {
-            match set_up(config, root, disk).await {
-                Ok((handle, running)) => {
-                    let _ = started.send(Ok(handle));
-                    running.await;
-                }
-                Err(error) => drop(started.send(Err(error))),
+    let run = move || {
+        let ended = CancellationToken::new();
+        // If the driver panics, this is dropped after the runtime, whose tasks hold the port.
+        let _on_panic = ended.clone().drop_guard();
+        let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => runtime,
+            Err(error) => return drop(started.send(Err(StartError::Thread(error)))),
+        };
+        match runtime.block_on(set_up(config, root, disk, ended.clone())) {
+            Ok((handle, running)) => {
+                let _ = started.send(Ok(handle));
+                runtime.block_on(running);
+                // Dropping the runtime may wait for a name lookup.
+                ended.cancel();
             }
-        }),
-        Err(error) => drop(started.send(Err(StartError::Thread(error)))),
+            Err(error) => drop(started.send(Err(error))),
+        }
     };
     let thread =
         std::thread::Builder::new().name("node".to_owned()).spawn(run).map_err(StartError::Thread)?;
@@ -147,6 +157,7 @@ async fn set_up(
     config: NodeConfig,
     root: Box<dyn LogMachine>,
     disk: DiskHooks,
+    ended: CancellationToken,
 ) -> Result<(NodeHandle, impl Future<Output = ()>), StartError> {
     config.validate()?;
     let (mut wal, recovered) = open_log(&config, &disk).await?;
@@ -199,16 +210,11 @@ async fn set_up(
         });
     }
     if let Some(certificates) = shared.certificates.clone() {
-        tokio::spawn(certificates.keep_current());
+        driver.spawn(certificates.keep_current());
     }
     let (foreign, reports) = (shared.foreign.clone(), shared.reports.clone());
-    let listening = tokio::spawn(listener::listen(listener, shared).instrument(span.clone()));
+    driver.spawn(listener::listen(listener, shared));
     let (inbox, requests) = Inbox::new();
-    let (running, ended) = watch::channel(());
-    let run = async move {
-        driver.run(requests, event_queue, listening).await;
-        drop(running);
-    };
     let handle = NodeHandle {
         replica: mine,
         address,
@@ -224,7 +230,7 @@ async fn set_up(
         removed,
         ended,
     };
-    Ok((handle, run.instrument(span)))
+    Ok((handle, driver.run(requests, event_queue).instrument(span)))
 }
 
 async fn open_log(config: &NodeConfig, disk: &DiskHooks) -> Result<(Wal, Vec<GroupState>), StartError> {

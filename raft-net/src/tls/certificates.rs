@@ -181,8 +181,10 @@ impl Certificates {
         loop {
             tokio::time::sleep(INTERVAL).await;
             let certificates = self.clone();
-            let Ok(reloaded) = tokio::task::spawn_blocking(move || certificates.reload()).await else {
-                return;
+            let reloaded = match tokio::task::spawn_blocking(move || certificates.reload()).await {
+                Ok(reloaded) => reloaded,
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                Err(_) => return,
             };
             let error = reloaded.as_ref().map_or_else(ToString::to_string, |_| String::new());
             match reloaded {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use raft_core::{Configuration, GroupId, NodeId, ReplicaId, Time};
 use raft_wal::{Flush, Maintenance, OpenError, Round};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::{JoinError, JoinHandle, JoinSet};
+use tokio::task::{AbortHandle, JoinError, JoinSet};
 use tracing::Instrument;
 
 use crate::address::HostPort;
@@ -32,7 +32,6 @@ use crate::runtime::dial;
 use crate::runtime::disk::{Batch, DiskFailure, DiskHooks, DiskThread, Failed};
 use crate::runtime::event::Event;
 use crate::runtime::inbox::Request;
-use crate::runtime::link::AbortOnDrop;
 use crate::runtime::outbox::Outbox;
 use crate::runtime::shared::Shared;
 
@@ -51,7 +50,7 @@ const FORMING: Duration = Duration::from_millis(100);
 /// A task that calls a peer.
 struct Call {
     address: HostPort,
-    _task: AbortOnDrop<()>,
+    task: AbortHandle,
 }
 
 enum Input {
@@ -59,6 +58,7 @@ enum Input {
     Read(LogReadDone),
     State(io::Result<StateWorkDone>),
     Maintained(Result<Maintenance, OpenError>),
+    TaskEnded(Result<(), JoinError>),
     Event(Event),
     /// `None` once all handles are dropped.
     Request(Option<Request>),
@@ -69,7 +69,7 @@ enum Input {
 /// Why the task ends.
 enum End {
     Stopped,
-    DiskFailed,
+    Failed,
 }
 
 /// The result of a thread that may block. `None` if the tokio runtime is stopping, and this task with it.
@@ -94,6 +94,8 @@ pub(crate) struct Driver {
     states: JoinSet<io::Result<StateWorkDone>>,
     /// The maintenance of the log, on another such thread. At most one.
     maintenance: JoinSet<Result<Maintenance, OpenError>>,
+    /// See [`Driver::spawn`].
+    tasks: JoinSet<()>,
     /// `None` once the node belongs to its cluster and has opened the root group.
     formation: Option<Formation>,
     /// The last trouble of the formation that was logged.
@@ -146,6 +148,7 @@ impl Driver {
             reads: JoinSet::new(),
             states: JoinSet::new(),
             maintenance: JoinSet::new(),
+            tasks: JoinSet::new(),
             formation,
             trouble: None,
             root: Some(root),
@@ -183,6 +186,11 @@ impl Driver {
         self.is_formed.subscribe()
     }
 
+    /// Runs a task that the node cannot do without. It is aborted when the node ends, and the node ends if it panics.
+    pub(crate) fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        self.tasks.spawn(task.instrument(self.shared.span.clone()))
+    }
+
     /// Connects to a node from now on, or waits for its calls if [`dial::calls`] says so.
     pub(crate) fn add_peer(&mut self, node: NodeId, address: HostPort) {
         let is_known = self.calls.get(&node).is_some_and(|call| call.address == address);
@@ -190,26 +198,27 @@ impl Driver {
             return;
         }
         let calling = dial::keep_calling(node, address.clone(), self.shared.clone(), self.is_formed());
-        let task = tokio::spawn(calling.instrument(self.shared.span.clone()));
-        self.calls.insert(node, Call { address, _task: AbortOnDrop(task) });
+        let task = self.spawn(calling);
+        if let Some(replaced) = self.calls.insert(node, Call { address, task }) {
+            replaced.task.abort();
+        }
     }
 
-    /// Runs the node until it is stopped, its disk fails, or all handles are dropped.
+    /// Runs the node until it is stopped, its disk fails, a task panics, or all handles are dropped.
     pub(crate) async fn run(
         mut self,
         mut requests: mpsc::Receiver<Request>,
         mut events: mpsc::Receiver<Event>,
-        listening: JoinHandle<()>,
     ) {
         let end = loop {
             self.check_for_older_copy();
             if self.has_failed {
                 // Carry out no output: it may rely on what the disk has lost.
-                break End::DiskFailed;
+                break End::Failed;
             }
             self.turn();
             if self.has_failed {
-                break End::DiskFailed;
+                break End::Failed;
             }
             if self.stopping.is_some() && self.node.is_disk_idle() {
                 break End::Stopped;
@@ -224,8 +233,7 @@ impl Driver {
                 self.shared.set_paused(false);
             }
         };
-        listening.abort();
-        let _ = listening.await;
+        self.tasks.shutdown().await;
         requests.close();
         while let Ok(request) = requests.try_recv() {
             self.refuse(request, Refusal::Stopping);
@@ -272,6 +280,7 @@ impl Driver {
             Some(done) = self.reads.join_next() => finished(done).map_or(Input::Wake, Input::Read),
             Some(done) = self.states.join_next() => finished(done).map_or(Input::Wake, Input::State),
             Some(done) = self.maintenance.join_next() => finished(done).map_or(Input::Wake, Input::Maintained),
+            Some(ended) = self.tasks.join_next() => Input::TaskEnded(ended),
             Some(event) = events.recv() => Input::Event(event),
             request = requests.recv(), if has_handles => Input::Request(request),
             () = self.shared.room.notified() => Input::Wake,
@@ -310,7 +319,11 @@ impl Driver {
             Input::Event(event) => self.on_event(event),
             Input::Request(Some(request)) => self.on_request(request),
             Input::Request(None) => self.stop(None),
-            Input::Wake => {}
+            Input::TaskEnded(Err(error)) if error.is_panic() => {
+                tracing::error!(%error, "the node ends, because one of its tasks has panicked");
+                self.has_failed = true;
+            }
+            Input::TaskEnded(_) | Input::Wake => {}
         }
     }
 
@@ -488,7 +501,6 @@ impl Driver {
 
     /// Closes everything. After a clean stop the data directory and the port are free.
     async fn finish(mut self, end: End) {
-        self.calls.clear();
         self.connections.clear();
         self.is_status_stale = true;
         self.publish();
