@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -80,6 +81,8 @@ fn observe(host: &mut Host, input: Input, seen: &mut Transitions) -> bool {
     }
     host.raft.fault().is_none()
 }
+
+static OBSERVED: LazyLock<Transitions> = LazyLock::new(observed);
 
 /// All changes under random inputs. Every third input is an answer that helps the replica, so that it reaches every
 /// role. The result is the same each time.
@@ -194,7 +197,7 @@ fn the_documentation_shows_exactly_the_transitions_that_happen() {
     let text = std::fs::read_to_string(&path).expect("the crate's documentation");
     let begin = text.find(BEGIN).expect("the mark where the table begins") + BEGIN.len();
     let end = text.find(END).expect("the mark where the table ends");
-    let drawn = table(&observed());
+    let drawn = table(&OBSERVED);
     if text[begin..end] == drawn {
         return;
     }
@@ -208,7 +211,7 @@ fn the_documentation_shows_exactly_the_transitions_that_happen() {
 /// Checks the changes that Raft does not allow.
 #[test]
 fn only_a_candidate_becomes_leader_and_no_leader_campaigns() {
-    let seen = observed();
+    let seen = &*OBSERVED;
     let [follower, pre, candidate, leader] = ROLES.map(place);
     for (from, to) in
         [(follower, leader), (pre, leader), (leader, candidate), (leader, pre), (candidate, candidate)]

@@ -139,6 +139,8 @@ impl Net {
     }
 
     pub(crate) fn with(nodes: u64, limits: Limits, wal: raft_wal::Options) -> Self {
+        // Each new node fills its journal with zeros and syncs it. At the default size, that is most of a test's time.
+        let wal = raft_wal::Options { journal_bytes: wal.journal_bytes.min(1 << 20), ..wal };
         let dir = tempfile::tempdir().unwrap();
         let mut net = Self {
             now: Time::ZERO,

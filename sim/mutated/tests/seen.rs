@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Mutex;
+use std::thread;
 
 use raft_core_mutated::mutant;
 
@@ -30,18 +32,32 @@ fn number(line: &str) -> u64 {
     hasher.finish()
 }
 
+/// Removes the bugs that change the history of one of these seeds.
+fn remove_noticed(seeds: impl Iterator<Item = u64>, left: &Mutex<BTreeSet<u8>>) {
+    let left = || left.lock().unwrap();
+    for seed in seeds.take_while(|_| !left().is_empty()) {
+        let truth = history(seed, None);
+        assert!(truth.1, "seed {seed} panics without a bug");
+        for bug in mutant::ALL.iter().map(|mutant| mutant.number).filter(|bug| left().contains(bug)) {
+            if history(seed, Some(bug)) != truth {
+                left().remove(&bug);
+            }
+        }
+    }
+}
+
 #[test]
 fn every_bug_changes_a_history() {
     std::panic::set_hook(Box::new(|_| {}));
-    let mut left: BTreeSet<u8> = mutant::ALL.iter().map(|mutant| mutant.number).collect();
-    for seed in 0..1_000 {
-        let truth = history(seed, None);
-        assert!(truth.1, "seed {seed} panics without a bug");
-        left.retain(|number| history(seed, Some(*number)) == truth);
-        if left.is_empty() {
-            break;
+    let left = Mutex::new(mutant::ALL.iter().map(|mutant| mutant.number).collect());
+    let threads = thread::available_parallelism().map_or(1, usize::from);
+    thread::scope(|scope| {
+        for first in 0..threads as u64 {
+            let left = &left;
+            scope.spawn(move || remove_noticed((first..1_000).step_by(threads), left));
         }
-    }
+    });
+    let left = left.into_inner().unwrap();
     drop(std::panic::take_hook());
     assert!(left.is_empty(), "these bugs make no difference: {left:?}");
 }
