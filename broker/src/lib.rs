@@ -22,42 +22,22 @@
 //! # Ok::<(), broker::record::BatchError>(())
 //! ```
 //!
-//! # Modules
+//! # Where to read
 //!
-//! ```text
-//!            cli             commands
-//!             |
-//!            dev             a whole cluster on one machine
-//!             |
-//!          cluster           one running broker
-//!        /    |    \
-//!     http    |     |        the queue over HTTP, by way of the brokers' Kafka ports
-//!      |      |     |
-//!   kafka partition group    the protocol; the state of one partition; the groups that read it
-//!        \    |    /
-//!          service           what a broker does for its clients
-//!             |
-//!          record            record batches as bytes
-//! ```
+//! This crate is the program: the commands in [`cli`], the local cluster in [`dev`], and the small Kafka [`client`] that the
+//! commands use. The broker itself is three crates below it, which this one re-exports:
 //!
-//! Each module uses only those below it. Start with [`service`]: its traits keep the protocol apart from Raft, so [`kafka`]
-//! is tested against a broker in memory, and the simulator runs [`partition`] and [`group`] without sockets. [`client`] is the
-//! small Kafka client of the command line, and `peers` sends its requests from one broker to another.
+//! | crate | holds |
+//! |---|---|
+//! | [`broker_server`] | one running broker: start and stop, its replicas, the HTTP gateway |
+//! | [`broker_kafka`] | Kafka's protocol, one file per API |
+//! | [`broker_core`] | record batches, the state machines, and the [`service`] traits between the other two |
 #![forbid(unsafe_code)]
-// The fuzz targets use a part of what the tests use.
-#![cfg_attr(feature = "fuzzing", allow(dead_code))]
 
 pub mod cli;
 pub mod client;
-pub mod cluster;
 pub mod dev;
-pub mod group;
-mod http;
-pub mod kafka;
 mod migrate;
-#[cfg(any(test, feature = "fuzzing"))]
-pub mod nonsense;
-pub mod partition;
-mod peers;
-pub mod record;
-pub mod service;
+
+pub use broker_core::{group, partition, record, service};
+pub use {broker_kafka as kafka, broker_server as cluster};

@@ -2,7 +2,7 @@
 
 mod support;
 
-use broker::service::Catalog;
+use broker_core::service::Catalog;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -19,9 +19,10 @@ use kafka_protocol::messages::{
     DescribeClusterRequest, FindCoordinatorRequest, GroupId, ListPartitionReassignmentsRequest,
     OffsetCommitRequest, TopicName,
 };
-use manager::metadata::{CONSUMER_OFFSETS, Replicas};
+use manager_metadata::{CONSUMER_OFFSETS, Replicas};
 use raft_core::NodeId;
 use raft_net::Cut;
+
 use support::{
     Cluster, Producer, client, create_topic, leader, led_topic, metadata, produce_to_leader, read_all, until,
 };

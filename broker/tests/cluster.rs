@@ -5,16 +5,18 @@ mod support;
 use std::path::Path;
 use std::sync::Arc;
 
-use broker::cluster::{Broker, BrokerConfig};
-use broker::record::CheckedBatch;
-use broker::service::{Partitions, Placement};
+use broker_core::record::CheckedBatch;
+use broker_core::service::{Admin, Partitions};
+use broker_server::{Broker, BrokerConfig};
 use kafka_protocol::messages::FindCoordinatorRequest;
 use manager::admin::replace::{ReplaceError, Replaced};
-use manager::metadata::{Command, RegisterBrokerRefused, Replicas, Response, TopicKind, TopicSettings};
-use manager::{TopicId, TopicName};
+use manager_metadata::{
+    Command, RegisterBrokerRefused, Replicas, Response, TopicId, TopicKind, TopicName, TopicSettings,
+};
 use raft_core::{GroupId, LogId, LogIndex, NodeId};
 use raft_net::{Cut, Outcome};
 use raft_wal::{RealFs, Wal};
+
 use support::{
     Cluster, DEADLINE, INVALID_REPLICATION_FACTOR, LEADER_NOT_AVAILABLE, OFFSET_OUT_OF_RANGE,
     OUT_OF_ORDER_SEQUENCE_NUMBER, Producer, TOPIC_ALREADY_EXISTS, UNKNOWN_TOPIC_OR_PARTITION, create_topic,

@@ -4,8 +4,8 @@ mod support;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use broker::record::CheckedBatch;
-use broker::service::{PartitionError, Partitions};
+use broker_core::record::CheckedBatch;
+use broker_core::service::{PartitionError, Partitions};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
@@ -14,6 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{Compression, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions};
 use raft_core::NodeId;
 use raft_net::Cut;
+
 use support::{
     Cluster, DEADLINE, Producer, client, delete_records, delete_topic, fetch, first_offset, leader, metadata,
     produce, until,

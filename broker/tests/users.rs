@@ -5,11 +5,12 @@ mod support;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use broker::client::login::{Credentials, LoginError};
 use broker::client::security::Security;
 use broker::client::{Client, ClientError};
+use broker_kafka::sasl::client::{Credentials, LoginError};
 use kafka_protocol::messages::MetadataRequest;
-use manager::metadata::access::{AccessChange, UserName};
+use manager_metadata::access::{AccessChange, UserName};
+
 use support::{Cluster, TIMEOUT, until};
 
 /// Runs a command of `broker`.

@@ -42,54 +42,27 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! In a cluster, [`ManagerClient`] sends such commands through the log, a [`MetadataMachine`] applies them on each node, and
-//! the rest of the process reads its [`MetadataView`]. A view can be old: call [`ManagerClient::read_current`] before you do
-//! something that cannot be undone.
-//!
 //! # Where to read
 //!
 //! | to learn | read |
 //! |---|---|
-//! | what is replicated, and its rules | [`metadata`], then [`machine`] and [`client`] |
-//! | where new partitions go | [`placement`], [`racks`] |
-//! | what happens when a broker is lost, drains or joins | [`restore`] |
-//! | how a node starts, and how versions mix | [`serve`], [`join`], [`upgrade`] |
-//! | what operators see | [`status`], [`report`], [`lists`], [`events`], [`metrics`], [`console`] |
-//! | what they can ask for, and who may | [`admin`], [`http`], [`login`], [`guard`] |
-//! | what the programs `manager` and `broker` share | [`input`], [`output`], [`process`], [`recover`], [`table`], [`trust`] |
+//! | what is replicated, and how partitions are placed | [`metadata`], a crate of its own |
+//! | how a manager starts | [`serve`] |
+//! | what it does by itself: reassignments and upgrades | [`controller`] |
+//! | what operators see | [`status`], [`events`], [`console`] |
+//! | what they can request, and who may | [`admin`] |
 #![forbid(unsafe_code)]
 
 pub mod admin;
-pub mod client;
 pub mod console;
-mod cut_off;
+pub mod controller;
 pub mod events;
-pub mod guard;
-pub mod http;
-pub mod input;
-pub mod join;
-pub mod lists;
-pub mod login;
-pub mod machine;
-pub mod manual;
-pub mod metadata;
-pub mod metrics;
 pub mod migrate;
-pub mod output;
-pub mod placement;
-pub mod process;
-pub mod racks;
-pub mod ready;
-pub mod recover;
-pub mod report;
-pub mod restore;
-pub mod rounds;
 pub mod serve;
 pub mod status;
-pub mod table;
-pub mod trust;
-pub mod upgrade;
 
-pub use client::ManagerClient;
-pub use machine::{MetadataMachine, MetadataView};
-pub use metadata::{BrokerId, Metadata, PartitionId, TopicId, TopicName};
+pub use manager_metadata as metadata;
+pub use manager_metadata::{
+    BrokerId, ManagerClient, Metadata, MetadataMachine, MetadataView, PartitionId, TopicId, TopicName,
+    placement,
+};

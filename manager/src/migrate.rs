@@ -10,16 +10,15 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use bytes::Bytes;
+use manager_metadata::{
+    BrokerId, CONSUMER_OFFSETS, Command, FeatureLevel, Introduction, Replicas, Setting, TopicId, TopicKind,
+    TopicName, TopicRef, TopicSettings,
+};
 use raft_core::{Configuration, GroupId, ReplicaId};
 use raft_net::HostPort;
 use raft_net::raft_wal::{Convert, Entry, EntryKind, Payload};
 use raft_net::sans_io::{open_command, seal_command};
 use serde::Deserialize;
-
-use crate::metadata::{
-    BrokerId, CONSUMER_OFFSETS, Command, FeatureLevel, Introduction, Replicas, Setting, TopicId, TopicKind,
-    TopicName, TopicRef, TopicSettings,
-};
 
 /// The new name of an ordinary topic that was called [`CONSUMER_OFFSETS`], which is now reserved.
 const RENAMED: &str = "__consumer_offsets.migrated";
@@ -155,10 +154,10 @@ impl Convert for Converter {
 
 #[cfg(test)]
 mod tests {
+    use manager_metadata::Metadata;
     use raft_core::{DiskId, LogId, LogIndex, NodeId, Term};
 
     use super::*;
-    use crate::metadata::Metadata;
 
     const ENVELOPE: [u8; 32] = [7; 32];
     const TOPIC_ID: [u8; 17] = [16; 17];

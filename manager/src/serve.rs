@@ -8,23 +8,24 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use flotilla_ops::http::guard::{self, AllowedHost};
+use flotilla_ops::http::{ConnectionLimits, HttpServer};
+use manager_metadata::machine::{MetadataMachine, MetadataView};
+use manager_metadata::{ManagerClient, join};
 use raft_core::NodeId;
 use raft_net::{ClusterRole, DiskHooks, Founders, HostPort, NodeConfig, NodeHandle, Trust};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::admin::gate::Gate;
+use crate::admin::auth::Gate;
+use crate::admin::dev::DevControl;
+use crate::admin::groups::Brokers;
 use crate::admin::token::{AdminToken, TOKEN_FILE};
-use crate::admin::{self, Shown, dev::DevControl, groups::Brokers};
-use crate::client::ManagerClient;
+use crate::admin::{self, Shown};
+use crate::controller::{isolation, reassign, upgrade};
 use crate::events;
-use crate::guard::AllowedHost;
-use crate::http::{FactsSource, HttpServer};
-use crate::join;
-use crate::machine::{MetadataMachine, MetadataView};
-use crate::metrics;
-use crate::report::Facts;
-use crate::{cut_off, restore, upgrade};
+use crate::status::metrics;
+use crate::status::view::{Facts, FactsSource};
 
 /// How long a stopping manager may take to hand leadership over.
 const HANDING_OVER: Duration = Duration::from_secs(2);
@@ -48,7 +49,7 @@ pub struct ManagerConfig {
     /// Whether to accept a data directory that was copied. Only for the newest copy, when the original will never run
     /// again.
     pub moved: bool,
-    /// A broker that is away for longer than this loses its replicas to others: see [`crate::restore`].
+    /// A broker that is away for longer than this loses its replicas to others: see [`crate::controller::reassign`].
     pub restore_after: Duration,
     /// The file with the token for changes over HTTP. It is created if it does not exist. `None` means
     /// [`TOKEN_FILE`] in `dir`.
@@ -203,7 +204,7 @@ pub async fn run_with_hosts(
         }
     };
     let peer_addr = handle.address();
-    let restore = restore::Latest::default();
+    let restore = reassign::Latest::default();
     let facts = facts_source(managers, handle.clone(), view.clone(), restore.clone());
     let history = events::History::default();
     let client = ManagerClient::new(handle.clone(), view.clone());
@@ -213,8 +214,10 @@ pub async fn run_with_hosts(
     let gate = Gate::new(token, view.clone(), is_current);
     let shown =
         Shown { facts: facts.clone(), history: history.clone(), brokers, gate: gate.clone(), control };
-    let pages = admin::routes(client.clone(), shown).merge(metrics::routes(handle.clone(), facts.clone()));
-    let http = match HttpServer::start(http, facts.clone(), pages, Some(gate), certificates, hosts).await {
+    let admin = admin::routes(client.clone(), shown).merge(metrics::routes(handle.clone(), facts.clone()));
+    let routes =
+        guard::with_hosts(admin::routes::all(facts.clone(), admin, Some(gate)), hosts, certificates.clone());
+    let http = match HttpServer::serve(http, routes, ConnectionLimits::default(), certificates).await {
         Ok(server) => server,
         Err(why) => {
             handle.stop().await;
@@ -231,11 +234,11 @@ pub async fn run_with_hosts(
 }
 
 /// Looks after the cluster until the node stops.
-async fn look_after(client: ManagerClient, restore_after: Duration, latest: restore::Latest) {
+async fn look_after(client: ManagerClient, restore_after: Duration, latest: reassign::Latest) {
     tokio::select! {
-        () = cut_off::run(client.clone()) => {}
+        () = isolation::run(client.clone()) => {}
         () = upgrade::run(client.clone()) => {}
-        () = restore::run(client.clone(), restore_after, latest) => {}
+        () = reassign::run(client.clone(), restore_after, latest) => {}
         () = client.handle().ended() => {}
     }
 }
@@ -278,7 +281,7 @@ fn facts_source(
     managers: Founders,
     handle: NodeHandle,
     view: MetadataView,
-    restore: restore::Latest,
+    restore: reassign::Latest,
 ) -> FactsSource {
     Arc::new(move || {
         let restore = restore.read().unwrap_or_else(PoisonError::into_inner).clone();

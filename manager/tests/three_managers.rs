@@ -7,16 +7,15 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use manager::admin::ask::Managers;
-use manager::client::{CreateTopicError, RequestError};
+use manager::admin::client::Managers;
 use manager::events::Event;
-use manager::metadata::{
-    AlterSettingsRefused, BrokerState, CreateTopicRefused, DeleteTopicRefused, FeatureLevel, Introduction,
-    RegisterBrokerRefused, Registration, Replicas, SettingChange, SettingKey, TopicKind, TopicRef,
-    TopicSettings,
-};
 use manager::serve::{Manager, ManagerConfig};
-use manager::{ManagerClient, Metadata, MetadataMachine, MetadataView, TopicName};
+use manager_metadata::client::{CreateTopicError, RequestError};
+use manager_metadata::{
+    AlterSettingsRefused, BrokerState, CreateTopicRefused, DeleteTopicRefused, FeatureLevel, Introduction,
+    ManagerClient, Metadata, MetadataMachine, MetadataView, RegisterBrokerRefused, Registration, Replicas,
+    SettingChange, SettingKey, TopicKind, TopicName, TopicRef, TopicSettings,
+};
 use raft_core::{ChangeError, DiskId, GroupId, LogId, LogIndex, NodeId, ReplicaId};
 use raft_net::{
     Body, CannotApply, ClusterRole, DiskHooks, Founders, HostPort, LogMachine, NodeConfig, NodeHandle,

@@ -1,4 +1,4 @@
 //! Serves a Kafka client.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| broker::nonsense::connection(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| broker_kafka::testing::fuzz::connection(input));

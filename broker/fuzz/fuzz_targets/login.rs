@@ -1,4 +1,4 @@
 //! Sends anything in place of the messages of a login.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| broker::nonsense::login(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| broker_kafka::testing::fuzz::login(input));

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use manager::TopicName;
+use manager_metadata::TopicName;
 
 use super::args::Bootstrap;
 use super::failure::Failure;
 use crate::client::consumer::ConsumeError;
-use crate::client::patience::Patience;
+use crate::client::retry::Patience;
 use crate::client::topic::{IfAbsent, Topic, TopicError};
 use crate::client::{Client, ClientError};
 

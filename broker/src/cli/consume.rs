@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::mem::take;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use manager::note;
-use manager::process::StopSignals;
+use broker_core::record::Content;
+use flotilla_ops::note;
+use flotilla_ops::process::StopSignals;
 use serde_json::{Map, Value, json};
 
 use super::args::ConsumeArgs;
@@ -17,7 +19,6 @@ use super::failure::Failure;
 use super::group::{Member, Standing};
 use crate::client::consumer::{Consumer, Fetched};
 use crate::client::topic::{Edge, IfAbsent};
-use crate::record::Content;
 
 /// How often to commit the offsets of a group.
 const COMMIT_EVERY: Duration = Duration::from_secs(1);
@@ -200,10 +201,10 @@ fn text(bytes: Option<&[u8]>) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use broker_core::record::Offset;
     use bytes::Bytes;
 
     use super::*;
-    use crate::record::Offset;
 
     #[test]
     fn a_record_is_a_line_of_text_or_of_json() {

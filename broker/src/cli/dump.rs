@@ -8,14 +8,13 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
 
-use manager::PartitionId;
-use manager::metadata::{CONSUMER_OFFSETS, Metadata};
+use broker_core::partition::offsets_of;
+use broker_core::record::BatchHeader;
+use manager_metadata::{CONSUMER_OFFSETS, Metadata, PartitionId};
 use raft_core::{GroupId, LogId, LogIndex};
 use raft_wal::{CrcState, DumpedEntry, EntryKind, InspectError, RealFs, dump};
 
 use super::failure::Failure;
-use crate::partition::offsets_of;
-use crate::record::BatchHeader;
 
 /// Prints the log of one partition.
 pub(super) fn run(data_dir: &Path, topic: &str, partition: u32, out: &mut impl Write) -> Result<(), Failure> {

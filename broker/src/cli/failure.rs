@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 use std::{fmt, io};
 
-use manager::input::AmbiguousName;
-use manager::note;
-use manager::process::SignalError;
+use flotilla_ops::input::AmbiguousName;
+use flotilla_ops::note;
+use flotilla_ops::process::SignalError;
 
 /// Why a command failed.
 #[derive(Debug, PartialEq, Eq)]

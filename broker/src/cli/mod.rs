@@ -42,7 +42,7 @@ pub fn main() -> ExitCode {
         Command::Serve(_) => tracing::Level::INFO,
         _ => tracing::Level::WARN,
     };
-    manager::process::log_to_stderr(verbosity.into());
+    flotilla_ops::process::log_to_stderr(verbosity.into());
     raft_net::open_files::raise_limit();
     let ended = match cli.command {
         Command::Serve(args) => on_runtime(serve::run(*args)),

@@ -4,8 +4,8 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 
-use manager::input::{self, EncodingError};
-use manager::note;
+use flotilla_ops::input::{self, EncodingError};
+use flotilla_ops::note;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
 use super::failure::Failure;

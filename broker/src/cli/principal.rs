@@ -2,8 +2,8 @@
 //!
 //! `User:ann` and `ann ` stand for `ann`, unless a user with exactly the typed name exists. Such a user stays manageable.
 
-use manager::input::{check_user, user_of};
-use manager::metadata::access::{UserName, Who};
+use flotilla_ops::input::{check_user, user_of};
+use manager_metadata::access::{UserName, Who};
 
 use super::failure::Failure;
 use super::user::exists;

@@ -10,22 +10,22 @@ use std::mem::take;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
+use broker_core::record::MAX_BATCH_BYTES;
+use broker_core::record::builder::{MAX_BATCH_SIZE, NewRecord};
+use broker_core::record::partitioner::partition_of;
 use bytes::Bytes;
+use flotilla_ops::input::is_utf16;
+use flotilla_ops::note;
+use flotilla_ops::table::count;
 use kafka_protocol::ResponseError;
-use manager::input::is_utf16;
-use manager::note;
-use manager::table::count;
 use serde_json::json;
 
 use super::args::ProduceArgs;
 use super::connect::{PATIENCE, find_topic, reason};
 use super::failure::Failure;
 use super::topic::max_message_bytes;
-use crate::client::batch::{MAX_BATCH_SIZE, NewRecord};
-use crate::client::partitioner::partition_of;
 use crate::client::producer::{Outcome, Producer};
 use crate::client::topic::{IfAbsent, Topic};
-use crate::record::MAX_BATCH_BYTES;
 
 /// How many batches may wait to be sent.
 const WAITING: usize = 4;

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use broker_kafka::client_quota::{CLIENT, USER, parts, to_wire};
+use flotilla_ops::input::{check_single, trim};
+use flotilla_ops::note;
+use flotilla_ops::table::Table;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use kafka_protocol::protocol::StrBytes;
-use manager::input::{check_single, trim};
-use manager::metadata::access::{ByteRate, ClientId, EntityName, QuotaEntity, QuotaKind, UserName, Who};
-use manager::note;
-use manager::table::Table;
+use manager_metadata::access::{ByteRate, ClientId, EntityName, QuotaEntity, QuotaKind, UserName, Who};
 use serde::Serialize;
 use serde_json::json;
 
@@ -18,7 +19,6 @@ use super::connect::{check, connect};
 use super::failure::Failure;
 use super::principal;
 use crate::client::Client;
-use crate::kafka::client_quota::{CLIENT, USER, parts, to_wire};
 
 /// The version of the requests.
 const VERSION: i16 = 1;

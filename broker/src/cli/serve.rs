@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use manager::metadata::RegisterBrokerRefused;
-use manager::process::StopSignals;
+use broker_core::group::classic::Settings;
+use broker_kafka::Tokens;
+use broker_server::{
+    Broker, BrokerConfig, DEFAULT_COORDINATORS, DEFAULT_REPLICAS, OutsideListener, StartBrokerError,
+    TopicDefaults,
+};
+use flotilla_ops::process::StopSignals;
+use manager_metadata::RegisterBrokerRefused;
 use raft_core::NodeId;
 use raft_net::Trust;
 
 use super::args::ServeArgs;
 use super::failure::Failure;
-use crate::cluster::{
-    Broker, BrokerConfig, DEFAULT_COORDINATORS, DEFAULT_REPLICAS, OutsideListener, StartBrokerError,
-    TopicDefaults,
-};
-use crate::group::coordinator::Settings;
-use crate::kafka::Tokens;
 
 /// Runs a broker until SIGINT or SIGTERM, then stops it cleanly.
 pub(super) async fn run(args: ServeArgs) -> Result<(), Failure> {

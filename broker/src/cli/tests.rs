@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use broker_kafka::testing::{Commits, FakeBroker};
+use broker_kafka::{Limits, Listeners, Port};
 use clap::Parser;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::{BrokerCli, Command, quota, user};
-use crate::kafka::fake::{Commits, FakeBroker};
-use crate::kafka::{Limits, Listeners, Port};
 
 /// Runs a command that must fail, and returns its error.
 async fn complaint(broker: &Arc<FakeBroker>, line: &str) -> String {

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, IsTerminal, Write};
 use std::time::Duration;
 
+use flotilla_ops::note;
+use flotilla_ops::table::{Table, count};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -20,9 +22,7 @@ use kafka_protocol::messages::{
     IncrementalAlterConfigsRequest, MetadataRequest, MetadataResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use manager::metadata::CONSUMER_OFFSETS;
-use manager::note;
-use manager::table::{Table, count};
+use manager_metadata::CONSUMER_OFFSETS;
 use serde::Serialize;
 use serde_json::json;
 

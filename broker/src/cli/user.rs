@@ -2,15 +2,16 @@
 
 use std::io::{IsTerminal, Write};
 
+use broker_kafka::sasl::client::Credentials;
+use flotilla_ops::note;
+use flotilla_ops::table::{Table, count};
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName as WireName;
 use kafka_protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use kafka_protocol::protocol::StrBytes;
-use manager::login::scram::mechanism_in_kafka;
-use manager::metadata::access::{EntityName, Mechanism, QuotaEntity, UserName, Who};
-use manager::note;
-use manager::table::{Table, count};
+use manager_metadata::access::{EntityName, Mechanism, QuotaEntity, UserName, Who};
+use manager_metadata::auth::scram::mechanism_in_kafka;
 use serde_json::json;
 
 use super::args::{Bootstrap, UserCommand};
@@ -20,7 +21,6 @@ use super::password::{self, Password};
 use super::quota::{self, catch_up};
 use super::topic::confirmed;
 use super::{acl, principal};
-use crate::client::login::Credentials;
 use crate::client::{Client, ClientError};
 
 /// Runs one of the commands of `broker user`.

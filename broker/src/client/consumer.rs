@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::thread::sleep;
 use std::time::Duration;
 
+use broker_core::record::{Batch, BatchError, Batches, Content, contents};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest};
 
-use super::patience::{Attempts, Patience};
+use super::retry::{Attempts, Patience};
 use super::topic::{IfAbsent, Topic, TopicError};
-use crate::record::{Batch, BatchError, Batches, Content, contents};
 
 /// How long a broker waits for new records. It also delays the records of other brokers.
 const WAIT_MS: i32 = 100;

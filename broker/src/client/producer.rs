@@ -6,13 +6,13 @@
 
 use std::collections::BTreeMap;
 
+use broker_core::record::builder::{NewRecord, Sequence, encode};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 
-use super::batch::{NewRecord, Sequence, encode};
-use super::patience::Patience;
+use super::retry::Patience;
 use super::topic::{IfAbsent, REQUEST_MS, Topic};
 
 /// After this sequence the producer takes a new id, so that sequences never wrap. A batch has fewer records than are
@@ -84,7 +84,7 @@ impl Producer {
     }
 
     /// Sends at most one batch to each partition, and returns when the outcome of each is known or it is time to give
-    /// up. A batch must fit the topic's `max.message.bytes`: see [`super::batch::MAX_BATCH_SIZE`] for the default.
+    /// up. A batch must fit the topic's `max.message.bytes`: see [`broker_core::record::builder::MAX_BATCH_SIZE`] for the default.
     pub fn send(&mut self, batches: BTreeMap<i32, Vec<NewRecord>>) -> Vec<Delivery> {
         let mut deliveries = Vec::new();
         self.refusal = None;

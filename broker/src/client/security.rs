@@ -5,10 +5,9 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 
+use broker_kafka::sasl::client::Credentials;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
-
-use super::login::Credentials;
 
 /// How a client gets in. By default it does not encrypt, and does not log in.
 #[derive(Clone, Debug, Default)]

@@ -9,7 +9,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, MetadataRequest, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
 
-use super::patience::Patience;
+use super::retry::Patience;
 use super::security::Security;
 use super::{Client, ClientError};
 

@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use broker_core::group::classic::Settings;
+use broker_server::{BrokerConfig, DEFAULT_REPLICAS, TopicDefaults};
 use manager::admin::dev::Role;
 use manager::serve::ManagerConfig;
 use raft_core::NodeId;
 use raft_net::{Founders, HostPort, Trust};
 
 use super::{DevError, DevPorts, FIRST_BROKER, FIRST_MANAGER, MAX_BROKERS, local};
-use crate::cluster::{BrokerConfig, DEFAULT_REPLICAS, TopicDefaults};
-use crate::group::coordinator::Settings;
 
 /// Partitions of the internal topic for consumer groups: fewer than in a real cluster, so that the first group starts
 /// sooner.

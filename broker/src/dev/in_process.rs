@@ -3,13 +3,13 @@
 //! The nodes share only the process, and therefore cannot crash one by one. [`DevCluster::stop_broker`] comes closest to
 //! it.
 
+use broker_server::Broker;
 use manager::serve::Manager;
 use raft_core::NodeId;
 use tokio::time::timeout;
 
 use super::node::{connected_to, start_broker};
 use super::{DevConfig, DevError, MANAGERS, READY_WITHIN};
-use crate::cluster::Broker;
 
 /// A cluster in this process.
 pub struct DevCluster {

@@ -29,6 +29,7 @@ mod supervisor;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use broker_server::StartBrokerError;
 use manager::serve::ServeError;
 
 pub use config::DevConfig;
@@ -37,8 +38,6 @@ pub(crate) use node::run as run_node;
 pub(crate) use ports::local;
 pub use ports::{BrokerPorts, DevPorts, ManagerPorts, PortTaken};
 pub(crate) use supervisor::{Supervisor, say};
-
-use crate::cluster::StartBrokerError;
 
 /// Number of managers.
 const MANAGERS: usize = 3;
@@ -90,7 +89,7 @@ pub enum DevError {
     },
     /// The managers refuse a broker, because the data directory mixes nodes of several clusters.
     #[error(transparent)]
-    Refused(#[from] manager::metadata::RegisterBrokerRefused),
+    Refused(#[from] manager_metadata::RegisterBrokerRefused),
     /// The brokers were not ready in time.
     #[error("the cluster was not ready within {0:?}")]
     NotReady(Duration),
@@ -104,7 +103,7 @@ pub enum DevError {
     },
     /// The process cannot catch signals.
     #[error(transparent)]
-    Signals(#[from] manager::process::SignalError),
+    Signals(#[from] flotilla_ops::process::SignalError),
     /// A node without which the cluster cannot go on has ended.
     #[error("{0}")]
     Ended(String),

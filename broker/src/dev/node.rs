@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::AsFd;
 
+use broker_server::Broker;
+use flotilla_ops::http::guard::AllowedHost;
+use flotilla_ops::process::StopSignals;
 use manager::admin::dev::{Asked, DevAnswer, DevControl, Role};
-use manager::guard::AllowedHost;
-use manager::process::StopSignals;
 use manager::serve::Manager;
 use raft_core::NodeId;
 use raft_net::{Cut, NodeHandle};
@@ -14,7 +15,6 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::pipes::{self, Order, Report};
 use super::{DevConfig, DevError};
-use crate::cluster::Broker;
 
 /// Runs a node until the supervisor or a signal stops it.
 ///

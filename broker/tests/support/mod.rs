@@ -9,9 +9,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use broker::client::Client;
-use broker::cluster::{Broker, BrokerConfig, TopicDefaults};
 use broker::dev::{DevCluster, DevConfig, DevError, DevPorts};
-use broker::group::coordinator::Settings;
+use broker_core::group::classic::Settings;
+use broker_server::{Broker, BrokerConfig, TopicDefaults};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::indexmap::IndexMap;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -142,7 +142,7 @@ impl Cluster {
     }
 
     /// A client that sends requests through a manager.
-    pub fn manager(&self) -> manager::ManagerClient {
+    pub fn manager(&self) -> manager_metadata::ManagerClient {
         self.running.as_ref().and_then(|running| running.manager(0)).expect("a manager").client()
     }
 

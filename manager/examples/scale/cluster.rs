@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use manager::metadata::{
-    Command, FeatureLevel, Introduction, Rack, Response, TopicId, TopicKind, TopicSettings,
+use manager_metadata::reassign::plan::{Move, Plan};
+use manager_metadata::reassign::tracker::{Answers, Leader, Memory, replicas_of};
+use manager_metadata::{
+    BrokerId, Command, FeatureLevel, Introduction, Metadata, MetadataMachine, MetadataView, Rack, Response,
+    TopicId, TopicKind, TopicName, TopicSettings, placement,
 };
-use manager::restore::memory::{Answers, Leader, Memory, replicas_of};
-use manager::restore::plan::{Move, Plan};
-use manager::{BrokerId, Metadata, MetadataMachine, MetadataView, TopicName, placement};
 use raft_core::{DiskId, GroupId, LogId, LogIndex, NodeId, ReplicaId, RoleKind, Term};
 use raft_net::{Body, HostPort, LogMachine, Progress};
 

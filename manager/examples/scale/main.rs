@@ -13,12 +13,11 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use manager::Metadata;
-use manager::metadata::{Command, Replicas};
-use manager::report::Facts;
-use manager::restore::DEFAULT_RESTORE_AFTER;
-use manager::restore::memory::{Leader, Memory};
+use manager::controller::reassign::DEFAULT_RESTORE_AFTER;
 use manager::status::Status;
+use manager::status::view::Facts;
+use manager_metadata::reassign::tracker::{Leader, Memory};
+use manager_metadata::{Command, Metadata, Replicas};
 use raft_core::{NodeId, Term};
 use raft_net::{GroupStatus, LogMachine};
 
@@ -185,7 +184,7 @@ fn lose_rack(cluster: &mut Cluster, copying: Duration) {
     );
     let live: Vec<_> = live.into_iter().collect();
     let loads = cluster.metadata().candidates(&live);
-    let spread = |of: fn(&manager::placement::Load) -> u64| {
+    let spread = |of: fn(&manager_metadata::placement::Load) -> u64| {
         let counts = || loads.iter().filter(|broker| broker.is_live).map(|broker| of(&broker.load));
         format!("{} to {}", counts().min().unwrap_or(0), counts().max().unwrap_or(0))
     };

@@ -1,6 +1,6 @@
 //! The same for a small cluster, without times.
 
-use manager::restore::plan::MOVES_AT_ONCE;
+use manager_metadata::reassign::plan::MOVES_AT_ONCE;
 
 use super::*;
 
@@ -12,7 +12,7 @@ fn a_lost_rack_is_replaced_and_the_brokers_stay_even() {
     let live = cluster.without_rack(0);
     let live_copies = |replicas: &Replicas| replicas.as_slice().iter().filter(|id| live.contains(id)).count();
     let partitions = || before.topics().flat_map(|topic| &topic.partitions);
-    let missing = |partition: &&manager::metadata::Partition| live_copies(&partition.replicas) == 2;
+    let missing = |partition: &&manager_metadata::Partition| live_copies(&partition.replicas) == 2;
     let moves = partitions().filter(missing).count();
     assert_eq!(
         partitions().filter(|partition| live_copies(&partition.replicas) < 2).count(),

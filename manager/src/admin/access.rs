@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-
-use crate::client::{ManagerClient, RequestError};
-use crate::input::{self, AmbiguousName};
-use crate::metadata::access::{Access, AccessChange, UserName};
+use flotilla_ops::input::{self, AmbiguousName};
+use manager_metadata::ManagerClient;
+use manager_metadata::access::{Access, AccessChange, UserName};
+use manager_metadata::client::RequestError;
 
 pub(super) async fn require(State(client): State<ManagerClient>) -> Response {
     let text = "clients must log in from now on, and may do only what rules allow: see `broker acl`\n";

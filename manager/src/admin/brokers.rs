@@ -1,18 +1,18 @@
 //! `manager drain` and `manager decommission`: take a broker out of service without a missing copy.
 //!
-//! A draining broker hands over what it leads, and its replicas move to the others ([`crate::restore`]). Then it can be
+//! A draining broker hands over what it leads, and its replicas move to the others ([`crate::controller::reassign`]). Then it can be
 //! decommissioned: the cluster forgets it, and its disk can never return.
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use flotilla_ops::table;
+use manager_metadata::client::{ReadError, RequestError};
+use manager_metadata::{BrokerId, BrokerRefused, BrokerState, ManagerClient, Partition};
 use raft_core::{GroupId, NodeId, RoleKind};
 use raft_net::Progress;
 
-use crate::client::{ManagerClient, ReadError, RequestError};
-use crate::metadata::{BrokerId, BrokerRefused, BrokerState, Partition};
-use crate::restore::ask;
-use crate::table;
+use crate::controller::reassign::ask;
 
 pub(super) async fn drain(State(client): State<ManagerClient>, Path(id): Path<u64>) -> Response {
     let done = client.set_broker_state(NodeId::new(id), BrokerState::Draining).await;

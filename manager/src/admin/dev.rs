@@ -191,11 +191,11 @@ async fn act(State(control): State<DevControl>, Path((id, action)): Path<(u64, A
 
 #[cfg(test)]
 mod tests {
+    use flotilla_ops::http::{ConnectionLimits, HttpServer};
     use raft_net::HostPort;
 
     use super::*;
-    use crate::admin::ask::{AskError, Managers};
-    use crate::http::{ConnectionLimits, HttpServer};
+    use crate::admin::client::{AskError, Managers};
 
     async fn server(control: Option<DevControl>) -> (HttpServer, HostPort) {
         let limits = ConnectionLimits::default();

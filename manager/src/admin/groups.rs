@@ -90,9 +90,9 @@ pub(super) async fn list(State(brokers): State<Brokers>) -> Response {
 mod tests {
     use axum::Router;
     use axum::routing::get;
+    use flotilla_ops::http::{ConnectionLimits, HttpServer};
 
     use super::*;
-    use crate::http::{ConnectionLimits, HttpServer};
 
     #[tokio::test]
     async fn another_broker_is_asked_if_one_does_not_answer() {

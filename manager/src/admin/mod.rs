@@ -17,17 +17,18 @@
 //! | `GET /v1/dev`, `POST /v1/dev/nodes/ID/ACTION` | `broker dev kill ID` and others, for its own nodes ([`dev`]) |
 //!
 //! Any manager takes them. `gate` decides who may ask. Foreign web pages in an operator's browser are refused
-//! ([`crate::guard`]).
+//! ([`flotilla_ops::http::guard`]).
 
 mod access;
-pub mod ask;
+pub(crate) mod auth;
 mod brokers;
+pub mod client;
 pub mod dev;
-pub(crate) mod gate;
 pub(crate) mod groups;
-mod pages;
+mod lists;
 pub mod partition;
 pub mod replace;
+pub(crate) mod routes;
 pub mod token;
 
 use std::time::Duration;
@@ -39,12 +40,13 @@ use axum::http::header::CONTENT_TYPE;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, put};
+use flotilla_ops::http::guard;
+use manager_metadata::ManagerClient;
+use manager_metadata::alerts::Alerts;
 
-use crate::client::ManagerClient;
 use crate::events::History;
-use crate::guard;
-use crate::http::FactsSource;
-use crate::status::{Alerts, Status};
+use crate::status::Status;
+use crate::status::view::FactsSource;
 
 /// The time for a manager to decide. The answer must be on its way before the connection is closed.
 const TIMEOUT: Duration = Duration::from_secs(4);
@@ -55,7 +57,7 @@ pub(crate) struct Shown {
     pub(crate) history: History,
     /// The brokers that know the consumer groups.
     pub(crate) brokers: groups::Brokers,
-    pub(crate) gate: gate::Gate,
+    pub(crate) gate: auth::Gate,
     /// Only in `broker dev`.
     pub(crate) control: Option<dev::DevControl>,
 }
@@ -65,12 +67,12 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
     let client = client.with_timeout(TIMEOUT);
     let pages = Router::new()
         .route("/v1/status", get(status).with_state((facts.clone(), client.handle().clone())))
-        .route("/v1/brokers", get(pages::brokers))
-        .route("/v1/topics", get(pages::topics))
-        .route("/v1/partitions", get(pages::partitions))
-        .route("/v1/rebalance", get(pages::rebalance))
+        .route("/v1/brokers", get(lists::brokers))
+        .route("/v1/topics", get(lists::topics))
+        .route("/v1/partitions", get(lists::partitions))
+        .route("/v1/rebalance", get(lists::rebalance))
         .with_state(facts);
-    let events = Router::new().route("/v1/events", get(pages::events)).with_state(history.clone());
+    let events = Router::new().route("/v1/events", get(lists::events)).with_state(history.clone());
     let groups = Router::new().route("/v1/groups", get(groups::list)).with_state(brokers);
     let partition = Router::new()
         .route("/v1/topics/{topic}/partitions/{partition}", get(partition::show))
@@ -79,7 +81,7 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .route("/v1/access", put(access::require).delete(access::open))
         .route("/v1/superusers/{name}", put(access::promote).delete(access::demote))
         .with_state(client.clone())
-        .layer(from_fn_with_state(gate.for_rules(), gate::check));
+        .layer(from_fn_with_state(gate.for_rules(), auth::check));
     let draining = get(brokers::left).put(brokers::drain).delete(brokers::undrain);
     Router::new()
         .route("/v1/nodes/{id}/disk", put(replace::put_disk))
@@ -90,7 +92,7 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .merge(events)
         .merge(groups)
         .merge(partition)
-        .layer(from_fn_with_state(gate, gate::check))
+        .layer(from_fn_with_state(gate, auth::check))
         .merge(rights)
         .merge(dev::routes(control))
         .layer(from_fn(refuse_foreign))

@@ -6,15 +6,14 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use manager_metadata::{BrokerId, ManagerClient, PartitionId};
 use raft_core::{GroupId, LogIndex, NodeId, RoleKind};
 use raft_net::Progress;
 use serde::{Deserialize, Serialize};
 
 use super::json;
-use crate::client::ManagerClient;
 use crate::events::History;
 use crate::events::changes::Election;
-use crate::metadata::{BrokerId, PartitionId};
 
 /// How long replicas have to answer.
 const ANSWER_TIME: Duration = Duration::from_secs(1);

@@ -13,11 +13,10 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use manager_metadata::client::{ReadError, RequestError};
+use manager_metadata::{ManagerClient, ReplaceDiskRefused};
 use raft_core::{DiskId, GroupId, NodeId, ReplicaId};
 use raft_net::NodeHandle;
-
-use crate::client::{ManagerClient, ReadError, RequestError};
-use crate::metadata::ReplaceDiskRefused;
 
 /// How long a node has to connect.
 const CONNECT_TIME: Duration = Duration::from_secs(5);

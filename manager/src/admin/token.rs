@@ -11,10 +11,9 @@ use std::sync::Arc;
 
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
+use flotilla_ops::input;
 use subtle::ConstantTimeEq;
 use uuid::Uuid;
-
-use crate::input;
 
 /// The name of the file in the data directory of a manager.
 pub const TOKEN_FILE: &str = "admin-token";

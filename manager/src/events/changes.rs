@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use manager_metadata::access::Access;
+use manager_metadata::{Broker, BrokerState, FeatureLevel, Metadata, Topic};
 use raft_core::{GroupId, NodeId, Term};
 
 use super::Kind;
-use crate::metadata::access::Access;
-use crate::metadata::{Broker, BrokerState, FeatureLevel, Metadata, Topic};
-use crate::report::Facts;
+use crate::status::view::Facts;
 
 /// How many events of one sort are told one by one. More at once are counted.
 const MAX_SINGLE: usize = 8;
@@ -307,9 +307,9 @@ fn list(names: &[String]) -> String {
 }
 
 fn created_text(topic: &Topic) -> String {
-    let partitions = crate::table::count(topic.partitions.len() as i32, "partition");
+    let partitions = flotilla_ops::table::count(topic.partitions.len() as i32, "partition");
     let replicas = topic.partitions.iter().map(|partition| partition.replicas.as_slice().len()).max();
-    let replicas = crate::table::count(replicas.unwrap_or(0) as i32, "replica");
+    let replicas = flotilla_ops::table::count(replicas.unwrap_or(0) as i32, "replica");
     format!("topic {} was created: {partitions} with {replicas}", topic.name)
 }
 

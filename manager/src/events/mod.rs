@@ -10,13 +10,13 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use manager_metadata::ManagerClient;
 use raft_core::GroupId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
 use self::changes::{Changes, Election, Seen};
-use crate::client::ManagerClient;
-use crate::http::FactsSource;
+use crate::status::view::FactsSource;
 
 /// The most events that a manager keeps.
 pub const MAX_EVENTS: usize = 1_000;

@@ -2,8 +2,8 @@
 
 use raft_core::NodeId;
 
+use super::view::Facts;
 use super::{Copies, is_there, there};
-use crate::report::Facts;
 
 /// How much there is in the cluster, and how much of it is not as it should be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

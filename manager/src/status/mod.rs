@@ -4,22 +4,27 @@
 //! copies are behind. [`Status::of`] computes the page from [`Facts`], without I/O. Brokers add what only they know
 //! as [`Alerts`].
 
-mod alerts;
 mod counts;
+pub mod lists;
+pub(crate) mod metrics;
+pub mod preview;
 mod problems;
+pub mod reassignments;
 mod text;
+pub mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use manager_metadata::alerts::Alerts;
+use manager_metadata::{Broker, BrokerId, BrokerState, Metadata, Partition, Topic};
 use raft_core::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
-pub use self::alerts::{Alerts, Offender};
-pub(crate) use self::counts::ClusterCounts;
 use self::problems::problems;
+use self::view::Facts;
+
+pub(crate) use self::counts::ClusterCounts;
 pub use self::text::Partitions;
-use crate::metadata::{Broker, BrokerId, BrokerState, Metadata, Partition, Topic};
-use crate::report::Facts;
 
 /// The most partitions in [`Status::partitions`].
 const MAX_LISTED: usize = 1_000;

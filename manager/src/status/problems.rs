@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use flotilla_ops::table;
+use manager_metadata::alerts::{Alerts, Offender};
+use manager_metadata::{BrokerId, BrokerState, Rack, Topic};
 use raft_core::{GroupId, NodeId};
 
-use super::{Alerts, BrokerStatus, Copies, Offender, is_there};
-use crate::metadata::{BrokerId, BrokerState, Rack, Topic};
-use crate::report::{Facts, Unhealthy};
-use crate::table;
+use super::view::{Facts, Unhealthy};
+use super::{BrokerStatus, Copies, is_there};
 
 pub(super) fn problems(
     facts: &Facts,
@@ -96,7 +97,7 @@ fn stopped_replicas(
 }
 
 fn share_exhausted(broker: BrokerId, offender: &Offender) -> String {
-    let Offender { client, resource, used } = offender;
+    let Offender { client, resource, used, .. } = offender;
     if resource == Offender::CONNECTIONS {
         return format!(
             "client {client} has used up its share of the connections to broker {broker} ({used}), so further ones are \
@@ -111,7 +112,7 @@ fn share_exhausted(broker: BrokerId, offender: &Offender) -> String {
 }
 
 /// A good replica leaves a draining broker only when no broker that is away, and not yet lost, would keep the partition in more
-/// racks. See [`crate::restore::plan`].
+/// racks. See [`manager_metadata::reassign::plan`].
 fn drains_that_wait_for_racks(facts: &Facts, partitions: &[(&Topic, u32, Copies<'_>)]) -> Vec<String> {
     let Some(restore) = &facts.restore else { return Vec::new() };
     let (mut draining, mut targets, mut returning) = (Vec::new(), Vec::new(), Vec::new());

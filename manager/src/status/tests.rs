@@ -1,15 +1,16 @@
 //! What the status says about clusters with all kinds of faults.
 
+use manager_metadata::alerts::Offender;
+use manager_metadata::testing::{apply_all, create, introduction, register, replicas};
+use manager_metadata::{Command, FeatureLevel, Introduction, Replicas};
 use raft_core::{GroupId, Term};
 
+use super::reassignments::RestoreReport;
 use super::*;
-use crate::metadata::tests::{apply_all, create, introduction, register, replicas};
-use crate::metadata::{Command, FeatureLevel, Introduction, Replicas};
-use crate::restore::RestoreReport;
 
 /// Three brokers and two partitions, which broker 1 leads. All nodes are there.
 fn facts() -> Facts {
-    let mut facts = crate::report::tests::facts();
+    let mut facts = super::view::tests::facts();
     facts.metadata =
         apply_all(&[register(1), register(2), register(3), create("lines", 7, &[&[1, 2, 3][..]; 2])]).into();
     facts.live = [1, 2, 3, 102, 103].map(NodeId::new).into();
@@ -166,7 +167,7 @@ fn nodes_with_a_new_disk_are_a_problem() {
     let mut facts = facts();
     facts.behind.insert(GroupId::ROOT, vec![NodeId::new(103)]);
     let away = [(3, 7)].into();
-    facts.restore = Some(crate::restore::RestoreReport { away, ..Default::default() });
+    facts.restore = Some(super::reassignments::RestoreReport { away, ..Default::default() });
     let status = Status::of(&facts);
     assert_eq!(status.brokers[2].state, "away", "it is connected with another disk");
     let problems = status.problems.join("\n");
@@ -242,7 +243,7 @@ fn a_node_of_another_cluster_is_named_but_a_manager_with_brokers_stays_in_servic
 /// The advice was to start it, although it ran and waited for `manager replace`.
 #[test]
 fn a_running_broker_with_a_new_disk_and_no_partition_needs_no_start() {
-    let restore = crate::restore::RestoreReport { away: [(1, 7)].into(), ..Default::default() };
+    let restore = super::reassignments::RestoreReport { away: [(1, 7)].into(), ..Default::default() };
     let facts = Facts { metadata: apply_all(&[register(1)]).into(), restore: Some(restore), ..facts() };
     assert!(Status::of(&facts).problems[0].ends_with("manager replace 1"));
 }
@@ -258,7 +259,7 @@ fn a_full_disk_is_a_problem() {
 #[test]
 fn a_broker_that_has_not_confirmed_a_recovery_is_named_once() {
     let mut facts = facts();
-    facts.metadata = crate::metadata::tests::recovery::recovered().into();
+    facts.metadata = manager_metadata::testing::recovered().into();
     facts.behind.insert(GroupId::ROOT, vec![NodeId::new(2)]);
     let problems = Status::of(&facts).problems;
     let beginnings: Vec<&str> = problems.iter().map(|problem| &problem[..23]).collect();

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use flotilla_ops::table::{self, Table};
+
 use super::{PartitionStatus, Status};
-use crate::table::{self, Table};
 
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,9 +1,8 @@
 //! Turns the typed names of topics and groups into resources, and finds ACLs that can never match. No I/O.
 
-use manager::TopicName;
-use manager::input::{check_single, trim, user_of};
-use manager::metadata::TopicNameError;
-use manager::metadata::access::{Operation, Pattern, Resource, Rule, Who};
+use flotilla_ops::input::{check_single, trim, user_of};
+use manager_metadata::access::{Operation, Pattern, Resource, Rule, Who};
+use manager_metadata::{TopicName, TopicNameError};
 
 use crate::cli::args::pattern;
 use crate::cli::failure::Failure;

@@ -3,13 +3,13 @@
 use std::ffi::OsStr;
 use std::net::{AddrParseError, IpAddr};
 
+use broker_kafka::acl::operation_name;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
-use manager::input::trim;
-use manager::metadata::access::{Operation, Pattern, PatternError, UserName, UserNameError, Who};
+use flotilla_ops::input::trim;
+use manager_metadata::access::{Operation, Pattern, PatternError, UserName, UserNameError, Who};
 
 use super::Bootstrap;
-use crate::kafka::acl::operation_name;
 
 /// The commands of `broker acl`.
 #[derive(Debug, Subcommand)]

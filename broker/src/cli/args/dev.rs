@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use clap::builder::RangedI64ValueParser;
 use clap::{Args, Subcommand};
-use manager::guard::AllowedHost;
-use manager::input::http_address;
+use flotilla_ops::http::guard::AllowedHost;
+use flotilla_ops::input::http_address;
 use raft_net::HostPort;
 
 use crate::dev::MAX_BROKERS;

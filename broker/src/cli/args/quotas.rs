@@ -1,7 +1,7 @@
 //! The commands of `broker quota`.
 
 use clap::{Args, Subcommand};
-use manager::metadata::access::{
+use manager_metadata::access::{
     ByteRate, ClientId, ClientIdError, EntityName, QuotaEntity, UserName, UserNameError,
 };
 

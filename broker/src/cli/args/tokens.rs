@@ -4,9 +4,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use broker_kafka::{TokenRules, Tokens};
 use clap::Args;
-
-use crate::kafka::{TokenRules, Tokens};
 
 /// Whose tokens clients may show in place of a password (OAUTHBEARER).
 #[derive(Args, Clone, Debug, Default)]

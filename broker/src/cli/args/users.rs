@@ -1,7 +1,7 @@
 //! The commands about users.
 
 use clap::Subcommand;
-use manager::metadata::access::UserName;
+use manager_metadata::access::UserName;
 
 use super::Bootstrap;
 use crate::cli::password::Password;

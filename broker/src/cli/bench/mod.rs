@@ -7,13 +7,15 @@ mod latencies;
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Barrier};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use broker_core::record::builder::NewRecord;
 use bytes::Bytes;
-use manager::process::StopSignals;
+use flotilla_ops::process::StopSignals;
 use serde_json::json;
 
 use self::latencies::Latencies;
@@ -21,7 +23,6 @@ use super::args::{BenchArgs, Bootstrap};
 use super::connect::{PATIENCE, find_topic};
 use super::failure::Failure;
 use super::topic::{create_new, delete_quietly, new_name};
-use crate::client::batch::NewRecord;
 use crate::client::producer::{Outcome, Producer};
 use crate::client::topic::{IfAbsent, Topic};
 

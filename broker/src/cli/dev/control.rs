@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::sync::mpsc;
 
-use manager::admin::ask::{AskError, Managers};
+use manager::admin::client::{AskError, Managers};
 use manager::admin::dev::DevStatus;
 use raft_net::HostPort;
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use manager::table::{Table, count};
+use flotilla_ops::table::{Table, count};
 
 use crate::cli::args::DEFAULT_HTTP;
 use crate::dev::{DevConfig, FIRST_BROKER, FIRST_MANAGER, local};

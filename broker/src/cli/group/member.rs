@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use broker_core::group::subscription;
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
@@ -27,7 +28,6 @@ use super::super::failure::Failure;
 use super::super::topic::topic_name;
 use super::requests::{Cluster, is_moving};
 use super::{assigned, committed, group_id};
-use crate::group::subscription;
 
 /// The only strategy that this member knows.
 const RANGE: &str = "range";

@@ -7,7 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
+use broker_core::group::subscription;
+use broker_core::service::group::GroupState;
 use bytes::Bytes;
+use flotilla_ops::note;
+use flotilla_ops::table::{Table, count, printable};
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -17,22 +21,19 @@ use kafka_protocol::messages::{
     OffsetFetchRequest,
 };
 use kafka_protocol::protocol::StrBytes;
-use manager::metadata::TopicName;
-use manager::note;
-use manager::table::{Table, count, printable};
+use manager_metadata::TopicName;
 use serde::Serialize;
 use serde_json::json;
 
-pub(super) use self::member::{Member, Standing};
 use self::requests::{Cluster, Place};
 use super::args::{Bootstrap, GroupCommand, Target};
 use super::connect::PATIENCE;
 use super::failure::Failure;
 use super::topic::{confirmed, topic_name};
 use crate::client::Client;
-use crate::client::patience::Patience;
-use crate::group::subscription;
-use crate::service::group::GroupState;
+use crate::client::retry::Patience;
+
+pub(super) use self::member::{Member, Standing};
 
 /// How long a broker may take to list its groups.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);

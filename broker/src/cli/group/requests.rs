@@ -14,7 +14,7 @@ use super::super::args::Bootstrap;
 use super::super::connect::{TIMEOUT, connect, connect_to, reason};
 use super::super::failure::Failure;
 use super::super::topic::{metadata, name_of, topic_name};
-use crate::client::patience::Patience;
+use crate::client::retry::Patience;
 use crate::client::{Client, ClientError};
 
 /// The pause before the next attempt, while a group has no coordinator.

@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use broker_server::DEFAULT_REPLICAS;
 use manager::admin::dev::DevVerify;
 
 use super::{Bootstrap, Failure, PARTITIONS, Threads};
 use crate::cli::args::TopicCommand;
 use crate::cli::topic;
-use crate::cluster::DEFAULT_REPLICAS;
 use crate::dev::say;
 
 const TOPIC: &str = "verify";

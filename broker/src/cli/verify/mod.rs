@@ -9,27 +9,29 @@ mod ledger;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::mem::take;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use manager::note;
-use manager::process::StopSignals;
-use manager::table::count;
+use broker_core::record::builder::NewRecord;
+use flotilla_ops::note;
+use flotilla_ops::process::StopSignals;
+use flotilla_ops::table::count;
 use serde_json::{Value, json};
 
-pub(super) use self::beside::Beside;
 use self::ledger::{Ledger, Report};
 use super::args::{Bootstrap, VerifyArgs};
 use super::connect::{PATIENCE, find_topic};
 use super::failure::Failure;
 use super::topic::{create_new, delete_quietly, new_name};
-use crate::client::batch::NewRecord;
 use crate::client::consumer::{Consumer, Fetched};
-use crate::client::patience::Patience;
 use crate::client::producer::{Outcome, Producer};
+use crate::client::retry::Patience;
 use crate::client::topic::{Edge, IfAbsent, Topic};
+
+pub(super) use self::beside::Beside;
 
 /// Records of a batch.
 const BATCH: u64 = 10;

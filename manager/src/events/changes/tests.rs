@@ -1,10 +1,11 @@
 //! What two looks at a cluster of three managers and some brokers tell.
 
+use manager_metadata::Command;
+use manager_metadata::testing::{apply_all, create, delete, disk, register, replicas};
+
 use super::*;
-use crate::metadata::Command;
-use crate::metadata::tests::{apply_all, create, delete, disk, register, replicas};
-use crate::report::tests::facts;
-use crate::restore::RestoreReport;
+use crate::status::reassignments::RestoreReport;
+use crate::status::view::tests::facts;
 
 fn node(id: u64) -> NodeId {
     NodeId::new(id)
@@ -109,7 +110,7 @@ fn replicas_move_for_a_reason() {
 #[test]
 fn a_reassignment_is_not_taken_for_balancing() {
     let change =
-        crate::metadata::AssignmentChange::Reassign { group: group(1), replicas: replicas(&[1, 2, 4]) };
+        manager_metadata::AssignmentChange::Reassign { group: group(1), replicas: replicas(&[1, 2, 4]) };
     let said = said(&cluster(&[]), &cluster(&[Command::Assign(change)]));
     assert_eq!(said, ["lines/0 is reassigned to brokers [1, 2, 4]"]);
 }

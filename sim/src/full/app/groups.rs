@@ -4,14 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::group::store::{Applied, CLOCK_SKEW_MAX, Command, Entry, LogTime, StoredGeneration};
-use broker::group::{GroupMachine, GroupStore};
-use broker::record::{LeaderEpoch, Offset};
-use broker::service::group::{
+use broker_core::group::store::{Applied, CLOCK_SKEW_MAX, Command, Entry, LogTime, StoredGeneration};
+use broker_core::group::{GroupMachine, GroupStore};
+use broker_core::record::{LeaderEpoch, Offset};
+use broker_core::service::group::{
     CommittedOffset, Generation, GroupName, GroupTopic, InstanceId, Joined, MemberId, TopicOffsets,
 };
 use bytes::Bytes;
-use manager::{PartitionId, TopicId, TopicName};
+use manager_metadata::{PartitionId, TopicId, TopicName};
 use uuid::Uuid;
 
 use super::{Effect, Hosted, Model, Verdict, decode, demand, encode, faulty};
@@ -310,8 +310,8 @@ impl Model for Book {
 
 #[cfg(test)]
 mod tests {
-    use broker::group::store::{Membership, StoredMember};
-    use broker::service::group::{ProtocolName, ProtocolType};
+    use broker_core::group::store::{Membership, StoredMember};
+    use broker_core::service::group::{ProtocolName, ProtocolType};
     use raft_core::Term;
 
     use super::*;

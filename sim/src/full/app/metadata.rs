@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use manager::machine::{MetadataMachine, Query};
-use manager::metadata::configs::{ConfigChange, ConfigOperation, ConfigResource};
-use manager::metadata::{
+use manager_metadata::configs::{ConfigChange, ConfigOperation, ConfigResource};
+use manager_metadata::machine::{MetadataMachine, Query};
+use manager_metadata::{
     AssignmentChange, BrokerId, Command, FeatureLevel, Introduction, Metadata, Replicas, Response, Setting,
     SettingChange, TopicId, TopicKind, TopicName, TopicRef, TopicSettings,
 };
@@ -103,7 +103,7 @@ impl Admins {
             (2..5, Some(_)) => Command::DeleteTopic { topic: TopicRef::Name(name) },
             (5..7, Some(topic)) => Command::AddPartitions {
                 topic: topic.id,
-                first: manager::PartitionId::new(topic.partitions as u32),
+                first: manager_metadata::PartitionId::new(topic.partitions as u32),
                 partitions: vec![replicas()],
             },
             (8, Some(topic)) if self.is_upgraded => Command::AlterConfigs {

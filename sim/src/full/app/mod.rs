@@ -12,7 +12,7 @@ mod reassignments;
 
 use std::fmt::Debug;
 
-use broker::group::GroupReader;
+use broker_core::group::GroupReader;
 use bytes::Bytes;
 use raft_net::LogMachine;
 

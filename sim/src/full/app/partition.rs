@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::Read;
 use std::sync::atomic::Ordering;
 
-use broker::partition::{Answer, BatchRefusal, Command, PRODUCERS_MAX, PartitionMachine, Seal, WINDOW};
-use broker::record::{BatchHeader, HEADER_BYTES, MAGIC, Offset};
+use broker_core::partition::{Answer, BatchRefusal, Command, PRODUCERS_MAX, PartitionMachine, Seal, WINDOW};
+use broker_core::record::{BatchHeader, HEADER_BYTES, MAGIC, Offset};
 use bytes::{BufMut, Bytes, BytesMut};
 use raft_core::{LogId, LogIndex, SoftState};
 use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use manager::metadata::{AssignmentChange, BrokerId, Metadata, Replicas};
+use manager_metadata::{AssignmentChange, BrokerId, Metadata, Replicas};
 use raft_core::{GroupId, NodeId};
 
 use crate::full::app::{Verdict, demand};

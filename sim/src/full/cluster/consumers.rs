@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use broker::group::coordinator::Settings;
-use broker::service::group::{
+use broker_core::group::classic::Settings;
+use broker_core::service::group::{
     ClientInfo, CommitOffsets, Generation, GroupError, Heartbeat, InstanceId, JoinGroup, JoinLevel, Joined,
     Leaving, MemberId, Protocol, ProtocolName, ProtocolType, SyncGroup,
 };

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use broker::group::coordinator::{self, NotReplicated, Output, ProposalId, Reply};
-use broker::group::store::{Applied, Command, Entry, LogTime};
-use broker::group::{Coordinator, GroupMachine, GroupReader};
-use broker::record::LeaderEpoch;
-use broker::service::Leadership;
-use broker::service::group::{Generation, GroupError, InstanceId, MemberId};
+use broker_core::group::classic::{self, NotReplicated, Output, ProposalId, Reply};
+use broker_core::group::store::{Applied, Command, Entry, LogTime};
+use broker_core::group::{Coordinator, GroupMachine, GroupReader};
+use broker_core::record::LeaderEpoch;
+use broker_core::service::Leadership;
+use broker_core::service::group::{Generation, GroupError, InstanceId, MemberId};
 use raft_core::{GroupId, NodeId};
 use raft_net::Outcome;
 use raft_net::sans_io::Ticket;
@@ -68,7 +68,7 @@ struct Running {
     coordinator: Coordinator,
     /// In the order of the log.
     in_flight: VecDeque<(ProposalId, Ticket)>,
-    waiting: BTreeMap<coordinator::Ticket, Waiting>,
+    waiting: BTreeMap<classic::Ticket, Waiting>,
     /// A commit that a mutant holds back until the next one, or until this time.
     held: Option<(ProposalId, Command, Micros)>,
 }
@@ -128,9 +128,9 @@ impl Groups {
         }
     }
 
-    fn next_ticket(&mut self) -> coordinator::Ticket {
+    fn next_ticket(&mut self) -> classic::Ticket {
         self.last_ticket += 1;
-        coordinator::Ticket(self.last_ticket)
+        classic::Ticket(self.last_ticket)
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use broker::group::coordinator::{Reply, Ticket};
-use broker::record::LeaderEpoch;
-use broker::service::group::{GroupError, InstanceId, MemberId};
+use broker_core::group::classic::{Reply, Ticket};
+use broker_core::record::LeaderEpoch;
+use broker_core::service::group::{GroupError, InstanceId, MemberId};
 
 use super::consumers::Request;
 use crate::full::app::{Verdict, demand};

@@ -10,12 +10,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use manager::metadata::{
-    Broker, BrokerState, Command, FeatureLevel, Introduction, Replicas, Response, TopicKind, TopicSettings,
+use manager_metadata::reassign::plan::Move;
+use manager_metadata::reassign::tracker::{Answers, Leader, Memory, replicas_of};
+use manager_metadata::{
+    Broker, BrokerId, BrokerState, Command, FeatureLevel, Introduction, Metadata, Replicas, Response,
+    TopicId, TopicKind, TopicName, TopicSettings,
 };
-use manager::restore::memory::{Answers, Leader, Memory, replicas_of};
-use manager::restore::plan::Move;
-use manager::{BrokerId, Metadata, TopicId, TopicName};
 use raft_core::{Configuration, GroupId, ReplicaId};
 use raft_net::HostPort;
 use raft_net::sans_io::Question;
@@ -147,7 +147,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// One round of the reconciler, as in `manager::restore`: first what was planned in the last one, then the next plan.
+    /// One round of the reconciler, as in `manager::controller::reassign`: first what was planned in the last one, then the next plan.
     fn round(&mut self, host: usize) -> Checked {
         let (now, replica, life) = (self.now, self.hosts[host].replica, self.hosts[host].life);
         let Some(core) = self.core(host, GroupId::ROOT) else { return Ok(()) };

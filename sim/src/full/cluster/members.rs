@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use broker::cluster::next_change;
+use broker_core::partition::next_change;
 use bytes::Bytes;
 use raft_core::{Configuration, DiskId, GroupId, Learner, MAX_VOTERS, MembershipChange, Raft, ReplicaId};
 use raft_net::GroupSpec;

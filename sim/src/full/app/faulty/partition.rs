@@ -4,7 +4,7 @@ use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use broker::partition::{Answer, PartitionMachine};
+use broker_core::partition::{Answer, PartitionMachine};
 use bytes::Bytes;
 use raft_core::{LogId, LogIndex, SoftState};
 use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};

@@ -1,0 +1,119 @@
+//! The commands that change the replicated state, and their answers.
+
+use core::time::Duration;
+
+use bytes::Bytes;
+use manager_metadata::TopicId;
+use serde::{Deserialize, Serialize};
+
+use super::generation::StoredGeneration;
+use super::log_time::LogTime;
+use crate::record::LeaderEpoch;
+use crate::service::group::{GroupName, TopicOffsets, TopicPartitions};
+
+/// An entry of the log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// The epoch of the coordinator that decided on the command. If a later leader appends the entry, it has no effect:
+    /// that leader has a coordinator of its own, which does not know of the command.
+    pub epoch: LeaderEpoch,
+    /// The clock of the leader.
+    pub at: LogTime,
+    /// What to do.
+    pub command: Command,
+}
+
+/// Changes the replicated state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Replaces the members of a group. Creates the group if it does not exist.
+    StoreGeneration {
+        /// The group.
+        group: GroupName,
+        /// Its new generation, or the current one after a static member got another id.
+        generation: StoredGeneration,
+    },
+    /// Commits offsets. Creates the group if it does not exist.
+    CommitOffsets {
+        /// The group.
+        group: GroupName,
+        /// How long to keep these offsets; `None` for the retention in [`Command::Expire`].
+        retention: Option<Duration>,
+        /// The offsets.
+        topics: Vec<TopicOffsets>,
+    },
+    /// Deletes offsets of a group.
+    DeleteOffsets {
+        /// The group.
+        group: GroupName,
+        /// The partitions.
+        topics: Vec<TopicPartitions>,
+    },
+    /// Deletes a group and its offsets.
+    DeleteGroup {
+        /// The group.
+        group: GroupName,
+    },
+    /// Deletes the offsets of deleted topics, in all groups.
+    ForgetTopics {
+        /// The topics.
+        topics: Vec<TopicId>,
+    },
+    /// Deletes old offsets, and then the groups that have neither offsets nor members.
+    Expire {
+        /// The groups to look at.
+        groups: Vec<GroupName>,
+        /// How long offsets are kept.
+        retention: Duration,
+    },
+    /// From this entry on, the time of the store follows a leader's clock that has been set back. Repeating the command
+    /// only tells the store the time. Needs [`FeatureLevel::KAFKA_PARITY`](manager_metadata::FeatureLevel).
+    FollowClock,
+}
+
+/// The answer to a [`Command`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Applied {
+    /// It has been done.
+    Done,
+    /// [`Command::Expire`] has been done and has deleted these groups.
+    Expired {
+        /// Their names.
+        deleted: Vec<GroupName>,
+    },
+    /// There is no such group. Nothing has changed.
+    NotFound,
+    /// The state would become too large. Nothing has changed.
+    Full,
+    /// A new leader has appended a command of an old one. Nothing has changed.
+    Stale,
+}
+
+impl Entry {
+    /// Encodes the entry for the log.
+    pub fn to_bytes(&self) -> Bytes {
+        encode(self)
+    }
+
+    /// Decodes an entry; `None` if a newer version has written it.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        postcard::from_bytes(bytes).ok()
+    }
+}
+
+impl Applied {
+    /// Encodes the answer. It never leaves the cluster and is never stored for long.
+    pub fn to_bytes(&self) -> Bytes {
+        encode(self)
+    }
+
+    /// Decodes an answer; `None` if the bytes are not one.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        postcard::from_bytes(bytes).ok()
+    }
+}
+
+fn encode(value: &impl Serialize) -> Bytes {
+    // The values are written into a growing vector, which cannot fail.
+    postcard::to_allocvec(value).map(Bytes::from).unwrap_or_default()
+}

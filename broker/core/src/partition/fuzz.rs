@@ -1,0 +1,109 @@
+//! Logs and snapshots that no partition writes.
+
+use raft_core::{LogId, LogIndex, RoleKind, SoftState, Term};
+use raft_net::{Body, LogMachine, Prepared};
+
+use super::{Command, PartitionMachine, Retention, Seal, producers_of};
+use crate::record::{LeaderEpoch, Offset};
+use crate::testing::edits::edited;
+use crate::testing::sample;
+
+/// A replica, and the entries that it has not applied.
+struct Replica {
+    machine: PartitionMachine,
+    last: LogId,
+    waiting: Vec<(LogId, Body)>,
+}
+
+impl Replica {
+    fn new() -> Self {
+        let mut machine = PartitionMachine::new(3);
+        machine.role_changed(SoftState { role: RoleKind::Leader, term: Term::new(1), leader: None });
+        Self { machine, last: LogId::new(Term::new(1), LogIndex::ZERO), waiting: Vec::new() }
+    }
+
+    fn append(&mut self, body: Body) {
+        self.last = LogId::new(self.last.term, self.last.index.next());
+        self.machine.appended(self.last, &body);
+        self.waiting.push((self.last, body));
+    }
+
+    fn apply(&mut self) {
+        for (id, body) in std::mem::take(&mut self.waiting) {
+            let known = !matches!(&body, Body::Command(command) if !self.machine.knows(command));
+            assert_eq!(self.machine.apply(id, &body).is_ok(), known);
+        }
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        let mut state = Vec::new();
+        self.machine.snapshot().expect("a snapshot")(&mut state).expect("a vector takes everything");
+        state
+    }
+
+    /// Reads the state in every way that the broker has.
+    fn read(&self) {
+        self.machine.check_invariants();
+        let _ = (self.machine.needs_from(), producers_of(&self.machine.query(b"")));
+        let state = self.machine.state();
+        for offset in [Offset::ZERO, self.machine.appended_end(), Offset::new(2)] {
+            let _ = (state.range(offset), state.bytes_from(offset), state.epoch_at(offset));
+        }
+        let epoch = LeaderEpoch::from_wire(1).expect("positive");
+        let _ = (state.latest(), state.search_hint(1000), state.end_of_epoch(epoch));
+        let _ = (state.latest_from(Offset::new(2)), state.block_from(Offset::new(2), 1000));
+        let _ = state.start_for(Retention { bytes: Some(1), ms: Some(1) }, i64::MAX);
+    }
+}
+
+/// Feeds a replica with entries and snapshots: for each one a number for its kind, and edits of something valid.
+///
+/// # Panics
+/// If the replica accepts a snapshot, and its own one is another.
+pub fn partition(input: &[u8]) {
+    let mut replica = Replica::new();
+    let mut rest = input;
+    while let Some((kind, edits)) = rest.split_first() {
+        let producer = (i64::from(kind / 8), 0, 0);
+        let mut bytes = match kind % 8 {
+            0..=2 => sample::batch(&sample::Sample { producer, ..Default::default() }).to_vec(),
+            3 if kind / 8 % 2 == 1 => Seal { time_ms: 5 }.to_bytes().to_vec(),
+            3 => Command::StartAt(Offset::new(2)).to_bytes().to_vec(),
+            4 => replica.snapshot(),
+            _ => Vec::new(),
+        };
+        rest = edited(&mut bytes, edits);
+        match kind % 8 {
+            // A client sends a batch, and the leader appends it.
+            0 | 1 => {
+                let at = LogId::new(replica.last.term, replica.last.index.next());
+                if let Prepared::Append(batch) = replica.machine.prepare(at, bytes.into()) {
+                    replica.append(Body::Batch(batch));
+                }
+            }
+            // These are in the log of the leader.
+            2 => replica.append(Body::Batch(bytes.into())),
+            3 => replica.append(Body::Command(bytes.into())),
+            4 => restore(&mut replica, &bytes),
+            5 => {
+                replica.machine.truncated(LogIndex::ZERO);
+                replica.waiting.clear();
+            }
+            6 => replica.last = LogId::new(replica.last.term.next(), replica.last.index),
+            _ => replica.apply(),
+        }
+        replica.read();
+    }
+}
+
+fn restore(replica: &mut Replica, state: &[u8]) {
+    let mut other = Replica::new();
+    if other.machine.restore(&mut &*state).is_ok() {
+        let own = other.snapshot();
+        let mut third = Replica::new();
+        third.machine.restore(&mut &*own).expect("its own snapshot");
+        assert_eq!(third.snapshot(), own);
+        other.last = replica.last;
+        *replica = other;
+    }
+}

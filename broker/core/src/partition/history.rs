@@ -1,0 +1,109 @@
+//! Remembers the producers of deleted partitions, so that they can continue in a new topic of the same name.
+//!
+//! Such a producer's first batch in the new topic has a sequence above 0. So has the second batch of a new producer
+//! that has overtaken its first one, and to append that would lose the first. The history tells them apart: if all
+//! earlier batches were committed in the deleted topic, none of them is still on its way.
+//!
+//! The history is local and in memory. Without it, a producer is accepted a few attempts later: see `early`.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::producers::{ProducerId, SharedProducers};
+use super::state::PartitionState;
+use crate::service::ActiveProducer;
+
+/// A tagged field of DescribeProducers with which one broker asks another for the history of a producer. It holds the
+/// producer's id. A broker that ignores it lists the present producers, which does no harm.
+pub const HISTORY_TAG: i32 = 10_000;
+
+/// How many producers of removed partitions a broker keeps. The partitions that were opened first are forgotten first.
+const REMOVED_PRODUCERS_MAX: usize = 100_000;
+
+/// The producers of the partitions that this process has opened, by the labels of their logs.
+#[derive(Debug, Default)]
+pub struct ProducerHistory {
+    inner: Mutex<Inner>,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    /// Each with the value of `opened` when it was added.
+    partitions: HashMap<String, Vec<(u64, Arc<SharedProducers>)>>,
+    opened: u64,
+}
+
+impl ProducerHistory {
+    /// Adds a partition. `label` is its topic and its number, with a space between them.
+    pub fn track(&self, label: &str, state: &PartitionState) {
+        let Inner { partitions, opened } = &mut *self.lock();
+        *opened += 1;
+        partitions.entry(label.to_owned()).or_default().push((*opened, state.producers.clone()));
+    }
+
+    /// The last committed batch of a producer in each partition that has had this topic name and number.
+    pub fn find(&self, topic: &str, partition: i32, producer: i64) -> Vec<ActiveProducer> {
+        let inner = self.lock();
+        let known = inner.partitions.get(&format!("{topic} {partition}")).into_iter().flatten();
+        known.filter_map(|(_, shared)| shared.lock().table.active(ProducerId::new(producer)?)).collect()
+    }
+
+    /// Forgets removed partitions without producers, and those beyond the limit.
+    pub fn prune(&self) {
+        self.prune_to(REMOVED_PRODUCERS_MAX);
+    }
+
+    fn prune_to(&self, limit: usize) {
+        let partitions = &mut self.lock().partitions;
+        let is_removed = |shared: &Arc<SharedProducers>| Arc::strong_count(shared) == 1;
+        let removed = partitions.values().flatten().filter(|(_, shared)| is_removed(shared));
+        let mut removed: Vec<_> =
+            removed.map(|(opened, shared)| (*opened, shared.lock().table.len())).collect();
+        removed.sort_unstable();
+        let mut total = 0;
+        let beyond = removed.into_iter().rev().find(|(_, count)| {
+            total += count;
+            total > limit
+        });
+        let forgotten = beyond.map_or(0, |(opened, _)| opened);
+        partitions.retain(|_, all| {
+            all.retain(|(opened, it)| !is_removed(it) || (*opened > forgotten && it.lock().table.len() > 0));
+            !all.is_empty()
+        });
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        // No code panics while it holds the lock.
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::LogIndex;
+
+    use super::super::producers::Numbered;
+    use super::*;
+    use crate::record::Offset;
+
+    fn written(history: &ProducerHistory, last_sequence: i32) -> PartitionState {
+        let (state, producer) = (PartitionState::default(), ProducerId::new(7).expect("not negative"));
+        history.track("lines 0", &state);
+        let batch = Numbered { producer, epoch: 0, base_sequence: 0, last_sequence };
+        state.producers.lock().table.note(&batch, Offset::ZERO, LogIndex::new(1));
+        state
+    }
+
+    #[test]
+    fn the_newest_removed_partitions_are_remembered_up_to_the_limit() {
+        let history = ProducerHistory::default();
+        let _open = written(&history, 1);
+        (2..=4).for_each(|sequence| drop(written(&history, sequence)));
+        let found = |partition, id| -> Vec<i32> {
+            history.find("lines", partition, id).iter().map(|it| it.last_sequence).collect()
+        };
+        assert_eq!((found(0, 7), found(1, 7), found(0, 8)), (vec![1, 2, 3, 4], vec![], vec![]));
+        history.prune_to(2);
+        assert_eq!(found(0, 7), [1, 3, 4]);
+    }
+}

@@ -1,0 +1,381 @@
+//! The state machine of one partition. It uses no clock, no random numbers and no I/O, so all replicas reach the same
+//! state.
+//!
+//! It has two states. The *committed* state comes from all applied entries. The *appended* state adds the entries that
+//! are in the log but not applied yet. New batches are checked against the appended state. So the leader recognises a
+//! retry of a batch that is still in flight, and a new leader recognises the batches of the old one.
+//!
+//! Entries that are not applied are kept in a list beside the committed state. If the log is truncated, they are simply
+//! removed from the list.
+//!
+//! Only the leader judges batches, in [`LogMachine::prepare`]. Once a batch is in the log, every replica accepts it.
+//! The offsets of appended batches have no gaps. An entry that would make one is skipped on all replicas.
+//!
+//! A snapshot has the committed state without the records. Readers take these from the log, so the log keeps them from
+//! the partition's start on ([`LogMachine::needs_from`]).
+
+use std::collections::{HashMap, VecDeque};
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_core::{LogId, LogIndex, RoleKind, SoftState, Term};
+use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};
+use tokio::sync::watch;
+
+use super::answer::{Answer, BatchRefusal};
+use super::command::AnyCommand;
+use super::early::{EarlyBatches, INSISTS, UNKNOWN_INSISTS};
+use super::index::BatchIndex;
+use super::producers::{NO_EPOCH, Numbered, ProducerId, ProducerTable, Remembered, Verdict, WINDOW, Window};
+use super::snapshot::Stored;
+use super::state::{Inner, PartitionState};
+use super::summary::{BatchFacts, Placed};
+use crate::record::{LeaderEpoch, Offset, patch};
+use crate::service::{ActiveProducer, Leadership, PartitionView};
+
+/// The replicated state of one partition: its next offset, its producers, its leader epochs and the positions of its
+/// batches.
+pub struct PartitionMachine {
+    /// Offset of the first record that readers may ask for.
+    start: Offset,
+    /// Log index of the first batch that they may need for that. `None` if there is no batch.
+    first_needed: Option<LogIndex>,
+    /// Offset after the last committed record.
+    committed_end: Offset,
+    /// Batches that are appended and not applied, in the order of the log.
+    uncommitted: VecDeque<Placed>,
+    /// The batches of `uncommitted` that have a sequence, by producer.
+    in_flight: HashMap<ProducerId, VecDeque<(i16, Remembered)>>,
+    early: EarlyBatches,
+    soft: SoftState,
+    applied: LogId,
+    state: Arc<PartitionState>,
+    view: watch::Sender<PartitionView>,
+}
+
+impl PartitionMachine {
+    /// The state machine of an empty partition. It remembers at most `producers_max` producers. All replicas must use
+    /// the same number.
+    pub fn new(producers_max: usize) -> Self {
+        let state = PartitionState::default();
+        state.producers.lock().table = ProducerTable::new(producers_max);
+        let leadership = Leadership::Elsewhere { leader: None };
+        let nothing = PartitionView { leadership, log_start: Offset::ZERO, high_watermark: Offset::ZERO };
+        Self {
+            start: Offset::ZERO,
+            first_needed: None,
+            committed_end: Offset::ZERO,
+            uncommitted: VecDeque::new(),
+            in_flight: HashMap::new(),
+            early: EarlyBatches::default(),
+            soft: SoftState { role: RoleKind::Follower, term: Term::ZERO, leader: None },
+            applied: LogId::ZERO,
+            state: Arc::new(state),
+            view: watch::Sender::new(nothing),
+        }
+    }
+
+    /// The state that it shares with its readers.
+    pub fn state(&self) -> Arc<PartitionState> {
+        self.state.clone()
+    }
+
+    /// The current bounds of the partition, and a way to wait for a change. The sender is dropped with the state
+    /// machine.
+    pub fn watch(&self) -> watch::Receiver<PartitionView> {
+        self.view.subscribe()
+    }
+
+    /// The offset of the next batch.
+    pub fn appended_end(&self) -> Offset {
+        self.uncommitted.back().map_or(self.committed_end, |last| last.facts.end())
+    }
+
+    /// The last batches of a producer, including those that are not committed yet.
+    fn appended_window(&self, producer: ProducerId) -> Option<Window> {
+        let mut window = self.state.producers.lock().table.window(producer).cloned();
+        let Some(in_flight) = self.in_flight.get(&producer).filter(|queue| !queue.is_empty()) else {
+            return window;
+        };
+        for (epoch, batch) in in_flight.iter().skip(in_flight.len().saturating_sub(WINDOW)) {
+            match &mut window {
+                Some(window) => window.push(*epoch, *batch),
+                None => window = Some(Window::opened_by(*epoch, *batch)),
+            }
+        }
+        window
+    }
+
+    fn is_uncommitted(&self, index: LogIndex) -> bool {
+        self.uncommitted.front().is_some_and(|first| first.index <= index)
+    }
+
+    /// Judges a batch against the appended state. An unknown producer has either sent nothing yet, or was forgotten, or
+    /// has written to a deleted topic of the same name. So it may start with any sequence, if it was admitted with
+    /// that, or insists.
+    fn judge(&mut self, numbered: &Numbered) -> Verdict {
+        let window = self.appended_window(numbered.producer);
+        let verdict = match &window {
+            Some(window) => window.judge(numbered),
+            None if self.may_begin_with(numbered) => Verdict::Next,
+            None => Verdict::Early { expected: 0 },
+        };
+        let times = if window.is_some() { INSISTS } else { UNKNOWN_INSISTS };
+        match verdict {
+            Verdict::Early { expected } if self.early.insists(numbered, times) => match window {
+                Some(_) => Verdict::OutOfOrder { expected },
+                None => Verdict::Next,
+            },
+            Verdict::Next => {
+                self.early.forget(numbered.producer);
+                Verdict::Next
+            }
+            other => other,
+        }
+    }
+
+    fn may_begin_with(&self, batch: &Numbered) -> bool {
+        let first = (batch.epoch, batch.base_sequence);
+        batch.base_sequence == 0
+            || batch.epoch == NO_EPOCH
+            || self.state.producers.lock().expected.get(&batch.producer) == Some(&first)
+    }
+
+    /// Summarises a batch, if the entry is one and has the offset `end`.
+    fn facts_at(end: Offset, id: LogId, body: &Body) -> Option<BatchFacts> {
+        let Body::Batch(bytes) = body else { return None };
+        let facts = BatchFacts::of(bytes);
+        if facts.is_none_or(|facts| facts.base_offset != end) {
+            let found = facts.map(|facts| facts.base_offset.as_i64());
+            tracing::error!(%id, expected = %end, ?found, "skip: the log entry is not the next batch");
+            return None;
+        }
+        facts
+    }
+
+    fn drop_last_in_flight(&mut self, producer: ProducerId) {
+        if let Some(queue) = self.in_flight.get_mut(&producer) {
+            queue.pop_back();
+            if queue.is_empty() {
+                self.in_flight.remove(&producer);
+            }
+        }
+    }
+
+    fn drop_first_in_flight(&mut self, producer: ProducerId) {
+        if let Some(queue) = self.in_flight.get_mut(&producer) {
+            queue.pop_front();
+            if queue.is_empty() {
+                self.in_flight.remove(&producer);
+            }
+        }
+    }
+
+    fn commit(&mut self, batch: &Placed) {
+        self.state.note_batch(batch);
+        self.first_needed.get_or_insert(batch.index);
+        if let Some(numbered) = &batch.facts.numbered {
+            let mut producers = self.state.producers.lock();
+            producers.table.note(numbered, batch.facts.base_offset, batch.index);
+            if !producers.expected.is_empty() {
+                producers.expected.remove(&numbered.producer);
+            }
+        }
+        self.committed_end = batch.facts.end();
+    }
+
+    /// Forgets the records before `offset`. Returns the offset at which the partition starts now.
+    fn start_at(&mut self, offset: Offset) -> Bytes {
+        if offset > self.start {
+            self.start = offset.min(self.committed_end);
+            // Readers look at the start again after they have read, so it must change first.
+            self.publish();
+            self.first_needed = self.state.start_at(self.start);
+        }
+        Bytes::from(self.start.to_string())
+    }
+
+    fn publish(&self) {
+        let leadership = Leadership::of(self.soft, self.applied.term);
+        let (log_start, high_watermark) = (self.start, self.committed_end);
+        self.view.send_if_modified(|view| {
+            let renewed = PartitionView { leadership, log_start, high_watermark };
+            std::mem::replace(view, renewed) != renewed
+        });
+    }
+
+    /// Checks that the offsets have no gaps and that both lists agree.
+    ///
+    /// # Panics
+    /// If that is not so.
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn check_invariants(&self) {
+        let mut end = self.committed_end;
+        let mut numbered = 0;
+        for batch in &self.uncommitted {
+            assert_eq!(batch.facts.base_offset, end, "offsets of uncommitted batches have no gaps");
+            end = batch.facts.end();
+            numbered += usize::from(batch.facts.numbered.is_some());
+        }
+        let in_flight: usize = self.in_flight.values().map(VecDeque::len).sum();
+        assert_eq!(in_flight, numbered, "both lists have the same batches");
+        assert!(self.in_flight.values().all(|queue| !queue.is_empty()), "every producer has a batch");
+    }
+}
+
+/// How many producers an answer to a query has, at most.
+const PRODUCERS_SHOWN: usize = 1_000;
+
+/// Decodes the answer to a query. `None` if another version wrote it.
+pub fn producers_of(answer: &[u8]) -> Option<Vec<ActiveProducer>> {
+    postcard::from_bytes(answer).ok()
+}
+
+fn newer() -> CannotApply {
+    CannotApply("a newer version wrote it; upgrade this broker".to_owned())
+}
+
+impl LogMachine for PartitionMachine {
+    fn prepare(&mut self, at: LogId, batch: Bytes) -> Prepared {
+        let refused = |why| Prepared::Answer(Answer::Refused(why).to_bytes());
+        let Some(facts) = BatchFacts::of(&batch) else { return refused(BatchRefusal::NoBatch) };
+        if let Some(numbered) = &facts.numbered {
+            let producer = numbered.producer.as_i64();
+            match self.judge(numbered) {
+                Verdict::Next => {}
+                Verdict::Duplicate(first) if self.is_uncommitted(first.index) => {
+                    return Prepared::SameAs(first.index);
+                }
+                Verdict::Duplicate(first) => {
+                    return Prepared::Answer(Answer::appended(first.base_offset).to_bytes());
+                }
+                Verdict::StaleEpoch { current } => {
+                    let found = numbered.epoch;
+                    return refused(BatchRefusal::StaleProducerEpoch { producer, current, found });
+                }
+                Verdict::Early { expected } => {
+                    let found = numbered.base_sequence;
+                    return refused(BatchRefusal::Early { producer, expected, found });
+                }
+                Verdict::OutOfOrder { expected } => {
+                    let found = numbered.base_sequence;
+                    let why = BatchRefusal::OutOfOrderSequence { producer, expected, found };
+                    // A newer leader may have the batches in between.
+                    return Prepared::Refuse(Answer::Refused(why).to_bytes());
+                }
+            }
+        }
+        match patch(batch, self.appended_end(), LeaderEpoch::from_term(at.term)) {
+            Some(patched) => Prepared::Append(patched),
+            None => refused(BatchRefusal::NoBatch),
+        }
+    }
+
+    fn appended(&mut self, id: LogId, body: &Body) {
+        let Some(facts) = Self::facts_at(self.appended_end(), id, body) else { return };
+        if let Some(numbered) = &facts.numbered {
+            let batch = Remembered::of(numbered, facts.base_offset, id.index);
+            self.in_flight.entry(numbered.producer).or_default().push_back((numbered.epoch, batch));
+        }
+        self.uncommitted.push_back(Placed { index: id.index, facts });
+    }
+
+    fn truncated(&mut self, after: LogIndex) {
+        let keep = self.uncommitted.partition_point(|batch| batch.index <= after);
+        for lost in self.uncommitted.split_off(keep) {
+            if let Some(numbered) = &lost.facts.numbered {
+                self.drop_last_in_flight(numbered.producer);
+            }
+        }
+    }
+
+    fn knows(&self, command: &[u8]) -> bool {
+        AnyCommand::from_bytes(command).is_some()
+    }
+
+    fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
+        let command = match body {
+            Body::Command(command) => Some(AnyCommand::from_bytes(command).ok_or_else(newer)?),
+            Body::Noop | Body::Batch(_) => None,
+        };
+        self.applied = id;
+        self.state.note_epoch(LeaderEpoch::from_term(id.term));
+        let batch = self.uncommitted.front().copied().filter(|first| first.index == id.index);
+        let answer = match (&batch, body) {
+            (Some(batch), _) => {
+                self.uncommitted.pop_front();
+                if let Some(numbered) = &batch.facts.numbered {
+                    self.drop_first_in_flight(numbered.producer);
+                }
+                self.commit(batch);
+                Answer::appended(batch.facts.base_offset).to_bytes()
+            }
+            (None, Body::Batch(_)) => Answer::Refused(BatchRefusal::NoBatch).to_bytes(),
+            (None, Body::Noop | Body::Command(_)) => Bytes::new(),
+        };
+        match command {
+            Some(AnyCommand::StartAt(offset)) => Ok(self.start_at(offset)),
+            Some(AnyCommand::Seal(seal)) => {
+                self.state.seal(seal.time_ms);
+                Ok(answer)
+            }
+            None => {
+                self.publish();
+                Ok(answer)
+            }
+        }
+    }
+
+    fn needs_from(&self) -> Option<LogIndex> {
+        Some(self.first_needed.unwrap_or(self.applied.index.next()))
+    }
+
+    fn snapshot(&self) -> Option<WriteState> {
+        let Inner { index, epochs, end, seals } = self.state.copy();
+        let (applied, start, producers) =
+            (self.applied, self.start, self.state.producers.lock().table.store());
+        Some(Box::new(move |out| {
+            Stored { applied, start, end, epochs, producers, index: index.store(), seals }.write(out)
+        }))
+    }
+
+    fn restore(&mut self, state: &mut dyn io::Read) -> Result<(), CannotApply> {
+        let stored = Stored::read(state).map_err(|error| CannotApply(error.to_string()))?;
+        let Stored { applied, start, end, epochs, producers, index, seals } = stored.ok_or_else(newer)?;
+        let index = BatchIndex::restore(index);
+        self.first_needed = index.first().map(|first| first.index);
+        (self.applied, self.start, self.committed_end) = (applied, start, end);
+        self.state.producers.lock().table.restore(producers);
+        self.uncommitted.clear();
+        self.in_flight.clear();
+        self.early = EarlyBatches::default();
+        self.state.restore(Inner { index, epochs, end, seals });
+        self.publish();
+        Ok(())
+    }
+
+    /// Answers the empty query with the producers that have written last: see [`producers_of`](super::producers_of).
+    /// Any other query has an empty answer, for callers that only wait until the state is current.
+    fn query(&self, query: &[u8]) -> Bytes {
+        if !query.is_empty() {
+            return Bytes::new();
+        }
+        let newest: Vec<ActiveProducer> =
+            self.state.producers.lock().table.newest().take(PRODUCERS_SHOWN).collect();
+        // Numbers are written into a growing vector, which cannot fail.
+        postcard::to_allocvec(&newest).map(Bytes::from).unwrap_or_default()
+    }
+
+    /// Clients read and write a partition through its leader.
+    fn needs_prompt_commits(&self) -> bool {
+        false
+    }
+
+    fn role_changed(&mut self, state: SoftState) {
+        self.soft = state;
+        // Another leader may have taken what this one has called early.
+        self.early = EarlyBatches::default();
+        self.publish();
+    }
+}

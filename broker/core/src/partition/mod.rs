@@ -1,0 +1,46 @@
+//! One partition: a replicated state machine, and readers of its committed records.
+//!
+//! [`PartitionMachine`] is the state machine of the partition's Raft group. It assigns offsets and recognises a
+//! producer's retries. It does no I/O and knows no clients. [`PartitionReader`] reads committed batches from the log,
+//! for any number of tasks at once. They share only a [`PartitionState`].
+//!
+//! A snapshot of the state machine has no records, so the log keeps them. [`Retention`] says when they go.
+//!
+//! Readers see the records below the high watermark. That is the commit index, expressed as an offset.
+
+mod answer;
+mod command;
+mod early;
+mod ends;
+mod epochs;
+mod expiry;
+#[cfg(any(test, feature = "testing"))]
+pub(crate) mod fuzz;
+mod history;
+mod index;
+mod machine;
+mod membership;
+mod producers;
+mod reader;
+mod retention;
+mod seals;
+mod snapshot;
+mod state;
+mod summary;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+
+pub use answer::{Answer, BatchRefusal};
+pub use command::{Command, Seal};
+pub use epochs::EpochTable;
+pub use expiry::{Expired, Expiry};
+pub use history::{HISTORY_TAG, ProducerHistory};
+pub use machine::{PartitionMachine, producers_of};
+pub use membership::next_change;
+pub use producers::{PRODUCERS_MAX, WINDOW};
+pub use reader::PartitionReader;
+pub use retention::Retention;
+pub use state::PartitionState;
+pub use summary::offsets_of;
+pub use upkeep::{LogBounds, Periods, Steps, Upkeep};

@@ -1,0 +1,451 @@
+//! Reads the committed batches of a partition.
+//!
+//! The returned bytes are those of the log, without a copy. Entries in the log's memory or in the page cache are
+//! returned at once. Others are read by a blocking thread, so that no async task waits for a disk.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use raft_core::LogIndex;
+use raft_wal::{Entry, EntryKind, LogReader, ReadError};
+use tokio::sync::watch;
+
+use super::index::Place;
+use super::state::{LogRange, PartitionState};
+use super::summary::BatchFacts;
+use crate::record::{LeaderEpoch, Offset};
+use crate::service::{Leadership, PartitionError, PartitionRead, PartitionView, ReadLimit};
+
+/// The smallest and the largest number of bytes that are read from the log at once.
+const PIECE_MIN: usize = 64 * 1024;
+const PIECE_MAX: usize = 4 * 1024 * 1024;
+
+/// Reads one partition of this broker. Cheap to clone.
+#[derive(Clone)]
+pub struct PartitionReader {
+    view: watch::Receiver<PartitionView>,
+    state: Arc<PartitionState>,
+    /// `None` if the log holds something else than records.
+    log: Option<LogReader>,
+}
+
+impl PartitionReader {
+    /// Combines the state machine's shared state with a reader of its log.
+    pub fn new(view: watch::Receiver<PartitionView>, state: Arc<PartitionState>, log: LogReader) -> Self {
+        Self { view, state, log: Some(log) }
+    }
+
+    /// A partition that is always empty, and is led like another one. Spawns a task that ends with that one.
+    pub fn without_records(mut leadership: watch::Receiver<Leadership>) -> Self {
+        let empty =
+            |leadership| PartitionView { leadership, log_start: Offset::ZERO, high_watermark: Offset::ZERO };
+        let (sender, view) = watch::channel(empty(*leadership.borrow_and_update()));
+        tokio::spawn(async move {
+            while leadership.changed().await.is_ok() {
+                sender.send_replace(empty(*leadership.borrow_and_update()));
+            }
+        });
+        Self { view, state: Arc::default(), log: None }
+    }
+
+    /// The state that the state machine shares.
+    pub fn state(&self) -> &PartitionState {
+        &self.state
+    }
+
+    /// Checks that the partition has the record at `from`, or that it is the next one. Returns the high watermark.
+    fn check_range(&self, from: Offset) -> Result<Offset, PartitionError> {
+        let PartitionView { log_start, high_watermark, .. } = *self.view.borrow();
+        if from < log_start || from > high_watermark {
+            let requested = from.as_i64();
+            return Err(PartitionError::OffsetOutOfRange { requested, log_start, high_watermark });
+        }
+        Ok(high_watermark)
+    }
+
+    async fn entries(
+        log: &LogReader,
+        first: LogIndex,
+        last: LogIndex,
+        bytes: u64,
+    ) -> Result<Vec<Entry>, ReadError> {
+        // The way to another thread and back would cost a consumer a fifth of its rate.
+        if let Some(entries) = log.try_read_from(first, last, bytes) {
+            return Ok(entries);
+        }
+        let (group, log) = (log.group(), log.clone());
+        match tokio::task::spawn_blocking(move || log.read_from(first, last, bytes)).await {
+            Ok(read) => read,
+            // The thread fails only if the runtime stops.
+            Err(_) => Err(ReadError::UnknownGroup { group }),
+        }
+    }
+
+    async fn collect(
+        &self,
+        log: &LogReader,
+        from: Offset,
+        limit: ReadLimit,
+        until: Offset,
+        within: LogRange,
+    ) -> Result<Vec<Bytes>, ReadError> {
+        let mut collector = Collector::new(from, until, limit, within.from.base_offset);
+        let mut next = within.from.index;
+        while next <= within.last && !collector.full {
+            let piece = collector.room().clamp(PIECE_MIN, PIECE_MAX) as u64;
+            let entries = Self::entries(log, next, within.last, piece).await?;
+            let Some(reached) = entries.last().map(|entry| entry.id.index) else { break };
+            entries.iter().for_each(|entry| collector.offer(entry));
+            next = reached.next();
+            // The next entry has more bytes than were left. If it cannot fit, do not read it only to drop it.
+            let read: usize = entries.iter().map(|entry| entry.payload.len()).sum();
+            if read > PIECE_MIN {
+                // A response can have 50 MiB. Other tasks must not wait until all of it is copied and checked.
+                tokio::task::yield_now().await;
+            }
+            if !collector.fits((piece as usize).saturating_sub(read) + 1) {
+                break;
+            }
+        }
+        if let Some(end) = collector.end {
+            self.state.read_ends.note(from, end);
+        }
+        Ok(collector.batches)
+    }
+}
+
+#[async_trait]
+impl PartitionRead for PartitionReader {
+    fn watch(&self) -> watch::Receiver<PartitionView> {
+        self.view.clone()
+    }
+
+    async fn read(&self, from: Offset, limit: ReadLimit) -> Result<Vec<Bytes>, PartitionError> {
+        let high_watermark = self.check_range(from)?;
+        let (Some(log), Some(range)) = (&self.log, self.state.range(from)) else { return Ok(Vec::new()) };
+        let read = self.collect(log, from, limit, high_watermark, range).await;
+        // The records may have been deleted meanwhile. The log then begins with later ones.
+        self.check_range(from)?;
+        read.map_err(|error| match error {
+            ReadError::UnknownGroup { .. } => PartitionError::Absent,
+            other => {
+                tracing::error!(group = %log.group(), error = %other, "fetch: cannot read the log");
+                PartitionError::Storage
+            }
+        })
+    }
+
+    fn bytes_from(&self, from: Offset) -> u64 {
+        self.state.bytes_from(from)
+    }
+
+    fn latest(&self) -> Option<Offset> {
+        self.state.latest()
+    }
+
+    fn end_of_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        match self.log {
+            Some(_) => self.state.end_of_epoch(epoch),
+            None => (epoch <= self.view.borrow().serving().ok()?).then_some((epoch, Offset::ZERO)),
+        }
+    }
+
+    fn latest_from(&self, from: Offset) -> Option<Offset> {
+        self.state.latest_from(from)
+    }
+
+    fn search_range(&self, from: Offset, timestamp_ms: i64) -> Option<Range<Offset>> {
+        self.state.block_from(from, timestamp_ms).map(|block| block.start.max(from)..block.end)
+    }
+
+    fn search_hint(&self, timestamp_ms: i64) -> Offset {
+        self.state.search_hint(timestamp_ms)
+    }
+}
+
+/// Collects batches until a limit is reached.
+struct Collector {
+    /// Skips batches that end at or before this offset.
+    from: Offset,
+    /// Stops before a batch that ends after this offset.
+    until: Offset,
+    limit: ReadLimit,
+    /// Offset of the next batch in the log. An entry with another offset is one that the state machine has skipped.
+    next: Offset,
+    batches: Vec<Bytes>,
+    bytes: usize,
+    /// The place after the last batch.
+    end: Option<Place>,
+    full: bool,
+}
+
+impl Collector {
+    fn new(from: Offset, until: Offset, limit: ReadLimit, next: Offset) -> Self {
+        Self { from, until, limit, next, batches: Vec::new(), bytes: 0, end: None, full: false }
+    }
+
+    fn room(&self) -> usize {
+        let (ReadLimit::AtMost(most) | ReadLimit::AtLeastOneBatch(most)) = self.limit;
+        most.saturating_sub(self.bytes)
+    }
+
+    fn fits(&self, bytes: usize) -> bool {
+        let must_fit = matches!(self.limit, ReadLimit::AtLeastOneBatch(_)) && self.batches.is_empty();
+        must_fit || bytes <= self.room()
+    }
+
+    fn offer(&mut self, entry: &Entry) {
+        if self.full || entry.kind != EntryKind::Batch {
+            return;
+        }
+        let Some(facts) = BatchFacts::of(&entry.payload).filter(|facts| facts.base_offset == self.next)
+        else {
+            return;
+        };
+        self.next = facts.end();
+        if facts.end() <= self.from {
+            return;
+        }
+        if facts.end() > self.until || !self.fits(entry.payload.len()) {
+            self.full = true;
+            return;
+        }
+        self.bytes += entry.payload.len();
+        self.end = Some(Place { base_offset: facts.end(), index: entry.id.index.next() });
+        self.batches.push(entry.payload.clone().into_bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::path::Path;
+    use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+    use proptest::prelude::*;
+    use raft_core::{Configuration, GroupId, LogId, Term};
+    use raft_net::{Body, LogMachine, Prepared};
+    use raft_wal::{DiskRequest, Fs, Options, RealFs, Wal};
+
+    use super::*;
+    use crate::partition::PartitionMachine;
+    use crate::testing::sample::{self, Sample};
+
+    /// A partition with a real log. Each pair in `entries` is a number of records and the size of their values; no
+    /// records make a no-op. The last `uncommitted` entries are not applied. Also returns the committed batches, with
+    /// the offset after each.
+    fn partition(
+        dir: &Path,
+        entries: &[(usize, usize)],
+        uncommitted: usize,
+        tail_cache_bytes: u64,
+    ) -> (PartitionReader, Vec<(Offset, Bytes)>, PartitionMachine) {
+        partition_on(Arc::new(RealFs::new()), dir, entries, uncommitted, tail_cache_bytes)
+    }
+
+    fn partition_on(
+        fs: Arc<dyn Fs>,
+        dir: &Path,
+        entries: &[(usize, usize)],
+        uncommitted: usize,
+        tail_cache_bytes: u64,
+    ) -> (PartitionReader, Vec<(Offset, Bytes)>, PartitionMachine) {
+        let options = Options { tail_cache_bytes, ..Options::default() };
+        let (mut wal, _) = Wal::open(fs.clone(), dir, options).expect("a new log");
+        let group = GroupId::new(1, 1);
+        let mut machine = PartitionMachine::new(10);
+        let mut batch = wal.batch();
+        batch.create(group, &Configuration::none(), Bytes::new());
+        let mut log = Vec::new();
+        let mut committed = Vec::new();
+        for (at, (records, size)) in (1..).zip(entries) {
+            let id = LogId::new(Term::new(1), LogIndex::new(at));
+            let sample =
+                Sample { timestamps: vec![at as i64; *records], value: vec![7; *size], ..Sample::default() };
+            let body = match records {
+                0 => Body::Noop,
+                _ => match machine.prepare(id, sample::batch(&sample)) {
+                    Prepared::Append(bytes) => Body::Batch(bytes),
+                    other => panic!("not appended: {other:?}"),
+                },
+            };
+            machine.appended(id, &body);
+            let (kind, payload) = match &body {
+                Body::Batch(bytes) => (EntryKind::Batch, bytes.clone()),
+                _ => (EntryKind::Noop, Bytes::new()),
+            };
+            batch.append(group, Entry { id, kind, payload: payload.into() });
+            if at as usize + uncommitted <= entries.len()
+                && let Body::Batch(bytes) = &body
+            {
+                committed.push((machine.appended_end(), bytes.clone()));
+            }
+            log.push((id, body));
+        }
+        wal.submit(batch).expect("a good batch");
+        while let Some(flush) = wal.flush() {
+            flush.requests.iter().for_each(|request| fs.execute(request).expect("a working disk"));
+            wal.completed(flush.round);
+        }
+        for (id, body) in log.iter().take(entries.len().saturating_sub(uncommitted)) {
+            machine.apply(*id, body).expect("an entry this machine knows");
+        }
+        let reader = wal.reader(group).expect("the group");
+        (PartitionReader::new(machine.watch(), machine.state(), reader), committed, machine)
+    }
+
+    fn wait<T>(work: impl Future<Output = T>) -> T {
+        tokio::runtime::Builder::new_current_thread().build().expect("a runtime").block_on(work)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(40))]
+        #[test]
+        fn a_read_returns_whole_batches_from_the_one_that_contains_the_offset(
+            entries in proptest::collection::vec((0usize..4, 0usize..30_000), 1..40),
+            uncommitted in 0usize..3,
+            in_memory: bool,
+            reads in proptest::collection::vec((0i64..130, 0usize..200_000, any::<bool>()), 8),
+        ) {
+            let dir = tempfile::tempdir().expect("a directory");
+            let cache = if in_memory { 1 << 30 } else { 0 };
+            let (partition, committed, _machine) = partition(dir.path(), &entries, uncommitted, cache);
+            let high_watermark = committed.last().map_or(Offset::ZERO, |(end, _)| *end);
+            for (from, most, at_least_one) in reads {
+                let from = Offset::new(from);
+                let limit = if at_least_one { ReadLimit::AtLeastOneBatch(most) } else { ReadLimit::AtMost(most) };
+                let read = wait(partition.read(from, limit));
+                if from > high_watermark {
+                    let refused = matches!(read, Err(PartitionError::OffsetOutOfRange { .. }));
+                    prop_assert!(refused);
+                    continue;
+                }
+                let mut expected = Vec::new();
+                let mut bytes = 0;
+                for (_, batch) in committed.iter().filter(|(end, _)| *end > from) {
+                    bytes += batch.len();
+                    if bytes > most && !(at_least_one && expected.is_empty()) {
+                        break;
+                    }
+                    expected.push(batch.clone());
+                }
+                prop_assert_eq!(read, Ok(expected));
+            }
+        }
+    }
+
+    /// Counts the bytes that are read from files.
+    struct Counting {
+        disk: RealFs,
+        read: AtomicUsize,
+        /// Whether all files are in the page cache.
+        is_cached: AtomicBool,
+        /// The reads that were allowed to wait.
+        waits: AtomicUsize,
+    }
+
+    impl Counting {
+        fn new() -> Arc<Self> {
+            let (read, is_cached, waits) = Default::default();
+            Arc::new(Self { disk: RealFs::new(), read, is_cached, waits })
+        }
+    }
+
+    impl Fs for Counting {
+        fn execute(&self, request: &DiskRequest) -> io::Result<()> {
+            self.disk.execute(request)
+        }
+
+        fn read_at(&self, path: &Path, offset: u64, len: usize) -> io::Result<Vec<u8>> {
+            let bytes = self.disk.read_at(path, offset, len)?;
+            self.read.fetch_add(bytes.len(), Ordering::Relaxed);
+            self.waits.fetch_add(1, Ordering::Relaxed);
+            Ok(bytes)
+        }
+
+        fn try_read_at(&self, path: &Path, offset: u64, len: usize) -> Option<Vec<u8>> {
+            self.disk.read_at(path, offset, len).ok().filter(|_| self.is_cached.load(Ordering::Relaxed))
+        }
+
+        fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+            self.disk.list(dir)
+        }
+
+        fn len(&self, path: &Path) -> io::Result<u64> {
+            self.disk.len(path)
+        }
+
+        fn lock(&self, dir: &Path) -> io::Result<Box<dyn Send + Sync>> {
+            self.disk.lock(dir)
+        }
+    }
+
+    /// Each Fetch once read a whole batch more, only to drop it, and searched the segment for its first batch. With small
+    /// batches it also began some of them too early.
+    #[test]
+    fn a_consumer_makes_the_disk_read_little_more_than_it_gets() {
+        for (batches, size) in [(40, 90_000), (3_000, 5_000)] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let fs = Counting::new();
+            let entries = vec![(1, size); batches];
+            let (partition, committed, _machine) = partition_on(fs.clone(), dir.path(), &entries, 0, 0);
+            let opened = fs.read.load(Ordering::Relaxed);
+            let (mut next, mut got) = (Offset::ZERO, 0);
+            while got < committed.len() {
+                let read =
+                    wait(partition.read(next, ReadLimit::AtLeastOneBatch(100_000))).expect("a good log");
+                assert_eq!(
+                    read[..],
+                    committed[got..got + read.len()].iter().map(|(_, batch)| batch).collect::<Vec<_>>()
+                );
+                got += read.len();
+                next = committed[got - 1].0;
+            }
+            let read = fs.read.load(Ordering::Relaxed) - opened;
+            assert!(read < batches * size * 5 / 4, "read {read} bytes for {batches} batches of {size}");
+        }
+    }
+
+    #[test]
+    fn a_consumer_of_cached_files_needs_no_blocking_thread() {
+        let (dir, fs) = (tempfile::tempdir().expect("a directory"), Counting::new());
+        let (partition, committed, _machine) = partition_on(fs.clone(), dir.path(), &[(1, 90_000); 40], 0, 0);
+        for (offset, (_, batch)) in (0..).zip(&committed) {
+            let is_cached = offset % 4 != 0;
+            fs.is_cached.store(is_cached, Ordering::Relaxed);
+            fs.waits.store(0, Ordering::Relaxed);
+            let read = wait(partition.read(Offset::new(offset), ReadLimit::AtLeastOneBatch(100_000)));
+            assert_eq!(read, Ok(vec![batch.clone()]));
+            assert_eq!(fs.waits.load(Ordering::Relaxed) == 0, is_cached, "at offset {offset}");
+        }
+    }
+
+    #[test]
+    fn no_record_before_the_search_hint_is_as_new_as_the_requested_time() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let entries = vec![(1, 20_000); 40];
+        let (partition, _, _machine) = partition(dir.path(), &entries, 0, 1 << 20);
+        // The batch at offset `n` has the timestamp `n + 1`.
+        assert_eq!(partition.search_hint(0), Offset::ZERO);
+        for time in 1..=40 {
+            let hint = partition.search_hint(time).as_i64();
+            assert!(hint < time && hint >= time - 5, "hint {hint} for {time}");
+        }
+        assert_eq!(partition.search_hint(41), Offset::new(40));
+    }
+
+    #[test]
+    fn the_epoch_of_a_record_is_the_term_in_which_it_was_appended() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (partition, _, _machine) = partition(dir.path(), &[(0, 0), (3, 1), (2, 1)], 1, 0);
+        let first = crate::record::LeaderEpoch::from_term(Term::new(1));
+        assert_eq!(partition.state().epoch_at(Offset::new(2)), Some(first));
+        assert_eq!(
+            partition.state().epoch_at(Offset::new(3)),
+            None,
+            "records above the high watermark have no epoch yet"
+        );
+    }
+}

@@ -1,0 +1,52 @@
+//! Record batches of format version 2, as bytes.
+//!
+//! This module parses, checks and patches batches. On the way of Kafka's clients it copies no record and keeps none
+//! decompressed. What a batch means to a partition, such as its place and its producer's sequence, is decided in
+//! `partition`.
+//!
+//! - `header`: reads the 61 bytes before the records.
+//! - `checked`: checks a batch from a client before it may enter a log.
+//! - `rules`: what a topic demands of each record.
+//! - `patch`: writes offset and leader epoch into a batch.
+//! - `run`: splits bytes of a log into batches.
+//! - `walk`: reads the records of an uncompressed batch.
+//! - `scan`: visits the records of a batch in any codec.
+//! - `lookup`: finds records by time.
+//! - `content`: reads keys and values, for HTTP and for our client.
+
+pub mod builder;
+mod checked;
+mod compressed;
+mod compression;
+mod content;
+mod error;
+#[cfg(any(test, feature = "testing"))]
+pub(crate) mod fuzz;
+pub(crate) mod header;
+mod lookup;
+pub mod partitioner;
+mod patch;
+mod position;
+mod rules;
+mod run;
+mod scan;
+mod walk;
+
+pub use checked::CheckedBatch;
+pub use checked::{Validated, now_ms};
+pub use compression::Compression;
+pub use content::{Content, contents};
+pub use error::{BatchError, RecordError};
+pub use header::{BatchHeader, HEADER_BYTES, MAGIC};
+pub use lookup::{Located, first_at_or_after, newest};
+pub use lookup::{first_from, newest_from};
+pub use patch::patch;
+pub use position::{LeaderEpoch, Offset};
+pub use rules::RecordRules;
+pub use run::{Batch, Batches};
+
+/// The largest batch that a partition accepts by default, in bytes: that of Kafka's `max.message.bytes`.
+pub const DEFAULT_MAX_BATCH_BYTES: usize = 1_048_588;
+
+/// The largest batch that a topic can be set to accept, in bytes: what a node takes as one entry.
+pub const MAX_BATCH_BYTES: usize = 15 << 20;

@@ -1,0 +1,98 @@
+//! The configs of topics and brokers.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use manager_metadata::configs::{BrokerConfigs, ConfigChange, ConfigDef, table};
+use manager_metadata::{Rack, TopicName, TopicSettings};
+use raft_core::NodeId;
+
+use super::catalog::Catalog;
+use super::topic_admin::{Intent, TopicError};
+
+/// The configs of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicConfigs {
+    /// Those that were set.
+    pub set: TopicSettings,
+    /// Its replication factor.
+    pub replicas: usize,
+    /// Whether it is `__consumer_offsets`.
+    pub is_internal: bool,
+}
+
+impl TopicConfigs {
+    /// The value that counts for this topic unless one is set.
+    pub fn default_value(&self, config: &ConfigDef) -> String {
+        if *config == table::MIN_INSYNC_REPLICAS {
+            (self.replicas / 2 + 1).to_string()
+        } else if *config == table::CLEANUP_POLICY && self.is_internal {
+            "compact".to_owned()
+        } else {
+            config.default_value()
+        }
+    }
+}
+
+/// The configs that a broker was started with. They stay the same as long as it runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BrokerSettings {
+    /// The broker.
+    pub id: NodeId,
+    /// Its data directory.
+    pub data: String,
+    /// Where it runs, if it says so.
+    pub rack: Option<Rack>,
+    /// Its listeners for Kafka clients: the ordinary one, and then the outside one if it has that.
+    pub listeners: Vec<Listener>,
+    /// Whether the listeners use TLS.
+    pub is_encrypted: bool,
+    /// Partitions of a new topic, unless its creator chooses their number.
+    pub partitions: u32,
+    /// Replicas of each partition of a new topic, unless its creator chooses their number.
+    pub replicas: u16,
+    /// Whether it creates a topic when a client first asks for it.
+    pub create_on_first_use: bool,
+}
+
+/// A listener for Kafka clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listener {
+    /// The address that it is bound to.
+    pub bound: SocketAddr,
+    /// The address that clients are given, as `HOST:PORT`.
+    pub advertised: String,
+}
+
+/// Whose configs a client changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ConfigTarget {
+    /// A topic.
+    Topic(TopicName),
+    /// A broker. `None` stands for the default of all brokers.
+    Broker(Option<NodeId>),
+}
+
+/// Describes and changes configs.
+#[async_trait]
+pub trait Configs: Catalog {
+    /// The configs of the topic with this name. `None` if there is no such topic.
+    fn topic_configs(&self, topic: &str) -> Option<TopicConfigs>;
+
+    /// The configs that clients have set for a broker or, with `None`, as the default of all.
+    fn broker_configs(&self, broker: Option<NodeId>) -> BrokerConfigs;
+
+    /// Makes all changes or, if one is refused, none. With [`Intent::Do`] it returns once they are committed and applied on
+    /// this broker. Others can apply them a moment later.
+    ///
+    /// # Errors
+    /// See [`TopicError`].
+    async fn alter_configs(
+        &self,
+        target: ConfigTarget,
+        changes: Vec<ConfigChange>,
+        intent: Intent,
+        timeout: Duration,
+    ) -> Result<(), TopicError>;
+}

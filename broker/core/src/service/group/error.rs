@@ -1,0 +1,72 @@
+//! Why a coordinator refuses a request.
+
+use core::time::Duration;
+
+use super::names::{MemberId, NAME_BYTES_MAX};
+use crate::service::Denied;
+
+/// Why a coordinator refuses a request. Nothing has changed, except perhaps after [`GroupError::Unavailable`] and
+/// [`GroupError::NotCoordinator`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GroupError {
+    /// The user lacks a right for it.
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    /// Another broker coordinates the group.
+    #[error("this broker does not coordinate the group")]
+    NotCoordinator,
+    /// This broker has just become the coordinator.
+    #[error("this broker still loads the group")]
+    Loading,
+    /// The change could not be replicated in time, the group is being deleted, or the coordinator has no memory for it.
+    #[error("the coordinator is not available; try again")]
+    Unavailable,
+    /// A group that has members needs a name, and no name may be too long.
+    #[error(
+        "invalid name: group.id needs 1 to {NAME_BYTES_MAX} bytes; group.instance.id and protocols may have as many"
+    )]
+    InvalidName,
+    /// The session timeout is too short or too long.
+    #[error("session timeout {found:?} is outside {min:?} to {max:?}")]
+    InvalidSessionTimeout {
+        /// The timeout in the request.
+        found: Duration,
+        /// The shortest one allowed.
+        min: Duration,
+        /// The longest one allowed.
+        max: Duration,
+    },
+    /// The member must join again with this id (KIP-394).
+    #[error("join again as {id}")]
+    MemberIdRequired {
+        /// Its new id.
+        id: MemberId,
+    },
+    /// The group has no such member. The client must join without an id.
+    #[error("the group has no such member")]
+    UnknownMember,
+    /// The member names a generation that is not the current one.
+    #[error("the group has another generation")]
+    IllegalGeneration,
+    /// Another client has taken over this static member (KIP-345).
+    #[error("another client has joined with the same group.instance.id")]
+    FencedInstance,
+    /// The members have no protocol in common, or their types differ.
+    #[error("the other members support none of these protocols")]
+    InconsistentProtocol,
+    /// The members are joining again, so the client should do that, too.
+    #[error("the group is rebalancing; join again")]
+    RebalanceInProgress,
+    /// The group has as many members, or as large ones, as it may have.
+    #[error("the group is full")]
+    GroupFull,
+    /// There is no group with this name.
+    #[error("there is no such group")]
+    NotFound,
+    /// Only a group without members can be deleted.
+    #[error("the group still has members")]
+    NotEmpty,
+    /// The request is too large to be replicated.
+    #[error("the request is too large")]
+    TooLarge,
+}

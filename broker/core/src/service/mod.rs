@@ -1,0 +1,48 @@
+//! The services of a broker, in words that are neither Kafka's wire format nor Raft's.
+//!
+//! `broker-kafka` calls these traits and `broker-server` implements them, so the protocol knows nothing of Raft:
+//!
+//! - [`Catalog`]: which brokers, topics and leaders there are.
+//! - [`Admin`]: changes topics and their placement, allocates producer ids, describes the disk.
+//! - [`Configs`]: the configs of topics and brokers.
+//! - [`Quorum`]: the state of the managers' group.
+//! - [`Partitions`]: appends record batches to a partition, and opens it for reading ([`PartitionRead`]).
+//! - [`Security`]: who may do what.
+//! - [`Groups`](group::Groups): shares the partitions of topics among the members of a group, and keeps their offsets.
+//!
+//! Brokers are [`NodeId`](raft_core::NodeId)s; topics have the names and ids of [`manager_metadata`]. Errors say what happened.
+//! `kafka` translates them into Kafka's error numbers.
+
+mod admin;
+mod assignment;
+mod catalog;
+mod configs;
+mod disk;
+pub mod group;
+mod partition;
+mod partitions;
+mod placement;
+mod producer_ids;
+mod quorum;
+mod security;
+mod topic_admin;
+
+pub use admin::Admin;
+pub use assignment::{AssignmentError, parse_assignment};
+pub use catalog::{BrokerAddress, Catalog, ClusterInfo, PartitionInfo, TopicInfo};
+pub use configs::{BrokerSettings, ConfigTarget, Configs, Listener, TopicConfigs};
+pub use disk::DataDir;
+pub use partition::{Leadership, PartitionError, PartitionRead, PartitionView, ReadLimit};
+pub use partitions::{ActiveProducer, BatchRules, Partitions, Pending, Produced, TopicKey};
+pub use placement::MovingPartition;
+pub use producer_ids::{ProducerIdError, ProducerIdentity};
+pub use quorum::{Quorum, QuorumReplica, QuorumState};
+pub use security::{Denied, Security, SecurityError};
+pub use topic_admin::{CreatedTopic, Intent, NewTopic, TopicError};
+
+/// All services together: what the Kafka port needs of the broker behind it.
+///
+/// It is used as a trait object, so that the request handlers are compiled once, in their own crate.
+pub trait Backend: Catalog + Admin + Configs + Quorum + Partitions + Security + group::Groups {}
+
+impl<T: Catalog + Admin + Configs + Quorum + Partitions + Security + group::Groups> Backend for T {}

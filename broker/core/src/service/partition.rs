@@ -1,0 +1,226 @@
+//! One partition, as its readers see it.
+
+use std::ops::Range;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use raft_core::{NodeId, RoleKind, SoftState, Term};
+use tokio::sync::watch;
+
+use super::security::Denied;
+use crate::record::{LeaderEpoch, Offset};
+
+/// Whether this replica may serve clients, and under which epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Leadership {
+    /// It leads and has committed an entry of its own term, so it serves reads and writes.
+    Serving(LeaderEpoch),
+    /// It leads but has not yet committed an entry of its own term. It accepts batches, and must not serve reads.
+    Elected(LeaderEpoch),
+    /// It does not lead.
+    Elsewhere {
+        /// The leader, if this replica knows it.
+        leader: Option<NodeId>,
+    },
+}
+
+impl Leadership {
+    /// The leadership of a replica that has applied entries up to the term `applied`.
+    pub(crate) fn of(state: SoftState, applied: Term) -> Self {
+        let epoch = LeaderEpoch::from_term(state.term);
+        match state.role {
+            RoleKind::Leader if applied == state.term => Self::Serving(epoch),
+            RoleKind::Leader => Self::Elected(epoch),
+            _ => Self::Elsewhere { leader: state.leader },
+        }
+    }
+}
+
+/// A snapshot of a partition's bounds. `high_watermark` and `log_start` never fall while the leadership stays the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionView {
+    /// Whether this replica may serve.
+    pub leadership: Leadership,
+    /// Offset of the first record that the partition still holds.
+    pub log_start: Offset,
+    /// First offset that consumers do not see yet: all records below it are committed.
+    pub high_watermark: Offset,
+}
+
+impl PartitionView {
+    /// The epoch under which this replica serves reads.
+    ///
+    /// # Errors
+    /// [`PartitionError::NotReady`] and [`PartitionError::NotLeader`].
+    pub fn serving(&self) -> Result<LeaderEpoch, PartitionError> {
+        match self.leadership {
+            Leadership::Serving(epoch) => Ok(epoch),
+            Leadership::Elected(_) => Err(PartitionError::NotReady),
+            Leadership::Elsewhere { leader } => Err(PartitionError::NotLeader { leader }),
+        }
+    }
+}
+
+/// How much [`PartitionRead::read`] may return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadLimit {
+    /// At most this many bytes: nothing, if the first batch is larger.
+    AtMost(usize),
+    /// At most this many bytes, but always the first batch. Without it a reader could not get past a large batch.
+    AtLeastOneBatch(usize),
+}
+
+/// Reads one partition of this broker. Cheap to clone.
+#[async_trait]
+pub trait PartitionRead: Send + Sync + 'static {
+    /// The current view, and a way to wait for its next change. The sender is dropped when the partition is deleted or
+    /// the broker stops.
+    fn watch(&self) -> watch::Receiver<PartitionView>;
+
+    /// Reads whole committed batches in offset order, starting with the one that contains `from`, which must not be
+    /// below the log start. Each `Bytes` holds one or more batches exactly as they lie in the log. Empty if `from` is
+    /// at the high watermark.
+    ///
+    /// # Errors
+    /// [`PartitionError::OffsetOutOfRange`] if `from` is outside `[log start, high watermark]`,
+    /// [`PartitionError::Storage`], [`PartitionError::Absent`].
+    async fn read(&self, from: Offset, limit: ReadLimit) -> Result<Vec<Bytes>, PartitionError>;
+
+    /// The size of all batches from the one that contains `from` up to the high watermark, in bytes. Reads nothing. The
+    /// result may be too large by less than 64 KiB and a batch, and is never too small. It is 0 only if there is no such
+    /// batch.
+    fn bytes_from(&self, from: Offset) -> u64;
+
+    /// Base offset of the batch with the largest timestamp, or of the first such batch. `None` if the partition is
+    /// empty.
+    fn latest(&self) -> Option<Offset>;
+
+    /// Finds the largest leader epoch with records that is not above `epoch`, and the offset after its last committed
+    /// record. `None` if `epoch` has not begun.
+    fn end_of_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)>;
+
+    /// Where to start a search for the first record at or after a point in time: no record below the returned offset
+    /// has a timestamp of `timestamp_ms` or later.
+    fn search_hint(&self, timestamp_ms: i64) -> Offset {
+        let _ = timestamp_ms;
+        self.watch().borrow().log_start
+    }
+
+    /// The next offsets from `from` on that may have a timestamp of `timestamp_ms` or later; never an empty range. `None` if
+    /// no record has one.
+    fn search_range(&self, from: Offset, timestamp_ms: i64) -> Option<Range<Offset>> {
+        let range = self.search_hint(timestamp_ms).max(from)..self.watch().borrow().high_watermark;
+        (!range.is_empty()).then_some(range)
+    }
+
+    /// Base offset of a batch at `from` or later with a large timestamp: where to begin a search for the largest one, if
+    /// the batch of [`latest`](Self::latest) is deleted.
+    fn latest_from(&self, from: Offset) -> Option<Offset> {
+        self.latest().filter(|latest| *latest >= from)
+    }
+}
+
+/// Why a partition did not append or return records. Nothing was appended, except perhaps after
+/// [`PartitionError::Unknown`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PartitionError {
+    /// The user lacks a right for it.
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    /// The topic does not exist or was just deleted, or it has no such partition.
+    #[error("the topic or partition does not exist")]
+    Absent,
+    /// No topic has the id that the client knows.
+    #[error("no topic has this id")]
+    AbsentId,
+    /// The partition belongs to an internal topic, which holds no records.
+    #[error("the topic is internal: clients cannot change it")]
+    Internal,
+    /// The topic is only compacted, so its records must not be deleted by offset.
+    #[error("the topic's cleanup.policy is compact: add delete to it before you delete records")]
+    Compacted,
+    /// Another broker leads the partition, or there is no leader.
+    #[error("this broker does not lead the partition")]
+    NotLeader {
+        /// The leader, if this broker knows it.
+        leader: Option<NodeId>,
+    },
+    /// This broker was just elected, and has not yet committed an entry of its own term.
+    #[error("this broker was just elected leader of the partition and is not ready yet")]
+    NotReady,
+    /// There was no room for the batch until its timeout.
+    #[error("too many batches are in flight on this broker; try again")]
+    Overloaded,
+    /// No majority of the replicas answers.
+    #[error("no majority of the partition's replicas answers; nothing was appended")]
+    NoMajority,
+    /// The batch was appended, but the timeout passed or the leader changed before it was committed. It may still be
+    /// committed. An idempotent producer can safely send it again.
+    #[error("unknown outcome: the batch may or may not be committed")]
+    Unknown,
+    /// Batches of this producer are missing before this one. The producer most likely sends all of them again, in
+    /// order.
+    #[error("sequence {found} arrived before {expected}; send both batches again, in order")]
+    Early {
+        /// The producer's next sequence.
+        expected: i32,
+        /// The batch's base sequence.
+        found: i32,
+    },
+    /// The batch's sequence does not follow the producer's last one.
+    #[error("out-of-order sequence {found}; expected {expected}")]
+    OutOfOrderSequence {
+        /// The producer's next sequence.
+        expected: i32,
+        /// The batch's base sequence.
+        found: i32,
+    },
+    /// A newer instance of this producer has taken over.
+    #[error("producer epoch {found} is older than the current epoch {current}")]
+    FencedProducer {
+        /// The newest epoch that the partition has seen.
+        current: i16,
+        /// The batch's epoch.
+        found: i16,
+    },
+    /// The batch is larger than an entry of the log may be.
+    #[error("the batch has {size} bytes, and the limit is {limit}")]
+    TooLarge {
+        /// Its size in bytes.
+        size: usize,
+        /// The largest size allowed, in bytes.
+        limit: usize,
+    },
+    /// The offset lies outside `[log start offset, high watermark]`.
+    #[error("offset {requested} is outside {log_start}..={high_watermark}")]
+    OffsetOutOfRange {
+        /// The offset in the request.
+        requested: i64,
+        /// Offset of the first record that the partition still holds.
+        log_start: Offset,
+        /// First offset that consumers do not see yet.
+        high_watermark: Offset,
+    },
+    /// The client knows an older leader epoch than this broker.
+    #[error("leader epoch {found} is older than the current epoch {current}")]
+    FencedLeaderEpoch {
+        /// The partition's epoch on this broker.
+        current: LeaderEpoch,
+        /// The epoch in the request.
+        found: i32,
+    },
+    /// The client knows a newer leader epoch than this broker.
+    #[error("leader epoch {found} is newer than {current}, the newest that this broker knows")]
+    UnknownLeaderEpoch {
+        /// The partition's epoch on this broker.
+        current: LeaderEpoch,
+        /// The epoch in the request.
+        found: i32,
+    },
+    /// This broker cannot read or write the partition's log, or has fenced its replica. Its log says why.
+    #[error("this broker cannot use its copy of the partition; see the broker's log")]
+    Storage,
+    /// This broker is shutting down.
+    #[error("this broker is stopping")]
+    Stopping,
+}

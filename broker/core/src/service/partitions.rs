@@ -1,0 +1,154 @@
+//! Appending to the partitions of this broker, and opening them for reading.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use manager_metadata::{TimestampType, TopicId};
+use serde::{Deserialize, Serialize};
+
+use super::partition::{PartitionError, PartitionRead};
+use crate::record::{CheckedBatch, DEFAULT_MAX_BATCH_BYTES, Offset, RecordRules};
+
+/// A committed batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Produced {
+    /// Offset of its first record. A retry of a committed batch gets the offset of the first attempt.
+    pub base_offset: Offset,
+    /// Offset of the first record that the partition still holds.
+    pub log_start: Offset,
+}
+
+/// An idempotent producer that a partition remembers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ActiveProducer {
+    /// Its id.
+    pub id: i64,
+    /// Its epoch.
+    pub epoch: i16,
+    /// The sequence of its last committed record.
+    pub last_sequence: i32,
+}
+
+/// A batch in flight. The future ends when the batch is committed, refused, or its outcome is unknown.
+///
+/// The batch makes progress even if the future is not polled, and dropping the future does not cancel it.
+pub type Pending = Pin<Box<dyn Future<Output = Result<Produced, PartitionError>> + Send>>;
+
+/// What a topic demands of new batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BatchRules {
+    /// The largest batch that it accepts, in bytes; at most
+    /// [`MAX_BATCH_BYTES`](crate::record::MAX_BATCH_BYTES).
+    pub max_bytes: usize,
+    /// Who sets the timestamps of records.
+    pub timestamps: TimestampType,
+}
+
+impl Default for BatchRules {
+    fn default() -> Self {
+        Self { max_bytes: DEFAULT_MAX_BATCH_BYTES, timestamps: TimestampType::CreateTime }
+    }
+}
+
+/// A topic, as a request names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TopicKey<'a> {
+    /// The topic that has this name now.
+    Name(&'a str),
+    /// The topic with this id. If it is deleted and created again, the new one has another id.
+    Id(TopicId),
+}
+
+impl<'a> From<&'a str> for TopicKey<'a> {
+    fn from(name: &'a str) -> Self {
+        Self::Name(name)
+    }
+}
+
+/// Finds partitions by topic and partition number.
+#[async_trait]
+pub trait Partitions: Send + Sync + 'static {
+    /// Opens a partition for reading, if this broker holds a replica of it.
+    ///
+    /// # Errors
+    /// [`PartitionError::Absent`] if the cluster has no such partition, [`PartitionError::AbsentId`] if no topic has the
+    /// id, [`PartitionError::NotLeader`] if only other brokers hold it.
+    fn partition(
+        &self,
+        topic: TopicKey<'_>,
+        partition: i32,
+    ) -> Result<Box<dyn PartitionRead>, PartitionError>;
+
+    /// Appends a batch to a partition that this broker leads, in two steps.
+    ///
+    /// The first future ends when the batch has its place in the partition's order: if a caller starts batch B after
+    /// this future ended for batch A, then A comes first in the log. It may wait while the broker has too many batches
+    /// in flight. The caller reads no further request from its client until then.
+    ///
+    /// The returned [`Pending`] ends when the batch is committed, at the latest after `timeout`, which starts now.
+    ///
+    /// # Errors
+    /// See [`PartitionError`]; nothing was appended.
+    async fn start_produce(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: CheckedBatch,
+        timeout: Duration,
+    ) -> Result<Pending, PartitionError>;
+
+    /// Deletes the records before an offset for good, or all records if it is `None`. Returns the offset of the first
+    /// record that is left. Changes nothing if the partition starts there or later already.
+    ///
+    /// # Errors
+    /// [`PartitionError::OffsetOutOfRange`] if the offset is above the high watermark,
+    /// [`PartitionError::Compacted`]. After [`PartitionError::Unknown`] the records may be gone. See [`PartitionError`] for
+    /// the others.
+    async fn delete_records(
+        &self,
+        topic: &str,
+        partition: i32,
+        before: Option<Offset>,
+        timeout: Duration,
+    ) -> Result<Offset, PartitionError>;
+
+    /// The producers that a partition remembers: the 1,000 that have written last, newest first. Every replica answers.
+    ///
+    /// # Errors
+    /// See [`PartitionError`].
+    async fn producers(&self, topic: &str, partition: i32) -> Result<Vec<ActiveProducer>, PartitionError>;
+
+    /// The rules of a topic for new batches. The default ones if there is no such topic.
+    fn batch_rules(&self, topic: TopicKey<'_>) -> BatchRules;
+
+    /// The rules of a topic for each new record. The default ones if there is no such topic.
+    fn record_rules(&self, topic: TopicKey<'_>) -> RecordRules {
+        let _ = topic;
+        RecordRules::default()
+    }
+
+    /// Waits until a majority has confirmed that this broker still leads a partition (ReadIndex). Its view then has every
+    /// record that was acknowledged before this call. Without it, a leader that was paused may have been replaced.
+    ///
+    /// # Errors
+    /// Those of [`partition`](Self::partition), and [`PartitionError::NotLeader`], also if `timeout` passes first.
+    async fn confirm_leader(
+        &self,
+        topic: TopicKey<'_>,
+        partition: i32,
+        timeout: Duration,
+    ) -> Result<(), PartitionError> {
+        let _ = timeout;
+        let view = self.partition(topic, partition).map(|partition| *partition.watch().borrow());
+        view.and_then(|view| view.serving()).map(drop)
+    }
+
+    /// What this broker remembers of one producer in all partitions that have had this topic name and number, also in
+    /// deleted ones.
+    fn producer_history(&self, topic: &str, partition: i32, producer: i64) -> Vec<ActiveProducer> {
+        let _ = (topic, partition, producer);
+        Vec::new()
+    }
+}

@@ -1,0 +1,64 @@
+//! Users of the queue, and their rights.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use manager_metadata::AccessRefused;
+use manager_metadata::access::{Access, AccessChange};
+
+/// Why users or their rights were not changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SecurityError {
+    /// The user lacks the right. Nothing has changed.
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    /// The managers refuse it. Nothing has changed.
+    #[error(transparent)]
+    Refused(#[from] AccessRefused),
+    /// Some nodes run an older version. Nothing has changed.
+    #[error("{0}")]
+    TooNew(String),
+    /// The managers did not decide. Nothing has changed.
+    #[error("the managers cannot be reached: try again")]
+    NoManagers,
+    /// It may have changed, or may still change.
+    #[error("no answer within {waited:?}: it may have changed. The same request can be repeated")]
+    Unknown {
+        /// How long the broker waited.
+        waited: Duration,
+    },
+}
+
+/// The user lacks a right.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Denied {
+    /// A right for a topic, which may not even exist.
+    #[error("you lack the right to do this with the topic")]
+    Topic,
+    /// A right for a group, which may not even exist.
+    #[error("you lack the right to do this with the group")]
+    Group,
+    /// A right for the cluster.
+    #[error("you lack the right to do this with the cluster")]
+    Cluster,
+}
+
+/// Knows the users and their rights. Each broker forwards changes to the managers.
+#[async_trait]
+pub trait Security: Send + Sync + 'static {
+    /// Users and rules, as this broker knows them. A broker that is cut off may lack the last changes.
+    fn access(&self) -> Arc<Access>;
+
+    /// Returns once [`access`](Self::access) has all changes that were committed before this call.
+    ///
+    /// # Errors
+    /// [`SecurityError::NoManagers`]
+    async fn catch_up(&self, timeout: Duration) -> Result<(), SecurityError>;
+
+    /// Changes users or their rights. Returns once that is committed, and this broker knows it.
+    ///
+    /// # Errors
+    /// See [`SecurityError`].
+    async fn change_access(&self, change: AccessChange, timeout: Duration) -> Result<(), SecurityError>;
+}

@@ -1,0 +1,122 @@
+//! AlterPartitionReassignments: moves partitions to brokers of the operator's choice (KIP-455). Any broker can do it.
+//!
+//! Null in place of the replicas cancels a reassignment.
+
+use broker_core::service::{Backend, TopicError, TopicInfo};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition,
+};
+use kafka_protocol::messages::alter_partition_reassignments_response::{
+    AlterPartitionReassignmentsResponse, ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use manager_metadata::access::Operation;
+
+use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
+use crate::authorizer::Need;
+use crate::broker_id::assigned_brokers;
+use crate::response_budget::Answer;
+use crate::wire::{Api, Field, Shape, text};
+use crate::{error_code, gather};
+
+pub(super) const API: Api = Api {
+    key: ApiKey::AlterPartitionReassignments,
+    versions: 0..=1,
+    needs: &[Need::cluster(Operation::Alter)],
+    fields: &[
+        Field::new("timeout", Shape::Fixed(4)),
+        Field::new("allow replication factor change", Shape::Fixed(1)).since(1),
+        Field::new("topics", Shape::Structs(TOPIC)),
+    ],
+};
+const TOPIC: &[Field] =
+    &[Field::new("name", Shape::Text), Field::new("partitions", Shape::Structs(PARTITION))];
+const PARTITION: &[Field] =
+    &[Field::new("partition index", Shape::Fixed(4)), Field::new("replicas", Shape::Numbers(4))];
+
+/// More than the longest name of a topic.
+const NAME_BYTES: usize = 256;
+
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+    let request: AlterPartitionReassignmentsRequest = call.decode().await?;
+    if let Err(denied) = call.rights().cluster(Operation::Alter) {
+        let code = error_code::of_denied(denied).code();
+        let topics = request.topics.into_iter().map(|topic| {
+            let refused =
+                ReassignablePartitionResponse::default().with_error_code(code).with_error_message(None);
+            let partitions =
+                topic.partitions.iter().map(|it| refused.clone().with_partition_index(it.partition_index));
+            ReassignableTopicResponse::default().with_partitions(partitions.collect()).with_name(topic.name)
+        });
+        let response = AlterPartitionReassignmentsResponse::default()
+            .with_responses(topics.collect())
+            .with_error_code(code)
+            .with_error_message(Some(text(denied)));
+        return call.answer(&response);
+    }
+    let (backend, patience) = (call.backend(), Patience::new(request.timeout_ms));
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in request.topics {
+        // The error of each partition repeats the name.
+        let end = topic.name.char_indices().map(|(at, _)| at).find(|at| *at >= NAME_BYTES);
+        let name = &topic.name[..end.unwrap_or(topic.name.len())];
+        let fixed = if request.allow_replication_factor_change { None } else { backend.topic(name) };
+        let fixed = fixed.as_deref();
+        let results = gather::each(&topic.partitions, CHANGED_AT_ONCE, |partition| async move {
+            let moved = async {
+                let (index, timeout) = (partition.partition_index, patience.for_next()?);
+                let Some(replicas) = &partition.replicas else {
+                    return backend.cancel_move(name, index, timeout).await;
+                };
+                let brokers = assigned_brokers(replicas)?;
+                fixed.map_or(Ok(()), |topic| check_factor(backend, topic, index, brokers.len()))?;
+                backend.move_partition(name, index, brokers, timeout).await
+            };
+            result(partition, moved.await)
+        });
+        let results = results.await;
+        topics.push(ReassignableTopicResponse::default().with_name(topic.name).with_partitions(results));
+    }
+    let response = AlterPartitionReassignmentsResponse::default().with_error_message(None);
+    let response = response.with_allow_replication_factor_change(request.allow_replication_factor_change);
+    call.answer(&response.with_responses(topics))
+}
+
+/// Checks that a partition keeps its replication factor with `to` replicas (KIP-860). That of a partition that is being
+/// reassigned is the size of its target.
+fn check_factor(backend: &dyn Backend, topic: &TopicInfo, index: i32, to: usize) -> Result<(), TopicError> {
+    let Some(partition) = usize::try_from(index).ok().and_then(|at| topic.partitions.get(at)) else {
+        return Ok(());
+    };
+    let removing = backend.removing(&topic.name, index);
+    let from = partition.replicas.iter().filter(|broker| !removing.contains(broker)).count();
+    if from == to || to == 0 { Ok(()) } else { Err(TopicError::ReplicationFactorChange { from, to }) }
+}
+
+fn result(
+    partition: &ReassignablePartition,
+    outcome: Result<(), TopicError>,
+) -> ReassignablePartitionResponse {
+    let result = ReassignablePartitionResponse::default().with_partition_index(partition.partition_index);
+    let Err(error) = outcome else { return result.with_error_message(None) };
+    let code = match error {
+        TopicError::Placement(_) => ResponseError::InvalidReplicaAssignment,
+        _ => error_code::of_topic(&error),
+    };
+    result.with_error_code(code.code()).with_error_message(Some(text(&error)))
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub(super) fn full_request(_version: i16) -> AlterPartitionReassignmentsRequest {
+    use kafka_protocol::messages::alter_partition_reassignments_request::ReassignableTopic;
+    let moved = ReassignablePartition::default().with_replicas(Some(vec![1.into(), 2.into()]));
+    let cancelled = ReassignablePartition::default().with_partition_index(1).with_replicas(None);
+    let topic = ReassignableTopic::default().with_name(text("lines").into());
+    AlterPartitionReassignmentsRequest::default().with_topics(vec![
+        topic.with_partitions(vec![
+            moved, cancelled
+        ]);
+        2
+    ])
+}

@@ -1,0 +1,125 @@
+//! What the requests that set configs have in common.
+
+use broker_core::record::MAX_BATCH_BYTES;
+use broker_core::service::{Backend, ConfigTarget, Intent, TopicError};
+use manager_metadata::access::Operation;
+use manager_metadata::configs::{ConfigChange, ConfigOperation, table};
+use manager_metadata::{SettingError, TopicName, TopicSettings};
+use raft_core::NodeId;
+
+use super::call::ADMIN_TIMEOUT;
+use super::repeated::repeated;
+use crate::authorizer::Rights;
+
+/// Kafka's resource type of a topic.
+pub(super) const TOPIC: i8 = 2;
+/// Kafka's resource type of a broker.
+pub(super) const BROKER: i8 = 4;
+
+/// The configs of a new topic. If a name is repeated, its last value counts.
+///
+/// # Errors
+/// [`TopicError::Setting`]
+pub(super) fn of_new_topic<'a>(
+    configs: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+) -> Result<TopicSettings, TopicError> {
+    let change = |(name, value): (&str, Option<&str>)| match (value, table::find(table::TOPIC_CONFIGS, name))
+    {
+        (None, Some(config)) => Err(config.invalid("null", config.syntax.expected())),
+        (value, _) => Ok(ConfigChange::set(name, value.unwrap_or_default())),
+    };
+    let changes = configs.map(change).collect::<Result<Vec<_>, _>>()?;
+    changes.iter().try_for_each(check_promise)?;
+    Ok(TopicSettings::default().altered(&changes)?)
+}
+
+/// Refuses a valid value that promises what this broker does not do.
+fn check_promise(change: &ConfigChange) -> Result<(), SettingError> {
+    let ConfigOperation::Set(value) = &change.operation else { return Ok(()) };
+    let (tiers, batches) = (&table::REMOTE_STORAGE_ENABLE, &table::MAX_MESSAGE_BYTES);
+    if change.name == tiers.name && tiers.normalize(value)? == "true" {
+        return Err(tiers.invalid(value, "false, because there is no tiered storage".to_owned()));
+    }
+    if change.name == batches.name
+        && batches.normalize(value)?.parse().is_ok_and(|bytes: usize| bytes > MAX_BATCH_BYTES)
+    {
+        return Err(batches
+            .invalid(value, format!("at most {MAX_BATCH_BYTES}, the largest batch that the log takes")));
+    }
+    Ok(())
+}
+
+/// The broker that a resource names: `None` for the default of all brokers. As in Kafka, a broker serves only its own id.
+pub(super) fn broker_named(backend: &dyn Backend, name: &str) -> Result<Option<NodeId>, TopicError> {
+    let id = backend.broker_settings().id;
+    match name {
+        "" => Ok(None),
+        _ if name.parse() == Ok(id.as_u64()) => Ok(Some(id)),
+        _ => Err(TopicError::Unsupported { feature: "asking one broker about the configs of another" }),
+    }
+}
+
+/// The value of a change that needs one.
+pub(super) fn required(value: Option<&str>) -> Result<String, TopicError> {
+    value.map(str::to_owned).ok_or(TopicError::Unsupported { feature: "a null value of a config" })
+}
+
+/// A request to change the configs of one resource.
+pub(super) struct Alteration<'a> {
+    /// Kafka's resource type.
+    pub(super) kind: i8,
+    pub(super) name: &'a str,
+    /// Whether the request names the resource twice.
+    pub(super) is_repeated: bool,
+    /// The changes, or why one of them is malformed.
+    pub(super) changes: Result<Vec<ConfigChange>, TopicError>,
+}
+
+impl Alteration<'_> {
+    /// Changes the configs, or only checks that they could be changed.
+    pub(super) async fn run(
+        self,
+        backend: &dyn Backend,
+        rights: &Rights<'_>,
+        validate_only: bool,
+    ) -> Result<(), TopicError> {
+        match self.kind {
+            TOPIC => rights.topic(Operation::AlterConfigs, self.name)?,
+            _ => rights.cluster(Operation::AlterConfigs)?,
+        }
+        if self.is_repeated {
+            return Err(TopicError::Unsupported { feature: "the same resource twice in one request" });
+        }
+        let mut changes = self.changes?;
+        if !repeated(changes.iter().map(|change| change.name.as_str())).is_empty() {
+            return Err(TopicError::Unsupported { feature: "the same config twice in one request" });
+        }
+        let (target, known) = match self.kind {
+            TOPIC if self.name.is_empty() => {
+                return Err(TopicError::Unsupported { feature: "a default config of all topics" });
+            }
+            TOPIC => {
+                // No topic has an invalid name.
+                let name = TopicName::new(self.name)
+                    .map_err(|_| TopicError::Absent { name: self.name.to_owned() })?;
+                (ConfigTarget::Topic(name), table::TOPIC_CONFIGS)
+            }
+            BROKER => (ConfigTarget::Broker(broker_named(backend, self.name)?), table::BROKER_CONFIGS),
+            _ => {
+                return Err(TopicError::Unsupported {
+                    feature: "changing configs of anything but topics and brokers",
+                });
+            }
+        };
+        let is_known = |change: &ConfigChange| table::find(known, &change.name).is_some();
+        changes.retain(|change| is_known(change) || change.operation != ConfigOperation::Delete);
+        if self.kind == BROKER && !changes.iter().all(is_known) {
+            return Err(TopicError::Unsupported {
+                feature: "changing a broker config other than a replication throttle",
+            });
+        }
+        changes.iter().try_for_each(check_promise)?;
+        let intent = if validate_only { Intent::Validate } else { Intent::Do };
+        backend.alter_configs(target, changes, intent, ADMIN_TIMEOUT).await
+    }
+}

@@ -1,0 +1,95 @@
+//! CreateAcls: adds rules for users. Any broker can do it.
+//!
+//! The valid rules of a request are added together, or none of them.
+
+use broker_core::service::{Backend, SecurityError};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
+use kafka_protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
+use manager_metadata::AccessRefused;
+use manager_metadata::access::{AccessChange, MAX_RULES, Operation, Rule};
+
+use super::call::{ADMIN_TIMEOUT, Call, CallError};
+use crate::acl::{Acl, AclError};
+use crate::authorizer::Need;
+use crate::error_code;
+use crate::response_budget::Answer;
+use crate::wire::{Api, Field, Shape, text};
+
+pub(super) const API: Api = Api {
+    key: ApiKey::CreateAcls,
+    versions: 1..=3,
+    needs: &[Need::cluster(Operation::Alter)],
+    fields: &[Field::new("creations", Shape::Structs(CREATION))],
+};
+const CREATION: &[Field] = &[
+    Field::new("resource type", Shape::Fixed(1)),
+    Field::new("resource name", Shape::Text),
+    Field::new("resource pattern type", Shape::Fixed(1)),
+    Field::new("principal", Shape::Text),
+    Field::new("host", Shape::Text),
+    Field::new("operation", Shape::Fixed(1)),
+    Field::new("permission type", Shape::Fixed(1)),
+];
+
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+    let request: CreateAclsRequest = call.decode().await?;
+    let allowed = call.may_change_access().await;
+    let rules: Vec<Result<Rule, AclError>> = request.creations.iter().map(rule).collect();
+    let valid: Vec<Rule> = rules.iter().flatten().cloned().collect();
+    let added = match &allowed {
+        Err(why) => Err((error_code::of_security(why), why.to_string())),
+        Ok(()) => {
+            add(call.backend(), valid).await.map_err(|it| (error_code::of_security(&it), it.to_string()))
+        }
+    };
+    let results = rules.into_iter().map(|rule| {
+        let invalid = |error: AclError| (ResponseError::InvalidRequest, error.to_string());
+        // A client without the right hears only that.
+        let outcome = if allowed.is_ok() { rule.map_err(invalid).map(drop) } else { Ok(()) };
+        match outcome.and_then(|()| added.clone()) {
+            Ok(()) => AclCreationResult::default().with_error_message(None),
+            Err((code, why)) => {
+                AclCreationResult::default().with_error_code(code.code()).with_error_message(Some(text(why)))
+            }
+        }
+    });
+    call.answer(&CreateAclsResponse::default().with_results(results.collect()))
+}
+
+fn rule(creation: &AclCreation) -> Result<Rule, AclError> {
+    Rule::try_from(&Acl {
+        resource_type: creation.resource_type,
+        resource_name: creation.resource_name.to_string(),
+        pattern_type: creation.resource_pattern_type,
+        principal: creation.principal.to_string(),
+        host: creation.host.to_string(),
+        operation: creation.operation,
+        permission_type: creation.permission_type,
+    })
+}
+
+async fn add(backend: &dyn Backend, add: Vec<Rule>) -> Result<(), SecurityError> {
+    match add.len() {
+        0 => Ok(()),
+        // A command has a bound.
+        1..=MAX_RULES => {
+            backend.change_access(AccessChange::Rules { add, remove: Vec::new() }, ADMIN_TIMEOUT).await
+        }
+        _ => Err(AccessRefused::TooManyRules.into()),
+    }
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub(super) fn full_request(_version: i16) -> CreateAclsRequest {
+    let creation = AclCreation::default()
+        .with_resource_type(2)
+        .with_resource_name(text("lines"))
+        .with_resource_pattern_type(3)
+        .with_principal(text("User:ann"))
+        .with_host(text("*"))
+        .with_operation(3)
+        .with_permission_type(3);
+    CreateAclsRequest::default().with_creations(vec![creation; 2])
+}

@@ -1,0 +1,140 @@
+//! DescribeConfigs: the configs of topics, and of the broker that is asked. Any broker can describe a topic.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use broker_core::service::{Backend, TopicError};
+use bytes::Buf;
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use kafka_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+use manager_metadata::TopicName;
+use manager_metadata::access::Operation;
+
+use super::call::{Call, CallError};
+use super::config_entries::{self, ENTRIES_MAX, Entry, Source};
+use super::configs::{BROKER, TOPIC, broker_named};
+use crate::authorizer::{Need, Rights};
+use crate::error_code;
+use crate::response_budget::Answer;
+use crate::wire::{Api, Field, Shape, encode, text};
+
+pub(super) const API: Api = Api {
+    key: ApiKey::DescribeConfigs,
+    versions: 1..=4,
+    needs: &[Need::topic(Operation::DescribeConfigs), Need::cluster(Operation::DescribeConfigs)],
+    fields: &[
+        Field::new("resources", Shape::Structs(RESOURCE)),
+        Field::new("include synonyms", Shape::Fixed(1)),
+        Field::new("include documentation", Shape::Fixed(1)).since(3),
+    ],
+};
+const RESOURCE: &[Field] = &[
+    Field::new("resource type", Shape::Fixed(1)),
+    Field::new("resource name", Shape::Text),
+    Field::new("configuration keys", Shape::Texts),
+];
+
+/// How long to wait for changes that other brokers have just confirmed.
+const CATCH_UP: Duration = Duration::from_millis(500);
+
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+    let mut request: DescribeConfigsRequest = call.decode().await?;
+    // Each topic is described once. Otherwise a small request could cause a huge response.
+    let mut seen = BTreeSet::new();
+    request
+        .resources
+        .retain(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
+    let _ = call.backend().catch_up(CATCH_UP).await;
+    let mut memory = call.edge.answers.topics(request.resources.len().saturating_mul(ENTRIES_MAX)).await;
+    let describe = |resource| describe(call.backend(), call.rights(), &request, resource);
+    let results = request.resources.iter().map(describe);
+    let reply = encode(call.request, &DescribeConfigsResponse::default().with_results(results.collect()))?;
+    memory.shrink_to(reply.remaining());
+    Ok(call.answer_encoded(reply, memory))
+}
+
+fn describe(
+    backend: &dyn Backend,
+    rights: &Rights<'_>,
+    request: &DescribeConfigsRequest,
+    resource: &DescribeConfigsResource,
+) -> DescribeConfigsResult {
+    let result = DescribeConfigsResult::default()
+        .with_resource_type(resource.resource_type)
+        .with_resource_name(resource.resource_name.clone());
+    match entries(backend, rights, resource.resource_type, resource.resource_name.as_str()) {
+        Ok(entries) => {
+            let keys = resource.configuration_keys.as_deref().unwrap_or_default();
+            let is_wanted =
+                |entry: &&Entry| keys.is_empty() || keys.iter().any(|key| key.as_str() == entry.name);
+            let shown = entries.iter().filter(is_wanted).map(|entry| show(entry, request));
+            result.with_error_message(None).with_configs(shown.collect())
+        }
+        Err(error) => {
+            result.with_error_code(error_code::of_topic(&error).code()).with_error_message(Some(text(&error)))
+        }
+    }
+}
+
+fn entries(
+    backend: &dyn Backend,
+    rights: &Rights<'_>,
+    kind: i8,
+    name: &str,
+) -> Result<Vec<Entry>, TopicError> {
+    match kind {
+        TOPIC => rights.topic(Operation::DescribeConfigs, name)?,
+        _ => rights.cluster(Operation::DescribeConfigs)?,
+    }
+    match kind {
+        TOPIC => {
+            let name = TopicName::new(name)?;
+            let configs =
+                backend.topic_configs(name.as_str()).ok_or(TopicError::Absent { name: name.to_string() })?;
+            Ok(config_entries::of_topic(&configs))
+        }
+        BROKER => {
+            let defaults = (Source::DynamicDefaultBroker, backend.broker_configs(None));
+            let Some(id) = broker_named(backend, name)? else {
+                return Ok(config_entries::dynamic(&[defaults]));
+            };
+            let mut entries = config_entries::of_broker(&backend.broker_settings(), backend.access().is_on());
+            entries.extend(config_entries::dynamic(&[
+                (Source::DynamicBroker, backend.broker_configs(Some(id))),
+                defaults,
+            ]));
+            Ok(entries)
+        }
+        _ => Err(TopicError::Unsupported { feature: "a description of anything but topics and brokers" }),
+    }
+}
+
+fn show(entry: &Entry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
+    let synonyms = entry.synonyms.iter().filter(|_| request.include_synonyms).map(|synonym| {
+        DescribeConfigsSynonym::default()
+            .with_name(text(synonym.name))
+            .with_value(Some(text(&synonym.value)))
+            .with_source(synonym.source as i8)
+    });
+    DescribeConfigsResourceResult::default()
+        .with_name(text(entry.name))
+        .with_value(Some(text(&entry.value)))
+        .with_config_source(entry.source as i8)
+        .with_config_type(entry.kind as i8)
+        .with_read_only(entry.is_read_only)
+        .with_synonyms(synonyms.collect())
+        .with_documentation(request.include_documentation.then(|| text(entry.documentation)))
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub(super) fn full_request(_version: i16) -> DescribeConfigsRequest {
+    let all = DescribeConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text("lines"))
+        .with_configuration_keys(None);
+    let some = all.clone().with_configuration_keys(Some(vec![text("retention.ms"), text("other")]));
+    DescribeConfigsRequest::default().with_resources(vec![all, some])
+}

@@ -1,0 +1,80 @@
+//! DescribeGroups: the members of groups, and who has which part of the work.
+
+use std::collections::HashSet;
+
+use broker_core::service::group::{GroupDescription, GroupState, MemberDescription};
+use kafka_protocol::messages::describe_groups_request::DescribeGroupsRequest;
+use kafka_protocol::messages::describe_groups_response::{
+    DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
+};
+use kafka_protocol::messages::{ApiKey, GroupId};
+use manager_metadata::access::Operation;
+
+use super::call::{Call, CallError};
+use super::group_names::{GROUPS_AT_ONCE, group};
+use crate::authorizer::Need;
+use crate::response_budget::Answer;
+use crate::wire::{Api, Field, Shape, text};
+use crate::{error_code, gather};
+
+pub(super) const API: Api = Api {
+    key: ApiKey::DescribeGroups,
+    versions: 0..=5,
+    needs: &[Need::group(Operation::Describe)],
+    fields: &[
+        Field::new("groups", Shape::Texts),
+        Field::new("include authorized operations", Shape::Fixed(1)).since(3),
+    ],
+};
+
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+    let mut request: DescribeGroupsRequest = call.decode().await?;
+    // Each group is described once. Otherwise a small request could cause a huge response.
+    let mut seen = HashSet::new();
+    request.groups.retain(|name| seen.insert(name.clone()));
+    let (backend, rights) = (call.backend(), call.rights());
+    let wants_operations = request.include_authorized_operations;
+    let groups = gather::each(&request.groups, GROUPS_AT_ONCE, |name| async move {
+        let response = DescribedGroup::default().with_group_id(name.clone());
+        let found = match rights.group(Operation::Describe, name) {
+            Ok(()) => backend.describe_group(group(name)).await,
+            Err(denied) => Err(denied.into()),
+        };
+        let response = match found {
+            Ok(Some(found)) => described(name, found),
+            // These versions have no error for it.
+            Ok(None) => response.with_group_state(text(GroupState::Dead)),
+            Err(error) => return response.with_error_code(error_code::of_group(&error).code()),
+        };
+        if !wants_operations {
+            return response;
+        }
+        response.with_authorized_operations(rights.authorized_on_group(name))
+    });
+    let groups = groups.await;
+    call.answer_of_any_size(&DescribeGroupsResponse::default().with_groups(groups)).await
+}
+
+fn described(name: &GroupId, found: GroupDescription) -> DescribedGroup {
+    DescribedGroup::default()
+        .with_group_id(name.clone())
+        .with_group_state(text(found.state))
+        .with_protocol_type(found.protocol_type.map(text).unwrap_or_default())
+        .with_protocol_data(found.protocol.map(text).unwrap_or_default())
+        .with_members(found.members.into_iter().map(member).collect())
+}
+
+fn member(member: MemberDescription) -> DescribedGroupMember {
+    DescribedGroupMember::default()
+        .with_member_id(text(member.member))
+        .with_group_instance_id(member.instance.map(text))
+        .with_client_id(text(member.client.id))
+        .with_client_host(text(member.client.host))
+        .with_member_metadata(member.metadata)
+        .with_member_assignment(member.assignment)
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub(super) fn full_request(_version: i16) -> DescribeGroupsRequest {
+    DescribeGroupsRequest::default().with_groups(vec![text("a").into(), text("b").into()])
+}

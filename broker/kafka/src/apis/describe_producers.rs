@@ -1,0 +1,97 @@
+//! DescribeProducers: the idempotent producers that a partition remembers (KIP-664). Every replica answers.
+//!
+//! There are no transactions, so none is ever open. A partition does not know when a producer wrote, so the timestamps
+//! are -1.
+
+use broker_core::partition::HISTORY_TAG;
+use broker_core::service::{ActiveProducer, PartitionError};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::describe_producers_request::DescribeProducersRequest;
+use kafka_protocol::messages::describe_producers_response::{
+    DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
+};
+use manager_metadata::TopicName;
+use manager_metadata::access::Operation;
+
+use super::call::{Call, CallError};
+use crate::authorizer::Need;
+use crate::error_code;
+use crate::response_budget::Answer;
+use crate::wire::{Api, Field, Shape, text};
+
+pub(super) const API: Api = Api {
+    key: ApiKey::DescribeProducers,
+    versions: 0..=0,
+    needs: &[Need::topic(Operation::Read)],
+    fields: &[Field::new("topics", Shape::Structs(TOPIC))],
+};
+const TOPIC: &[Field] =
+    &[Field::new("name", Shape::Text), Field::new("partition indexes", Shape::Numbers(4))];
+
+/// How many producers a response lists before it refuses further partitions.
+const ENOUGH: usize = 50_000;
+
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+    let request: DescribeProducersRequest = call.decode().await?;
+    let backend = call.backend();
+    let history_of = request.unknown_tagged_fields.get(&HISTORY_TAG);
+    let history_of = history_of.and_then(|id| id[..].try_into().ok()).map(i64::from_be_bytes);
+    let mut listed = 0;
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in request.topics {
+        let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
+        let allowed = call.rights().topic(Operation::Read, &topic.name);
+        let is_invalid = TopicName::new(topic.name.as_str()).is_err();
+        for &partition in &topic.partition_indexes {
+            let result = PartitionResponse::default().with_partition_index(partition);
+            partitions.push(if listed >= ENOUGH {
+                result
+                    .with_error_code(ResponseError::InvalidRequest.code())
+                    .with_error_message(Some(text("the response is full: ask for fewer partitions")))
+            } else if is_invalid {
+                result.with_error_code(ResponseError::InvalidTopicException.code()).with_error_message(None)
+            } else {
+                let producers = match (allowed, history_of) {
+                    (Ok(()), None) => backend.producers(topic.name.as_str(), partition).await,
+                    (Ok(()), Some(id)) => Ok(backend.producer_history(topic.name.as_str(), partition, id)),
+                    (Err(denied), _) => Err(denied.into()),
+                };
+                listed += producers.as_ref().map_or(0, Vec::len);
+                described(result, producers)
+            });
+        }
+        topics.push(TopicResponse::default().with_name(topic.name).with_partitions(partitions));
+    }
+    call.answer_of_any_size(&DescribeProducersResponse::default().with_topics(topics)).await
+}
+
+fn described(
+    result: PartitionResponse,
+    producers: Result<Vec<ActiveProducer>, PartitionError>,
+) -> PartitionResponse {
+    let state = |producer: ActiveProducer| {
+        ProducerState::default()
+            .with_producer_id(producer.id.into())
+            .with_producer_epoch(producer.epoch.into())
+            .with_last_sequence(producer.last_sequence)
+            .with_last_timestamp(-1)
+            .with_coordinator_epoch(-1)
+            .with_current_txn_start_offset(-1)
+    };
+    match producers {
+        Ok(producers) => {
+            result.with_error_message(None).with_active_producers(producers.into_iter().map(state).collect())
+        }
+        Err(error) => result
+            .with_error_code(error_code::of_partition(&error).code())
+            .with_error_message(Some(text(&error))),
+    }
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub(super) fn full_request(_version: i16) -> DescribeProducersRequest {
+    use kafka_protocol::messages::describe_producers_request::TopicRequest;
+    let topic = TopicRequest::default().with_name(text("lines").into()).with_partition_indexes(vec![0, 1]);
+    DescribeProducersRequest::default().with_topics(vec![topic; 2])
+}

@@ -1,0 +1,85 @@
+//! DescribeUserScramCredentials: which users have a password, and for which mechanisms (KIP-554). Salts and keys stay here.
+
+use std::collections::{BTreeMap, HashSet};
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest;
+use kafka_protocol::messages::describe_user_scram_credentials_response::{
+    CredentialInfo, DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
+};
+use manager_metadata::access::{Access, Operation};
+use manager_metadata::auth::scram::number_in_kafka;
+
+use super::call::{Call, CallError};
+use super::repeated::repeated;
+use crate::authorizer::Need;
+use crate::error_code;
+use crate::response_budget::Answer;
+use crate::wire::{Api, Field, Shape, text};
+
+pub(super) const API: Api = Api {
+    key: ApiKey::DescribeUserScramCredentials,
+    versions: 0..=0,
+    needs: &[Need::cluster(Operation::Describe)],
+    fields: &[Field::new("users", Shape::Structs(&[Field::new("name", Shape::Text)]))],
+};
+
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+    let request: DescribeUserScramCredentialsRequest = call.decode().await?;
+    if let Err(denied) = call.may_see_access().await {
+        let refused = error_code::of_denied(denied);
+        return call.answer(
+            &DescribeUserScramCredentialsResponse::default()
+                .with_error_code(refused.code())
+                .with_error_message(Some(text(denied))),
+        );
+    }
+    let access = call.backend().access();
+    let known = credentials(&access);
+    let results = match request.users.filter(|users| !users.is_empty()) {
+        None => known.into_iter().map(|(name, infos)| described(name, infos)).collect(),
+        Some(users) => {
+            let repeated = repeated(users.iter().map(|user| user.name.as_str()));
+            let mut seen = HashSet::new();
+            let names = users.iter().map(|user| user.name.as_str()).filter(|name| seen.insert(*name));
+            let result = |name: &str| match known.get(name) {
+                _ if repeated.contains(name) => refused(name, ResponseError::DuplicateResource),
+                Some(infos) => described(name, infos.clone()),
+                None => refused(name, ResponseError::ResourceNotFound),
+            };
+            names.map(result).collect()
+        }
+    };
+    call.answer_of_any_size(&DescribeUserScramCredentialsResponse::default().with_results(results)).await
+}
+
+/// The mechanisms of each user that has a password.
+fn credentials(access: &Access) -> BTreeMap<&str, Vec<CredentialInfo>> {
+    let mut users: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (user, mechanism, credential) in access.credentials() {
+        let info = CredentialInfo::default()
+            .with_mechanism(number_in_kafka(mechanism))
+            .with_iterations(credential.iterations().cast_signed());
+        users.entry(user.as_str()).or_default().push(info);
+    }
+    users
+}
+
+fn described(name: &str, infos: Vec<CredentialInfo>) -> DescribeUserScramCredentialsResult {
+    DescribeUserScramCredentialsResult::default().with_user(text(name)).with_credential_infos(infos)
+}
+
+fn refused(name: &str, error: ResponseError) -> DescribeUserScramCredentialsResult {
+    DescribeUserScramCredentialsResult::default()
+        .with_user(text(name))
+        .with_error_code(error.code())
+        .with_error_message(Some(text(error)))
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub(super) fn full_request(_version: i16) -> DescribeUserScramCredentialsRequest {
+    use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
+    let user = |name| UserName::default().with_name(text(name));
+    DescribeUserScramCredentialsRequest::default().with_users(Some(vec![user("ann"), user("bob")]))
+}

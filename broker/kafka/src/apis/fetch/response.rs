@@ -1,0 +1,275 @@
+//! Encodes the response to a Fetch request. The records go from the log to the socket without a copy.
+//!
+//! Records are never null, not even with an error, because librdkafka fails on null (KAFKA-18646).
+
+use std::time::Duration;
+
+use broker_core::record::{Batches, Offset};
+use broker_core::service::{BrokerAddress, TopicKey};
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::StrBytes;
+use manager_metadata::TopicId;
+
+use crate::apis::leader_hint::LeaderHint;
+use crate::request_metrics::Volume;
+use crate::wire::{Reply, ReplyWriter, Request};
+
+/// The bounds of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Bounds {
+    /// Offset of the first record that the partition still holds.
+    pub(crate) log_start: Offset,
+    /// First offset that consumers do not see yet. There are no transactions, so it is also the last stable offset.
+    pub(crate) high_watermark: Offset,
+}
+
+/// The response for one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FetchedPartition {
+    /// Number of the partition.
+    pub(crate) index: i32,
+    /// The error, if there is one.
+    pub(crate) error: Option<ResponseError>,
+    /// The leader, if it is another broker. Versions below 16 do not have it.
+    pub(crate) leader: Option<LeaderHint>,
+    /// `None` if this broker does not know them.
+    pub(crate) bounds: Option<Bounds>,
+    /// Whole batches. Empty if there is an error.
+    pub(crate) records: Vec<Bytes>,
+}
+
+impl FetchedPartition {
+    /// The amount of records. The offsets of a log have no gaps, so the first and the last batch tell it.
+    pub(crate) fn volume(&self) -> Volume {
+        let first = self.records.first().and_then(|run| Batches::new(run.clone()).next()?.ok());
+        let last = self.records.last().and_then(|run| Batches::new(run.clone()).last()?.ok());
+        let records = first.zip(last).map_or(0, |(first, last)| {
+            last.end_offset().as_i64().saturating_sub(first.base_offset().as_i64())
+        });
+        Volume {
+            bytes: self.records.iter().map(|run| run.len() as u64).sum(),
+            records: u64::try_from(records).unwrap_or(0),
+        }
+    }
+}
+
+/// A topic, as the request names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum RequestedTopic {
+    /// By its name, below version 13.
+    Name(StrBytes),
+    /// By its id.
+    Id(TopicId),
+}
+
+impl RequestedTopic {
+    /// The same, for the broker's services.
+    pub(crate) fn key(&self) -> TopicKey<'_> {
+        match self {
+            Self::Name(name) => TopicKey::Name(name),
+            Self::Id(id) => TopicKey::Id(*id),
+        }
+    }
+}
+
+/// The response for one topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FetchedTopic {
+    /// The topic.
+    pub(crate) topic: RequestedTopic,
+    /// The partitions, in the order of the request.
+    pub(crate) partitions: Vec<FetchedPartition>,
+}
+
+/// The isolation level of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Isolation {
+    /// The client reads all records below the high watermark.
+    Uncommitted,
+    /// The client reads only records of committed transactions. There are no transactions, so it gets the same records,
+    /// and an empty list of aborted transactions.
+    Committed,
+}
+
+/// Encodes the response in the version of the request. `error` is the error of the whole request, which only version 7
+/// and later have. `brokers` has the addresses of the leaders that partitions name. The client's next request waits for
+/// `throttled`.
+pub(crate) fn write(
+    request: &Request,
+    error: Option<ResponseError>,
+    isolation: Isolation,
+    topics: Vec<FetchedTopic>,
+    brokers: &[BrokerAddress],
+    throttled: Duration,
+) -> Reply {
+    let version = request.version;
+    let layout = request.layout();
+    let mut out = ReplyWriter::new(request.correlation_id, layout, layout);
+    out.millis(throttled);
+    if version >= 7 {
+        out.i16(code(error));
+        out.i32(0); // session id: sessions are declined (KIP-227)
+    }
+    out.count(Some(topics.len()));
+    let mut hints = Vec::new();
+    for topic in topics {
+        match topic.topic {
+            RequestedTopic::Name(name) => out.text(Some(&name)),
+            RequestedTopic::Id(id) => out.uuid(id.as_uuid()),
+        }
+        out.count(Some(topic.partitions.len()));
+        for partition in topic.partitions {
+            hints.extend(partition.leader);
+            write_partition(&mut out, version, isolation, partition);
+        }
+        out.no_tags();
+    }
+    LeaderHint::write_addresses(hints.into_iter(), brokers, &mut out);
+    out.finish()
+}
+
+fn write_partition(out: &mut ReplyWriter, version: i16, isolation: Isolation, partition: FetchedPartition) {
+    let high_watermark = partition.bounds.map_or(-1, |bounds| bounds.high_watermark.as_i64());
+    out.i32(partition.index);
+    out.i16(code(partition.error));
+    out.i64(high_watermark);
+    out.i64(high_watermark); // last stable offset
+    if version >= 5 {
+        out.i64(partition.bounds.map_or(-1, |bounds| bounds.log_start.as_i64()));
+    }
+    out.count(match isolation {
+        Isolation::Uncommitted => None,
+        Isolation::Committed => Some(0),
+    });
+    if version >= 11 {
+        out.i32(-1); // preferred read replica: none, since only the leader serves
+    }
+    out.shared(partition.records);
+    LeaderHint::write(partition.leader, out, 1);
+}
+
+fn code(error: Option<ResponseError>) -> i16 {
+    error.map_or(0, |error| error.code())
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_core::record::LeaderEpoch;
+    use bytes::{Buf, BufMut, BytesMut};
+    use kafka_protocol::messages::fetch_response::FetchResponse as WireResponse;
+    use kafka_protocol::protocol::Decodable;
+    use raft_core::NodeId;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::apis::fetch::API;
+
+    fn request(version: i16) -> Request {
+        let mut frame = BytesMut::new();
+        frame.put_i16(1);
+        frame.put_i16(version);
+        frame.put_i32(9);
+        frame.put_i16(-1);
+        frame.put_u8(0);
+        Request::parse(frame.freeze(), &[&API]).expect("a header")
+    }
+
+    /// A topic as clients of this version name it.
+    fn topic(version: i16, name: &'static str) -> RequestedTopic {
+        match version {
+            ..13 => RequestedTopic::Name(StrBytes::from_static_str(name)),
+            _ => RequestedTopic::Id(TopicId::new(Uuid::from_u128(name.len() as u128))),
+        }
+    }
+
+    fn topics(version: i16) -> Vec<FetchedTopic> {
+        let bounds = Some(Bounds { log_start: Offset::new(2), high_watermark: Offset::new(8) });
+        let records = vec![Bytes::from_static(b"one"), Bytes::from_static(b"two")];
+        let full = FetchedPartition { index: 0, error: None, leader: None, bounds, records };
+        let empty = FetchedPartition { index: 1, records: vec![], ..full.clone() };
+        let error = Some(ResponseError::NotLeaderOrFollower);
+        let epoch = LeaderEpoch::from_wire(5).expect("not negative");
+        let leader = (version >= 16).then_some(LeaderHint { leader: NodeId::new(2), epoch });
+        let failed = FetchedPartition { index: 2, error, leader, bounds: None, records: vec![] };
+        let last = FetchedPartition { index: 3, records: vec![Bytes::from_static(b"x")], ..full.clone() };
+        vec![
+            FetchedTopic { topic: topic(version, "t"), partitions: vec![full, empty, failed] },
+            FetchedTopic { topic: topic(version, "uu"), partitions: vec![last] },
+        ]
+    }
+
+    fn decoded(version: i16, isolation: Isolation) -> WireResponse {
+        let broker = |id: u64| BrokerAddress {
+            id: NodeId::new(id),
+            host: format!("b{id}"),
+            port: 9090 + id as u16,
+            rack: Some("r".parse().expect("a rack")),
+        };
+        let brokers = [broker(1), broker(2)];
+        let throttled = Duration::from_millis(1500);
+        let mut reply = write(&request(version), None, isolation, topics(version), &brokers, throttled);
+        let mut bytes = reply.copy_to_bytes(reply.remaining());
+        assert_eq!(bytes.get_u32() as usize, bytes.len());
+        assert_eq!(bytes.get_i32(), 9);
+        if version >= 12 {
+            assert_eq!(bytes.get_u8(), 0);
+        }
+        let response = WireResponse::decode(&mut bytes, version).expect("the crate decodes it");
+        assert!(bytes.is_empty(), "v{version}");
+        assert_eq!(response.throttle_time_ms, 1500);
+        response
+    }
+
+    #[test]
+    fn an_independent_decoder_reads_every_served_version() {
+        for version in API.versions.clone() {
+            let response = decoded(version, Isolation::Committed);
+            assert_eq!((response.error_code, response.session_id), (0, 0));
+            let names = response.responses.iter().map(|topic| match version {
+                ..13 => RequestedTopic::Name(topic.topic.0.clone()),
+                _ => RequestedTopic::Id(TopicId::new(topic.topic_id)),
+            });
+            assert_eq!(names.collect::<Vec<_>>(), [topic(version, "t"), topic(version, "uu")]);
+            let [full, empty, failed] = &response.responses[0].partitions[..] else {
+                panic!("three partitions")
+            };
+            assert_eq!(full.records.as_deref(), Some(&b"onetwo"[..]));
+            assert_eq!((full.high_watermark, full.last_stable_offset), (8, 8));
+            assert_eq!(full.log_start_offset, if version >= 5 { 2 } else { -1 });
+            assert_eq!(full.aborted_transactions, Some(vec![]));
+            assert_eq!(full.preferred_read_replica, -1);
+            assert_eq!((empty.partition_index, empty.records.as_deref()), (1, Some(&b""[..])));
+            assert_eq!((failed.error_code, failed.high_watermark), (6, -1));
+            assert_eq!(failed.records.as_deref(), Some(&b""[..]), "never null");
+            let last = &response.responses[1].partitions[0];
+            assert_eq!((last.partition_index, last.records.as_deref()), (3, Some(&b"x"[..])));
+        }
+    }
+
+    #[test]
+    fn version_16_says_who_leads_and_where() {
+        for version in API.versions.clone() {
+            let response = decoded(version, Isolation::Committed);
+            let leaders = response.responses[0].partitions.iter().map(|partition| &partition.current_leader);
+            let leaders: Vec<_> = leaders.map(|leader| (leader.leader_id.0, leader.leader_epoch)).collect();
+            let endpoints = response.node_endpoints.iter();
+            let endpoints: Vec<_> =
+                endpoints.map(|b| (b.node_id.0, b.host.as_str(), b.port, b.rack.as_deref())).collect();
+            if version >= 16 {
+                assert_eq!(leaders, [(-1, -1), (-1, -1), (2, 5)]);
+                assert_eq!(endpoints, [(2, "b2", 9092, Some("r"))], "only the broker that a partition names");
+            } else {
+                assert_eq!((leaders, endpoints), (vec![(-1, -1); 3], vec![]));
+            }
+        }
+    }
+
+    #[test]
+    fn a_reader_of_uncommitted_gets_no_list_of_aborted_transactions() {
+        for version in API.versions.clone() {
+            let response = decoded(version, Isolation::Uncommitted);
+            assert_eq!(response.responses[0].partitions[0].aborted_transactions, None);
+        }
+    }
+}

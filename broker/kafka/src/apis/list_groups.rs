@@ -1,0 +1,68 @@
+//! ListGroups: the groups that this broker coordinates. Tools ask every broker.
+
+use std::collections::HashSet;
+
+use broker_core::service::group::{GroupName, GroupState};
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::list_groups_request::ListGroupsRequest;
+use kafka_protocol::messages::list_groups_response::{ListGroupsResponse, ListedGroup as WireGroup};
+use kafka_protocol::protocol::StrBytes;
+use manager_metadata::access::{Operation, Resource};
+
+use super::call::{Call, CallError};
+use crate::authorizer::Need;
+use crate::error_code;
+use crate::response_budget::Answer;
+use crate::wire::{Api, Field, Shape, text};
+
+pub(super) const API: Api = Api {
+    key: ApiKey::ListGroups,
+    versions: 0..=5,
+    needs: &[Need::cluster(Operation::Describe), Need::group(Operation::Describe)],
+    fields: &[
+        Field::new("states filter", Shape::Texts).since(4),
+        Field::new("types filter", Shape::Texts).since(5),
+    ],
+};
+
+/// The type of all our groups: they use the classic protocol, not that of KIP-848.
+const CLASSIC: &str = "classic";
+
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+    let request: ListGroupsRequest = call.decode().await?;
+    let (states, types) = (filter(&request.states_filter), filter(&request.types_filter));
+    let is_wanted = |state: GroupState| states(state.as_str()) && types(CLASSIC);
+    let rights = call.rights();
+    let sees_all = rights.may(Operation::Describe, Resource::Cluster);
+    let may_see =
+        |group: &GroupName| sees_all || rights.may(Operation::Describe, Resource::Group(group.as_str()));
+    let response = ListGroupsResponse::default();
+    let response = match call.backend().list_groups().await {
+        Ok(groups) => {
+            let listed = groups.into_iter().filter(|it| is_wanted(it.state) && may_see(&it.group));
+            let listed = listed.map(|group| {
+                WireGroup::default()
+                    .with_group_id(text(group.group).into())
+                    .with_protocol_type(group.protocol_type.map(text).unwrap_or_default())
+                    .with_group_state(text(group.state))
+                    .with_group_type(text(CLASSIC))
+            });
+            response.with_groups(listed.collect())
+        }
+        Err(error) => response.with_error_code(error_code::of_group(&error).code()),
+    };
+    call.answer_of_any_size(&response).await
+}
+
+/// Returns whether a name passes a filter of the request. Letter case does not count, and an empty filter passes all.
+fn filter(names: &[StrBytes]) -> impl Fn(&str) -> bool + use<> {
+    let wanted: HashSet<String> = names.iter().map(|name| name.trim().to_ascii_lowercase()).collect();
+    move |name| wanted.is_empty() || wanted.contains(&name.to_ascii_lowercase())
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub(super) fn full_request(version: i16) -> ListGroupsRequest {
+    let states = if version >= 4 { vec![text("Stable"), text("Empty")] } else { vec![] };
+    let types = if version >= 5 { vec![text(CLASSIC), text("consumer")] } else { vec![] };
+    ListGroupsRequest::default().with_states_filter(states).with_types_filter(types)
+}

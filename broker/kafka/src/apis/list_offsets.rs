@@ -1,0 +1,240 @@
+//! ListOffsets: the first and the last offset of a partition, or the first record at or after a point in time.
+//!
+//! Only the leader answers, from its committed batches, and only after a majority has confirmed that it still leads. The
+//! response has the leader epoch under which the found record was written.
+
+mod search;
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use broker_core::record::{LeaderEpoch, Located, Offset};
+use broker_core::service::{Backend, PartitionError, PartitionView, TopicKey};
+use futures_util::future::join_all;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};
+use kafka_protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
+};
+use manager_metadata::access::Operation;
+use tokio::time::Instant;
+
+use self::search::{Search, first_batch};
+use super::call::{Call, CallError};
+use super::leader_epoch::check_leader_epoch;
+use crate::authorizer::Need;
+use crate::context::Edge;
+use crate::error_code;
+use crate::response_budget::Answer;
+use crate::wire::{Api, Field, Shape};
+
+pub(super) const API: Api = Api {
+    key: ApiKey::ListOffsets,
+    versions: 1..=8,
+    needs: &[Need::topic(Operation::Describe)],
+    fields: &[
+        Field::new("replica id", Shape::Fixed(4)),
+        Field::new("isolation level", Shape::Fixed(1)).since(2),
+        Field::new("topics", Shape::Structs(TOPIC)),
+    ],
+};
+const TOPIC: &[Field] =
+    &[Field::new("name", Shape::Text), Field::new("partitions", Shape::Structs(PARTITION))];
+const PARTITION: &[Field] = &[
+    Field::new("partition", Shape::Fixed(4)),
+    Field::new("current leader epoch", Shape::Fixed(4)).since(4),
+    Field::new("timestamp", Shape::Fixed(8)),
+];
+
+/// How long all confirmations of one request may take together.
+const CONFIRM_TIME: Duration = Duration::from_secs(5);
+/// How many partitions wait for their confirmations at the same time.
+const CONFIRMED_AT_ONCE: usize = 256;
+/// How often a request may name a partition, since each search reads the log. Kafka allows one search. The queue over HTTP
+/// asks for both ends at once.
+const SEARCHES_MAX: usize = 2;
+
+/// What a client looks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wanted {
+    /// The high watermark.
+    End,
+    /// The log start.
+    Start,
+    /// The record with the largest timestamp.
+    Newest,
+    /// The first record with this timestamp or a later one, in milliseconds.
+    Time(i64),
+}
+
+impl Wanted {
+    /// Reads the timestamp of a request, whose negative values have special meanings. `None` for a value that this
+    /// version does not have.
+    fn from_timestamp(timestamp: i64, version: i16) -> Option<Self> {
+        match timestamp {
+            -1 => Some(Self::End),
+            -2 => Some(Self::Start),
+            -3 if version >= 7 => Some(Self::Newest),
+            // The first record on this broker's disk. All records are there.
+            -4 if version >= 8 => Some(Self::Start),
+            time if time >= 0 => Some(Self::Time(time)),
+            _ => None,
+        }
+    }
+}
+
+/// An offset, with the timestamp and the leader epoch of its record.
+struct Found {
+    offset: Offset,
+    timestamp_ms: Option<i64>,
+    leader_epoch: Option<LeaderEpoch>,
+}
+
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+    let request: ListOffsetsRequest = call.decode().await?;
+    let version = call.request.version;
+    let mut searches: HashMap<_, HashMap<i32, usize>> = HashMap::new();
+    let (mut admitted, mut wanted) = (Vec::new(), Vec::new());
+    for topic in &request.topics {
+        let searches = searches.entry(&topic.name).or_default();
+        let allowed = call.rights().topic(Operation::Describe, &topic.name);
+        for partition in &topic.partitions {
+            let count = searches.entry(partition.partition_index).or_default();
+            *count += 1;
+            let admission = match allowed {
+                Ok(()) if *count > SEARCHES_MAX => Err(ResponseError::InvalidRequest),
+                Ok(()) => Wanted::from_timestamp(partition.timestamp, version)
+                    .ok_or(ResponseError::UnsupportedVersion),
+                Err(denied) => Err(error_code::of_denied(denied)),
+            };
+            wanted.extend(
+                admission.is_ok().then_some((TopicKey::Name(&topic.name), partition.partition_index)),
+            );
+            admitted.push(admission);
+        }
+    }
+    let mut confirmed = confirm_leaders(call.backend(), &wanted).await.into_iter();
+    let mut admitted = admitted.into_iter();
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in &request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for (partition, admission) in topic.partitions.iter().zip(&mut admitted) {
+            let found = match admission {
+                Ok(wanted) => match confirmed.next().unwrap_or(Ok(())) {
+                    Ok(()) => find(call.edge, &topic.name, partition, wanted).await,
+                    Err(error) => Err(error),
+                }
+                .map_err(|error| error_code::of_partition(&error)),
+                Err(error) => Err(error),
+            };
+            partitions.push(response(partition, found, version));
+        }
+        topics.push(
+            ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions),
+        );
+    }
+    call.answer(&ListOffsetsResponse::default().with_topics(topics))
+}
+
+/// Confirms that this broker still leads each partition: see [`Partitions::confirm_leader`]. The confirmations run together,
+/// so many partitions take hardly longer than one. The results have the order of the partitions.
+pub(super) async fn confirm_leaders(
+    backend: &dyn Backend,
+    partitions: &[(TopicKey<'_>, i32)],
+) -> Vec<Result<(), PartitionError>> {
+    let deadline = Instant::now() + CONFIRM_TIME;
+    let mut results = Vec::with_capacity(partitions.len());
+    for chunk in partitions.chunks(CONFIRMED_AT_ONCE) {
+        let timeout = deadline.saturating_duration_since(Instant::now());
+        let mut confirmations = Vec::with_capacity(chunk.len());
+        for (topic, partition) in chunk {
+            confirmations.push(backend.confirm_leader(*topic, *partition, timeout));
+        }
+        results.extend(join_all(confirmations).await);
+    }
+    results
+}
+
+/// How often to search. Old records may be deleted meanwhile, and no client expects an error because of that.
+const ATTEMPTS: usize = 5;
+
+/// Finds an offset of one partition. `None` if it has no such record.
+async fn find(
+    edge: &Edge,
+    topic: &str,
+    requested: &ListOffsetsPartition,
+    wanted: Wanted,
+) -> Result<Option<Found>, PartitionError> {
+    let partition = edge.backend.partition(topic.into(), requested.partition_index)?;
+    let mut attempts = 1..=ATTEMPTS;
+    loop {
+        let view = *partition.watch().borrow();
+        let epoch = view.serving()?;
+        check_leader_epoch(epoch, requested.current_leader_epoch)?;
+        let is_last = attempts.next() == Some(ATTEMPTS);
+        let search = Search { partition: &*partition, start: view.log_start, turns: &edge.decompressing };
+        match look_up(search, &view, epoch, wanted).await {
+            Err(PartitionError::OffsetOutOfRange { .. }) if !is_last => {}
+            found => return found,
+        }
+    }
+}
+
+async fn look_up(
+    search: Search<'_>,
+    view: &PartitionView,
+    epoch: LeaderEpoch,
+    wanted: Wanted,
+) -> Result<Option<Found>, PartitionError> {
+    match wanted {
+        Wanted::End => {
+            Ok(Some(Found { offset: view.high_watermark, timestamp_ms: None, leader_epoch: Some(epoch) }))
+        }
+        Wanted::Start => {
+            let first = first_batch(search.partition, view.log_start).await?;
+            let leader_epoch = first.map_or(Some(epoch), |batch| batch.leader_epoch());
+            Ok(Some(Found { offset: view.log_start, timestamp_ms: None, leader_epoch }))
+        }
+        Wanted::Time(time) => Ok(search.first_at_or_after(time).await?.map(Found::from)),
+        Wanted::Newest => Ok(search.newest().await?.map(Found::from)),
+    }
+}
+
+impl From<Located> for Found {
+    fn from(Located { offset, timestamp_ms, leader_epoch }: Located) -> Self {
+        Self { offset, timestamp_ms: Some(timestamp_ms), leader_epoch }
+    }
+}
+
+fn response(
+    requested: &ListOffsetsPartition,
+    found: Result<Option<Found>, ResponseError>,
+    version: i16,
+) -> ListOffsetsPartitionResponse {
+    let response = ListOffsetsPartitionResponse::default()
+        .with_partition_index(requested.partition_index)
+        .with_timestamp(-1)
+        .with_offset(-1);
+    match found {
+        Ok(Some(found)) => {
+            let epoch = found.leader_epoch.filter(|_| version >= 4);
+            response
+                .with_offset(found.offset.as_i64())
+                .with_timestamp(found.timestamp_ms.unwrap_or(-1))
+                .with_leader_epoch(epoch.map_or(-1, LeaderEpoch::as_i32))
+        }
+        Ok(None) => response,
+        Err(error) => response.with_error_code(error.code()),
+    }
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub(super) fn full_request(_version: i16) -> ListOffsetsRequest {
+    use kafka_protocol::messages::list_offsets_request::ListOffsetsTopic;
+
+    use crate::wire::text;
+    let partitions = vec![ListOffsetsPartition::default(); 3];
+    let topic = ListOffsetsTopic::default().with_name(text("lines").into()).with_partitions(partitions);
+    ListOffsetsRequest::default().with_topics(vec![topic; 2])
+}

@@ -1,0 +1,249 @@
+//! OffsetFetch: how far a group has read.
+//!
+//! Version 8 asks for several groups at once. Its response has the same fields as before, one level deeper. Each group
+//! and each partition is answered once. Otherwise a small request could cause a huge response.
+//!
+//! The new fields of version 9 are for groups of the newer protocol (KIP-848), which this broker does not have.
+
+use std::collections::{HashMap, HashSet};
+
+use broker_core::record::LeaderEpoch;
+use broker_core::service::group::{CommittedOffset, GroupError, GroupTopic, TopicOffsets, TopicPartitions};
+use broker_core::service::{Backend, Denied};
+use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopics};
+use kafka_protocol::messages::offset_fetch_response::*;
+use kafka_protocol::messages::{ApiKey, GroupId, TopicName as WireTopicName};
+use manager_metadata::access::{Operation, Resource};
+use manager_metadata::{PartitionId, TopicId, TopicName};
+
+use super::call::{Call, CallError};
+use super::group_names::{GROUPS_AT_ONCE, group};
+use crate::authorizer::{Need, Rights};
+use crate::response_budget::Answer;
+use crate::wire::{Api, Field, Shape, text};
+use crate::{error_code, gather};
+
+pub(super) const API: Api = Api {
+    key: ApiKey::OffsetFetch,
+    versions: 1..=9,
+    needs: &[Need::group(Operation::Describe), Need::topic(Operation::Describe)],
+    fields: &[
+        Field::new("group id", Shape::Text).until(7),
+        Field::new("topics", Shape::Structs(TOPIC)).until(7),
+        Field::new("groups", Shape::Structs(GROUP)).since(8),
+        Field::new("require stable", Shape::Fixed(1)).since(7),
+    ],
+};
+const GROUP: &[Field] = &[
+    Field::new("group id", Shape::Text),
+    Field::new("member id", Shape::Text).since(9),
+    Field::new("member epoch", Shape::Fixed(4)).since(9),
+    Field::new("topics", Shape::Structs(TOPIC)),
+];
+const TOPIC: &[Field] =
+    &[Field::new("name", Shape::Text), Field::new("partition indexes", Shape::Numbers(4))];
+
+/// From this version on, a request can ask for several groups.
+const GROUPS_SINCE: i16 = 8;
+
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+    let mut request: OffsetFetchRequest = call.decode().await?;
+    let (backend, rights) = (call.backend(), call.rights());
+    if call.request.version >= GROUPS_SINCE {
+        let mut seen = HashSet::new();
+        request.groups.retain(|wanted| seen.insert(wanted.group_id.clone()));
+        request.groups.iter_mut().filter_map(|wanted| wanted.topics.as_mut()).for_each(ask_once);
+        let (budget, is_alone) = (&call.edge.answers, request.groups.len() == 1);
+        let groups = gather::each(&request.groups, GROUPS_AT_ONCE, |wanted| async move {
+            let found = fetch(backend, rights, &wanted.group_id, wanted.topics.as_deref()).await;
+            let response = OffsetFetchResponseGroup::default().with_group_id(wanted.group_id.clone());
+            // These offsets wait for those of the other groups. Without room, the client asks again.
+            let held = found.and_then(|topics| {
+                Ok((
+                    budget.hold(if is_alone { 0 } else { memory(&topics) }).ok_or(GroupError::Loading)?,
+                    topics,
+                ))
+            });
+            match held {
+                Ok((memory, topics)) => (response.with_topics(topics), Some(memory)),
+                Err(error) => (response.with_error_code(error_code::of_group(&error).code()), None),
+            }
+        });
+        let groups = groups.await.into_iter().map(|(group, _memory)| group).collect();
+        let response = OffsetFetchResponse::default().with_groups(groups);
+        return call.answer_of_any_size(&response).await;
+    }
+    let mut wanted: Option<Vec<OffsetFetchRequestTopics>> = request.topics.map(|topics| {
+        let topics = topics.into_iter().map(|topic| {
+            OffsetFetchRequestTopics::default()
+                .with_name(topic.name)
+                .with_partition_indexes(topic.partition_indexes)
+        });
+        topics.collect()
+    });
+    wanted.iter_mut().for_each(ask_once);
+    let response = OffsetFetchResponse::default();
+    let response = match fetch(backend, rights, &request.group_id, wanted.as_deref()).await {
+        Ok(topics) => response.with_topics(topics.into_iter().map(flat).collect()),
+        Err(error) => {
+            // Version 1 has no place for the error but the partitions.
+            let code = error_code::of_group(&error).code();
+            let topics = wanted.unwrap_or_default().into_iter();
+            let failed = topics.map(|topic| flat(missing(&topic, code)));
+            response.with_error_code(code).with_topics(failed.collect())
+        }
+    };
+    call.answer_of_any_size(&response).await
+}
+
+/// How many bytes these offsets take, roughly.
+fn memory(topics: &[OffsetFetchResponseTopics]) -> usize {
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    partitions
+        .map(|partition| size_of_val(partition) + partition.metadata.as_deref().map_or(0, str::len))
+        .sum()
+}
+
+/// Removes partitions that a client names again.
+fn ask_once(topics: &mut Vec<OffsetFetchRequestTopics>) {
+    let mut seen: HashMap<WireTopicName, HashSet<i32>> = HashMap::new();
+    for topic in topics {
+        let seen = seen.entry(topic.name.clone()).or_default();
+        topic.partition_indexes.retain(|number| seen.insert(*number));
+    }
+}
+
+/// Reads the committed offsets of a group, for all partitions or for those that the client names.
+async fn fetch(
+    backend: &dyn Backend,
+    rights: &Rights<'_>,
+    name: &GroupId,
+    wanted: Option<&[OffsetFetchRequestTopics]>,
+) -> Result<Vec<OffsetFetchResponseTopics>, GroupError> {
+    rights.group(Operation::Describe, name)?;
+    match wanted {
+        None => fetch_all(backend, rights, name).await,
+        Some(wanted) => fetch_named(backend, rights, name, wanted).await,
+    }
+}
+
+async fn fetch_all(
+    backend: &dyn Backend,
+    rights: &Rights<'_>,
+    name: &GroupId,
+) -> Result<Vec<OffsetFetchResponseTopics>, GroupError> {
+    let found = backend.committed_offsets(group(name), None).await?;
+    // A deleted topic may have left its offsets behind.
+    let is_current =
+        |topic: &GroupTopic| backend.topic_id(topic.name.as_str()).is_some_and(|(id, _)| id == topic.id);
+    let may_see = |topic: &GroupTopic| rights.may(Operation::Describe, Resource::Topic(topic.name.as_str()));
+    let current = found.into_iter().filter(|offsets| is_current(&offsets.topic) && may_see(&offsets.topic));
+    Ok(current.map(all_of).collect())
+}
+
+async fn fetch_named(
+    backend: &dyn Backend,
+    rights: &Rights<'_>,
+    name: &GroupId,
+    wanted: &[OffsetFetchRequestTopics],
+) -> Result<Vec<OffsetFetchResponseTopics>, GroupError> {
+    let known = wanted.iter().map(|topic| {
+        rights.topic(Operation::Describe, &topic.name)?;
+        Ok(backend.topic_id(topic.name.as_str()).map(|(id, _)| id))
+    });
+    let known: Vec<Result<Option<TopicId>, Denied>> = known.collect();
+    let unknown: HashSet<&str> = wanted
+        .iter()
+        .zip(&known)
+        .filter(|(_, id)| matches!(id, Ok(None)))
+        .map(|(topic, _)| topic.name.as_str())
+        .collect();
+    // The group may know a topic of which this broker has not heard yet. "No offset" would let the client skip records.
+    if !unknown.is_empty() {
+        let stored = backend.committed_offsets(group(name), None).await?;
+        if stored.iter().any(|offsets| unknown.contains(&offsets.topic.name.as_str())) {
+            return Err(GroupError::Loading);
+        }
+    }
+    let asked = wanted.iter().zip(&known).filter_map(|(topic, id)| {
+        let id = id.ok().flatten()?;
+        let name = TopicName::new(topic.name.as_str()).ok()?;
+        let partitions = topic.partition_indexes.iter().filter_map(|number| PartitionId::from_kafka(*number));
+        Some(TopicPartitions { topic: GroupTopic { id, name }, partitions: partitions.collect() })
+    });
+    let found = backend.committed_offsets(group(name), Some(asked.collect())).await?;
+    let mut offsets: HashMap<(TopicId, i32), CommittedOffset> = HashMap::new();
+    for TopicOffsets { topic, partitions } in found {
+        offsets
+            .extend(partitions.into_iter().map(|(number, offset)| ((topic.id, number.to_kafka()), offset)));
+    }
+    let answered = wanted.iter().zip(known).map(|(topic, id)| {
+        let mut response =
+            missing(topic, id.map_or_else(|denied| error_code::of_denied(denied).code(), |_| 0));
+        for partition in &mut response.partitions {
+            if let Some(offset) =
+                id.ok().flatten().and_then(|id| offsets.get(&(id, partition.partition_index)))
+            {
+                *partition = found_at(partition.partition_index, offset);
+            }
+        }
+        response
+    });
+    Ok(answered.collect())
+}
+
+fn all_of(offsets: TopicOffsets) -> OffsetFetchResponseTopics {
+    let partitions = offsets.partitions.iter().map(|(number, offset)| found_at(number.to_kafka(), offset));
+    OffsetFetchResponseTopics::default()
+        .with_name(WireTopicName(text(offsets.topic.name)))
+        .with_partitions(partitions.collect())
+}
+
+fn found_at(number: i32, found: &CommittedOffset) -> OffsetFetchResponsePartitions {
+    OffsetFetchResponsePartitions::default()
+        .with_partition_index(number)
+        .with_committed_offset(found.offset.as_i64())
+        .with_committed_leader_epoch(found.leader_epoch.map_or(-1, LeaderEpoch::as_i32))
+        .with_metadata(Some(text(&found.metadata)))
+}
+
+/// The response for a topic without committed offsets. That is not an error, so `code` is 0 unless there is another one.
+fn missing(topic: &OffsetFetchRequestTopics, code: i16) -> OffsetFetchResponseTopics {
+    let partitions = topic.partition_indexes.iter().map(|number| {
+        OffsetFetchResponsePartitions::default()
+            .with_partition_index(*number)
+            .with_committed_offset(-1)
+            .with_committed_leader_epoch(-1)
+            .with_metadata(Some(text("")))
+            .with_error_code(code)
+    });
+    OffsetFetchResponseTopics::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
+}
+
+/// The same topic for versions below [`GROUPS_SINCE`].
+fn flat(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
+    let partitions = topic.partitions.into_iter().map(|partition| {
+        OffsetFetchResponsePartition::default()
+            .with_partition_index(partition.partition_index)
+            .with_committed_offset(partition.committed_offset)
+            .with_committed_leader_epoch(partition.committed_leader_epoch)
+            .with_metadata(partition.metadata)
+            .with_error_code(partition.error_code)
+    });
+    OffsetFetchResponseTopic::default().with_name(topic.name).with_partitions(partitions.collect())
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub(super) fn full_request(version: i16) -> OffsetFetchRequest {
+    use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic};
+    let (name, numbers) = (WireTopicName(text("lines")), vec![0, 1, 2]);
+    if version >= GROUPS_SINCE {
+        let topic = OffsetFetchRequestTopics::default().with_name(name).with_partition_indexes(numbers);
+        let group = OffsetFetchRequestGroup::default()
+            .with_group_id(text("group").into())
+            .with_topics(Some(vec![topic; 2]));
+        return OffsetFetchRequest::default().with_groups(vec![group; 2]);
+    }
+    let topic = OffsetFetchRequestTopic::default().with_name(name).with_partition_indexes(numbers);
+    OffsetFetchRequest::default().with_group_id(text("group").into()).with_topics(Some(vec![topic; 2]))
+}

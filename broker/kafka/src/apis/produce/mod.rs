@@ -1,0 +1,285 @@
+//! Produce: appends record batches to partitions, in two steps.
+//!
+//! [`start`] gives every batch its place in the log of its partition. [`finish`] waits until all of them are committed.
+//! Between the two, the connection starts the client's next Produce requests, so that many batches can be in flight. A
+//! batch is acknowledged only after its [`Pending`] has ended with `Ok`.
+
+pub(crate) mod request;
+mod response;
+
+use std::time::Duration;
+
+use broker_core::record::{BatchError, CheckedBatch, Compression, Validated, now_ms};
+use broker_core::service::{Backend, PartitionError, Pending};
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
+use manager_metadata::access::{Operation, QuotaKind};
+use manager_metadata::{CONSUMER_OFFSETS, TimestampType};
+use tokio::time::Instant;
+
+use self::request::{Acks, ProduceRequest, ProduceTopic};
+use self::response::{Acknowledged, ProduceResponse, Refused};
+use super::call::{Call, CallError, client_timeout};
+use super::leader_hint::LeaderHint;
+use crate::authorizer::Need;
+use crate::context::Edge;
+use crate::error_code;
+use crate::request_metrics::Volume;
+use crate::response_budget::{Answer, Reserved};
+use crate::session::Session;
+use crate::wire::{Api, Request};
+
+/// Versions 0 to 2 are listed like the others, but answered with UNSUPPORTED_VERSION, as in Kafka 4. If the lowest
+/// listed version were above 0, librdkafka before 2.11 would not compress its batches (KAFKA-18659).
+pub(super) const API: Api =
+    Api { key: ApiKey::Produce, versions: 0..=10, needs: &[Need::topic(Operation::Write)], fields: &[] };
+
+/// The lowest version that this broker really serves.
+const SERVED_FROM: i16 = 3;
+
+/// The first version whose clients know zstd (KIP-110).
+const ZSTD_FROM: i16 = 7;
+
+/// The first version with hints for clients that ask the wrong broker (KIP-951).
+const HINTS_FROM: i16 = 10;
+
+/// A compressed batch is checked at once if it has at most this many bytes and decompresses to at most 32 times as
+/// many. Any other batch is checked on a thread of its own, so that it does not delay other clients.
+const CHECKED_AT_ONCE: usize = 16 * 1024;
+
+/// Kafka ignores the timeout of a request that does not wait for the replication. Here every batch waits for it, so such a
+/// request gets at least this long.
+const UNREPLICATED_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A Produce request whose batches have their places in the log.
+pub(crate) struct Started {
+    acks: Acks,
+    topics: Vec<ProduceTopic<Result<Appending, Refused>>>,
+    throttled: Duration,
+    elements: Reserved,
+}
+
+/// A batch that has its place in the log.
+struct Appending {
+    pending: Pending,
+    /// The time that this broker gave its records, in milliseconds since 1970.
+    append_time: Option<i64>,
+    volume: Volume,
+}
+
+/// A Produce request whose batches are committed or refused.
+#[derive(Debug)]
+pub(crate) struct Finished {
+    acks: Acks,
+    response: ProduceResponse,
+    committed: Volume,
+    throttled: Duration,
+    elements: Reserved,
+}
+
+impl Finished {
+    /// Whether the client waits for a response (acks is not 0).
+    pub(crate) fn is_response_wanted(&self) -> bool {
+        self.acks != Acks::NONE
+    }
+
+    /// The records that are committed.
+    pub(crate) fn committed(&self) -> Volume {
+        self.committed
+    }
+
+    /// The first failure. If the client wants no response, a closed connection tells it, as in Kafka.
+    pub(crate) fn failure(&self) -> Option<&Refused> {
+        let partitions = self.response.iter().flat_map(|topic| &topic.partitions);
+        partitions.filter_map(|(_, outcome)| outcome.as_ref().err()).next()
+    }
+
+    /// Encodes the response. If another broker leads a partition, the response names it.
+    pub(crate) fn answer(
+        mut self,
+        request: &mut Request,
+        backend: &dyn Backend,
+        session: &Session,
+    ) -> Answer {
+        let mut has_hints = false;
+        for ProduceTopic { name, partitions } in &mut self.response {
+            for (partition, outcome) in partitions {
+                if let (Err(refused), HINTS_FROM..) = (outcome, request.version) {
+                    refused.leader = LeaderHint::find(backend, (&**name).into(), *partition, refused.code);
+                    has_hints |= refused.leader.is_some();
+                }
+            }
+        }
+        let brokers = if has_hints { session.reachable(backend.cluster().brokers) } else { Vec::new() };
+        let reply = response::write(request, &self.response, &brokers, self.throttled);
+        let reply = reply.with_error(self.failure().is_some());
+        let memory = Reserved::default();
+        Answer { reply, memory, _elements: self.elements, _request: request.memory.take() }
+    }
+}
+
+/// Checks the batches and appends them in the order of the request. The client's timeout covers all of them together.
+///
+/// # Errors
+/// [`CallError::Malformed`]. An error of a single batch becomes a part of the response.
+pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
+    let (edge, request) = (call.edge, &*call.request);
+    let rights = call.rights();
+    let ProduceRequest { acks, timeout_ms, topics } =
+        ProduceRequest::parse(request).map_err(|why| CallError::malformed(request, why))?;
+    let throttled =
+        call.quota(QuotaKind::Produce).map_or(Duration::ZERO, |quota| quota.take(request.frame.len() as u64));
+    let elements = edge.answers.elements(topics.iter().map(|topic| 1 + topic.partitions.len()).sum()).await;
+    let refused = refusal(request.version, acks);
+    let least = if acks == Acks::ALL { Duration::ZERO } else { UNREPLICATED_TIMEOUT };
+    let deadline = Instant::now() + client_timeout(timeout_ms).max(least);
+    let mut started = Vec::with_capacity(topics.len());
+    for ProduceTopic { name, partitions } in topics {
+        let denied = || rights.topic(Operation::Write, &name).err();
+        let refused =
+            refused.clone().or_else(|| denied().map(|it| Refused::new(error_code::of_denied(it), &it)));
+        let mut outcomes = Vec::with_capacity(partitions.len());
+        for (index, records) in partitions {
+            let outcome = match &refused {
+                Some(refused) => Err(refused.clone()),
+                None => match check(edge, request, &name, records.unwrap_or_default()).await {
+                    Ok(batch) => append(edge, &name, index, batch, deadline).await,
+                    Err(error) => Err(invalid(&*edge.backend, &name, index, error)),
+                },
+            };
+            outcomes.push((index, outcome));
+        }
+        started.push(ProduceTopic { name, partitions: outcomes });
+    }
+    Ok(Started { acks, topics: started, throttled, elements })
+}
+
+/// Waits until every batch is committed or refused.
+pub(crate) async fn finish(started: Started) -> Finished {
+    let mut response = Vec::with_capacity(started.topics.len());
+    let mut committed = Volume::default();
+    for ProduceTopic { name, partitions } in started.topics {
+        let mut outcomes = Vec::with_capacity(partitions.len());
+        for (index, started) in partitions {
+            let outcome = match started {
+                Ok(Appending { pending, append_time, volume }) => match pending.await {
+                    Ok(produced) => {
+                        committed += volume;
+                        Ok(Acknowledged { produced, append_time })
+                    }
+                    Err(error) => Err(Refused::new(error_code::of_partition(&error), &error)),
+                },
+                Err(refused) => Err(refused),
+            };
+            outcomes.push((index, outcome));
+        }
+        response.push(ProduceTopic { name, partitions: outcomes });
+    }
+    let Started { acks, throttled, elements, .. } = started;
+    Finished { acks, response, committed, throttled, elements }
+}
+
+/// Why all batches of a request are refused, if they are.
+fn refusal(version: i16, acks: Acks) -> Option<Refused> {
+    if version < SERVED_FROM {
+        let message = format!("unsupported version {version} of Produce: use {SERVED_FROM} or later");
+        Some(Refused::new(ResponseError::UnsupportedVersion, &message))
+    } else if !acks.is_known() {
+        let message = format!("invalid acks {}: use -1 (all), 1 or 0", acks.0);
+        Some(Refused::new(ResponseError::InvalidRequiredAcks, &message))
+    } else {
+        None
+    }
+}
+
+/// The error for an invalid batch. As in Kafka, a partition that cannot take any batch says so first.
+fn invalid(backend: &dyn Backend, topic: &str, partition: i32, error: BatchError) -> Refused {
+    let of_partition = match backend.partition(topic.into(), partition) {
+        Err(PartitionError::Absent) => Some(PartitionError::Absent),
+        _ => (topic == CONSUMER_OFFSETS).then_some(PartitionError::Internal),
+    };
+    if let Some(error) = of_partition {
+        return Refused::new(error_code::of_partition(&error), &error);
+    }
+    let refused = Refused::new(error_code::of_batch(&error), &error);
+    match error {
+        BatchError::Rejected { records, .. } => Refused { records, ..refused },
+        _ => refused,
+    }
+}
+
+async fn check(
+    edge: &Edge,
+    request: &Request,
+    topic: &str,
+    records: Bytes,
+) -> Result<CheckedBatch, BatchError> {
+    // The log keeps the newest batches in memory. A small batch that is a slice of a large request would keep the whole
+    // request there, so it is copied.
+    let is_small = records.len() < request.frame.len() / 2;
+    let records = if is_small { Bytes::copy_from_slice(&records) } else { records };
+    let rules = edge.backend.batch_rules(topic.into());
+    let batch = CheckedBatch::parse(records, rules.max_bytes)?;
+    if request.version < ZSTD_FROM && batch.header().compression() == Ok(Compression::Zstd) {
+        return Err(BatchError::ZstdTooEarly);
+    }
+    let stamps = rules.timestamps == TimestampType::LogAppendTime;
+    let batch = validate(edge, topic, batch, stamps).await?;
+    // To correct its offset deltas can enlarge a batch.
+    match batch.bytes().len() {
+        size if size > rules.max_bytes => Err(BatchError::TooLarge { size, limit: rules.max_bytes }),
+        _ => Ok(batch),
+    }
+}
+
+/// Checks the records of a batch. If that takes milliseconds, another thread does it.
+async fn validate(
+    edge: &Edge,
+    topic: &str,
+    mut batch: CheckedBatch,
+    stamps: bool,
+) -> Result<CheckedBatch, BatchError> {
+    let (rules, compression) = (edge.backend.record_rules(topic.into()), batch.header().compression()?);
+    let turn = match compression {
+        Compression::None => None,
+        // No one closes this semaphore.
+        _ => edge.decompressing.clone().acquire_owned().await.ok(),
+    };
+    if compression == Compression::None || batch.bytes().len() <= CHECKED_AT_ONCE {
+        batch = match batch.validate(rules, stamps, now_ms(), 32 * CHECKED_AT_ONCE as u64)? {
+            Validated::Ready(batch) => return Ok(batch),
+            Validated::TooLong(batch) => batch,
+        };
+    }
+    let working = tokio::task::spawn_blocking(move || {
+        // The work goes on if the client disconnects, so the thread itself must hold the permit.
+        let _turn = turn;
+        batch.validate(rules, stamps, now_ms(), u64::MAX)
+    });
+    let failed = |why: String| BatchError::Decompress { compression, why };
+    match working.await.map_err(|why| failed(why.to_string()))?? {
+        Validated::Ready(batch) => Ok(batch),
+        Validated::TooLong(_) => Err(failed("it is too long".to_owned())),
+    }
+}
+
+async fn append(
+    edge: &Edge,
+    topic: &str,
+    partition: i32,
+    batch: CheckedBatch,
+    deadline: Instant,
+) -> Result<Appending, Refused> {
+    let append_time = batch.header().is_log_append_time().then_some(batch.header().max_timestamp);
+    let records = u64::try_from(batch.header().record_count).unwrap_or(0);
+    let volume = Volume { bytes: batch.bytes().len() as u64, records };
+    let timeout = deadline.saturating_duration_since(Instant::now());
+    let started = match timeout {
+        // The client may already have sent the batch again.
+        Duration::ZERO => Err(PartitionError::Overloaded),
+        _ => edge.backend.start_produce(topic, partition, batch, timeout).await,
+    };
+    let appending = started.map(|pending| Appending { pending, append_time, volume });
+    appending.map_err(|error| Refused::new(error_code::of_partition(&error), &error))
+}

@@ -1,0 +1,216 @@
+//! What the user of a connection may do.
+//!
+//! Each API lists the rights that it asks for in [`Api::needs`], and asks for them through [`Rights`], which denies any
+//! other. So an API cannot be added without a decision about its rights.
+
+use std::sync::Arc;
+
+use broker_core::service::Denied;
+#[cfg(test)]
+use manager_metadata::access::Pattern;
+use manager_metadata::access::{Access, Operation, Resource};
+use manager_metadata::auth::Audit;
+
+use crate::acl;
+use crate::session::Session;
+use crate::wire::Api;
+
+/// A right that an API asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Need {
+    operation: Operation,
+    resource: Kind,
+}
+
+/// A kind of resources.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Cluster,
+    Topic,
+    Group,
+}
+
+impl Need {
+    /// A right for the cluster.
+    pub(crate) const fn cluster(operation: Operation) -> Self {
+        Self { operation, resource: Kind::Cluster }
+    }
+
+    /// A right for each topic that a request names.
+    pub(crate) const fn topic(operation: Operation) -> Self {
+        Self { operation, resource: Kind::Topic }
+    }
+
+    /// A right for each group that a request names.
+    pub(crate) const fn group(operation: Operation) -> Self {
+        Self { operation, resource: Kind::Group }
+    }
+
+    /// The same right for all topics or groups, as a rule would give it.
+    #[cfg(test)]
+    pub(crate) fn everywhere(self) -> (Operation, Resource<Pattern>) {
+        let resource = match self.resource {
+            Kind::Cluster => Resource::Cluster,
+            Kind::Topic => Resource::Topic(Pattern::Any),
+            Kind::Group => Resource::Group(Pattern::Any),
+        };
+        (self.operation, resource)
+    }
+
+    fn of(operation: Operation, resource: &Resource<&str>) -> Self {
+        match resource {
+            Resource::Cluster => Self::cluster(operation),
+            Resource::Topic(_) => Self::topic(operation),
+            Resource::Group(_) => Self::group(operation),
+        }
+    }
+}
+
+/// The operations that Kafka reports for each kind of resource (KIP-430).
+const TOPIC_OPERATIONS: &[Operation] = {
+    use Operation::*;
+    &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]
+};
+const GROUP_OPERATIONS: &[Operation] = {
+    use Operation::*;
+    &[Read, Delete, Describe, DescribeConfigs, AlterConfigs]
+};
+const CLUSTER_OPERATIONS: &[Operation] = {
+    use Operation::*;
+    &[Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite]
+};
+
+/// What a client may do with one request. The rules are those of the moment when the request was taken.
+#[derive(Debug)]
+pub(crate) struct Rights<'a> {
+    /// `None` if everyone may do everything.
+    access: Option<Arc<Access>>,
+    api: &'static Api,
+    session: &'a Session,
+    audit: &'a Audit,
+}
+
+impl<'a> Rights<'a> {
+    pub(crate) fn new(
+        access: Arc<Access>,
+        api: &'static Api,
+        session: &'a Session,
+        audit: &'a Audit,
+    ) -> Self {
+        Self {
+            access: Some(access).filter(|access| access.is_on() && !session.is_node()),
+            api,
+            session,
+            audit,
+        }
+    }
+
+    /// Whether everyone may do everything.
+    pub(crate) fn are_unlimited(&self) -> bool {
+        self.access.is_none()
+    }
+
+    /// Whether the client may do this. Leaves no trace, so it suits lists that show only what the client may see.
+    pub(crate) fn may(&self, operation: Operation, resource: Resource<&str>) -> bool {
+        self.are_unlimited()
+            || self.api.needs.contains(&Need::of(operation, &resource))
+                && self.acls_allow(operation, &resource)
+    }
+
+    /// The operations that the client may perform on a topic, as the bit field of Kafka's responses.
+    pub(crate) fn authorized_on_topic(&self, name: &str) -> i32 {
+        self.authorized(TOPIC_OPERATIONS, &Resource::Topic(name))
+    }
+
+    /// The operations that the client may perform on a group, as the bit field of Kafka's responses.
+    pub(crate) fn authorized_on_group(&self, name: &str) -> i32 {
+        self.authorized(GROUP_OPERATIONS, &Resource::Group(name))
+    }
+
+    /// The operations that the client may perform on the cluster, as the bit field of Kafka's responses. As in Kafka, a
+    /// client that may not describe the cluster sees none.
+    pub(crate) fn authorized_on_cluster(&self) -> i32 {
+        if !self.acls_allow(Operation::Describe, &Resource::Cluster) {
+            return 0;
+        }
+        self.authorized(CLUSTER_OPERATIONS, &Resource::Cluster)
+    }
+
+    fn authorized(&self, operations: &[Operation], resource: &Resource<&str>) -> i32 {
+        let allowed = operations.iter().filter(|operation| self.acls_allow(**operation, resource));
+        allowed.fold(0, |bits, operation| bits | 1 << acl::number(*operation))
+    }
+
+    /// What the ACLs say, whichever API asks.
+    fn acls_allow(&self, operation: Operation, resource: &Resource<&str>) -> bool {
+        let Some(access) = &self.access else { return true };
+        let from = self.session.peer.ip();
+        self.session.user().is_some_and(|user| access.allows(user, from, operation, resource))
+    }
+
+    /// Checks `operation` on the cluster, for which `substitute` is enough unless an ACL denies `operation` itself.
+    ///
+    /// # Errors
+    /// [`Denied::Cluster`]. The audit log has a line about it.
+    pub(crate) fn cluster_or(&self, operation: Operation, substitute: Operation) -> Result<(), Denied> {
+        let is_denied = self.access.as_ref().zip(self.session.user()).is_some_and(|(access, user)| {
+            access.denies(user, self.session.peer.ip(), operation, &Resource::Cluster)
+        });
+        if !is_denied && self.may(substitute, Resource::Cluster) { Ok(()) } else { self.cluster(operation) }
+    }
+
+    /// Checks a right for the cluster.
+    ///
+    /// # Errors
+    /// [`Denied::Cluster`]. The audit log has a line about it.
+    pub(crate) fn cluster(&self, operation: Operation) -> Result<(), Denied> {
+        self.check(operation, Resource::Cluster, Denied::Cluster)
+    }
+
+    /// Checks a right for a topic.
+    ///
+    /// # Errors
+    /// [`Denied::Topic`]. The audit log has a line about it.
+    pub(crate) fn topic(&self, operation: Operation, name: &str) -> Result<(), Denied> {
+        self.check(operation, Resource::Topic(name), Denied::Topic)
+    }
+
+    /// Checks a right for a group.
+    ///
+    /// # Errors
+    /// [`Denied::Group`]. The audit log has a line about it.
+    pub(crate) fn group(&self, operation: Operation, name: &str) -> Result<(), Denied> {
+        self.check(operation, Resource::Group(name), Denied::Group)
+    }
+
+    /// Checks whether the client may create this topic: who may create topics in the cluster, may create any.
+    ///
+    /// # Errors
+    /// [`Denied::Topic`]. The audit log has a line about it.
+    pub(crate) fn create_topic(&self, name: &str) -> Result<(), Denied> {
+        if self.may(Operation::Create, Resource::Cluster) {
+            return Ok(());
+        }
+        self.topic(Operation::Create, name)
+    }
+
+    /// Checks whether the client may have an idempotent producer. Who may write to any topic may (KIP-679).
+    ///
+    /// # Errors
+    /// [`Denied::Cluster`]. The audit log has a line about it.
+    pub(crate) fn idempotent_producer(&self) -> Result<(), Denied> {
+        let writes =
+            self.access.as_ref().zip(self.session.user()).is_some_and(|(access, user)| {
+                access.allows_any(user, self.session.peer.ip(), Operation::Write)
+            });
+        if writes { Ok(()) } else { self.cluster(Operation::IdempotentWrite) }
+    }
+
+    fn check(&self, operation: Operation, resource: Resource<&str>, denied: Denied) -> Result<(), Denied> {
+        if self.may(operation, resource.clone()) {
+            return Ok(());
+        }
+        self.audit.denied(self.session.user(), self.session.peer, operation, &resource);
+        Err(denied)
+    }
+}

@@ -1,0 +1,498 @@
+//! One client's connection: reads its requests and writes the responses, both in the same order.
+//!
+//! The reader and the writer run in one task. The reader takes a request, and starts it at once if it is a Produce
+//! request: its batches get their places in the log. It then queues the rest of the work. The writer finishes the
+//! oldest work in the queue and writes the response. So many Produce requests of a client replicate at the same time.
+//! Any other request takes effect after all earlier ones and before all later ones, as Kafka guarantees for one
+//! connection.
+//!
+//! A connection has at most `in_flight_requests` requests and `in_flight_bytes` bytes in flight. At either limit the
+//! reader stops, TCP's flow control slows the client down, and nothing is refused. It also stops for a while if the client
+//! has a quota and took more ([`crate::throttle`]), and after a request that may wait for other members of a group.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use kafka_protocol::messages::ApiKey;
+use manager_metadata::access::{Access, Mechanism, QuotaKind, UserName};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+
+use crate::apis::{self, Call, CallError, produce};
+use crate::authenticate;
+use crate::clients::{ConnectionLimit, Slot};
+use crate::context::Edge;
+use crate::limits::{Limits, time_earned};
+use crate::pace::Pace;
+use crate::response_budget::{Answer, Reserved};
+use crate::session::Session;
+use crate::wire::{ClosedAfter, FrameError, FrameReader, HeaderError, Reply, Request};
+
+/// Why a connection was closed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Closed {
+    /// The client closed it or sent an invalid frame, or the network failed.
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    /// The client sent a request that this broker does not know.
+    #[error(transparent)]
+    Header(#[from] HeaderError),
+    /// A request has no response.
+    #[error(transparent)]
+    Call(#[from] CallError),
+    /// The client has too many connections.
+    #[error(transparent)]
+    Limit(#[from] ConnectionLimit),
+    /// This broker is shutting down.
+    #[error("this broker is stopping")]
+    Stopping,
+    /// This broker cannot help the client and has told it so.
+    #[error("this broker is cut off from the others, so that the client should use another one")]
+    CutOff,
+    /// The client has a wrong password, or sent something else than a login.
+    #[error("the client could not log in")]
+    FailedLogin,
+    /// The cluster asks for a login, and the client requests something else.
+    #[error("{0:?} needs a login")]
+    NeedsLogin(ApiKey),
+    /// The client's token has expired, or the cluster has begun to ask for a login.
+    #[error("the client needs a new login")]
+    LateLogin,
+    /// The client has logged in with a password, and its user has none any more.
+    #[error("the user is deleted")]
+    DeletedUser,
+    /// The client sent no request for this long.
+    #[error("no request for {0:?}")]
+    Idle(Duration),
+    /// The client reads its response too slowly or not at all.
+    #[error("the client read nothing for {0:?}, or less than 64 KiB a second")]
+    WriteStall(Duration),
+    /// The client reads its response slowly, and other clients need its memory.
+    #[error("the client reads less than 64 KiB a second, while other clients wait for memory")]
+    SlowReader,
+    /// The network failed.
+    #[error("cannot write a response: {0}")]
+    Write(std::io::Error),
+    /// A batch failed, and its producer does not read responses (acks=0). Closing is the only way to tell it.
+    #[error("a batch sent with acks=0 was not appended ({0}), so the producer must look for the leader")]
+    Unanswered(Arc<str>),
+}
+
+impl Closed {
+    /// Whether connections end like this every day.
+    pub(crate) fn is_ordinary(&self) -> bool {
+        // Many clients with TLS close the connection without a last message.
+        use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+        match self {
+            Self::Frame(FrameError::Closed) | Self::Idle(_) | Self::Stopping | Self::CutOff => true,
+            Self::Frame(FrameError::Io(error)) | Self::Write(error) => {
+                matches!(error.kind(), ConnectionReset | BrokenPipe | UnexpectedEof)
+            }
+            _ => false,
+        }
+    }
+}
+
+impl From<ClosedAfter> for Closed {
+    fn from(why: ClosedAfter) -> Self {
+        match why {
+            ClosedAfter::CutOff => Self::CutOff,
+            ClosedAfter::FailedLogin => Self::FailedLogin,
+        }
+    }
+}
+
+/// The work that a request still needs. Ends without an answer if the client wants none (acks=0).
+type Work = Pin<Box<dyn Future<Output = Result<Option<Answer>, Closed>> + Send>>;
+
+/// Work in the queue, with its place there until its answer is written.
+struct Queued {
+    api: ApiKey,
+    /// When its last byte had arrived.
+    begun: Instant,
+    work: Work,
+    _slot: OwnedSemaphorePermit,
+    /// Dropped when the work is done.
+    _done: Option<oneshot::Sender<()>>,
+}
+
+/// Serves a client until it closes the connection, breaks a rule, or `stop` holds true. If the client closes only its
+/// sending half, or the broker stops, requests in flight are still answered within `limits.unfinished`.
+pub(crate) async fn serve<R, W>(
+    edge: Arc<Edge>,
+    session: Arc<Session>,
+    read: R,
+    write: W,
+    mut stop: watch::Receiver<bool>,
+) -> Closed
+where
+    R: AsyncRead + Unpin + Send,
+    W: AsyncWrite + Unpin + Send,
+{
+    let Limits { in_flight_requests, unfinished, .. } = edge.limits;
+    let (queue, work) = mpsc::channel(in_flight_requests.max(1));
+    let mut reader = Reader::new(edge.clone(), session.clone(), read, queue);
+    let mut writer = Box::pin(write_answers(work, write, &edge));
+    let closed = tokio::select! {
+        closed = reader.run() => closed,
+        () = stopped(&mut stop) => Closed::Stopping,
+        closed = lacks_login(&edge, &session) => closed,
+        written = &mut writer => return written.err().unwrap_or(Closed::Frame(FrameError::Closed)),
+    };
+    if matches!(closed, Closed::Frame(FrameError::Closed) | Closed::Stopping) {
+        // The client may have closed only its sending half, and still read.
+        drop(reader);
+        let _ = timeout(unfinished, writer).await;
+    }
+    closed
+}
+
+/// Whether this client must log in, perhaps again, before it can do anything else.
+fn must_log_in(edge: &Edge, session: &Session) -> bool {
+    let has_ended = || session.login_ends().is_some_and(|end| end <= Instant::now());
+    (session.user().is_none() || has_ended()) && !session.is_node() && edge.backend.access().is_on()
+}
+
+/// Waits until a client that has been served needs a login, and has none: a login with a token ends, a user can be deleted, and
+/// the cluster can ask for logins later. A connection that has not got that far may take its time.
+async fn lacks_login(edge: &Edge, session: &Session) -> Closed {
+    loop {
+        sleep(edge.limits.login).await;
+        let was_served = || session.has_logged_in() || session.slot().is_some_and(Slot::is_established);
+        if must_log_in(edge, session) && was_served() {
+            return Closed::LateLogin;
+        }
+        if let Some(user) = session.user_of_password()
+            && (is_deleted(&edge.backend.access(), user) || session.slot().is_some_and(Slot::is_revoked))
+        {
+            return Closed::DeletedUser;
+        }
+    }
+}
+
+/// Whether a user that has logged in with a password must lose its connections.
+pub(super) fn is_deleted(access: &Access, user: &UserName) -> bool {
+    access.is_on() && Mechanism::ALL.iter().all(|mechanism| access.credential(user, *mechanism).is_none())
+}
+
+/// Waits until `stop` holds true or its sender is dropped.
+pub(crate) async fn stopped(stop: &mut watch::Receiver<bool>) {
+    let _ = stop.wait_for(|stop| *stop).await;
+}
+
+/// Writes the answers in the order of the queue, until the queue is closed or an error occurs.
+async fn write_answers(
+    mut queue: mpsc::Receiver<Queued>,
+    mut write: impl AsyncWrite + Unpin,
+    edge: &Edge,
+) -> Result<(), Closed> {
+    let stall = edge.limits.write_stall;
+    while let Some(queued) = queue.recv().await {
+        let outcome = queued.work.await;
+        let now = Instant::now();
+        let has_failed = outcome.as_ref().map_or(true, |answer| answer.iter().any(|it| it.reply.has_error()));
+        edge.traffic.answered(queued.api, now - queued.begun, has_failed);
+        if let Some(mut answer) = outcome? {
+            let (mut deadline, mut pace) = (now + stall, Pace::new(now));
+            while answer.reply.has_remaining() {
+                // The kernel's buffer accepts the first megabytes at once, which moves the deadline far ahead. A client
+                // that reads nothing must still be closed after `stall`.
+                let latest = deadline.min(Instant::now() + stall);
+                // The requests behind this response hold memory, too.
+                let on_stall = || {
+                    answer.memory.on_stall()
+                        || answer._elements.on_stall()
+                        || edge.requests.is_pool_exhausted()
+                };
+                let written = tokio::select! {
+                    biased;
+                    written = timeout_at(latest, write.write_buf(&mut answer.reply)) => written,
+                    () = pace.stalled(on_stall) => return Err(Closed::SlowReader),
+                };
+                let written = written.map_err(|_| Closed::WriteStall(stall))?.map_err(Closed::Write)?;
+                if written == 0 {
+                    return Err(Closed::Write(std::io::ErrorKind::WriteZero.into()));
+                }
+                deadline += time_earned(written);
+                if answer.reply.has_remaining() {
+                    pace.advance(written);
+                }
+                answer.memory.written_down_to(answer.reply.remaining());
+            }
+            // An encrypted connection may still hold the last bytes.
+            let flushed = timeout(stall, write.flush()).await;
+            flushed.map_err(|_| Closed::WriteStall(stall))?.map_err(Closed::Write)?;
+            if let Some(why) = answer.reply.closes() {
+                return Err(why.into());
+            }
+        }
+    }
+    Ok(())
+}
+
+struct Reader<R> {
+    /// Has the shares of the client for which this connection counts.
+    edge: Arc<Edge>,
+    session: Arc<Session>,
+    frames: FrameReader<R>,
+    queue: mpsc::Sender<Queued>,
+    slots: Arc<Semaphore>,
+    bytes: Arc<Semaphore>,
+    /// Ends when the last request that was not a Produce request is answered.
+    barrier: Option<oneshot::Receiver<()>>,
+    /// Whether that request may wait for other members of its group, which takes up to minutes.
+    waits_for_group: bool,
+    /// The quotas whose debt this connection has waited for.
+    settled: Vec<QuotaKind>,
+    /// See [`crate::clients`].
+    is_established: bool,
+}
+
+impl<R: AsyncRead + Unpin> Reader<R> {
+    fn new(edge: Arc<Edge>, session: Arc<Session>, read: R, queue: mpsc::Sender<Queued>) -> Self {
+        let Limits { max_request_bytes, unfinished, .. } = edge.limits;
+        let slots = Arc::new(Semaphore::new(slot_count(&edge.limits)));
+        let bytes = Arc::new(Semaphore::new(byte_count(&edge.limits)));
+        let frames = FrameReader::new(read, edge.requests.clone(), max_request_bytes, unfinished);
+        Self {
+            edge,
+            session,
+            frames,
+            queue,
+            slots,
+            bytes,
+            barrier: None,
+            waits_for_group: false,
+            settled: Vec::new(),
+            is_established: false,
+        }
+    }
+
+    async fn run(&mut self) -> Closed {
+        self.use_own_shares();
+        let has_certificate = self.session.user().is_some() || self.session.is_node();
+        if has_certificate && let Err(closed) = self.establish() {
+            return closed;
+        }
+        loop {
+            if let Err(closed) = self.take_request().await {
+                return closed;
+            }
+        }
+    }
+
+    async fn take_request(&mut self) -> Result<(), Closed> {
+        // Strangers could fill the memory for requests with what they never read answers to.
+        if must_log_in(&self.edge, &self.session)
+            && let Some(earlier) = self.barrier.take()
+        {
+            let _ = earlier.await;
+        }
+        let slot = acquire(&self.slots, 1).await?;
+        self.await_begin().await?;
+        if std::mem::take(&mut self.waits_for_group) {
+            // The next requests would fill the memory meanwhile. They stay with the client.
+            self.await_earlier().await;
+        }
+        if self.edge.throttle.is_used() {
+            self.await_quota().await;
+        }
+        let limit = if must_log_in(&self.edge, &self.session) {
+            self.edge.limits.max_login_bytes
+        } else {
+            usize::MAX
+        };
+        let length = self.frames.length_within(limit).await?;
+        if self.edge.throttle.is_used() {
+            self.await_debt().await?;
+        }
+        let waiting = Instant::now();
+        let bytes = acquire(&self.bytes, length.min(byte_count(&self.edge.limits))).await?;
+        self.frames.excuse(waiting.elapsed());
+        let (frame, memory) = self.frames.body(length).await?;
+        let begun = Instant::now();
+        let request = Request::parse(frame, self.edge.served)?;
+        let request = Request { memory: Some((bytes, memory)), ..request };
+        let (api, version) = (request.api.key, request.version);
+        self.check_login(api)?;
+        if !self.is_established && !is_for_login(api) {
+            self.establish()?;
+        }
+        tracing::trace!(peer = %self.session.peer, api = ?request.api.key, version = request.version, "request");
+        let (work, done) = match api {
+            ApiKey::Produce => {
+                let started = self.start_produce(request).await;
+                (started.inspect_err(|_| self.edge.traffic.answered(api, begun.elapsed(), true))?, None)
+            }
+            _ => self.prepare(request),
+        };
+        self.enqueue(Queued { api, begun, work, _slot: slot, _done: done }).await?;
+        if matches!(api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
+            // The outcome decides what the next bytes are, and whose memory they take.
+            self.await_earlier().await;
+            while (api, version) == (ApiKey::SaslHandshake, 0) && self.session.is_authenticating() {
+                Box::pin(self.take_raw_token()).await?;
+            }
+            if self.session.has_logged_in() {
+                self.establish()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Answers one SASL message after SaslHandshake version 0. That form has no errors, so a failure only closes the connection.
+    async fn take_raw_token(&mut self) -> Result<(), Closed> {
+        let slot = acquire(&self.slots, 1).await?;
+        self.await_begin().await?;
+        let length = self.frames.token_length(self.edge.limits.max_login_bytes).await?;
+        let (token, _memory) = self.frames.body(length).await?;
+        let (api, begun) = (ApiKey::SaslAuthenticate, Instant::now());
+        let Ok(message) = authenticate::step(&self.edge, &self.session, &token).await else {
+            self.edge.traffic.answered(api, begun.elapsed(), true);
+            sleep_until(begun + self.edge.limits.failed_login).await;
+            return Err(Closed::FailedLogin);
+        };
+        let reply = Reply::raw_token(message.as_bytes());
+        let answer =
+            Answer { reply, memory: Reserved::default(), _elements: Reserved::default(), _request: None };
+        let work = Box::pin(std::future::ready(Ok(Some(answer))));
+        self.enqueue(Queued { api, begun, work, _slot: slot, _done: None }).await
+    }
+
+    /// Counts this connection, and its next requests, for the client that it has turned out to be.
+    fn establish(&mut self) -> Result<(), Closed> {
+        self.is_established = true;
+        if let Some(slot) = self.session.slot() {
+            slot.establish(self.session.principal())?;
+            self.use_own_shares();
+        }
+        Ok(())
+    }
+
+    fn use_own_shares(&mut self) {
+        if let Some(shares) = self.session.slot().and_then(Slot::shares) {
+            self.frames.set_share(shares.requests.clone());
+            self.edge = Arc::new(self.edge.with_shares(shares));
+        }
+    }
+
+    async fn enqueue(&mut self, queued: Queued) -> Result<(), Closed> {
+        // The queue has room for as many requests as there are slots. It is closed only after the writer has ended.
+        self.queue.send(queued).await.map_err(|_| Closed::Frame(FrameError::Closed))
+    }
+
+    /// Refuses a request that needs a login. All requests of all clients pass here, before anything is done for them.
+    fn check_login(&self, api: ApiKey) -> Result<(), Closed> {
+        if is_for_login(api) || !must_log_in(&self.edge, &self.session) {
+            Ok(())
+        } else {
+            Err(Closed::NeedsLogin(api))
+        }
+    }
+
+    /// Waits for the first byte of the next request. A connection without requests in flight may be idle for
+    /// `limits.idle`.
+    async fn await_begin(&mut self) -> Result<(), Closed> {
+        let idle = self.edge.limits.idle;
+        loop {
+            match timeout(idle, self.frames.begin()).await {
+                Ok(begun) => return Ok(begun?),
+                Err(_) if self.slots.available_permits() + 1 < slot_count(&self.edge.limits) => {}
+                Err(_) => return Err(Closed::Idle(idle)),
+            }
+        }
+    }
+
+    /// Waits until the earlier requests are answered, except for Produce requests.
+    async fn await_earlier(&mut self) {
+        let waiting = Instant::now();
+        if let Some(earlier) = self.barrier.take() {
+            let _ = earlier.await;
+        }
+        self.frames.excuse(waiting.elapsed());
+    }
+
+    /// Waits as long as this client is throttled.
+    async fn await_quota(&mut self) {
+        // A fetch counts when its response is ready.
+        self.await_earlier().await;
+        let waiting = Instant::now();
+        let until = self.session.paused_until();
+        if let Some(until) = until.filter(|until| *until > Instant::now()) {
+            self.edge.traffic.throttled_request();
+            sleep_until(until).await;
+        }
+        self.frames.excuse(waiting.elapsed());
+    }
+
+    /// Lets the first Produce and the first Fetch wait for what the user owes. Otherwise a client would escape its quota by
+    /// connecting again. The request stays with the client meanwhile.
+    async fn await_debt(&mut self) -> Result<(), Closed> {
+        let kind = match ApiKey::try_from(self.frames.api_key().await?) {
+            Ok(ApiKey::Produce) => QuotaKind::Produce,
+            Ok(ApiKey::Fetch) => QuotaKind::Fetch,
+            _ => return Ok(()),
+        };
+        if !self.settled.contains(&kind) {
+            self.settled.push(kind);
+            self.await_earlier().await; // It may be the login.
+            self.edge.throttle.inherit_debt(&self.edge.backend.access(), kind, &self.session);
+            self.await_quota().await;
+        }
+        Ok(())
+    }
+
+    /// Gives the batches their places in the log now. Waiting for their commit is the rest of the work.
+    async fn start_produce(&mut self, mut request: Request) -> Result<Work, Closed> {
+        if let Some(earlier) = self.barrier.take() {
+            let _ = earlier.await;
+        }
+        let started = produce::start(Call::new(&self.edge, &self.session, &mut request)).await?;
+        // Only the batches hold the frame now, so a partition can patch its batch in place instead of copying it.
+        request.frame = Bytes::new();
+        let (edge, session) = (self.edge.clone(), self.session.clone());
+        Ok(Box::pin(async move {
+            let finished = produce::finish(started).await;
+            edge.traffic.produced(finished.committed());
+            if finished.is_response_wanted() {
+                return Ok(Some(finished.answer(&mut request, &*edge.backend, &session)));
+            }
+            match finished.failure() {
+                Some(refused) => Err(Closed::Unanswered(refused.message.clone())),
+                None => Ok(None),
+            }
+        }))
+    }
+
+    /// Leaves all of the work to the writer.
+    fn prepare(&mut self, mut request: Request) -> (Work, Option<oneshot::Sender<()>>) {
+        let (edge, session) = (self.edge.clone(), self.session.clone());
+        let (done, barrier) = oneshot::channel();
+        self.barrier = Some(barrier);
+        self.waits_for_group = matches!(request.api.key, ApiKey::JoinGroup | ApiKey::SyncGroup);
+        let work = async move { Ok(Some(apis::answer(Call::new(&edge, &session, &mut request)).await?)) };
+        (Box::pin(work), Some(done))
+    }
+}
+
+fn is_for_login(api: ApiKey) -> bool {
+    matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate)
+}
+
+fn slot_count(limits: &Limits) -> usize {
+    limits.in_flight_requests.clamp(1, 1 << 16)
+}
+
+fn byte_count(limits: &Limits) -> usize {
+    limits.in_flight_bytes.clamp(1, u32::MAX as usize)
+}
+
+async fn acquire(semaphore: &Arc<Semaphore>, count: usize) -> Result<OwnedSemaphorePermit, Closed> {
+    let count = u32::try_from(count).unwrap_or(u32::MAX);
+    // No one closes this semaphore.
+    semaphore.clone().acquire_many_owned(count).await.map_err(|_| Closed::Frame(FrameError::Closed))
+}

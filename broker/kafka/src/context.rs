@@ -1,0 +1,86 @@
+//! What a connection of the Kafka port works with: the state that all connections share, and the memory of its client.
+
+use std::sync::Arc;
+
+use broker_core::service::Backend;
+use manager_metadata::auth::Audit;
+use raft_net::Queue;
+use tokio::sync::Semaphore;
+
+use crate::clients::Shares;
+use crate::limits::Limits;
+use crate::pool::Share;
+use crate::request_metrics::Traffic;
+use crate::response_budget::AnswerBudget;
+use crate::sasl::Logins;
+use crate::throttle::Throttle;
+use crate::wire::Api;
+
+/// The broker behind the Kafka port, and the limits of its clients.
+pub(crate) struct Edge {
+    /// The broker.
+    pub(crate) backend: Arc<dyn Backend>,
+    /// The APIs that clients may call.
+    pub(crate) served: &'static [&'static Api],
+    /// How much clients may request.
+    pub(crate) limits: Limits,
+    /// The client's memory for requests in flight.
+    pub(crate) requests: Arc<Share>,
+    /// The client's memory for responses.
+    pub(crate) answers: AnswerBudget,
+    /// One permit for each batch that may be decompressed at the same time: as many as the machine has cores.
+    pub(crate) decompressing: Arc<Semaphore>,
+    /// Checks who clients are.
+    pub(crate) logins: Logins,
+    /// What clients have requested so far.
+    pub(crate) traffic: Arc<Traffic>,
+    /// Logs what clients may not do.
+    pub(crate) audit: Arc<Audit>,
+    /// Slows down clients that write or read too much.
+    pub(crate) throttle: Arc<Throttle>,
+}
+
+impl Edge {
+    pub(crate) fn new(backend: Arc<dyn Backend>, served: &'static [&'static Api], limits: Limits) -> Self {
+        let Shares { requests, answers } = Shares::new(&limits);
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Self {
+            backend,
+            served,
+            requests,
+            answers,
+            decompressing: Arc::new(Semaphore::new(cores)),
+            logins: Logins::default(),
+            traffic: Arc::new(Traffic::new(served)),
+            audit: Arc::default(),
+            throttle: Arc::default(),
+            limits,
+        }
+    }
+
+    /// The memory of this edge's client.
+    pub(crate) fn shares(&self) -> Shares {
+        Shares { requests: self.requests.clone(), answers: self.answers.clone() }
+    }
+
+    /// The same edge for the client with these shares.
+    pub(crate) fn with_shares(&self, Shares { requests, answers }: Shares) -> Self {
+        Self {
+            backend: self.backend.clone(),
+            served: self.served,
+            limits: self.limits.clone(),
+            requests,
+            answers,
+            decompressing: self.decompressing.clone(),
+            logins: self.logins.clone(),
+            traffic: self.traffic.clone(),
+            audit: self.audit.clone(),
+            throttle: self.throttle.clone(),
+        }
+    }
+
+    /// The memory that the requests and responses of all clients take, with its limits.
+    pub(crate) fn queues(&self) -> Vec<Queue> {
+        [self.requests.pool().queue()].into_iter().chain(self.answers.queues()).collect()
+    }
+}

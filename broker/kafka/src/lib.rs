@@ -1,0 +1,48 @@
+//! Serves Kafka's protocol on a TCP port.
+//!
+//! This module knows the protocol, and nothing of Raft or of the cluster. Whatever needs the broker goes through the
+//! traits of [`service`](broker_core::service). A request passes through these modules:
+//!
+//! - `server` accepts the client, `connection` reads its requests and writes the responses in the same order.
+//! - `clients` and `pool` give each client its share of the connections and of the memory.
+//! - `wire` decodes requests and encodes responses.
+//! - `sasl` checks who a client is.
+//! - `apis` answers them. It has one file for each API; its documentation says how to add one.
+//! - `rights` decides what a user may do, and `throttle` slows it down.
+//!
+//! A request that breaks the protocol or one of the [`Limits`] closes its connection. The log names the client's address and
+//! the reason.
+#![forbid(unsafe_code)]
+
+pub mod acl;
+mod apis;
+mod authenticate;
+mod authorizer;
+mod broker_id;
+pub mod client_quota;
+mod clients;
+mod connection;
+mod context;
+mod error_code;
+pub mod gather;
+mod limits;
+mod outside;
+mod pace;
+pub mod peer_client;
+mod pool;
+mod request_metrics;
+mod response_budget;
+pub mod sasl;
+mod server;
+pub mod session;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+mod throttle;
+pub mod wire;
+
+pub use limits::Limits;
+pub use outside::{Listeners, OutsideAddresses, OutsideAddressesError};
+pub use sasl::token::{TokenRules, Tokens};
+pub use server::Port;

@@ -1,0 +1,120 @@
+//! A second listener, for clients that cannot reach the addresses that the brokers have among themselves: those outside
+//! of a container network, or behind NAT.
+//!
+//! Clients first connect to any broker and then to the addresses in its answers. A client of the outside listener
+//! therefore gets other addresses. Every broker is told those of all brokers, in the same list.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use broker_core::service::BrokerAddress;
+use raft_core::NodeId;
+use raft_net::{AddressError, Certificates, HostPort};
+use tokio::net::TcpListener;
+
+/// The addresses of brokers for clients outside, written as `ID=HOST:PORT,ID=HOST:PORT,...`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OutsideAddresses(BTreeMap<NodeId, HostPort>);
+
+/// Why a list of addresses is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum OutsideAddressesError {
+    /// An item is not an id and an address.
+    #[error("'{item}' is not of the form ID=HOST:PORT")]
+    Item {
+        /// The text between two commas.
+        item: String,
+    },
+    /// An address is invalid.
+    #[error("in '{item}': {why}")]
+    Address {
+        /// The text between two commas.
+        item: String,
+        /// What is wrong with the address.
+        why: AddressError,
+    },
+    /// A broker is listed twice.
+    #[error("broker {0} is listed twice")]
+    Repeated(NodeId),
+}
+
+impl OutsideAddresses {
+    /// Whether this broker is in the list.
+    pub fn contains(&self, broker: NodeId) -> bool {
+        self.0.contains_key(&broker)
+    }
+
+    /// The address that is listed for a broker.
+    pub fn get(&self, broker: NodeId) -> Option<&HostPort> {
+        self.0.get(&broker)
+    }
+
+    /// The address for a client outside. A broker that is not in the list has only its ordinary one.
+    pub(crate) fn of<'a>(&'a self, broker: &'a BrokerAddress) -> (&'a str, u16) {
+        let listed = self.0.get(&broker.id).map(|address| (address.host(), address.port()));
+        listed.unwrap_or((&broker.host, broker.port))
+    }
+}
+
+impl FromStr for OutsideAddresses {
+    type Err = OutsideAddressesError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let mut addresses = BTreeMap::new();
+        for item in text.split(',').map(str::trim) {
+            let pair = item
+                .split_once('=')
+                .and_then(|(id, address)| Some((id.trim().parse().ok()?, address.trim())));
+            let Some((id, address)) = pair else {
+                return Err(OutsideAddressesError::Item { item: item.to_owned() });
+            };
+            let address = address
+                .parse()
+                .map_err(|why| OutsideAddressesError::Address { item: item.to_owned(), why })?;
+            if addresses.insert(NodeId::new(id), address).is_some() {
+                return Err(OutsideAddressesError::Repeated(NodeId::new(id)));
+            }
+        }
+        Ok(Self(addresses))
+    }
+}
+
+/// Where a broker accepts Kafka clients.
+#[derive(Debug)]
+pub struct Listeners {
+    /// For clients that can reach the brokers' ordinary addresses.
+    pub inside: TcpListener,
+    /// For the others, with the addresses that they get.
+    pub outside: Option<(TcpListener, Arc<OutsideAddresses>)>,
+    /// How to encrypt both. `None`: they are not encrypted.
+    pub certificates: Option<Arc<Certificates>>,
+}
+
+impl From<TcpListener> for Listeners {
+    fn from(inside: TcpListener) -> Self {
+        Self { inside, outside: None, certificates: None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_has_each_broker_once() {
+        let parsed = |text: &str| text.parse::<OutsideAddresses>();
+        let listed = parsed("1=a.example:19092, 2=[::1]:19093").expect("a list");
+        let broker =
+            |id| BrokerAddress { id: NodeId::new(id), host: "inside".to_owned(), port: 9092, rack: None };
+        assert_eq!(listed.of(&broker(1)), ("a.example", 19092));
+        assert_eq!(listed.of(&broker(2)), ("::1", 19093));
+        assert_eq!(listed.of(&broker(3)), ("inside", 9092));
+        assert_eq!(parsed("1=a:1,1=b:1"), Err(OutsideAddressesError::Repeated(NodeId::new(1))));
+        assert!(matches!(parsed("1=a"), Err(OutsideAddressesError::Address { .. })));
+        for text in ["", "a:1", "x=a:1", "1=a:1,"] {
+            assert!(matches!(parsed(text), Err(OutsideAddressesError::Item { .. })), "{text}");
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Memory for responses: one client's shares of the [pools](crate::pool) that all connections use.
+//!
+//! A client that requests much and reads slowly makes the broker hold its response. So the broker reserves the memory
+//! before it builds a response, and releases it as the client reads. When little is left, fetches return less; when
+//! nothing is left, they wait.
+//!
+//! There are three separate budgets: elements of requests, lists of topics and groups in responses, and batches. So a slow
+//! consumer delays only the other consumers of its client. Every request reserves in this order, so that no two requests wait for each
+//! other.
+//!
+//! The size of a response about groups is known only once it is built. Until it has its memory, it counts against a fourth
+//! budget, for which no request waits.
+//!
+//! Not counted are the kernel's socket buffers, and memory that a read of the log needs besides the returned batches.
+//! See the table in `docs/operations.md`.
+
+use std::sync::Arc;
+
+use raft_net::Queue;
+
+use crate::clients::Principal;
+use crate::limits::Limits;
+use crate::pool::{Pool, Share};
+use crate::wire::{Reply, RequestMemory};
+
+pub(crate) use crate::pool::Reserved;
+
+/// Reservations for elements and topics up to this size are not counted.
+const SMALL_BYTES: usize = 64 * 1024;
+/// Memory for one partition in a Metadata response, while the response is built.
+const PARTITION_BYTES: usize = 300;
+/// Memory for one element of a request and the response to it.
+const ELEMENT_BYTES: usize = 400;
+
+/// The memory that the responses to one client may take.
+#[derive(Clone, Debug)]
+pub(crate) struct AnswerBudget {
+    batches: Arc<Share>,
+    topics: Arc<Share>,
+    elements: Arc<Share>,
+    waiting: Arc<Share>,
+}
+
+/// A response, with the memory that is reserved for it.
+#[derive(Debug)]
+pub(crate) struct Answer {
+    /// The encoded response.
+    pub(crate) reply: Reply,
+    /// Memory for the bytes of `reply`.
+    pub(crate) memory: Reserved,
+    /// Memory for the elements of the request and the response to each.
+    pub(crate) _elements: Reserved,
+    /// Memory for the request, which the response may repeat in parts.
+    pub(crate) _request: Option<RequestMemory>,
+}
+
+impl AnswerBudget {
+    /// Shares of new pools.
+    pub(crate) fn new(limits: &Limits, client: &Principal) -> Self {
+        let share = |name, limit| Pool::new(name, limit, 0).share(client);
+        Self {
+            batches: share("kafka_fetched", limits.all_fetched_bytes),
+            topics: share("kafka_lists", limits.all_listed_bytes),
+            elements: share("kafka_elements", limits.all_listed_bytes),
+            waiting: share("kafka_lists_waiting", limits.all_listed_bytes),
+        }
+    }
+
+    /// Empty shares of the same pools.
+    pub(crate) fn for_client(&self, client: &Principal) -> Self {
+        let [batches, topics, elements, waiting] = self.shares().map(|share| share.pool().share(client));
+        Self { batches, topics, elements, waiting }
+    }
+
+    pub(crate) fn shares(&self) -> [&Arc<Share>; 4] {
+        [&self.batches, &self.topics, &self.elements, &self.waiting]
+    }
+
+    /// How much all clients hold of each pool for which requests wait.
+    pub(crate) fn queues(&self) -> [Queue; 3] {
+        [&self.batches, &self.topics, &self.elements].map(|share| share.pool().queue())
+    }
+
+    /// Reserves between `least` and `most` bytes for batches. Waits until `least` bytes fit; the requests of a client are
+    /// served in order.
+    pub(crate) async fn batches(&self, least: usize, most: usize) -> Reserved {
+        // A fetch leaves some of the share to the client's next ones. By default, the first one can still get 50 MiB.
+        let wanted = if most > least { most.min(self.batches.available() / 5 * 2).max(least) } else { least };
+        match self.batches.try_reserve(wanted) {
+            Some(reserved) => reserved,
+            None => self.batches.reserve(least).await,
+        }
+    }
+
+    /// Reserves memory for this many partitions in a Metadata response.
+    pub(crate) async fn topics(&self, partitions: usize) -> Reserved {
+        reserve_large(&self.topics, partitions.saturating_mul(PARTITION_BYTES)).await
+    }
+
+    /// Reserves memory for a response about groups or producers, which is built already. `None` if too many wait.
+    pub(crate) async fn groups(&self, bytes: usize) -> Option<Reserved> {
+        let _waiting = if bytes <= SMALL_BYTES { Reserved::default() } else { self.hold(bytes)? };
+        Some(reserve_large(&self.topics, bytes).await)
+    }
+
+    /// Counts a part of a response that is built already, and has to wait. `None` if there is no room: drop it then.
+    pub(crate) fn hold(&self, bytes: usize) -> Option<Reserved> {
+        let held = self.waiting.try_reserve(bytes);
+        if held.is_none() {
+            self.waiting.blame();
+        }
+        held
+    }
+
+    /// Reserves memory for this many elements of a request, and the response to each.
+    pub(crate) async fn elements(&self, elements: usize) -> Reserved {
+        reserve_large(&self.elements, elements.saturating_mul(ELEMENT_BYTES)).await
+    }
+}
+
+async fn reserve_large(share: &Arc<Share>, bytes: usize) -> Reserved {
+    if bytes <= SMALL_BYTES { Reserved::default() } else { share.reserve(bytes).await }
+}

@@ -1,0 +1,257 @@
+//! The Kafka port: accepts clients and gives each its own task.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::service::Backend;
+use flotilla_ops::metrics::Page;
+use manager_metadata::MetadataView;
+use manager_metadata::alerts::Offender;
+use raft_net::{Certificates, Owner, Queue};
+use raft_wal::open_files;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+
+use crate::apis::SERVED;
+use crate::clients::{Clients, Evicted, Slot};
+use crate::connection;
+use crate::context::Edge;
+use crate::limits::Limits;
+use crate::outside::{Listeners, OutsideAddresses};
+use crate::sasl::Logins;
+use crate::sasl::token::Tokens;
+use crate::session::Session;
+
+/// The pause after a failed accept. Most often the process has run out of file descriptors, so an immediate retry would
+/// fail again.
+const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+
+/// The Kafka port of a broker, and what its clients have requested.
+pub struct Port {
+    clients: Arc<Clients>,
+    edge: Arc<Edge>,
+}
+
+impl Clone for Port {
+    fn clone(&self) -> Self {
+        Self { clients: self.clients.clone(), edge: self.edge.clone() }
+    }
+}
+
+impl Port {
+    /// A port that no client can reach yet. Clients may log in with `tokens`, if there are any.
+    pub fn new(limits: Limits, backend: Arc<dyn Backend>, tokens: Option<Arc<Tokens>>) -> Self {
+        let limits = within_open_files(limits, open_files::limit());
+        let mut edge = Edge::new(backend, SERVED, limits);
+        edge.logins.tokens = tokens;
+        Self { clients: Clients::new(edge.limits.connections, edge.shares()), edge: Arc::new(edge) }
+    }
+
+    /// Serves clients on `listeners` until `stop` holds true or its sender is dropped. Then it reads no more requests, has
+    /// `limits.unfinished` to answer those in flight, and closes all connections. Dropping the future closes them at once.
+    /// Batches that the backend has accepted are still committed, but not answered.
+    pub async fn serve(self, listeners: impl Into<Listeners>, mut stop: watch::Receiver<bool>) {
+        let Listeners { inside, outside, certificates } = listeners.into();
+        let mut server = Server { port: self, certificates, stop: stop.clone(), connections: JoinSet::new() };
+        loop {
+            tokio::select! {
+                () = connection::stopped(&mut stop) => break,
+                accepted = inside.accept() => server.take(accepted, None).await,
+                (accepted, addresses) = accept_outside(&outside) => server.take(accepted, Some(addresses)).await,
+            }
+        }
+        drop((inside, outside));
+        while server.connections.join_next().await.is_some() {}
+    }
+
+    /// Adds what clients have requested to a page of metrics.
+    pub fn add_metrics(&self, page: &mut Page) {
+        let limit = self.edge.limits.connections;
+        page.gauge(
+            "flotilla_kafka_connections",
+            "Kafka clients that are connected.",
+            self.clients.connections() as u64,
+        );
+        page.gauge(
+            "flotilla_kafka_connections_limit",
+            "How many Kafka clients may be connected.",
+            limit as u64,
+        );
+        let offenders = self.offenders();
+        page.labelled_gauges(
+            "flotilla_kafka_client_share_exhausted",
+            "1 for each client that has used up its share of a resource.",
+            offenders.iter().map(|it| ([("client", &*it.client), ("resource", &*it.resource)], 1)),
+        );
+        self.edge.traffic.add_metrics(page);
+    }
+
+    /// The clients that have used up their share of the memory or of the connections.
+    pub fn offenders(&self) -> Vec<Offender> {
+        self.clients.offenders()
+    }
+
+    /// Marks the connections of deleted users at each change of the metadata, until the node stops. They close at their next
+    /// check, even if the user exists again by then.
+    pub async fn revoke_deleted_users(self, mut metadata: MetadataView) {
+        while metadata.changed().await.is_ok() {
+            let access = self.edge.backend.access();
+            self.clients.revoke(|user| connection::is_deleted(&access, user));
+        }
+    }
+
+    /// Checks who clients are, also for other ports.
+    pub fn logins(&self) -> Logins {
+        self.edge.logins.clone()
+    }
+
+    /// The memory that requests and responses take, with its limits.
+    pub fn queues(&self) -> Vec<Queue> {
+        self.edge.queues()
+    }
+}
+
+/// Waits for a client outside. Without a listener for them, it waits for good.
+async fn accept_outside(
+    outside: &Option<(TcpListener, Arc<OutsideAddresses>)>,
+) -> (io::Result<(TcpStream, SocketAddr)>, Arc<OutsideAddresses>) {
+    match outside {
+        Some((listener, addresses)) => (listener.accept().await, addresses.clone()),
+        None => std::future::pending().await,
+    }
+}
+
+/// Clients get at most half of the files that this process may open. The log and the connections to other nodes need
+/// the rest.
+fn within_open_files(limits: Limits, open_files: u64) -> Limits {
+    let share = usize::try_from(open_files / 2).unwrap_or(usize::MAX).max(1);
+    if share < limits.connections {
+        tracing::warn!(
+            connections = share,
+            "this process may open only {open_files} files, so it accepts fewer clients than {}; raise the limit \
+             (ulimit -n)",
+            limits.connections
+        );
+    }
+    Limits { connections: limits.connections.min(share), ..limits }
+}
+
+struct Server {
+    port: Port,
+    certificates: Option<Arc<Certificates>>,
+    stop: watch::Receiver<bool>,
+    connections: JoinSet<()>,
+}
+
+impl Server {
+    async fn take(
+        &mut self,
+        accepted: io::Result<(TcpStream, SocketAddr)>,
+        outside: Option<Arc<OutsideAddresses>>,
+    ) {
+        let (stream, peer) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::warn!(%error, "accept failed");
+                return tokio::time::sleep(ACCEPT_RETRY).await;
+            }
+        };
+        while self.connections.try_join_next().is_some() {}
+        let Port { clients, edge } = self.port.clone();
+        let (slot, evicted) = match clients.admit(peer) {
+            Ok(admitted) => admitted,
+            Err(reason) => {
+                edge.traffic.refused_connection();
+                return tracing::warn!(%peer, %reason, "close");
+            }
+        };
+        if let Some(evicted) = evicted {
+            self.close(evicted).await;
+        }
+        let (id, stop, certificates) = (slot.id(), self.stop.clone(), self.certificates.clone());
+        let task = self.connections.spawn(serve_one(edge, stream, peer, slot, outside, certificates, stop));
+        clients.set_task(id, task);
+    }
+
+    /// Returns when the socket is closed, so that a flood of connections cannot use up the file descriptors.
+    async fn close(&mut self, Evicted { peer, task, reason }: Evicted) {
+        self.port.edge.traffic.refused_connection();
+        tracing::warn!(%peer, %reason, "close: an unused connection makes way for a new one");
+        if let Some(task) = task {
+            task.abort();
+            while !task.is_finished() && self.connections.join_next().await.is_some() {}
+        }
+    }
+}
+
+async fn serve_one(
+    edge: Arc<Edge>,
+    mut stream: TcpStream,
+    peer: SocketAddr,
+    slot: Slot,
+    outside: Option<Arc<OutsideAddresses>>,
+    certificates: Option<Arc<Certificates>>,
+    mut stop: watch::Receiver<bool>,
+) {
+    if let Err(error) = stream.set_nodelay(true) {
+        tracing::debug!(%peer, %error, "cannot set TCP_NODELAY");
+    }
+    let listener = match stream.local_addr() {
+        Ok(listener) => listener,
+        Err(reason) => return tracing::debug!(%peer, %reason, "close"), // The client is gone already.
+    };
+    let session = Session::new(peer, listener).with_outside(outside).with_slot(slot);
+    tracing::debug!(%peer, listener = %session.listener, "open");
+    let (session, reason) = match certificates {
+        None => {
+            let (session, (read, write)) = (Arc::new(session), stream.split());
+            (session.clone(), connection::serve(edge, session, read, write, stop).await)
+        }
+        Some(certificates) => {
+            // Some clients connect early, and begin the handshake only with their first request.
+            let mut first = [0];
+            let is_begun = tokio::select! {
+                peeked = timeout(edge.limits.idle, stream.peek(&mut first)) => peeked.is_ok(),
+                () = connection::stopped(&mut stop) => false,
+            };
+            if !is_begun {
+                return tracing::debug!(%peer, "close: no TLS handshake");
+            }
+            let accepting = TlsAcceptor::from(certificates.for_clients()).accept(stream);
+            let stream = match timeout(edge.limits.login, accepting).await {
+                Ok(Ok(stream)) => stream,
+                Ok(Err(why)) => return tracing::info!(%peer, %why, "close: no encryption"),
+                Err(_) => return tracing::info!(%peer, "close: no encryption in time"),
+            };
+            let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).and_then(Owner::of);
+            let session = Arc::new(session.with_encryption(true).with_certificate(shown));
+            let (read, write) = tokio::io::split(stream);
+            (session.clone(), connection::serve(edge, session, read, write, stop).await)
+        }
+    };
+    let software = session.software().map(tracing::field::display);
+    if reason.is_ordinary() {
+        tracing::debug!(%peer, software, %reason, "close");
+    } else {
+        tracing::warn!(%peer, software, %reason, "close");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_get_half_of_the_files_that_a_process_may_open() {
+        let connections = |open_files| within_open_files(Limits::default(), open_files).connections;
+        assert_eq!(connections(1024), 512);
+        assert_eq!(connections(1 << 20), Limits::default().connections);
+        assert_eq!(connections(u64::MAX), Limits::default().connections);
+        assert_eq!(connections(0), 1);
+    }
+}

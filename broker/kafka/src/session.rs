@@ -1,0 +1,223 @@
+//! The client at the other end of a connection.
+//!
+//! It is known by its address, by its user once it has logged in, and by the software that it names in its ApiVersions
+//! request (KIP-511).
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use broker_core::service::BrokerAddress;
+use manager_metadata::access::UserName;
+use raft_net::Owner;
+use tokio::time::Instant;
+
+use crate::clients::{Principal, Slot};
+use crate::outside::OutsideAddresses;
+use crate::sasl::{Login, LoginError};
+
+/// Facts about the client of one connection, for its requests and for log lines.
+#[derive(Debug)]
+pub struct Session {
+    /// The client's address.
+    pub peer: SocketAddr,
+    /// The address of this broker that the client connected to.
+    pub(crate) listener: SocketAddr,
+    /// The addresses of brokers, if the client came through the outside listener.
+    outside: Option<Arc<OutsideAddresses>>,
+    is_encrypted: bool,
+    certified: Certified,
+    login: Mutex<Login>,
+    user: OnceLock<UserName>,
+    /// When the login ends, if it does. Only one with a token ends.
+    login_ends: Mutex<Option<Instant>>,
+    paused_until: Mutex<Option<Instant>>,
+    software: OnceLock<Software>,
+    /// `None` if the client did not come through the Kafka port.
+    slot: Option<Slot>,
+}
+
+/// Who a client is by its certificate.
+#[derive(Debug)]
+enum Certified {
+    /// It has shown none, or one without a name.
+    Unknown,
+    Node,
+    User(UserName),
+}
+
+/// The name and the version of a client library, such as "librdkafka 2.3.0".
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Software {
+    name: String,
+    version: String,
+}
+
+impl Session {
+    /// An unauthenticated client that has connected from `peer` to `listener`.
+    pub fn new(peer: SocketAddr, listener: SocketAddr) -> Self {
+        Self {
+            peer,
+            listener,
+            outside: None,
+            is_encrypted: false,
+            certified: Certified::Unknown,
+            login: Mutex::default(),
+            user: OnceLock::new(),
+            login_ends: Mutex::default(),
+            paused_until: Mutex::default(),
+            software: OnceLock::new(),
+            slot: None,
+        }
+    }
+
+    /// The same client, whose connection keeps this slot until the session ends.
+    pub(crate) fn with_slot(self, slot: Slot) -> Self {
+        Self { slot: Some(slot), ..self }
+    }
+
+    /// The entry of this connection among those of all clients.
+    pub(crate) fn slot(&self) -> Option<&Slot> {
+        self.slot.as_ref()
+    }
+
+    /// Whose shares this connection should use.
+    pub(crate) fn principal(&self) -> Principal {
+        match self.user() {
+            Some(user) => Principal::User(user.clone()),
+            None if self.is_node() => Principal::Node,
+            None => Principal::of_address(self.peer.ip()),
+        }
+    }
+
+    /// The same client, whose connection is encrypted if `is_encrypted` is true.
+    pub(crate) fn with_encryption(self, is_encrypted: bool) -> Self {
+        Self { is_encrypted, ..self }
+    }
+
+    /// The same client, which has shown the certificate of this owner.
+    pub fn with_certificate(self, owner: Option<Owner>) -> Self {
+        let certified = match owner {
+            None => Certified::Unknown,
+            Some(Owner::Node) => Certified::Node,
+            Some(Owner::Client(name)) => UserName::new(&name).map_or(Certified::Unknown, Certified::User),
+        };
+        Self { certified, ..self }
+    }
+
+    /// Whether a node of the cluster asks, which may do everything.
+    pub(crate) fn is_node(&self) -> bool {
+        matches!(self.certified, Certified::Node)
+    }
+
+    /// Whether only this broker can read what the client sends.
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.is_encrypted
+    }
+
+    /// The same client, which came through the outside listener if there are `addresses`.
+    pub(crate) fn with_outside(self, addresses: Option<Arc<OutsideAddresses>>) -> Self {
+        Self { outside: addresses, ..self }
+    }
+
+    /// The host and the port at which this client reaches a broker.
+    pub(crate) fn address_of<'a>(&'a self, broker: &'a BrokerAddress) -> (&'a str, u16) {
+        self.outside.as_ref().map_or((&broker.host, broker.port), |addresses| addresses.of(broker))
+    }
+
+    /// The same brokers, with the addresses at which this client reaches them.
+    pub(crate) fn reachable(&self, brokers: Vec<BrokerAddress>) -> Vec<BrokerAddress> {
+        let reachable = |broker| {
+            let (host, port) = self.address_of(&broker);
+            BrokerAddress { host: host.to_owned(), port, ..broker }
+        };
+        brokers.into_iter().map(reachable).collect()
+    }
+
+    /// Takes how far the login has come, and leaves none.
+    pub(crate) fn take_login(&self) -> Login {
+        std::mem::take(&mut *self.login.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Remembers how far the login has come.
+    pub(crate) fn set_login(&self, login: Login) {
+        *self.login.lock().unwrap_or_else(PoisonError::into_inner) = login;
+    }
+
+    /// Whether the client has chosen a SASL mechanism, and owes its next message.
+    pub(crate) fn is_authenticating(&self) -> bool {
+        !matches!(*self.login.lock().unwrap_or_else(PoisonError::into_inner), Login::NotBegun)
+    }
+
+    /// The user that has logged in or, without a login, that of the certificate.
+    pub fn user(&self) -> Option<&UserName> {
+        match &self.certified {
+            Certified::User(user) => Some(self.user.get().unwrap_or(user)),
+            _ => self.user.get(),
+        }
+    }
+
+    /// Whether the client has logged in with a password or a token.
+    pub(crate) fn has_logged_in(&self) -> bool {
+        self.user.get().is_some()
+    }
+
+    /// The user that has logged in with a password, and not with a token or a certificate.
+    pub(crate) fn user_of_password(&self) -> Option<&UserName> {
+        self.user.get().filter(|_| self.login_ends().is_none())
+    }
+
+    /// Remembers who has shown a token, and when that ends. The same user may show another one later (KIP-368).
+    ///
+    /// # Errors
+    /// [`LoginError::Unexpected`] if it is another user.
+    pub(crate) fn log_in_until(&self, user: UserName, end: Instant) -> Result<(), LoginError> {
+        if *self.user.get_or_init(|| user.clone()) != user {
+            return Err(LoginError::Unexpected);
+        }
+        *self.login_ends.lock().unwrap_or_else(PoisonError::into_inner) = Some(end);
+        Ok(())
+    }
+
+    /// When the login ends. `None` if it does not.
+    pub(crate) fn login_ends(&self) -> Option<Instant> {
+        *self.login_ends.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Remembers who has proven to be this user. Only the first call has an effect.
+    pub fn log_in(&self, user: UserName) {
+        let _ = self.user.set(user);
+    }
+
+    /// Makes the next request of this connection wait. An earlier call may have made it wait longer.
+    pub(crate) fn pause_until(&self, until: Instant) {
+        let mut paused_until = self.paused_until.lock().unwrap_or_else(PoisonError::into_inner);
+        *paused_until = (*paused_until).max(Some(until));
+    }
+
+    /// Until when the next request waits; `None` if it never had to.
+    pub(crate) fn paused_until(&self) -> Option<Instant> {
+        *self.paused_until.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The client's software; `None` until it has named it. Old clients never do.
+    pub(crate) fn software(&self) -> Option<&Software> {
+        self.software.get()
+    }
+
+    /// Remembers the client's software. Only the first call has an effect.
+    pub(crate) fn set_software(&self, name: &str, version: &str) {
+        self.software.get_or_init(|| Software { name: shortened(name), version: shortened(version) });
+    }
+}
+
+impl fmt::Display for Software {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.name.escape_debug(), self.version.escape_debug())
+    }
+}
+
+/// Clients choose these texts, so they could be very long.
+fn shortened(text: &str) -> String {
+    text.chars().take(64).collect()
+}

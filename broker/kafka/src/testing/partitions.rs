@@ -1,0 +1,230 @@
+//! The partitions of the broker in memory.
+
+use std::future::Future;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use broker_core::record::{Batch, BatchHeader, Batches, CheckedBatch, LeaderEpoch, Offset, patch};
+use broker_core::service::*;
+use bytes::Bytes;
+use manager_metadata::Setting;
+use tokio::sync::{oneshot, watch};
+
+use super::broker::{Commits, FakeBroker, epoch, lock};
+
+/// A partition in memory.
+#[derive(Clone)]
+pub struct FakePartition {
+    state: Arc<Mutex<Log>>,
+    /// `None` if the topic was deleted.
+    view: Arc<Mutex<Option<watch::Sender<PartitionView>>>>,
+    /// Not used to wait, only to make clones that are.
+    watch: watch::Receiver<PartitionView>,
+}
+
+#[derive(Default)]
+struct Log {
+    batches: Vec<Bytes>,
+    end: Offset,
+    /// How often the log was read.
+    reads: usize,
+}
+
+impl FakePartition {
+    pub(super) fn new() -> Self {
+        let view = PartitionView {
+            leadership: Leadership::Serving(epoch(3)),
+            log_start: Offset::ZERO,
+            high_watermark: Offset::ZERO,
+        };
+        let (view, watch) = watch::channel(view);
+        Self { state: Arc::default(), view: Arc::new(Mutex::new(Some(view))), watch }
+    }
+
+    /// Appends a batch in epoch `leader_epoch`; returns its base offset.
+    pub fn append(&self, batch: Bytes, leader_epoch: i32) -> Offset {
+        let mut log = lock(&self.state);
+        let base = log.end;
+        let batch = patch(batch, base, epoch(leader_epoch)).expect("a whole header");
+        let header = BatchHeader::parse(&batch).expect("a header");
+        log.end = base.plus(header.record_count.unsigned_abs());
+        log.batches.push(batch);
+        base
+    }
+
+    /// Commits all batches in the log.
+    pub fn commit(&self) {
+        let end = lock(&self.state).end;
+        self.change(|view| view.high_watermark = end);
+    }
+
+    pub fn lead(&self, leadership: Leadership) {
+        self.change(|view| view.leadership = leadership);
+    }
+
+    fn change(&self, change: impl FnOnce(&mut PartitionView)) {
+        if let Some(view) = &*lock(&self.view) {
+            view.send_modify(change);
+        }
+    }
+
+    /// Deletes the partition.
+    pub fn delete(&self) {
+        lock(&self.view).take();
+    }
+
+    /// How often the log was read.
+    pub fn reads(&self) -> usize {
+        lock(&self.state).reads
+    }
+
+    fn committed(&self) -> Vec<Batch> {
+        let high_watermark = self.watch.borrow().high_watermark;
+        let batches = self.batches().into_iter().flat_map(Batches::new).map(|batch| batch.expect("whole"));
+        batches.take_while(|batch| batch.base_offset() < high_watermark).collect()
+    }
+
+    pub fn batches(&self) -> Vec<Bytes> {
+        lock(&self.state).batches.clone()
+    }
+
+    /// Ends when one more request waits for a change of this partition than now.
+    pub fn one_more_waits(&self) -> impl Future<Output = ()> {
+        let view = self.view.clone();
+        let receivers = move || lock(&view).as_ref().map_or(0, watch::Sender::receiver_count);
+        // Each request has three receivers: in its partition handle, its own, and the clone that it waits on.
+        let enough = receivers() + 3;
+        async move {
+            while receivers() < enough {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl PartitionRead for FakePartition {
+    fn watch(&self) -> watch::Receiver<PartitionView> {
+        self.watch.clone()
+    }
+
+    async fn read(&self, from: Offset, limit: ReadLimit) -> Result<Vec<Bytes>, PartitionError> {
+        lock(&self.state).reads += 1;
+        let mut found = Vec::new();
+        let mut bytes = 0;
+        for batch in self.committed() {
+            if batch.end_offset() <= from {
+                continue;
+            }
+            bytes += batch.bytes().len();
+            let fits = match limit {
+                ReadLimit::AtMost(most) => bytes <= most,
+                ReadLimit::AtLeastOneBatch(most) => found.is_empty() || bytes <= most,
+            };
+            if !fits {
+                break;
+            }
+            found.push(batch.bytes().clone());
+        }
+        Ok(found)
+    }
+
+    fn bytes_from(&self, from: Offset) -> u64 {
+        let batches = self.committed().into_iter().filter(|batch| batch.end_offset() > from);
+        batches.map(|batch| batch.bytes().len() as u64).sum()
+    }
+
+    fn end_of_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        let batches = self.committed();
+        let next = batches.partition_point(|batch| batch.leader_epoch() <= Some(epoch));
+        let found = batches[..next].last().and_then(Batch::leader_epoch).unwrap_or(epoch);
+        let end = batches.get(next).map_or(self.watch.borrow().high_watermark, Batch::base_offset);
+        Some((found, end))
+    }
+
+    fn latest(&self) -> Option<Offset> {
+        let batches = self.committed().into_iter().rev();
+        batches.max_by_key(|batch| batch.header().max_timestamp).map(|batch| batch.base_offset())
+    }
+}
+
+#[async_trait]
+impl Partitions for FakeBroker {
+    fn partition(
+        &self,
+        topic: TopicKey<'_>,
+        partition: i32,
+    ) -> Result<Box<dyn PartitionRead>, PartitionError> {
+        Ok(Box::new(self.find(topic, partition)?))
+    }
+
+    fn batch_rules(&self, _topic: TopicKey<'_>) -> BatchRules {
+        let mut rules = BatchRules::default();
+        for setting in lock(&self.settings).iter() {
+            match setting {
+                Setting::MaxMessageBytes(bytes) => rules.max_bytes = *bytes as usize,
+                Setting::TimestampType(timestamps) => rules.timestamps = *timestamps,
+                _ => {}
+            }
+        }
+        rules
+    }
+
+    async fn start_produce(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: CheckedBatch,
+        timeout: Duration,
+    ) -> Result<Pending, PartitionError> {
+        if self.commits == Commits::Overloaded {
+            tokio::time::sleep(timeout).await;
+            return Err(PartitionError::Overloaded);
+        }
+        let partition = self.find(topic, partition)?;
+        let view = *partition.watch().borrow();
+        let leader_epoch = view.serving()?;
+        let base_offset = partition.append(batch.into_bytes(), leader_epoch.as_i32());
+        let (answer, end) = oneshot::channel();
+        lock(&self.waiting).push((
+            Ok(Produced { base_offset, log_start: view.log_start }),
+            partition,
+            answer,
+        ));
+        self.started.send_modify(|started| *started += 1);
+        if self.commits == Commits::AtOnce {
+            self.commit_one();
+        }
+        Ok(Box::pin(async move { end.await.unwrap_or(Err(PartitionError::Unknown)) }))
+    }
+
+    async fn delete_records(
+        &self,
+        topic: &str,
+        partition: i32,
+        before: Option<Offset>,
+        timeout: Duration,
+    ) -> Result<Offset, PartitionError> {
+        if matches!(self.commits, Commits::Overloaded) {
+            tokio::time::sleep(timeout).await;
+            return Err(PartitionError::Overloaded);
+        }
+        let partition = self.find(topic, partition)?;
+        let PartitionView { log_start, high_watermark, .. } = *partition.watch().borrow();
+        let start = before.unwrap_or(high_watermark).max(log_start);
+        if start > high_watermark {
+            let requested = start.as_i64();
+            return Err(PartitionError::OffsetOutOfRange { requested, log_start, high_watermark });
+        }
+        if let Some(view) = &*lock(&partition.view) {
+            view.send_modify(|view| view.log_start = start);
+        }
+        Ok(start)
+    }
+
+    async fn producers(&self, topic: &str, partition: i32) -> Result<Vec<ActiveProducer>, PartitionError> {
+        self.find(topic, partition)?;
+        Ok((0..1000).map(|id| ActiveProducer { id, epoch: 1, last_sequence: 7 }).collect())
+    }
+}

@@ -1,0 +1,136 @@
+//! The requests of admin clients: topics, reassignments, producer ids and the data directory.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use broker_core::service::{
+    Admin, CreatedTopic, DataDir, Intent, MovingPartition, NewTopic, PartitionRead, ProducerIdError,
+    ProducerIdentity, TopicError, TopicInfo,
+};
+use manager_metadata::{TopicId, TopicName, TopicRef};
+use raft_core::{GroupId, NodeId};
+use raft_wal::{Fs, RealFs};
+use tokio::time::Instant;
+
+use super::{ClusterBackend, leaders, placement, reassignments};
+
+/// How long a Metadata request waits for the first leaders of new partitions.
+const FIRST_LEADERS: Duration = Duration::from_millis(500);
+
+#[async_trait]
+impl Admin for ClusterBackend {
+    fn create_on_first_use(&self, name: TopicName) -> TopicError {
+        self.topic_changes.create_on_first_use(name)
+    }
+
+    async fn create_topic(
+        &self,
+        topic: NewTopic,
+        intent: Intent,
+        timeout: Duration,
+    ) -> Result<CreatedTopic, TopicError> {
+        self.topic_changes.create(topic, None, intent, timeout).await
+    }
+
+    async fn create_assigned_topic(
+        &self,
+        topic: NewTopic,
+        assignment: Vec<Vec<NodeId>>,
+        intent: Intent,
+        timeout: Duration,
+    ) -> Result<CreatedTopic, TopicError> {
+        self.topic_changes.create(topic, Some(assignment), intent, timeout).await
+    }
+
+    async fn grow_topic(
+        &self,
+        name: TopicName,
+        partitions: u32,
+        intent: Intent,
+        timeout: Duration,
+    ) -> Result<(), TopicError> {
+        self.topic_changes.grow(name, partitions, None, intent, timeout).await
+    }
+
+    async fn grow_assigned_topic(
+        &self,
+        name: TopicName,
+        partitions: u32,
+        assignment: Vec<Vec<NodeId>>,
+        intent: Intent,
+        timeout: Duration,
+    ) -> Result<(), TopicError> {
+        self.topic_changes.grow(name, partitions, Some(assignment), intent, timeout).await
+    }
+
+    async fn wait_for_new_partitions(&self, is_wanted: &(dyn for<'a> Fn(&'a str, TopicId) -> bool + Sync)) {
+        let groups: Vec<GroupId> = {
+            let (metadata, history) = (self.metadata(), self.history());
+            let topics = metadata.topics_after(history.awaited_after());
+            let wanted = topics.filter(|topic| is_wanted(topic.name.as_str(), topic.id));
+            wanted.flat_map(|topic| history.awaited(topic)).collect()
+        };
+        if !groups.is_empty() {
+            leaders::wait_for_leaders(self.handle(), &groups, Instant::now() + FIRST_LEADERS).await;
+        }
+    }
+
+    async fn delete_topic(&self, topic: TopicRef, timeout: Duration) -> Result<Arc<TopicInfo>, TopicError> {
+        self.topic_changes.delete(topic, timeout).await
+    }
+
+    async fn move_partition(
+        &self,
+        topic: &str,
+        partition: i32,
+        brokers: Vec<NodeId>,
+        timeout: Duration,
+    ) -> Result<(), TopicError> {
+        reassignments::start(&self.client, topic, partition, brokers, timeout).await
+    }
+
+    async fn cancel_move(&self, topic: &str, partition: i32, timeout: Duration) -> Result<(), TopicError> {
+        reassignments::cancel(&self.client, topic, partition, timeout).await
+    }
+
+    async fn moving(&self) -> Vec<MovingPartition> {
+        reassignments::list(&self.client).await
+    }
+
+    fn removing(&self, topic: &str, partition: i32) -> Vec<NodeId> {
+        reassignments::removing(&self.metadata(), topic, partition)
+    }
+
+    async fn wait_for_preferred_leaders(&self, partitions: &[(Arc<str>, i32)], timeout: Duration) {
+        placement::wait_for_preferred_leaders(&self.client, partitions, timeout).await;
+    }
+
+    async fn data_dir(&self) -> DataDir {
+        let metadata = self.metadata();
+        let mut partitions: BTreeMap<Arc<str>, Vec<(i32, u64)>> = BTreeMap::new();
+        for topic in metadata.topics() {
+            let hosted = topic.numbered().filter_map(|(number, partition)| {
+                let reader = self.registry.get(partition.group)?;
+                let start = reader.watch().borrow().log_start;
+                Some((i32::try_from(number.as_u32()).ok()?, reader.bytes_from(start)))
+            });
+            let hosted: Vec<_> = hosted.collect();
+            if !hosted.is_empty() {
+                partitions.insert(Arc::from(topic.name.as_str()), hosted);
+            }
+        }
+        let path = self.settings.data.clone();
+        let dir = PathBuf::from(&path);
+        // A network file system can take its time.
+        let space = tokio::task::spawn_blocking(move || RealFs::new().space(&dir).ok().flatten());
+        let space = space.await.ok().flatten().map(|space| (space.total, space.free));
+        DataDir { path, space, partitions }
+    }
+
+    async fn allocate_producer_id(&self) -> Result<ProducerIdentity, ProducerIdError> {
+        self.producer_ids.next(&self.client).await
+    }
+}

@@ -1,0 +1,78 @@
+//! The configs of topics and brokers, as a service.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use broker_core::service::{ConfigTarget, Configs, Intent, TopicConfigs, TopicError};
+use manager_metadata::configs::{BrokerConfigs, ConfigChange, ConfigResource};
+use manager_metadata::{FeatureLevel, TopicKind};
+use raft_core::NodeId;
+use tokio::time::Instant;
+
+use super::ClusterBackend;
+use super::topic_errors::{read_error, settings_error};
+
+#[async_trait]
+impl Configs for ClusterBackend {
+    fn topic_configs(&self, topic: &str) -> Option<TopicConfigs> {
+        let metadata = self.metadata();
+        let topic = metadata.topic(topic)?;
+        Some(TopicConfigs {
+            set: metadata.topic_configs(topic).clone(),
+            replicas: topic.partitions.first().map_or(1, |partition| partition.replicas.as_slice().len()),
+            is_internal: topic.kind == TopicKind::ConsumerOffsets,
+        })
+    }
+
+    fn broker_configs(&self, broker: Option<NodeId>) -> BrokerConfigs {
+        self.metadata().dynamic_configs().of_broker(broker)
+    }
+
+    async fn alter_configs(
+        &self,
+        target: ConfigTarget,
+        changes: Vec<ConfigChange>,
+        intent: Intent,
+        timeout: Duration,
+    ) -> Result<(), TopicError> {
+        let deadline = Instant::now() + timeout;
+        let _turn = self.topic_changes.turn().await;
+        let client = || self.client.with_timeout(deadline.saturating_duration_since(Instant::now()));
+        let metadata = client().read_current().await.map_err(|error| read_error(&error))?;
+        // `of_level_1` is the same change in the form that older nodes understand, if it has one.
+        let (resource, name, is_same, of_level_1) = match target {
+            ConfigTarget::Topic(name) => {
+                let name = name.to_string();
+                let topic = metadata.topic(&name).ok_or_else(|| TopicError::Absent { name: name.clone() })?;
+                let before = metadata.topic_configs(topic);
+                let after = before.altered(&changes)?;
+                topic
+                    .partitions
+                    .iter()
+                    .try_for_each(|partition| after.check_majority(&partition.replicas))?;
+                let is_old =
+                    metadata.level() < FeatureLevel::KAFKA_PARITY && topic.kind != TopicKind::ConsumerOffsets;
+                let of_level_1 =
+                    before.changes_to(&after).filter(|_| is_old).map(|changes| (topic.id, changes));
+                (ConfigResource::Topic(topic.id), name, after == *before, of_level_1)
+            }
+            ConfigTarget::Broker(broker) => {
+                let before = metadata.dynamic_configs().of_broker(broker);
+                let name = broker.map_or_else(|| "all brokers".to_owned(), |id| format!("broker {id}"));
+                (ConfigResource::Broker(broker), name, before.altered(&changes)? == before, None)
+            }
+        };
+        // MirrorMaker 2 repeats the configs of all topics every ten minutes, which need not enter the log.
+        if intent == Intent::Validate || is_same {
+            return Ok(());
+        }
+        let listed = changes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let altered = match of_level_1 {
+            Some((topic, changes)) => client().alter_settings(topic, changes).await,
+            None => client().alter_configs(resource, changes).await,
+        };
+        altered.map_err(|error| settings_error(&name, timeout, error))?;
+        tracing::info!(of = %name, changes = %listed, "change configs");
+        Ok(())
+    }
+}

@@ -1,0 +1,214 @@
+//! The partitions that this broker hosts, as a service: appending, reading and deleting records.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use broker_core::partition::{Command, PartitionReader, producers_of};
+use broker_core::record::{CheckedBatch, MAX_BATCH_BYTES, Offset, RecordRules};
+use broker_core::service::{
+    ActiveProducer, BatchRules, Leadership, PartitionError, PartitionRead, PartitionView, Partitions,
+    Pending, TopicKey,
+};
+use bytes::Bytes;
+use manager_metadata::{FeatureLevel, PartitionId, Setting, Topic, TopicKind};
+use raft_core::GroupId;
+use raft_net::{Consistency, Outcome};
+use tokio::time::Instant;
+
+use super::{ClusterBackend, catalog, leaders, produce};
+
+/// How long the state machine of a partition may take to answer.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// A query that a partition answers with nothing.
+const BARRIER: Bytes = Bytes::from_static(b"barrier");
+
+/// What a request does to a partition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Usage {
+    Read,
+    Write,
+}
+
+impl ClusterBackend {
+    fn not_leader(&self, group: GroupId) -> PartitionError {
+        let metadata = self.metadata();
+        let partition = metadata.partition(group);
+        let live = leaders::live(self.handle());
+        let leader = partition.and_then(|partition| leaders::leader(self.handle(), partition, &live));
+        PartitionError::NotLeader { leader: leader.map(|(node, _)| node) }
+    }
+
+    /// The group of a partition, and its reader if this broker hosts it. To readers, a partition of the internal topic is
+    /// one without records.
+    fn hosted(
+        &self,
+        topic: TopicKey<'_>,
+        partition: i32,
+        usage: Usage,
+    ) -> Result<(GroupId, PartitionReader), PartitionError> {
+        let metadata = self.metadata();
+        let number = PartitionId::from_kafka(partition).ok_or(PartitionError::Absent)?;
+        let absent = match topic {
+            TopicKey::Name(_) => PartitionError::Absent,
+            TopicKey::Id(_) => PartitionError::AbsentId,
+        };
+        let topic = catalog::find(&metadata, topic).ok_or(absent)?;
+        let group = topic.partition(number).ok_or(PartitionError::Absent)?.group;
+        let reader = match topic.kind {
+            TopicKind::Records(_) => self.registry.get(group),
+            TopicKind::ConsumerOffsets if usage == Usage::Write => return Err(PartitionError::Internal),
+            TopicKind::ConsumerOffsets => {
+                self.registry.coordinator(group).map(|it| PartitionReader::clone(&it.records))
+            }
+        };
+        Ok((group, reader.ok_or_else(|| self.not_leader(group))?))
+    }
+
+    /// See [`Partitions::confirm_leader`].
+    async fn confirm(
+        &self,
+        group: GroupId,
+        reader: &PartitionReader,
+        timeout: Duration,
+    ) -> Result<(), PartitionError> {
+        let mut view = reader.watch();
+        let deposed = view.wait_for(|view| matches!(view.leadership, Leadership::Elsewhere { .. }));
+        let is_confirmed = tokio::select! {
+            biased;
+            _ = deposed => false,
+            outcome = self.handle().query(group, BARRIER, Consistency::Linearizable, timeout) => {
+                matches!(outcome, Outcome::Done(_))
+            }
+        };
+        if is_confirmed { view.borrow().serving().map(drop) } else { Err(self.not_leader(group)) }
+    }
+
+    fn is_only_compacted(&self, topic: &str) -> bool {
+        self.metadata().topic(topic).is_some_and(|topic| match &topic.kind {
+            TopicKind::Records(configs) => configs.compacts() && !configs.deletes(),
+            TopicKind::ConsumerOffsets => false,
+        })
+    }
+}
+
+#[async_trait]
+impl Partitions for ClusterBackend {
+    fn partition(
+        &self,
+        topic: TopicKey<'_>,
+        partition: i32,
+    ) -> Result<Box<dyn PartitionRead>, PartitionError> {
+        let (_, reader) = self.hosted(topic, partition, Usage::Read)?;
+        Ok(Box::new(reader))
+    }
+
+    fn batch_rules(&self, topic: TopicKey<'_>) -> BatchRules {
+        let metadata = self.metadata();
+        catalog::find(&metadata, topic).map_or_else(BatchRules::default, |topic| batch_rules(topic))
+    }
+
+    fn record_rules(&self, topic: TopicKey<'_>) -> RecordRules {
+        let metadata = self.metadata();
+        let Some(TopicKind::Records(configs)) = catalog::find(&metadata, topic).map(|topic| &topic.kind)
+        else {
+            return RecordRules::default();
+        };
+        RecordRules {
+            needs_key: configs.compacts(),
+            before_max_ms: configs.timestamp_before_max_ms(),
+            after_max_ms: configs.timestamp_after_max_ms(),
+            max_decompressed_bytes: configs.max_decompressed_message_bytes(),
+            allows_no_epoch: metadata.level() >= FeatureLevel::KAFKA_PARITY,
+        }
+    }
+
+    async fn confirm_leader(
+        &self,
+        topic: TopicKey<'_>,
+        partition: i32,
+        timeout: Duration,
+    ) -> Result<(), PartitionError> {
+        let (group, reader) = self.hosted(topic, partition, Usage::Read)?;
+        self.confirm(group, &reader, timeout).await
+    }
+
+    fn producer_history(&self, topic: &str, partition: i32, producer: i64) -> Vec<ActiveProducer> {
+        self.registry.producers.find(topic, partition, producer)
+    }
+
+    async fn start_produce(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: CheckedBatch,
+        mut timeout: Duration,
+    ) -> Result<Pending, PartitionError> {
+        let (group, reader) = self.hosted(topic.into(), partition, Usage::Write)?;
+        let view = reader.watch();
+        if let Leadership::Elsewhere { .. } = view.borrow().leadership {
+            return Err(self.not_leader(group));
+        }
+        if reader.state().lacks_predecessor(batch.header()) {
+            let begun = Instant::now();
+            // Boxed, so that this rare path does not enlarge the future of every batch.
+            if Box::pin(self.may_begin(topic, partition, batch.header(), timeout / 2)).await {
+                reader.state().admit(batch.header());
+            }
+            timeout = timeout.saturating_sub(begun.elapsed());
+        }
+        self.producing.start(group, view, batch.into_bytes(), timeout).await
+    }
+
+    async fn delete_records(
+        &self,
+        topic: &str,
+        partition: i32,
+        before: Option<Offset>,
+        timeout: Duration,
+    ) -> Result<Offset, PartitionError> {
+        let (group, reader) = self.hosted(topic.into(), partition, Usage::Write)?;
+        let begun = Instant::now();
+        self.confirm(group, &reader, timeout).await?;
+        if self.is_only_compacted(topic) {
+            return Err(PartitionError::Compacted);
+        }
+        let (view, timeout) = (*reader.watch().borrow(), timeout.saturating_sub(begun.elapsed()));
+        let before = before.unwrap_or(view.high_watermark);
+        if before > view.high_watermark {
+            let PartitionView { log_start, high_watermark, .. } = view;
+            return Err(PartitionError::OffsetOutOfRange {
+                requested: before.as_i64(),
+                log_start,
+                high_watermark,
+            });
+        }
+        let command = Command::StartAt(before).to_bytes();
+        let start = produce::done(self.handle().submit(group, command, timeout).await)?;
+        let start = std::str::from_utf8(&start).ok().and_then(|start| start.parse().ok());
+        start.map(Offset::new).ok_or(PartitionError::Unknown)
+    }
+
+    async fn producers(&self, topic: &str, partition: i32) -> Result<Vec<ActiveProducer>, PartitionError> {
+        let (group, _) = self.hosted(topic.into(), partition, Usage::Read)?;
+        if self.registry.coordinator(group).is_some() {
+            return Ok(Vec::new());
+        }
+        // Like a fetch, this needs no round to a majority.
+        let answer = self.handle().query(group, Bytes::new(), Consistency::Local, QUERY_TIMEOUT).await;
+        producers_of(&produce::done(answer)?).ok_or(PartitionError::Storage)
+    }
+}
+
+/// What a topic demands of new batches.
+fn batch_rules(topic: &Topic) -> BatchRules {
+    let mut rules = BatchRules::default();
+    let TopicKind::Records(chosen) = &topic.kind else { return rules };
+    for setting in chosen.iter() {
+        match setting {
+            Setting::MaxMessageBytes(bytes) => rules.max_bytes = MAX_BATCH_BYTES.min(*bytes as usize),
+            Setting::TimestampType(timestamps) => rules.timestamps = *timestamps,
+            _ => {}
+        }
+    }
+    rules
+}

@@ -1,0 +1,189 @@
+//! Appends record batches to the Raft groups of partitions.
+//!
+//! If [`Producing::start`] returns for one batch before it is called for another one of the same partition, the log has
+//! them in this order. A task waits for the result of each batch, so that none is lost if its client disconnects.
+//!
+//! At most [`IN_FLIGHT_MAX`] batches with [`IN_FLIGHT_BYTES_MAX`] bytes are in flight on this broker. Further batches
+//! wait until there is room or their timeout is over.
+
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use broker_core::partition::{Answer, BatchRefusal};
+use broker_core::record::Offset;
+use broker_core::service::{PartitionError, PartitionView, Pending, Produced};
+use broker_kafka::peer_client::Peers;
+use bytes::Bytes;
+use raft_core::GroupId;
+use raft_net::{NodeHandle, Outcome, Queue, Refusal};
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, watch};
+
+/// The largest number of batches in flight on this broker.
+const IN_FLIGHT_MAX: usize = 768;
+/// The largest size of all batches in flight, in bytes. It is smaller than what a node accepts while its disk is slow,
+/// so that the node need not refuse any.
+const IN_FLIGHT_BYTES_MAX: usize = 48 * 1024 * 1024;
+/// Permits are counted in units of this many bytes.
+const PERMIT_BYTES: usize = 1024;
+
+/// Appends batches through the node of this broker.
+pub(super) struct Producing {
+    handle: NodeHandle,
+    in_flight: InFlight,
+    /// The other brokers, which may remember a producer that this one does not know.
+    pub(super) peers: OnceLock<Peers>,
+}
+
+/// Limits the batches in flight.
+struct InFlight {
+    places: Arc<Semaphore>,
+    room: Arc<Semaphore>,
+}
+
+impl InFlight {
+    fn new() -> Self {
+        let places = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+        let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX / PERMIT_BYTES));
+        Self { places, room }
+    }
+
+    /// Waits until there is room for a batch. Returns its permits and the rest of `timeout`.
+    async fn enter(
+        &self,
+        bytes: usize,
+        timeout: Duration,
+    ) -> Result<([OwnedSemaphorePermit; 2], Duration), PartitionError> {
+        let begun = Instant::now();
+        let permits = (bytes / PERMIT_BYTES + 1).min(IN_FLIGHT_BYTES_MAX / PERMIT_BYTES) as u32;
+        let entering = async {
+            let room = self.room.clone().acquire_many_owned(permits).await?;
+            Ok([room, self.places.clone().acquire_owned().await?])
+        };
+        let entered: Result<_, AcquireError> =
+            tokio::time::timeout(timeout, entering).await.map_err(|_| PartitionError::Overloaded)?;
+        let permits = entered.map_err(|_| PartitionError::Stopping)?;
+        Ok((permits, timeout.saturating_sub(begun.elapsed())))
+    }
+}
+
+impl Producing {
+    pub(super) fn new(handle: NodeHandle) -> Self {
+        Self { handle, in_flight: InFlight::new(), peers: OnceLock::new() }
+    }
+
+    /// The batches in flight.
+    pub(super) fn queues(&self) -> [Queue; 2] {
+        let InFlight { places, room } = &self.in_flight;
+        let free = room.available_permits() * PERMIT_BYTES;
+        [
+            Queue::items("produced", IN_FLIGHT_MAX - places.available_permits(), IN_FLIGHT_MAX),
+            Queue::bytes("produced", IN_FLIGHT_BYTES_MAX - free, IN_FLIGHT_BYTES_MAX),
+        ]
+    }
+
+    /// Hands a batch to the node. When this returns, the batch has its place in the order.
+    pub(super) async fn start(
+        &self,
+        group: GroupId,
+        view: watch::Receiver<PartitionView>,
+        batch: Bytes,
+        timeout: Duration,
+    ) -> Result<Pending, PartitionError> {
+        let (permits, timeout) = self.in_flight.enter(batch.len(), timeout).await?;
+        let proposal = self.handle.start_propose(group, batch, timeout).await;
+        let answer = tokio::spawn(async move {
+            let outcome = proposal.outcome().await;
+            drop(permits);
+            outcome
+        });
+        Ok(Box::pin(async move {
+            match answer.await {
+                Ok(outcome) => {
+                    let base_offset = settle(outcome)?;
+                    Ok(Produced { base_offset, log_start: view.borrow().log_start })
+                }
+                // The task ends without a result only if the runtime stops.
+                Err(_) => Err(PartitionError::Unknown),
+            }
+        }))
+    }
+}
+
+/// Translates the outcome of a batch. Returns the offset of the first record.
+fn settle(outcome: Outcome) -> Result<Offset, PartitionError> {
+    answered(&done(outcome)?)
+}
+
+/// The answer of a partition's state machine, if it has given one.
+pub(super) fn done(outcome: Outcome) -> Result<Bytes, PartitionError> {
+    let refusal = match outcome {
+        Outcome::Done(answer) => return Ok(answer),
+        Outcome::Unknown(_) => return Err(PartitionError::Unknown),
+        Outcome::Refused(refusal) => refusal,
+    };
+    Err(match refusal {
+        Refusal::NotLeader { leader } => PartitionError::NotLeader { leader },
+        Refusal::Transferring { to } => PartitionError::NotLeader { leader: Some(to) },
+        // The group is not open here yet, or was just removed. With fresh metadata the client finds out which.
+        Refusal::NoSuchGroup(_) | Refusal::Forming { .. } => PartitionError::NotLeader { leader: None },
+        Refusal::NotReady(_) => PartitionError::NotReady,
+        Refusal::NoMajority => PartitionError::NoMajority,
+        Refusal::Overloaded { .. } => PartitionError::Overloaded,
+        Refusal::TooLarge { size, limit } => PartitionError::TooLarge { size, limit },
+        Refusal::Fenced(_) | Refusal::DiskFull => PartitionError::Storage,
+        Refusal::Stopping => PartitionError::Stopping,
+        other => {
+            tracing::warn!(why = %other, "produce: refused for a reason that this broker does not know");
+            PartitionError::Overloaded
+        }
+    })
+}
+
+fn answered(answer: &[u8]) -> Result<Offset, PartitionError> {
+    match Answer::from_bytes(answer) {
+        Some(Answer::Appended { base_offset }) => Ok(Offset::new(base_offset)),
+        Some(Answer::Refused(BatchRefusal::Early { expected, found, .. })) => {
+            Err(PartitionError::Early { expected, found })
+        }
+        Some(Answer::Refused(BatchRefusal::OutOfOrderSequence { expected, found, .. })) => {
+            Err(PartitionError::OutOfOrderSequence { expected, found })
+        }
+        Some(Answer::Refused(BatchRefusal::StaleProducerEpoch { current, found, .. })) => {
+            Err(PartitionError::FencedProducer { current, found })
+        }
+        Some(Answer::Refused(BatchRefusal::NoBatch)) | None => Err(PartitionError::Storage),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::NodeId;
+    use raft_net::UnknownReason;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_batch_waits_for_room_no_longer_than_its_timeout() {
+        let (in_flight, timeout) = (InFlight::new(), Duration::from_secs(3600));
+        let (all, _) = in_flight.enter(IN_FLIGHT_BYTES_MAX, timeout).await.expect("room for all");
+        let late = in_flight.enter(1, Duration::from_millis(1)).await.map(drop);
+        assert_eq!(late, Err(PartitionError::Overloaded));
+        drop(all);
+        assert!(in_flight.enter(1, timeout).await.is_ok());
+    }
+
+    #[test]
+    fn each_outcome_of_a_proposal_has_its_own_result() {
+        let appended = Answer::appended(Offset::new(7)).to_bytes();
+        assert_eq!(settle(Outcome::Done(appended)), Ok(Offset::new(7)));
+        let refused = BatchRefusal::OutOfOrderSequence { producer: 1, expected: 5, found: 9 };
+        let refused = Answer::Refused(refused).to_bytes();
+        let out_of_order = PartitionError::OutOfOrderSequence { expected: 5, found: 9 };
+        assert_eq!(settle(Outcome::Done(refused)), Err(out_of_order));
+        assert_eq!(settle(Outcome::Unknown(UnknownReason::LeaderChanged)), Err(PartitionError::Unknown));
+        let leader = Some(NodeId::new(2));
+        let not_leader = PartitionError::NotLeader { leader };
+        assert_eq!(settle(Outcome::Refused(Refusal::NotLeader { leader })), Err(not_leader));
+        assert_eq!(settle(Outcome::Done(Bytes::from_static(b"\xff"))), Err(PartitionError::Storage));
+    }
+}

@@ -1,0 +1,41 @@
+//! Partitions and replicas of a topic whose creator does not choose them.
+
+use broker_core::service::{NewTopic, TopicError};
+use manager_metadata::{MAX_PARTITIONS_PER_TOPIC, MAX_REPLICAS};
+
+/// Replicas of a partition, unless the topic's creator asks for another number.
+pub const DEFAULT_REPLICAS: u16 = 3;
+
+/// Partitions of the internal topic for consumer groups, unless a cluster is small. Each one can be led by another broker.
+pub const DEFAULT_COORDINATORS: u32 = 24;
+
+/// The defaults of a broker for new topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TopicDefaults {
+    /// Number of partitions, at least 1.
+    pub partitions: u32,
+    /// Replicas of each partition, at least 1. A fixed number, which does not depend on how many brokers have joined so
+    /// far: a topic that is created while the cluster starts would keep its single replica.
+    pub replicas: u16,
+    /// Partitions of the internal topic that coordinates consumer groups, at least 1. The first group needs it, and
+    /// then it keeps this number.
+    pub coordinators: u32,
+    /// Whether this broker creates a topic when a client first asks for it.
+    pub create_on_first_use: bool,
+}
+
+impl TopicDefaults {
+    /// The number of partitions of a new topic, and of replicas of each.
+    pub(crate) fn counts(&self, topic: &NewTopic) -> Result<(u32, u16), TopicError> {
+        let partitions = topic.partitions.unwrap_or(self.partitions);
+        let limit = MAX_PARTITIONS_PER_TOPIC as u32;
+        if partitions == 0 || partitions > limit {
+            return Err(TopicError::InvalidPartitions { requested: partitions.into(), limit });
+        }
+        let replicas = topic.replicas.unwrap_or(self.replicas);
+        if replicas == 0 || usize::from(replicas) > MAX_REPLICAS {
+            return Err(TopicError::InvalidReplicas { requested: replicas.into(), limit: MAX_REPLICAS });
+        }
+        Ok((partitions, replicas))
+    }
+}

@@ -1,0 +1,86 @@
+//! Decides whether a producer that a partition does not know may begin with a sequence above 0.
+//!
+//! Kafka always lets it, and so loses the first batch of a new producer if the second overtakes it. Here it needs a reason
+//! to believe that no earlier batch will come. Without one the batch is early, until the producer insists.
+
+use std::time::Duration;
+
+use broker_core::partition::{HISTORY_TAG, WINDOW};
+use broker_core::record::BatchHeader;
+use broker_core::service::{ActiveProducer, Partitions};
+use broker_kafka::peer_client::Peers;
+use bytes::Bytes;
+use kafka_protocol::messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
+use kafka_protocol::protocol::StrBytes;
+
+use super::{ClusterBackend, leaders};
+
+/// How long the managers, or another broker, may take to answer.
+const ANSWER_TIME: Duration = Duration::from_secs(1);
+
+impl ClusterBackend {
+    /// Tells this broker how to reach the others.
+    pub(crate) fn set_peers(&self, peers: Peers) {
+        self.producing.peers.get_or_init(|| peers);
+    }
+
+    /// Whether `batch` may be the first of its producer in a partition. `false` if that is not clear within `timeout`.
+    pub(super) async fn may_begin(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: &BatchHeader,
+        timeout: Duration,
+    ) -> bool {
+        let deciding = async {
+            let history = self.producer_history(topic, partition, batch.producer_id);
+            history.iter().any(|last| continues(batch, last))
+                || self.is_foreign(batch).await
+                || self.continues_elsewhere(topic, partition, batch).await
+        };
+        tokio::time::timeout(timeout, deciding).await.unwrap_or(false)
+    }
+
+    /// Whether the producer has written its earlier batches to another cluster: this one has not given out its id, and
+    /// it is further on than a full window of such batches. The second condition protects programs that make up their ids.
+    async fn is_foreign(&self, batch: &BatchHeader) -> bool {
+        let in_flight = i64::from(batch.record_count) * (WINDOW as i64 - 1);
+        if i64::from(batch.base_sequence) <= in_flight
+            || batch.producer_id < self.metadata().next_producer_id()
+        {
+            return false;
+        }
+        let current = self.client.with_timeout(ANSWER_TIME).read_current().await;
+        current.is_ok_and(|metadata| batch.producer_id >= metadata.next_producer_id())
+    }
+
+    /// Whether another broker has committed all earlier batches, in a topic of this name that is deleted by now.
+    async fn continues_elsewhere(&self, topic: &str, partition: i32, batch: &BatchHeader) -> bool {
+        let Some(peers) = self.producing.peers.get() else { return false };
+        let wanted = TopicRequest::default()
+            .with_name(StrBytes::from_string(topic.to_owned()).into())
+            .with_partition_indexes(vec![partition]);
+        let request = DescribeProducersRequest::default()
+            .with_topics(vec![wanted])
+            .with_unknown_tagged_field(HISTORY_TAG, Bytes::copy_from_slice(&batch.producer_id.to_be_bytes()));
+        let (metadata, live) = (self.metadata(), leaders::live(self.handle()));
+        let others = metadata.brokers().map(|broker| broker.id());
+        let others: Vec<_> = others.filter(|id| *id != self.handle().id() && live.contains(id)).collect();
+        for broker in others {
+            let Ok(response) = peers.call(self, broker, &request, 0, ANSWER_TIME).await else { continue };
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+            let mut history = partitions.flat_map(|it| &it.active_producers).filter_map(|it| {
+                let epoch = it.producer_epoch.try_into().ok()?;
+                Some(ActiveProducer { id: it.producer_id.0, epoch, last_sequence: it.last_sequence })
+            });
+            if history.any(|last| continues(batch, &last)) {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+fn continues(batch: &BatchHeader, last: &ActiveProducer) -> bool {
+    last.id == batch.producer_id && last.has_all_before(batch.producer_epoch, batch.base_sequence)
+}

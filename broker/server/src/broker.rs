@@ -1,0 +1,335 @@
+//! Starts and stops a broker.
+//!
+//! The broker binds its ports first, so that a taken port is reported at once. It serves Kafka clients as soon as its
+//! own copy of the metadata lists it and names the leaders. Until then, clients can connect, but their requests wait.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use broker_kafka::peer_client::Peers;
+use broker_kafka::{Limits, Listeners, Port};
+use flotilla_ops::http::HttpServer;
+use flotilla_ops::http::guard::AllowedHost;
+use manager_metadata::{
+    FeatureLevel, Introduction, ManagerClient, MetadataMachine, MetadataView, RegisterBrokerRefused,
+};
+use raft_core::ReplicaId;
+use raft_net::{Certificates, DiskHooks, HostPort, NodeHandle};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use crate::backend::{ClusterBackend, reassignments, remote_leaders};
+use crate::config::{BrokerConfig, OutsideListener, StartBrokerError};
+use crate::health::{self, Monitor};
+use crate::http::{self, Queue};
+use crate::join;
+use crate::replicas::reconcile::Reconciler;
+use crate::replicas::registry::Registry;
+use crate::replicas::{balance, members, retention};
+
+/// How long a stopping broker may take to answer its last requests.
+const LAST_ANSWERS: Duration = Duration::from_secs(2);
+/// How long a stopping broker may take to hand its partitions over.
+const HANDING_OVER: Duration = Duration::from_secs(5);
+
+/// A running broker. If it is dropped without [`Broker::stop`], it keeps running until the runtime stops.
+pub struct Broker {
+    client: ManagerClient,
+    kafka: SocketAddr,
+    backend: Arc<ClusterBackend>,
+    refused: watch::Receiver<Option<RegisterBrokerRefused>>,
+    is_serving: watch::Receiver<bool>,
+    http: Option<HttpServer>,
+    stopping: watch::Sender<bool>,
+    /// The task that serves Kafka clients. Ends after `stopping` is set.
+    serving: JoinHandle<()>,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl Broker {
+    /// Starts a broker. Returns when its log is recovered and its ports are bound. It then joins the cluster in the
+    /// background.
+    ///
+    /// # Errors
+    /// See [`StartBrokerError`]. Nothing is left running.
+    pub async fn start(config: BrokerConfig) -> Result<Self, StartBrokerError> {
+        Self::start_with_hosts(config, Vec::new()).await
+    }
+
+    /// Like [`Broker::start`]. The HTTP API also accepts requests for these host names.
+    ///
+    /// # Errors
+    /// See [`StartBrokerError`]. Nothing is left running.
+    pub async fn start_with_hosts(
+        config: BrokerConfig,
+        hosts: Vec<AllowedHost>,
+    ) -> Result<Self, StartBrokerError> {
+        let (listeners, kafka) = listen(&config).await?;
+        let (client, introduction) = start_node(&config, kafka).await?;
+        let certificates = config.trust.certificates().cloned();
+        let registry = Arc::new(Registry::default());
+        let backend = Arc::new(ClusterBackend::new(
+            client.clone(),
+            registry.clone(),
+            config.defaults,
+            config.described(&listeners, &introduction),
+            &config.managers,
+            certificates.is_some(),
+        ));
+
+        let (refused_sender, refused) = watch::channel(None);
+        let (serving_sender, is_serving) = watch::channel(false);
+        let port = Port::new(Limits::default(), backend.clone(), config.tokens);
+        let queue = Queue::new(
+            backend.clone(),
+            config.id,
+            kafka,
+            listeners.certificates.clone(),
+            port.logins(),
+            is_serving.clone(),
+        );
+        backend.set_peers(Peers::new(config.id, kafka, listeners.certificates.clone()));
+        let peers = Peers::new(config.id, kafka, listeners.certificates.clone());
+        let pages = health::routes(Monitor {
+            backend: backend.clone(),
+            port: port.clone(),
+            managers: config.managers,
+            refused: refused.clone(),
+            is_serving: is_serving.clone(),
+        });
+        let http = match serve_http(config.http, queue, pages, certificates, hosts).await {
+            Ok(http) => http,
+            Err(error) => {
+                client.handle().stop().await;
+                return Err(error);
+            }
+        };
+        let (stopping, stop) = watch::channel(false);
+        let reconciler = Reconciler::new(client.clone(), registry.clone(), config.groups);
+        let serving = serve_once_known(
+            client.view().clone(),
+            introduction.clone(),
+            listeners,
+            backend.clone(),
+            port.clone(),
+            serving_sender,
+            stop,
+        );
+        let tasks = vec![
+            tokio::spawn(reconciler.run()),
+            tokio::spawn(retention::run(client.clone(), registry)),
+            tokio::spawn(crate::replicas::throttles::run(client.clone())),
+            tokio::spawn(members::run(client.clone())),
+            tokio::spawn(reassignments::complete(client.clone())),
+            tokio::spawn(balance::run(client.clone())),
+            tokio::spawn(health::send_alerts(backend.clone(), port.clone())),
+            tokio::spawn(port.revoke_deleted_users(client.view().clone())),
+            tokio::spawn(remote_leaders::run(backend.clone(), peers)),
+            tokio::spawn(manager_metadata::join::prefer_registered_disks(client.clone())),
+            tokio::spawn(join::confirm_recoveries(client.clone())),
+            tokio::spawn(join(client.clone(), introduction, refused_sender)),
+        ];
+        let serving = tokio::spawn(serving);
+        Ok(Self { client, kafka, backend, refused, is_serving, http, stopping, serving, tasks })
+    }
+
+    /// The address where it listens for Kafka clients.
+    pub fn kafka(&self) -> SocketAddr {
+        self.kafka
+    }
+
+    /// The address where it listens for HTTP clients, if it does.
+    pub fn http(&self) -> Option<SocketAddr> {
+        self.http.as_ref().map(HttpServer::address)
+    }
+
+    /// The address where it listens for other nodes.
+    pub fn peer(&self) -> SocketAddr {
+        self.handle().address()
+    }
+
+    /// Its node id and disk id.
+    pub fn replica(&self) -> ReplicaId {
+        self.handle().replica()
+    }
+
+    /// Its Raft node.
+    pub fn handle(&self) -> &NodeHandle {
+        self.client.handle()
+    }
+
+    /// Its copy of the cluster's metadata.
+    pub fn metadata(&self) -> &MetadataView {
+        self.client.view()
+    }
+
+    /// The services that its Kafka port uses.
+    pub fn backend(&self) -> &Arc<ClusterBackend> {
+        &self.backend
+    }
+
+    /// The partitions that it hosts.
+    pub fn registry(&self) -> &Registry {
+        self.backend.registry()
+    }
+
+    /// Waits until it serves Kafka clients.
+    ///
+    /// # Errors
+    /// If the managers refuse this broker. It then keeps running, but never serves clients. A broker with another disk
+    /// than the registered one is not refused: it waits until an operator replaces the disk.
+    pub async fn serving(&self) -> Result<(), RegisterBrokerRefused> {
+        let mut is_serving = self.is_serving.clone();
+        tokio::select! {
+            refused = self.refused() => Err(refused),
+            _ = is_serving.wait_for(|serving| *serving) => Ok(()),
+        }
+    }
+
+    /// Waits until the managers refuse this broker: at its start, or when it hears that its disk was replaced.
+    pub async fn refused(&self) -> RegisterBrokerRefused {
+        let mut refused = self.refused.clone();
+        if let Ok(reason) = refused.wait_for(Option::is_some).await
+            && let Some(reason) = reason.clone()
+        {
+            return reason;
+        }
+        std::future::pending().await
+    }
+
+    /// Waits until the node stops by itself. It does so only if it cannot continue; its log says why.
+    pub async fn ended(&self) {
+        self.handle().ended().await;
+    }
+
+    /// Lets other brokers lead the partitions that this one leads. Takes 5 seconds at most. Call it before [`Broker::stop`] if
+    /// other brokers go on: their clients then need not wait for an election.
+    pub async fn hand_over(&self) {
+        let left = self.handle().hand_over(HANDING_OVER).await;
+        if left > 0 {
+            tracing::info!(left, "stop: no other broker can lead these partitions");
+        }
+    }
+
+    /// Stops the broker. It reads no more requests, has two seconds to answer those in flight, and finishes its writes
+    /// to disk.
+    pub async fn stop(self) {
+        if let Some(http) = self.http {
+            http.stop().await;
+        }
+        self.stopping.send_replace(true);
+        self.backend.resign();
+        let mut serving = self.serving;
+        if tokio::time::timeout(LAST_ANSWERS, &mut serving).await.is_err() {
+            serving.abort();
+        }
+        self.client.handle().stop().await;
+        for task in &self.tasks {
+            task.abort();
+        }
+        for task in self.tasks {
+            let _ = task.await;
+        }
+    }
+}
+
+/// Binds the ports for Kafka clients. Also returns the address of the one for its own network.
+async fn listen(config: &BrokerConfig) -> Result<(Listeners, SocketAddr), StartBrokerError> {
+    let inside = bind(config.kafka).await?;
+    let address =
+        inside.local_addr().map_err(|why| StartBrokerError::Kafka { address: config.kafka, why })?;
+    let outside = match config.outside.clone() {
+        Some(OutsideListener { listen, brokers }) => Some((bind(listen).await?, Arc::new(brokers))),
+        None => None,
+    };
+    let certificates = config.trust.certificates().filter(|_| !config.plain_kafka).cloned();
+    Ok((Listeners { inside, outside, certificates }, address))
+}
+
+/// Starts the Raft node. Also returns what the broker tells the managers about itself.
+async fn start_node(
+    config: &BrokerConfig,
+    kafka: SocketAddr,
+) -> Result<(ManagerClient, Introduction), StartBrokerError> {
+    let kafka = config.advertise.clone().map_or_else(|| reachable(kafka), Ok)?;
+    let peer = |address| config.advertise_peer.clone().map_or_else(|| reachable(address), Ok);
+    peer(config.listen)?; // Fails while nothing runs yet.
+    let (machine, view) = MetadataMachine::new();
+    let handle = raft_net::start_log_machine(config.node(), Box::new(machine), DiskHooks::default()).await?;
+    let (replica, peer, rack) = (handle.replica(), peer(handle.address())?, config.rack.clone());
+    let introduction = Introduction { replica, kafka, peer, rack, knows: FeatureLevel::NEWEST };
+    Ok((ManagerClient::new(handle, view), introduction))
+}
+
+async fn bind(address: SocketAddr) -> Result<TcpListener, StartBrokerError> {
+    TcpListener::bind(address).await.map_err(|why| StartBrokerError::Kafka { address, why })
+}
+
+async fn serve_http(
+    address: Option<SocketAddr>,
+    queue: Queue,
+    pages: Router,
+    certificates: Option<Arc<Certificates>>,
+    hosts: Vec<AllowedHost>,
+) -> Result<Option<HttpServer>, StartBrokerError> {
+    let Some(address) = address else { return Ok(None) };
+    let server = http::serve(address, queue, pages, certificates, hosts).await;
+    server.map(Some).map_err(|why| StartBrokerError::Http { address, why })
+}
+
+/// The address that others should connect to.
+fn reachable(address: SocketAddr) -> Result<HostPort, StartBrokerError> {
+    if address.ip().is_unspecified() {
+        return Err(StartBrokerError::Unreachable { address });
+    }
+    // The system replaces port 0 when the port is bound. Until then only the host is checked.
+    let port = address.port().max(1);
+    HostPort::new(address.ip().to_string(), port).map_err(|_| StartBrokerError::Unreachable { address })
+}
+
+async fn join(
+    client: ManagerClient,
+    introduction: Introduction,
+    refused: watch::Sender<Option<RegisterBrokerRefused>>,
+) {
+    if let Err(reason) = join::register(&client, &introduction).await {
+        tracing::error!(%reason, "join: the managers refuse this broker");
+        refused.send_replace(Some(reason));
+    }
+    // Keeps the sender alive, so that `Broker::refused` continues to wait.
+    refused.closed().await;
+}
+
+async fn serve_once_known(
+    mut view: MetadataView,
+    introduction: Introduction,
+    listeners: Listeners,
+    backend: Arc<ClusterBackend>,
+    port: Port,
+    is_serving: watch::Sender<bool>,
+    stop: watch::Receiver<bool>,
+) {
+    let Introduction { replica, kafka, .. } = introduction;
+    let known = view.wait_for(|metadata| {
+        metadata.broker(replica.node).is_some_and(|broker| broker.replica == replica && broker.kafka == kafka)
+    });
+    let ready = async {
+        let is_known = known.await.is_ok();
+        if is_known {
+            backend.catch_up().await;
+        }
+        is_known
+    };
+    let mut stopped = stop.clone();
+    tokio::select! {
+        is_known = ready => if !is_known { return },
+        _ = stopped.wait_for(|stop| *stop) => return,
+    }
+    is_serving.send_replace(true);
+    let background = tokio::spawn(async move { tokio::join!(backend.keep_history(), backend.prepare()) });
+    port.serve(listeners, stop).await;
+    background.abort();
+}

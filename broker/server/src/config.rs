@@ -1,0 +1,131 @@
+//! What a broker needs to start, and why it may not.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use broker_core::group::classic::Settings;
+use broker_core::service::{BrokerSettings, Listener};
+use broker_kafka::{Listeners, OutsideAddresses, Tokens};
+use manager_metadata::{Introduction, Rack};
+use raft_core::NodeId;
+use raft_net::{ClusterRole, Founders, HostPort, NodeConfig, StartError, Trust};
+
+use crate::backend::topic_defaults::TopicDefaults;
+
+/// The configuration of a broker.
+#[derive(Clone, Debug)]
+pub struct BrokerConfig {
+    /// Its node id, at most [`manager_metadata::MAX_BROKER_ID`].
+    pub id: NodeId,
+    /// Where to listen for other nodes. Port 0 chooses a free port.
+    pub listen: SocketAddr,
+    /// Where to listen for Kafka clients. Port 0 chooses a free port.
+    pub kafka: SocketAddr,
+    /// The address that Kafka clients should connect to; `None` for the one in `kafka`.
+    pub advertise: Option<HostPort>,
+    /// A second listener, for Kafka clients that cannot reach these addresses.
+    pub outside: Option<OutsideListener>,
+    /// The address that other nodes should connect to; `None` for the one in `listen`.
+    pub advertise_peer: Option<HostPort>,
+    /// Where the broker runs, for Kafka clients.
+    pub rack: Option<Rack>,
+    /// Where to listen for HTTP clients of the queue, if at all. Port 0 chooses a free port.
+    pub http: Option<SocketAddr>,
+    /// The managers and their peer addresses.
+    pub managers: Founders,
+    /// The data directory; created if it does not exist.
+    pub data: PathBuf,
+    /// Partitions and replicas of a topic whose creator does not choose them.
+    pub defaults: TopicDefaults,
+    /// Limits and times of consumer groups.
+    pub groups: Settings,
+    /// Whom the broker takes for a node of the cluster. With certificates, its clients must use TLS, too.
+    pub trust: Trust,
+    /// Whether Kafka clients use no TLS all the same.
+    pub plain_kafka: bool,
+    /// Accepts tokens of an identity provider in place of passwords.
+    pub tokens: Option<Arc<Tokens>>,
+    /// Raft timeouts and limits, for all Raft groups.
+    pub raft: raft_core::Options,
+    /// Sizes of the log.
+    pub wal: raft_wal::Options,
+}
+
+impl BrokerConfig {
+    /// What DescribeConfigs says about a broker that has these listeners, and introduces itself like this.
+    pub(super) fn described(&self, listeners: &Listeners, introduction: &Introduction) -> BrokerSettings {
+        let outside =
+            listeners.outside.iter().map(|(listener, addresses)| (listener, addresses.get(self.id)));
+        let all =
+            [(&listeners.inside, None)].into_iter().chain(outside).filter_map(|(listener, advertised)| {
+                let advertised = advertised.unwrap_or(&introduction.kafka).to_string();
+                Some(Listener { bound: listener.local_addr().ok()?, advertised })
+            });
+        BrokerSettings {
+            id: self.id,
+            data: self.data.display().to_string(),
+            rack: self.rack.clone(),
+            listeners: all.collect(),
+            is_encrypted: listeners.certificates.is_some(),
+            partitions: self.defaults.partitions,
+            replicas: self.defaults.replicas,
+            create_on_first_use: self.defaults.create_on_first_use,
+        }
+    }
+
+    /// The configuration of its Raft node, which follows the managers' group without a vote.
+    pub(super) fn node(&self) -> NodeConfig {
+        NodeConfig {
+            id: self.id,
+            listen: self.listen,
+            dir: self.data.clone(),
+            founders: self.managers.clone(),
+            role: ClusterRole::Learner,
+            admit_learners: true,
+            trust: self.trust.clone(),
+            raft: self.raft.clone(),
+            wal: self.wal.clone(),
+        }
+    }
+}
+
+/// Where a broker listens for Kafka clients outside of its network.
+#[derive(Clone, Debug)]
+pub struct OutsideListener {
+    /// The address. Port 0 chooses a free port.
+    pub listen: SocketAddr,
+    /// The addresses of all brokers for these clients.
+    pub brokers: OutsideAddresses,
+}
+
+/// Why a broker did not start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartBrokerError {
+    /// The broker cannot listen on the Kafka address.
+    #[error("cannot listen for Kafka clients on {address}: {why}")]
+    Kafka {
+        /// The address.
+        address: SocketAddr,
+        /// The system's reason.
+        why: std::io::Error,
+    },
+    /// The broker cannot listen on the HTTP address.
+    #[error("cannot listen for HTTP clients on {address}: {why}")]
+    Http {
+        /// The address.
+        address: SocketAddr,
+        /// The system's reason.
+        why: std::io::Error,
+    },
+    /// The broker would listen on all addresses, such as 0.0.0.0, and so have none to give to others.
+    #[error("others cannot connect to {address}: use the address of one network interface")]
+    Unreachable {
+        /// The address.
+        address: SocketAddr,
+    },
+    /// The node did not start.
+    #[error(transparent)]
+    Node(#[from] StartError),
+}

@@ -1,0 +1,228 @@
+//! `GET /healthz`, `/readyz` and `/metrics`: how this broker is, for load balancers, operators and Prometheus. Also the alerts
+//! that it sends to the managers for `manager status`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use broker_kafka::Port;
+use flotilla_ops::http::guard;
+use flotilla_ops::metrics::{self, Page};
+use flotilla_ops::ready::has_caught_up;
+use flotilla_ops::rounds;
+use manager_metadata::alerts::Alerts;
+use manager_metadata::{FeatureLevel, RegisterBrokerRefused};
+use raft_core::{Fault, GroupId, NodeId};
+use raft_net::{DiskRoom, Founders, Load, Space};
+use tokio::sync::watch;
+
+use crate::backend::ClusterBackend;
+
+/// What the pages are made from.
+pub(super) struct Monitor {
+    pub(super) backend: Arc<ClusterBackend>,
+    pub(super) port: Port,
+    pub(super) managers: Founders,
+    pub(super) refused: watch::Receiver<Option<RegisterBrokerRefused>>,
+    pub(super) is_serving: watch::Receiver<bool>,
+}
+
+/// Why a broker is of no use to its clients, and what to do.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum Unhealthy {
+    #[error(
+        "this broker does not answer within a second. If that goes on, restart it: its partitions have other leaders"
+    )]
+    Silent,
+    #[error("{0}")]
+    Refused(RegisterBrokerRefused),
+    #[error("the disk of this broker has been busy with one write for too long: check the disk")]
+    DiskStalled,
+    #[error(
+        "the disk of this broker is nearly full, so it takes no records: {} MiB are free, and it needs {} MiB. Delete \
+         other files, or topics", .0.free >> 20, .0.reserve() >> 20
+    )]
+    DiskFull(Space),
+    #[error(
+        "this broker is connected to {connected} of {all} managers: start the others, or check the network"
+    )]
+    FewManagers { connected: usize, all: usize },
+    #[error(
+        "this broker does not follow the managers any more: {0}. If `manager log recover` was used, keep its disk, and \
+         see \"A majority is lost\" in docs/operations.md. Otherwise restart this broker. If that does not help, replace its \
+         disk"
+    )]
+    Fenced(Fault),
+    #[error(
+        "this broker is not registered. If it was decommissioned, stop it. Otherwise wait, and see its log"
+    )]
+    Unregistered,
+    #[error("this broker has joined the cluster and does not serve clients yet: wait a moment")]
+    Joining,
+}
+
+/// The pages. They are harmless to read, so they need no protection from host names with a dot.
+pub(super) fn routes(monitor: Monitor) -> Router {
+    let monitor = Arc::new(monitor);
+    let (measured, probed) = (monitor.clone(), monitor.clone());
+    let readyz = async move || probed.readyz().await;
+    let healthz = async move || monitor.healthz().await;
+    let metrics = async move || measured.metrics().await;
+    let probes = Router::new().route("/healthz", get(healthz)).route("/readyz", get(readyz));
+    guard::readable(probes.route("/metrics", get(metrics)))
+}
+
+/// Tells the managers each second what only this broker knows, as long as there is something to tell.
+pub(super) async fn send_alerts(backend: Arc<ClusterBackend>, port: Port) {
+    let (mut ticks, mut was_empty) = (rounds::every(Duration::from_secs(1)), true);
+    loop {
+        ticks.tick().await;
+        let stopped = backend.handle().read_status(|node| {
+            let partitions = node.groups.iter().filter(|(group, _)| **group != GroupId::ROOT);
+            partitions.filter(|(_, status)| status.fenced.is_some()).map(|(group, _)| *group).collect()
+        });
+        let alerts = Alerts::new(port.offenders(), stopped);
+        let is_empty = alerts == Alerts::default();
+        if !(is_empty && was_empty) && backend.metadata().level() >= FeatureLevel::KAFKA_PARITY {
+            backend.handle().report_to_founders(alerts.encode()).await;
+        }
+        was_empty = is_empty;
+    }
+}
+
+impl Monitor {
+    async fn healthz(&self) -> Response {
+        match self.health(metrics::load(self.backend.handle()).await.as_ref()) {
+            Ok(()) => "ok\n".into_response(),
+            Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
+        }
+    }
+
+    async fn readyz(&self) -> Response {
+        let health = self.healthz().await;
+        let behind = self.partitions_behind();
+        if behind == 0 || !health.status().is_success() {
+            return health;
+        }
+        let why = format!(
+            "this broker has not caught up in {behind} of its partitions: wait before you stop another one\n"
+        );
+        (StatusCode::SERVICE_UNAVAILABLE, why).into_response()
+    }
+
+    /// Counts the partitions that this broker should hold, and in which it has not caught up with a leader.
+    fn partitions_behind(&self) -> usize {
+        let (handle, metadata) = (self.backend.handle(), self.backend.metadata());
+        let me = handle.id();
+        let is_behind = |group: &GroupId| {
+            !handle.read_status(|node| {
+                has_caught_up(me, node.groups.get(group), node.leaders.get(group), node.behind.get(group))
+            })
+        };
+        let partitions = metadata.topics().flat_map(|topic| topic.numbered());
+        partitions
+            .filter(|(_, partition)| partition.replicas.contains(me) && is_behind(&partition.group))
+            .count()
+    }
+
+    async fn metrics(&self) -> Page {
+        let handle = self.backend.handle();
+        let mut load = metrics::load(handle).await;
+        let mut page = Page::default();
+        page.healthy(self.health(load.as_ref()).is_ok());
+        if let Some(load) = &mut load {
+            load.queues.extend(self.backend.queues());
+            load.queues.extend(self.port.queues());
+            load.queues.sort_unstable();
+        }
+        metrics::add_node(&mut page, handle, load.as_ref());
+        self.port.add_metrics(&mut page);
+        let registry = self.backend.registry();
+        page.gauge(
+            "flotilla_log_bytes",
+            "Size of the batches that the partitions on this broker keep.",
+            registry.record_bytes(),
+        );
+        page.gauge(
+            "flotilla_consumer_groups",
+            "Consumer groups that this broker coordinates.",
+            registry.consumer_groups() as u64,
+        );
+        page
+    }
+
+    /// Checks that this broker can serve clients. `load` is `None` if the node did not answer.
+    fn health(&self, load: Option<&Load>) -> Result<(), Unhealthy> {
+        if let Some(refused) = &*self.refused.borrow() {
+            return Err(Unhealthy::Refused(refused.clone()));
+        }
+        let load = load.ok_or(Unhealthy::Silent)?;
+        check_disk(load)?;
+        check_managers(&self.managers, &self.backend.handle().live())?;
+        if let Some(fault) = self.backend.handle().status(GroupId::ROOT).and_then(|root| root.fenced) {
+            return Err(Unhealthy::Fenced(fault));
+        }
+        let me = self.backend.handle().replica();
+        match self.backend.metadata().broker(me.node).map(|known| known.replica.disk) {
+            Some(disk) if disk == me.disk => {}
+            Some(registered) => {
+                let (broker, offered) = (me.node, me.disk);
+                let refused = RegisterBrokerRefused::OtherDisk { broker, registered, offered };
+                return Err(Unhealthy::Refused(refused));
+            }
+            None => return Err(Unhealthy::Unregistered),
+        }
+        if *self.is_serving.borrow() { Ok(()) } else { Err(Unhealthy::Joining) }
+    }
+}
+
+fn check_disk(load: &Load) -> Result<(), Unhealthy> {
+    match load.space {
+        _ if load.is_disk_stalled => Err(Unhealthy::DiskStalled),
+        Some(space) if load.room != DiskRoom::Enough => Err(Unhealthy::DiskFull(space)),
+        _ => Ok(()),
+    }
+}
+
+/// Without a majority of the managers, this broker hears of no new topic or leader.
+fn check_managers(managers: &Founders, live: &[NodeId]) -> Result<(), Unhealthy> {
+    let connected = managers.ids().filter(|id| live.contains(id)).count();
+    let all = managers.len();
+    if 2 * connected > all { Ok(()) } else { Err(Unhealthy::FewManagers { connected, all }) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_that_is_slow_or_nearly_full_is_named() {
+        let space = Space { free: 100 << 20, total: 100 << 30 };
+        let load = Load {
+            groups: 0,
+            led: 0,
+            space: Some(space),
+            room: DiskRoom::Enough,
+            is_disk_stalled: false,
+            queues: Vec::new(),
+        };
+        assert_eq!(check_disk(&load), Ok(()));
+        let stalled = Load { is_disk_stalled: true, ..load.clone() };
+        assert_eq!(check_disk(&stalled), Err(Unhealthy::DiskStalled));
+        let why = check_disk(&Load { room: DiskRoom::Low, ..load }).unwrap_err().to_string();
+        assert!(why.contains("100 MiB are free, and it needs 256 MiB"), "{why}");
+    }
+
+    #[test]
+    fn half_of_the_managers_are_too_few() {
+        let managers: Founders = "101=h:1,102=h:2,103=h:3,104=h:4".parse().expect("a list");
+        let check = |live: &[u64]| {
+            check_managers(&managers, &live.iter().copied().map(NodeId::new).collect::<Vec<_>>())
+        };
+        assert_eq!(check(&[1, 101, 102]), Err(Unhealthy::FewManagers { connected: 2, all: 4 }));
+        assert_eq!(check(&[1, 101, 102, 104]), Ok(()));
+    }
+}

@@ -1,0 +1,393 @@
+//! Reading messages.
+//!
+//! A GET returns messages from the consumer's position on, and does not move it. Its answer has an [`ack`]: the
+//! position after these messages. The next GET repeats it, which commits the position. If an answer gets lost, the consumer
+//! repeats its request and gets the same messages again.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::body::Bytes;
+use axum::extract::{Path, Request, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use broker_core::record::{Batches, contents};
+use broker_core::service::TopicInfo;
+use broker_kafka::gather;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use kafka_protocol::protocol::StrBytes;
+use manager_metadata::TopicId;
+use manager_metadata::access::{Operation, Resource};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::ack;
+use super::auth::Asker;
+use super::error::{HttpError, json};
+use super::gateway::{
+    Failed, PATIENCE, PAUSE, Queue, SMALL_BYTES, UNSENT_BYTES, persist, repeatable, unavailable,
+};
+use super::message::Message;
+use super::offsets::{Positions, consumer};
+use super::query::Query;
+use super::response::{self, Page};
+use super::shares::{ClientKey, Lease};
+
+/// The longest wait for messages.
+const LONGEST_WAIT: Duration = Duration::from_secs(30);
+/// Messages in an answer, unless the client chooses another number.
+const MESSAGES: usize = 100;
+/// The largest number of messages in an answer.
+const MESSAGES_MAX: usize = 1000;
+/// Size of the messages in an answer, in bytes, unless the first one alone is larger.
+const ANSWER_BYTES: usize = 4 << 20;
+/// Bytes that each leader is asked for. It returns at least one batch.
+const FETCH_BYTES: usize = 1 << 20;
+/// How much of a compressed batch is decompressed.
+const PLAIN_BYTES: u64 = 16 << 20;
+/// The largest response, in bytes. As JSON, values can be 6 times as long, and headers 12 times.
+const RESPONSE_BYTES: usize = UNSENT_BYTES as usize / 2;
+/// The version of Fetch requests.
+const FETCH: i16 = 11;
+
+pub(super) async fn register(
+    State(queue): State<Arc<Queue>>,
+    Extension(asker): Extension<Asker>,
+    uri: Uri,
+    request: Request,
+) -> Result<Response, HttpError> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Wanted {
+        topic: String,
+        consumer: Option<String>,
+    }
+    #[derive(Serialize)]
+    struct Registered<'a> {
+        consumer: &'a str,
+        topic: &'a str,
+    }
+    Query::parse(&uri, &[])?;
+    let wanted: Wanted =
+        queue.receive_json(&asker, request, r#"{"topic": "lines", "consumer": "reader"}"#).await?;
+    let name = wanted.consumer.unwrap_or_else(|| Uuid::new_v4().to_string());
+    let name = consumer(Some(&name))?;
+    queue.check_reader(&asker, &wanted.topic, name)?;
+    let topic = queue.topic(&wanted.topic).await?;
+    let count = topic.partitions.len();
+    let committed = persist(|| queue.committed(&topic.name, name)).await?;
+    if committed.is_empty() {
+        let positions = (0..count as i32).map(|partition| (partition, 0)).collect();
+        queue.commit(&topic, name, &positions).await?;
+    }
+    Ok(json(StatusCode::CREATED, &Registered { consumer: name, topic: &topic.name }))
+}
+
+pub(super) async fn size(
+    State(queue): State<Arc<Queue>>,
+    Extension(asker): Extension<Asker>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    #[derive(Serialize)]
+    struct Size {
+        size: i64,
+    }
+    let query = Query::parse(&uri, &["consumer"])?;
+    let consumer = consumer(query.text("consumer"))?;
+    queue.check_reader(&asker, &name, consumer)?;
+    let count = queue.topic(&name).await?.partitions.len();
+    let positions = queue.positions(&name, count, consumer).await?;
+    let bounds = persist(|| queue.bounds(&name, positions.keys().copied())).await?;
+    let left = positions.iter().filter_map(|(partition, position)| {
+        let bounds = bounds.get(partition)?;
+        Some((bounds.end - bounds.start.max(*position)).max(0))
+    });
+    Ok(json(StatusCode::OK, &Size { size: left.sum() }))
+}
+
+pub(super) async fn messages(
+    State(queue): State<Arc<Queue>>,
+    Extension(asker): Extension<Asker>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    let query = Query::parse(&uri, &["consumer", "ack", "wait_ms", "partition", "max"])?;
+    let consumer = consumer(query.text("consumer"))?;
+    let wait = query.number("wait_ms", 0..=LONGEST_WAIT.as_millis() as u64)?.unwrap_or(0);
+    let most = query.number("max", 1..=MESSAGES_MAX)?.unwrap_or(MESSAGES);
+    let deadline = Instant::now() + Duration::from_millis(wait);
+    queue.check_reader(&asker, &name, consumer)?;
+    let topic = queue.topic(&name).await?;
+    let count = topic.partitions.len();
+    let acknowledged = ack::parse(query.text("ack").unwrap_or_default(), topic.id)?;
+    let partition = query.number("partition", 0..=count as i32 - 1)?;
+    let mut positions = queue.positions(&name, count, consumer).await?;
+    queue.acknowledge(&topic, consumer, &mut positions, acknowledged).await?;
+    positions.retain(|number, _| partition.is_none_or(|partition| partition == *number));
+    let client = asker.client();
+    let mut reserved: Option<(usize, Lease)> = None;
+    loop {
+        let (messages, turn) = queue.read(&client, &topic, positions.clone(), most, deadline).await?;
+        // The rules or the topic may have changed during the wait.
+        queue.check_reader(&asker, &name, consumer)?;
+        queue.check_same(&topic)?;
+        let limit = reserved.as_ref().map_or(RESPONSE_BYTES, |(bytes, _)| *bytes);
+        let (page, bytes) = Page::within(messages, topic.id, limit)?;
+        if let Some(first) = page.first().filter(|_| bytes > RESPONSE_BYTES) {
+            return Err(too_large(topic.id, first.partition, first.content.offset.as_i64()));
+        }
+        let lease = reserved.take().filter(|(reserved, _)| bytes <= *reserved).map(|(_, lease)| lease);
+        let lease = lease.or_else(|| queue.unsent.try_acquire(&client, bytes));
+        if lease.is_some() || bytes <= SMALL_BYTES {
+            let body = response::body(&page, bytes, lease)?;
+            return Ok(([(CONTENT_TYPE, "application/json")], body).into_response());
+        }
+        // A request that waits for memory holds none, and keeps no one from reading. It reads again afterwards.
+        drop((page, turn));
+        reserved = Some((bytes, queue.unsent.acquire(&client, bytes).await));
+    }
+}
+
+impl Queue {
+    /// Checks the rights of a consumer: it reads the topic, and belongs to its group.
+    fn check_reader(&self, asker: &Asker, topic: &str, consumer: &str) -> Result<(), HttpError> {
+        self.check(asker, Operation::Read, Resource::Topic(topic))?;
+        self.check(asker, Operation::Read, Resource::Group(consumer))
+    }
+
+    /// Moves a consumer forward and commits its position. Never moves it back: a late request may repeat an old `ack`.
+    async fn acknowledge(
+        &self,
+        topic: &TopicInfo,
+        consumer: &str,
+        positions: &mut Positions,
+        mut acknowledged: Positions,
+    ) -> Result<(), HttpError> {
+        acknowledged.retain(|partition, offset| positions.get(partition).is_none_or(|old| old < offset));
+        if acknowledged.is_empty() {
+            return Ok(());
+        }
+        let unknown = acknowledged.keys().find(|partition| !positions.contains_key(partition));
+        if let Some(partition) = unknown {
+            return Err(HttpError::invalid(format!("invalid ack: there is no partition {partition}")));
+        }
+        let bounds = persist(|| self.bounds(&topic.name, acknowledged.keys().copied())).await?;
+        for (partition, offset) in &acknowledged {
+            if bounds.get(partition).is_none_or(|bounds| bounds.end < *offset) {
+                let message =
+                    format!("invalid ack: partition {partition} has no message before {offset} yet");
+                return Err(HttpError::invalid(message));
+            }
+        }
+        self.commit(topic, consumer, &acknowledged).await?;
+        positions.extend(acknowledged);
+        Ok(())
+    }
+
+    /// Reads the messages from `positions` on. If there are none, waits for the first ones until `deadline`. While the
+    /// caller keeps the permit, these messages count as being read.
+    async fn read(
+        &self,
+        client: &ClientKey,
+        topic: &TopicInfo,
+        mut positions: Positions,
+        most: usize,
+        deadline: Instant,
+    ) -> Result<(Vec<Message>, Option<Lease>), HttpError> {
+        let patience = deadline.max(Instant::now()) + PATIENCE;
+        loop {
+            let bounds = persist(|| self.bounds(&topic.name, positions.keys().copied())).await?;
+            for (partition, position) in &mut positions {
+                // Retention may have deleted messages that the consumer has not read.
+                *position = bounds.get(partition).map_or(*position, |bounds| bounds.start.max(*position));
+            }
+            let mut unread = positions.clone();
+            unread.retain(|partition, from| bounds.get(partition).is_some_and(|bounds| *from < bounds.end));
+            if !unread.is_empty() {
+                match self.read_now(client, topic, unread, most).await {
+                    Ok((found, turn)) => return Ok((found, Some(turn))),
+                    Err(Failed::Refused(error)) => return Err(error),
+                    // A leader changed, or messages were deleted.
+                    Err(Failed::Again(why) | Failed::Unknown(why)) => {
+                        if Instant::now() >= patience {
+                            return Err(unavailable(&why));
+                        }
+                        sleep(PAUSE).await;
+                        continue;
+                    }
+                }
+            }
+            if Instant::now() >= deadline {
+                return Ok((Vec::new(), None));
+            }
+            let _place = self.waiting.try_acquire(client, 1).ok_or_else(|| {
+                let message = "too many consumers wait on this broker: use another one, or wait_ms=0";
+                HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message)
+            })?;
+            self.wait_for_messages(&topic.name, &positions, deadline).await;
+        }
+    }
+
+    /// Reads the messages of partitions that have some.
+    async fn read_now(
+        &self,
+        client: &ClientKey,
+        topic: &TopicInfo,
+        unread: Positions,
+        most: usize,
+    ) -> Result<(Vec<Message>, Lease), Failed> {
+        let turn = self.reading.acquire(client, 1).await;
+        let mut fetched = self.fetch(&topic.name, &unread, FETCH_BYTES, Duration::ZERO).await?;
+        fetched.retain(|(_, run)| !run.is_empty());
+        let Some((first, _)) = fetched.first() else {
+            return Err(Failed::Again("the messages were just deleted".to_owned()));
+        };
+        let unreadable = too_large(topic.id, *first, unread.get(first).copied().unwrap_or(0));
+        let reading = tokio::task::spawn_blocking(move || {
+            // Reading goes on if the client disconnects, so the thread itself must hold the permit.
+            let mut found = Vec::new();
+            let mut bytes = 0;
+            for (partition, run) in fetched {
+                let from = unread.get(&partition).copied().unwrap_or(0);
+                let messages = messages_of(partition, run, from, most);
+                bytes += messages.iter().map(Message::size).sum::<usize>();
+                found.push(messages);
+                // Small batches can decompress to much. The other partitions come first another time.
+                if bytes >= 4 * ANSWER_BYTES {
+                    break;
+                }
+            }
+            let found = merge(found, most);
+            if found.is_empty() { Err(Failed::Refused(unreadable)) } else { Ok((found, turn)) }
+        });
+        reading.await.unwrap_or_else(|failed| Err(Failed::Again(failed.to_string())))
+    }
+
+    /// Ends when a partition has messages, or may have them.
+    async fn wait_for_messages(&self, topic: &str, positions: &Positions, deadline: Instant) {
+        let Ok(leaders) = self.leaders(topic, positions.keys().copied()) else {
+            return sleep(PAUSE).await;
+        };
+        let waits = leaders.into_values().map(|partitions| async move {
+            let wanted = |partition: &i32| positions.get(partition).map(|from| (*partition, *from));
+            let positions = partitions.iter().filter_map(wanted).collect();
+            let left = deadline.saturating_duration_since(Instant::now());
+            // One byte asks for a single batch.
+            if self.fetch(topic, &positions, 1, left).await.is_err() {
+                sleep(PAUSE).await;
+            }
+        });
+        gather::any(waits).await;
+    }
+
+    /// Fetches batches from the leaders of these partitions: about `bytes` from each leader, and at least one batch.
+    async fn fetch(
+        &self,
+        topic: &str,
+        positions: &Positions,
+        bytes: usize,
+        wait: Duration,
+    ) -> Result<Vec<(i32, Bytes)>, Failed> {
+        let mut found = Vec::new();
+        for (leader, mut partitions) in self.leaders(topic, positions.keys().copied())? {
+            // Only the first partition surely returns a batch, so each one must come first at some time.
+            let first = Uuid::new_v4().as_u128() % partitions.len().max(1) as u128;
+            partitions.rotate_left(first as usize);
+            let share = bytes.div_ceil(partitions.len().max(1)) as i32;
+            let wanted = partitions.iter().map(|partition| {
+                FetchPartition::default()
+                    .with_partition(*partition)
+                    .with_current_leader_epoch(-1)
+                    .with_fetch_offset(positions.get(partition).copied().unwrap_or(0))
+                    .with_partition_max_bytes(share)
+            });
+            let wanted = FetchTopic::default()
+                .with_topic(StrBytes::from_string(topic.to_owned()).into())
+                .with_partitions(wanted.collect());
+            let request = FetchRequest::default()
+                .with_replica_id((-1).into())
+                .with_max_wait_ms(wait.as_millis() as i32)
+                .with_min_bytes(1)
+                .with_max_bytes(bytes as i32)
+                .with_session_epoch(-1)
+                .with_topics(vec![wanted]);
+            let response = repeatable(self.call(leader, &request, FETCH, wait + PATIENCE).await)?;
+            for partition in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+                if let Some(failed) = Failed::from_code(partition.error_code, None) {
+                    return Err(failed);
+                }
+                found.extend(partition.records.map(|records| (partition.partition_index, records)));
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Reads the messages of a partition from an offset on, at most `most`.
+fn messages_of(partition: i32, run: Bytes, from: i64, most: usize) -> VecDeque<Message> {
+    let mut found = VecDeque::new();
+    let mut bytes = 0;
+    for batch in Batches::new(run).map_while(Result::ok) {
+        if batch.end_offset().as_i64() <= from {
+            continue;
+        }
+        let records = contents(&batch, PLAIN_BYTES).into_iter().flatten().map_while(Result::ok);
+        for content in records.filter(|content| content.offset.as_i64() >= from) {
+            let message = Message { partition, content };
+            bytes += message.size();
+            found.push_back(message);
+            if found.len() == most || bytes >= ANSWER_BYTES {
+                return found;
+            }
+        }
+        // The rest of this batch must come before the next one.
+        if found.back().is_none_or(|last| last.content.offset.plus(1) != batch.end_offset()) {
+            break;
+        }
+    }
+    found
+}
+
+/// Merges the messages of several partitions, the oldest ones first. Those of one partition keep their order.
+fn merge(mut partitions: Vec<VecDeque<Message>>, most: usize) -> Vec<Message> {
+    let mut merged = Vec::new();
+    let mut bytes = 0;
+    while merged.len() < most && (merged.is_empty() || bytes < ANSWER_BYTES) {
+        let with_messages = partitions.iter_mut().filter(|messages| !messages.is_empty());
+        let oldest =
+            with_messages.min_by_key(|messages| messages.front().map(|next| next.content.timestamp_ms));
+        let Some(message) = oldest.and_then(VecDeque::pop_front) else { break };
+        bytes += message.size();
+        merged.push(message);
+    }
+    merged
+}
+
+fn too_large(topic: TopicId, partition: i32, offset: i64) -> HttpError {
+    let ack = ack::to(&[(partition, offset + 1)].into(), topic);
+    let message = format!(
+        "message {offset} of partition {partition} is too large for HTTP: read it with a Kafka client, or skip it with \
+         ack={ack}"
+    );
+    HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// It did not name its topic, so it skipped messages of a later topic with the same name.
+    #[test]
+    fn the_ack_that_skips_a_large_message_counts_only_in_its_topic() {
+        let [topic, later] = [1, 2].map(|id: u128| TopicId::new(Uuid::from_u128(id << 96)));
+        let error = too_large(topic, 0, 2);
+        let (_, ack) = error.message.split_once("ack=").expect("an ack");
+        assert_eq!(ack::parse(ack, topic), Ok([(0, 3)].into()));
+        assert_eq!(ack::parse(ack, later), Ok(Positions::new()));
+    }
+}

@@ -1,0 +1,277 @@
+//! What all pages use: topics, leaders, and attempts that are repeated while the cluster elects a leader.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::net::SocketAddr;
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use broker_core::service::{Backend, TopicError, TopicInfo};
+use broker_kafka::peer_client::{PeerError, Peers};
+use broker_kafka::sasl::Logins;
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::Request;
+use manager_metadata::TopicName;
+use raft_core::NodeId;
+use raft_net::Certificates;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::auth::Door;
+use super::error::HttpError;
+use super::shares::Pool;
+
+/// How long a request is repeated while its partition has no leader. An election takes less than a second.
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+/// The pause between two attempts.
+pub(super) const PAUSE: Duration = Duration::from_millis(50);
+/// The largest number of requests that wait for messages. One client gets half.
+const WAITING_MAX: u32 = 128;
+/// The largest number of requests that read messages or list groups at the same time. Each needs some megabytes. One client
+/// gets half.
+const READING_MAX: u32 = 8;
+/// The largest number of requests of one principal. It is below the connections of one address, which users may share.
+const REQUESTS_OF_PRINCIPAL: u32 = 96;
+
+/// The size of all responses with messages that are not sent yet, in bytes. One client gets a quarter.
+pub(super) const UNSENT_BYTES: u32 = 256 << 20;
+/// The size of all request bodies in memory, in bytes. One client gets a quarter.
+const BODY_BYTES: u32 = 128 << 20;
+/// Bodies and responses up to this size never wait for memory. The number of connections bounds them.
+pub(super) const SMALL_BYTES: usize = 64 << 10;
+
+/// The queue, as the HTTP pages see it.
+pub(crate) struct Queue {
+    pub(super) backend: Arc<dyn Backend>,
+    pub(super) peers: Peers,
+    /// Holds true once the backend knows the cluster.
+    is_serving: watch::Receiver<bool>,
+    /// Chooses the partition of the next message whose producer does not care.
+    pub(super) turn: AtomicUsize,
+    pub(super) door: Door,
+    /// Requests of authenticated clients.
+    pub(super) requests: Pool,
+    /// Requests that wait for messages.
+    pub(super) waiting: Pool,
+    /// Requests that read messages or list groups.
+    pub(super) reading: Pool,
+    /// Bytes of responses that their clients have not read yet.
+    pub(super) unsent: Pool,
+    /// Bytes of request bodies.
+    pub(super) bodies: Pool,
+}
+
+/// Why an attempt failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Failed {
+    /// Nothing has changed, and another attempt may succeed.
+    Again(String),
+    /// The change may have been made.
+    Unknown(String),
+    /// Another attempt would fail too.
+    Refused(HttpError),
+}
+
+impl Failed {
+    /// Translates an error number of a partition or a coordinator. `None` if there is no error.
+    pub(super) fn from_code(code: i16, message: Option<&str>) -> Option<Self> {
+        let error = ResponseError::try_from_code(code)?;
+        let text = message.map_or_else(|| error.to_string(), str::to_owned);
+        let refused = |status| Self::Refused(HttpError::new(status, &text));
+        Some(match error {
+            ResponseError::RequestTimedOut => Self::Unknown(text),
+            ResponseError::MessageTooLarge => refused(StatusCode::PAYLOAD_TOO_LARGE),
+            ResponseError::OutOfOrderSequenceNumber | ResponseError::InvalidProducerEpoch => {
+                refused(StatusCode::CONFLICT)
+            }
+            ResponseError::UnknownMemberId
+            | ResponseError::IllegalGeneration
+            | ResponseError::RebalanceInProgress => Self::Refused(HttpError::new(
+                StatusCode::CONFLICT,
+                "Kafka clients read as this consumer group now: stop them, or choose another consumer",
+            )),
+            // A partition that was just created, and offsets that were just deleted.
+            ResponseError::UnknownTopicOrPartition | ResponseError::OffsetOutOfRange => Self::Again(text),
+            error if error.is_retriable() => Self::Again(text),
+            _ => refused(StatusCode::BAD_REQUEST),
+        })
+    }
+}
+
+/// Repeats an attempt for up to [`PATIENCE`], as long as nothing has changed.
+pub(super) async fn persist<T, F: Future<Output = Result<T, Failed>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, HttpError> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        match attempt().await {
+            Ok(done) => return Ok(done),
+            Err(Failed::Refused(error)) => return Err(error),
+            Err(Failed::Unknown(why)) => return Err(HttpError::new(StatusCode::GATEWAY_TIMEOUT, why)),
+            Err(Failed::Again(why)) if Instant::now() >= deadline => {
+                return Err(unavailable(&why));
+            }
+            Err(Failed::Again(_)) => sleep(PAUSE).await,
+        }
+    }
+}
+
+/// Like [`persist`], for a change that has the same effect when made twice: also repeats it after an unknown outcome. If no
+/// later attempt decides, the outcome stays unknown.
+pub(super) async fn persist_change<T, F: Future<Output = Result<T, Failed>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, HttpError> {
+    let unknown = OnceLock::new();
+    let ended = persist(|| async {
+        let outcome = attempt().await;
+        if let Err(Failed::Unknown(why)) = &outcome {
+            unknown.get_or_init(|| why.clone());
+        }
+        repeatable(outcome)
+    })
+    .await;
+    ended.map_err(|error| match unknown.get() {
+        Some(why) if error.status == StatusCode::SERVICE_UNAVAILABLE => {
+            HttpError::new(StatusCode::GATEWAY_TIMEOUT, why)
+        }
+        _ => error,
+    })
+}
+
+/// Nothing has changed, and another attempt may succeed later.
+pub(super) fn unavailable(why: &str) -> HttpError {
+    HttpError::new(StatusCode::SERVICE_UNAVAILABLE, format!("{why}; try again later"))
+}
+
+/// Makes an unknown outcome one that may be repeated, for attempts that have the same effect when made twice.
+pub(super) fn repeatable<T>(outcome: Result<T, Failed>) -> Result<T, Failed> {
+    outcome.map_err(|failed| match failed {
+        Failed::Unknown(why) => Failed::Again(why),
+        other => other,
+    })
+}
+
+impl Queue {
+    /// The queue behind the broker `me`, which listens for Kafka clients on `kafka`, with TLS if
+    /// there are `certificates`.
+    pub(crate) fn new(
+        backend: Arc<dyn Backend>,
+        me: NodeId,
+        kafka: SocketAddr,
+        certificates: Option<Arc<Certificates>>,
+        logins: Logins,
+        is_serving: watch::Receiver<bool>,
+    ) -> Self {
+        Self {
+            backend,
+            peers: Peers::new(me, kafka, certificates),
+            door: Door::new(logins),
+            is_serving,
+            turn: AtomicUsize::default(),
+            requests: Pool::new(super::LIMITS.connections as u32, REQUESTS_OF_PRINCIPAL),
+            waiting: Pool::new(WAITING_MAX, WAITING_MAX / 2),
+            reading: Pool::new(READING_MAX, READING_MAX / 2),
+            unsent: Pool::new(UNSENT_BYTES, UNSENT_BYTES / 4),
+            bodies: Pool::new(BODY_BYTES, BODY_BYTES / 4),
+        }
+    }
+
+    /// Waits until this broker knows the topics. Otherwise it would deny that they exist.
+    pub(super) async fn ready(&self) -> Result<(), HttpError> {
+        let mut is_serving = self.is_serving.clone();
+        match timeout_at(Instant::now() + PATIENCE, is_serving.wait_for(|serving| *serving)).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(HttpError::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "this broker has not joined the cluster yet: try again, or use another broker",
+            )),
+        }
+    }
+
+    /// The topic with this name.
+    pub(super) async fn topic(&self, name: &str) -> Result<Arc<TopicInfo>, HttpError> {
+        self.ready().await?;
+        let topic = self.backend.topic(name).filter(|topic| !topic.is_internal());
+        topic.ok_or_else(|| {
+            let message = format!("topic '{name}' does not exist: create it with POST /topics");
+            HttpError::new(StatusCode::NOT_FOUND, message)
+        })
+    }
+
+    /// The topic with this name. Creates it if it does not exist and this broker creates topics on first use.
+    pub(super) async fn topic_for_messages(&self, name: &str) -> Result<Arc<TopicInfo>, HttpError> {
+        self.ready().await?;
+        persist(async || {
+            if self.backend.topic_id(name).is_none() {
+                let new = TopicName::new(name).map_err(|why| Failed::Refused(HttpError::invalid(why)))?;
+                if let error @ TopicError::BeingCreated { .. } = self.backend.create_on_first_use(new) {
+                    return Err(Failed::Again(error.to_string()));
+                }
+            }
+            self.topic(name).await.map_err(Failed::Refused)
+        })
+        .await
+    }
+
+    /// Sends a request to a broker; see [`Peers::call`].
+    pub(super) async fn call<R: Request>(
+        &self,
+        broker: NodeId,
+        request: &R,
+        version: i16,
+        within: Duration,
+    ) -> Result<R::Response, Failed> {
+        self.peers.call(&*self.backend, broker, request, version, within).await.map_err(|error| match error {
+            PeerError::Invalid(why) => Failed::Refused(HttpError::invalid(why)),
+            PeerError::NotSent(why) => Failed::Again(why),
+            PeerError::Unanswered(why) => Failed::Unknown(why),
+        })
+    }
+
+    /// Sorts partitions by their leaders.
+    ///
+    /// # Errors
+    /// [`Failed::Again`] if one has no leader.
+    pub(super) fn leaders(
+        &self,
+        topic: &str,
+        partitions: impl IntoIterator<Item = i32>,
+    ) -> Result<BTreeMap<NodeId, Vec<i32>>, Failed> {
+        let info = self.backend.topic(topic);
+        let info = info.ok_or_else(|| Failed::Again(format!("topic '{topic}' was deleted")))?;
+        let mut leaders: BTreeMap<NodeId, Vec<i32>> = BTreeMap::new();
+        for partition in partitions {
+            let found = usize::try_from(partition).ok().and_then(|number| info.partitions.get(number));
+            let leader = found.and_then(|partition| partition.leader);
+            let (leader, _) =
+                leader.ok_or_else(|| Failed::Again(format!("partition {partition} has no leader now")))?;
+            leaders.entry(leader).or_default().push(partition);
+        }
+        Ok(leaders)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use super::*;
+
+    /// A leader took a numbered message and then lost its majority. The answer was 503, which says that nothing has changed, and
+    /// the message was committed later.
+    #[tokio::test(start_paused = true)]
+    async fn an_unknown_outcome_stays_unknown_if_later_attempts_find_no_leader() {
+        for (is_taken, status) in [(true, 504), (false, 503)] {
+            let is_taken = AtomicBool::new(is_taken);
+            let attempt = || async {
+                Err::<(), _>(match is_taken.swap(false, Ordering::Relaxed) {
+                    true => Failed::Unknown("timed out".to_owned()),
+                    false => Failed::Again("no leader".to_owned()),
+                })
+            };
+            assert_eq!(persist_change(attempt).await.expect_err("it fails").status, status);
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! The consumer groups of all brokers, and how many records they have not read yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use broker_kafka::gather;
+use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
+use kafka_protocol::messages::{DescribeGroupsRequest, GroupId, ListGroupsRequest};
+use manager_metadata::CONSUMER_OFFSETS;
+use manager_metadata::access::{Operation, Resource};
+use raft_core::NodeId;
+use serde::Serialize;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+
+use super::auth::Asker;
+use super::error::{HttpError, json};
+use super::gateway::{Failed, Queue};
+use super::offsets::Bounds;
+use super::query::Query;
+
+/// The most groups of one broker in an answer.
+const MAX_GROUPS: usize = 200;
+/// How long the brokers may take to answer one request.
+const WITHIN: Duration = Duration::from_secs(2);
+/// How many topics are measured at the same time.
+const TOPICS_AT_ONCE: usize = 16;
+const LIST_GROUPS: i16 = 4;
+const DESCRIBE_GROUPS: i16 = 5;
+/// The first version that asks for several groups.
+const OFFSET_FETCH: i16 = 8;
+
+/// A partition of a topic.
+type Place = (String, i32);
+
+#[derive(Serialize)]
+struct Group {
+    group: String,
+    /// As in Kafka: `Stable`, `Empty` and so on.
+    state: String,
+    members: usize,
+    /// The records after the committed offsets. `None` if a partition has no leader now, or none that answers.
+    lag: Option<i64>,
+    #[serde(skip)]
+    committed: BTreeMap<Place, i64>,
+}
+
+pub(super) async fn list(
+    State(queue): State<Arc<Queue>>,
+    Extension(asker): Extension<Asker>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    #[derive(Serialize)]
+    struct Groups {
+        groups: Vec<Group>,
+        /// Whether every coordinator has listed all its groups.
+        complete: bool,
+    }
+    Query::parse(&uri, &[])?;
+    queue.ready().await?;
+    // The offsets of many groups can take as much memory as messages.
+    let _turn = queue.reading.acquire(&asker.client(), 1).await;
+    let coordinators = queue.coordinators();
+    let mut asked = JoinSet::new();
+    for broker in queue.backend.cluster().brokers {
+        let queue = queue.clone();
+        asked.spawn(async move { (broker.id, queue.coordinated_by(broker.id).await) });
+    }
+    let (mut groups, mut whole) = (Vec::new(), BTreeSet::new());
+    for (broker, listed) in asked.join_all().await {
+        let Ok((listed, is_whole)) = listed else { continue };
+        groups.extend(listed);
+        whole.extend(is_whole.then_some(broker));
+    }
+    let has_listed = |coordinator: &Option<NodeId>| coordinator.is_some_and(|id| whole.contains(&id));
+    let complete = coordinators.iter().all(has_listed) && coordinators == queue.coordinators();
+    groups.retain(|group| queue.may(&asker, Operation::Describe, &Resource::Group(&group.group)));
+    for group in &mut groups {
+        group
+            .committed
+            .retain(|(topic, _), _| queue.may(&asker, Operation::Describe, &Resource::Topic(topic)));
+    }
+    groups.sort_by(|one, other| one.group.cmp(&other.group));
+    queue.measure(&mut groups).await;
+    Ok(json(StatusCode::OK, &Groups { groups, complete }))
+}
+
+impl Queue {
+    /// The leader of each partition of the topic of consumer groups.
+    fn coordinators(&self) -> Vec<Option<NodeId>> {
+        let topic = self.backend.topic(CONSUMER_OFFSETS);
+        let partitions = topic.iter().flat_map(|topic| &topic.partitions);
+        partitions.map(|partition| partition.leader.map(|(leader, _)| leader)).collect()
+    }
+
+    /// The groups that a broker coordinates, without their lag, and whether these are all of them.
+    async fn coordinated_by(&self, broker: NodeId) -> Result<(Vec<Group>, bool), Failed> {
+        let listed = self.call(broker, &ListGroupsRequest::default(), LIST_GROUPS, WITHIN).await?;
+        let (count, is_loaded) = (listed.groups.len(), listed.error_code == 0);
+        let names: Vec<GroupId> =
+            listed.groups.into_iter().map(|group| group.group_id).take(MAX_GROUPS).collect();
+        if names.is_empty() {
+            return Ok((Vec::new(), is_loaded));
+        }
+        let all_topics =
+            |name: &GroupId| OffsetFetchRequestGroup::default().with_group_id(name.clone()).with_topics(None);
+        let offsets = OffsetFetchRequest::default().with_groups(names.iter().map(all_topics).collect());
+        let offsets = self.call(broker, &offsets, OFFSET_FETCH, WITHIN).await?;
+        let mut committed: BTreeMap<String, BTreeMap<Place, i64>> = BTreeMap::new();
+        for group in offsets.groups {
+            let places = group.topics.into_iter().flat_map(|topic| {
+                let name = topic.name.to_string();
+                let place = move |number| (name.clone(), number);
+                topic.partitions.into_iter().map(move |p| (place(p.partition_index), p.committed_offset))
+            });
+            committed.insert(group.group_id.to_string(), places.filter(|(_, offset)| *offset >= 0).collect());
+        }
+        let described = DescribeGroupsRequest::default().with_groups(names);
+        let described = self.call(broker, &described, DESCRIBE_GROUPS, WITHIN).await?;
+        let groups = described.groups.into_iter().filter(|group| group.error_code == 0).map(|group| {
+            let name = group.group_id.to_string();
+            Group {
+                state: group.group_state.to_string(),
+                members: group.members.len(),
+                lag: None,
+                committed: committed.remove(&name).unwrap_or_default(),
+                group: name,
+            }
+        });
+        let groups: Vec<Group> = groups.collect();
+        let is_whole = groups.len() == count;
+        Ok((groups, is_whole))
+    }
+
+    /// Fills in the lag. Each topic is asked once, however many groups read it.
+    async fn measure(&self, groups: &mut [Group]) {
+        let mut topics: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
+        for (topic, partition) in groups.iter().flat_map(|group| group.committed.keys()) {
+            topics.entry(topic.clone()).or_default().insert(*partition);
+        }
+        let topics: Vec<(String, BTreeSet<i32>)> = topics.into_iter().collect();
+        let deadline = Instant::now() + WITHIN;
+        let bounds = gather::each(&topics, TOPICS_AT_ONCE, |(topic, partitions)| async move {
+            timeout_at(deadline, self.bounds(topic, partitions.iter().copied())).await.ok()?.ok()
+        });
+        let mut known: BTreeMap<Place, Bounds> = BTreeMap::new();
+        for ((topic, _), bounds) in topics.iter().zip(bounds.await) {
+            let bounds = bounds.into_iter().flatten();
+            known.extend(bounds.map(|(number, bounds)| ((topic.clone(), number), bounds)));
+        }
+        for group in groups {
+            let lag = group.committed.iter().map(|(place, offset)| {
+                // Retention may have deleted records that the group has not read.
+                known.get(place).map(|bounds| (bounds.end - offset.max(&bounds.start)).max(0))
+            });
+            group.lag = lag.sum();
+        }
+    }
+}

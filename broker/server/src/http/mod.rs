@@ -1,0 +1,114 @@
+//! The queue over HTTP, for curl and for programs without a Kafka client. `docs/http.md` describes the pages.
+//!
+//! Any broker answers for any partition. It sends Kafka requests to the partition's leader and to the consumer's
+//! coordinator, as a client would, also if that is this broker itself. So there is one way to each partition, and
+//! messages, offsets and errors are the same as for Kafka clients.
+//!
+//! A consumer is a consumer group without members. Its position in the topic is the group's committed offset. A GET does
+//! not move it. The consumer confirms messages with the `ack` of their answer, so a lost answer loses no message.
+//!
+//! - `topics`, `producing`, `consuming`, `groups`: the pages.
+//! - `asker`: who sends a request, and what it may do.
+//! - `queue`: finds topics and leaders, and repeats what is safe to repeat.
+//! - `shares`, `body`, `response`: keep one client from taking the memory of all.
+//! - `peers`: sends one request to one broker.
+
+mod ack;
+mod auth;
+mod body;
+mod consuming;
+mod error;
+mod gateway;
+mod groups;
+mod message;
+mod offsets;
+mod producing;
+mod query;
+mod response;
+mod shares;
+#[cfg(test)]
+mod tests;
+mod topics;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{delete, get, post};
+use flotilla_ops::http::guard::{self, AllowedHost};
+use flotilla_ops::http::{ConnectionLimits, HttpServer};
+use raft_net::Certificates;
+
+use self::error::HttpError;
+pub(crate) use self::gateway::Queue;
+
+/// Clients have this long for a request and its response. It is longer than [`consuming::LONGEST_WAIT`] and all retries.
+const LIMITS: ConnectionLimits = ConnectionLimits { time: Duration::from_secs(60), connections: 256 };
+
+const INDEX: &str = "\
+The queue over HTTP. The body of a message is the message itself; all other bodies are JSON.
+
+GET    /topics
+POST   /topics                       {\"name\": \"lines\", \"partitions\": 6, \"replicas\": 3}
+DELETE /topics/TOPIC
+POST   /topics/TOPIC/messages        ?key=  ?header=NAME=VALUE  ?partition=  ?partition=&producer=&sequence=
+POST   /consumers                    {\"topic\": \"lines\", \"consumer\": \"reader\"}
+GET    /topics/TOPIC/messages        ?consumer=  &ack=  &wait_ms=  &partition=  &max=
+GET    /topics/TOPIC/size            ?consumer=
+POST   /producers
+GET    /groups
+
+For operators:
+
+GET    /healthz                      whether this broker can serve clients, and if not, why
+GET    /readyz                       whether it has also caught up in all its partitions
+GET    /metrics                      for Prometheus
+";
+
+/// Serves the queue on `address` until the server is stopped, and `pages` that are harmless to read.
+///
+/// # Errors
+/// If it cannot listen on the address.
+pub(crate) async fn serve(
+    address: SocketAddr,
+    queue: Queue,
+    pages: Router,
+    certificates: Option<Arc<Certificates>>,
+    hosts: Vec<AllowedHost>,
+) -> io::Result<HttpServer> {
+    let routes = guard::with_hosts(routes(Arc::new(queue)).merge(pages), hosts, certificates.clone());
+    HttpServer::serve(address, routes, LIMITS, certificates).await
+}
+
+/// Refuses requests that a foreign web page sends through a user's browser.
+async fn refuse_foreign(request: Request, next: Next) -> Response {
+    match guard::check_request(&request) {
+        Ok(()) => next.run(request).await,
+        Err(why) => HttpError::new(StatusCode::FORBIDDEN, why).into_response(),
+    }
+}
+
+fn routes(queue: Arc<Queue>) -> Router {
+    Router::new()
+        .route("/topics", get(topics::list).post(topics::create))
+        .route("/topics/{topic}", delete(topics::delete))
+        .route("/topics/{topic}/messages", get(consuming::messages).post(producing::produce))
+        .route("/topics/{topic}/size", get(consuming::size))
+        .route("/groups", get(groups::list))
+        .route("/producers", post(producing::register))
+        .route("/consumers", post(consuming::register))
+        .layer(from_fn_with_state(queue.clone(), auth::identify))
+        .route("/", get(async || INDEX))
+        .with_state(queue)
+        .method_not_allowed_fallback(async || {
+            HttpError::new(StatusCode::METHOD_NOT_ALLOWED, "this page has other methods: GET / lists them")
+        })
+        .fallback(async || HttpError::new(StatusCode::NOT_FOUND, "no such page: GET / lists all pages"))
+        .layer(from_fn(refuse_foreign))
+}

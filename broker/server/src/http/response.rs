@@ -1,0 +1,110 @@
+//! The response to a read. Its length is measured before it is built, so that its memory can be reserved first.
+
+use std::io::{self, Write};
+
+use axum::body::Bytes;
+use axum::http::StatusCode;
+use manager_metadata::TopicId;
+use serde::Serialize;
+
+use super::ack;
+use super::error::HttpError;
+use super::message::Message;
+use super::shares::Lease;
+
+/// Messages, and the `ack` that confirms them.
+#[derive(Serialize)]
+pub(super) struct Page {
+    messages: Vec<Message>,
+    ack: String,
+}
+
+impl Page {
+    /// A page with the first messages, and its length in bytes. It is longer than `limit` only if it has a single message.
+    pub(super) fn within(
+        mut messages: Vec<Message>,
+        topic: TopicId,
+        limit: usize,
+    ) -> Result<(Self, usize), HttpError> {
+        loop {
+            let page = Self { ack: ack::after(&messages, topic), messages };
+            let mut length = Length(0);
+            page.write(&mut length)?;
+            if length.0 <= limit || page.messages.len() <= 1 {
+                return Ok((page, length.0));
+            }
+            messages = page.messages;
+            messages.truncate(messages.len() / 2);
+        }
+    }
+
+    pub(super) fn first(&self) -> Option<&Message> {
+        self.messages.first()
+    }
+
+    fn write(&self, to: &mut impl Write) -> Result<(), HttpError> {
+        let written =
+            serde_json::to_writer(&mut *to, self).map_err(io::Error::from).and_then(|()| to.write_all(b"\n"));
+        written.map_err(|why| HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, why))
+    }
+}
+
+/// Builds the body of a page with this `length`. The lease ends when the client has read it, or is gone.
+pub(super) fn body(page: &Page, length: usize, lease: Option<Lease>) -> Result<Bytes, HttpError> {
+    let mut json = Vec::with_capacity(length);
+    page.write(&mut json)?;
+    Ok(Bytes::from_owner(Unsent { json, _lease: lease }))
+}
+
+struct Unsent {
+    json: Vec<u8>,
+    _lease: Option<Lease>,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.json
+    }
+}
+
+/// Counts the bytes that are written to it.
+struct Length(usize);
+
+impl Write for Length {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len();
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_core::record::{Content, Offset};
+
+    use super::*;
+
+    #[test]
+    fn a_page_is_cut_to_its_limit_and_confirms_only_what_it_has() {
+        let message = |offset| {
+            let value = Some(vec![0; 1000].into());
+            let content = Content {
+                offset: Offset::new(offset),
+                timestamp_ms: 0,
+                key: None,
+                value,
+                headers: Bytes::new(),
+            };
+            Message { partition: 0, content }
+        };
+        for (limit, count) in [(100_000, 8), (30_000, 4), (10, 1)] {
+            let (page, length) =
+                Page::within((0..8).map(message).collect(), TopicId::random(), limit).unwrap();
+            assert!(page.messages.len() == count && page.ack.starts_with(&format!("0:{count}@")), "{limit}");
+            assert_eq!(body(&page, length, None).unwrap().len(), length);
+        }
+    }
+}

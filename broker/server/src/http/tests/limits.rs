@@ -1,0 +1,73 @@
+//! Host names, size limits, and the shares of clients.
+
+use manager_metadata::Setting;
+
+use super::*;
+
+async fn status_of(stream: &mut TcpStream) -> String {
+    let mut start = [0; "HTTP/1.1 200".len()];
+    timeout(DEADLINE, stream.read_exact(&mut start)).await.expect("in time").expect("a response");
+    String::from_utf8_lossy(&start[9..]).into_owned()
+}
+
+#[tokio::test]
+async fn only_allowed_host_names_are_accepted() {
+    let server = Server::with_lines().await;
+    for (host, status) in [("queue.allowed.example:8001", "200"), ("other.example", "403")] {
+        let request = format!("GET /topics HTTP/1.1\r\nHost: {host}\r\n\r\n");
+        assert_eq!(status_of(&mut server.open_from(1, request.as_bytes()).await).await, status, "{host}");
+    }
+}
+
+#[tokio::test]
+async fn a_message_may_be_as_large_as_its_topic_allows() {
+    let server = Server::with_lines().await;
+    server.broker.choose(Setting::MaxMessageBytes(3_000_000)).await;
+    assert_eq!(server.post("/topics/lines/messages", &"x".repeat(2_999_900)).await.0, 201);
+    for length in [2_999_990, 3_000_001] {
+        let (status, response) = server.post("/topics/lines/messages", &"x".repeat(length)).await;
+        assert!(status == 413 && response.to_string().contains("max.message.bytes=3000000"), "{response}");
+    }
+    for (length, status) in [(2_000_000, "201"), (20_000_000, "413")] {
+        let head = "POST /topics/lines/messages HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked";
+        let request = format!("{head}\r\n\r\n{length:x}\r\n{}\r\n0\r\n\r\n", "x".repeat(length));
+        assert_eq!(status_of(&mut server.open_from(1, request.as_bytes()).await).await, status);
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_does_not_read_its_responses_delays_only_itself() {
+    let server = Server::with_lines().await;
+    server.register("reader").await;
+    // As JSON, this is 6 MB.
+    assert_eq!(server.post("/topics/lines/messages", &"\0".repeat(1_000_000)).await.0, 201);
+    let request = b"GET /topics/lines/messages?consumer=reader HTTP/1.1\r\nHost: h\r\n\r\n";
+    let mut unread = Vec::new();
+    for _ in 0..11 {
+        let mut stream = server.open_from(2, request).await;
+        assert_eq!(status_of(&mut stream).await, "200");
+        unread.push(stream);
+    }
+    // Its share is used up, and these are more than may read at the same time.
+    let mut waiting = Vec::new();
+    for _ in 0..9 {
+        waiting.push(server.open_from(2, request).await);
+    }
+    assert_eq!(server.read("consumer=reader").await.0[0].len(), 1_000_000);
+    drop(unread);
+    for mut stream in waiting {
+        assert_eq!(status_of(&mut stream).await, "200");
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_does_not_send_its_bodies_delays_only_itself() {
+    let server = Server::with_lines().await;
+    server.broker.choose(Setting::MaxMessageBytes(8_000_000)).await;
+    let head = b"POST /topics/lines/messages HTTP/1.1\r\nHost: h\r\nContent-Length: 7000000\r\n\r\n";
+    let mut stalled = Vec::new();
+    for _ in 0..30 {
+        stalled.push(server.open_from(2, head).await);
+    }
+    assert_eq!(server.post("/topics/lines/messages", &"x".repeat(7_000_000)).await.0, 201);
+}

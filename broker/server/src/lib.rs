@@ -1,0 +1,26 @@
+//! One running broker: a node of the cluster, with the services that clients use.
+//!
+//! A broker is a learner of the managers' Raft group, so it has a copy of the cluster's metadata. It hosts a Raft group
+//! for each partition with a replica on this node and disk, and connects to all other brokers.
+//!
+//! - `broker` starts and stops everything, and `health` serves the probes and the metrics.
+//! - `backend` serves requests: it implements the traits of [`broker_core::service`].
+//! - `replicas` works in the background: it opens, moves, trims and removes replicas.
+//! - `http` is the queue over HTTP.
+#![forbid(unsafe_code)]
+
+mod backend;
+mod broker;
+mod config;
+mod health;
+mod http;
+mod join;
+mod replicas;
+#[cfg(test)]
+mod testing;
+
+pub use backend::ClusterBackend;
+pub use backend::topic_defaults::{DEFAULT_COORDINATORS, DEFAULT_REPLICAS, TopicDefaults};
+pub use broker::Broker;
+pub use config::{BrokerConfig, OutsideListener, StartBrokerError};
+pub use replicas::registry::Registry;

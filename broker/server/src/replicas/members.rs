@@ -1,0 +1,95 @@
+//! Changes the members of partitions towards the brokers and disks that the metadata lists.
+//!
+//! Managers write which brokers should hold a partition, and which disk each broker has. The partition's leader then adds,
+//! replaces or removes one replica after another. So a broker that got a new disk receives the logs of its partitions
+//! again.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker_core::partition::next_change;
+use flotilla_ops::rounds;
+use manager_metadata::{ManagerClient, Metadata};
+use raft_core::{GroupId, Membership, MembershipChange, NodeId};
+use raft_net::{NodeHandle, NodeStatus, Outcome};
+use tokio::task::JoinSet;
+
+/// How often to compare the members with the metadata.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How long a change may take to begin. A later round continues it.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// How many changes are in flight at the same time.
+const AT_ONCE: usize = 64;
+
+/// Compares and changes until the node stops.
+pub(crate) async fn run(client: ManagerClient) {
+    tokio::join!(expect(&client), change(&client));
+}
+
+/// Tells the node which members its partitions lack. It may lead any of them next.
+async fn expect(client: &ManagerClient) {
+    let mut ticks = rounds::every(INTERVAL);
+    loop {
+        ticks.tick().await;
+        let metadata = client.view().current();
+        let expected = client.handle().read_status(|status| expected(&metadata, status));
+        client.handle().expect_members(expected).await;
+    }
+}
+
+async fn change(client: &ManagerClient) {
+    let mut ticks = rounds::every(INTERVAL);
+    loop {
+        ticks.tick().await;
+        if due(&client.view().current(), client.handle()).is_empty() {
+            continue;
+        }
+        // A broker that was away sees old metadata first. It could put back a disk that was replaced.
+        let Ok(metadata) = client.read_current().await else { continue };
+        let mut changes = JoinSet::new();
+        for (group, change) in due(&metadata, client.handle()) {
+            if changes.len() >= AT_ONCE {
+                changes.join_next().await;
+            }
+            let handle = client.handle().clone();
+            changes.spawn(async move {
+                match handle.change_membership(group, change.clone(), TIMEOUT).await {
+                    Outcome::Done(_) => tracing::info!(%group, ?change, "members: changed"),
+                    other => tracing::debug!(%group, ?change, ?other, "members: cannot change them yet"),
+                }
+            });
+        }
+        while changes.join_next().await.is_some() {}
+    }
+}
+
+/// The brokers that should hold a partition together with this one, and are no members. One that the leader cannot reach does
+/// not become one. The managers may reach it, and must not take it for in sync.
+fn expected(metadata: &Metadata, status: &NodeStatus) -> BTreeMap<GroupId, Vec<NodeId>> {
+    let lacking = |(group, present): (&GroupId, &Membership)| {
+        let partition = metadata.partition(*group)?;
+        let is_member = |broker: &NodeId| present.replicas().any(|member| member.node == *broker);
+        let brokers: Vec<NodeId> =
+            partition.replicas.as_slice().iter().copied().filter(|id| !is_member(id)).collect();
+        (!brokers.is_empty()).then_some((*group, brokers))
+    };
+    status.memberships.iter().filter_map(lacking).collect()
+}
+
+/// The partitions that this broker leads and whose members differ from the metadata, each with its next change.
+fn due(metadata: &Metadata, handle: &NodeHandle) -> Vec<(GroupId, MembershipChange)> {
+    let me = handle.id();
+    let (led, live): (Vec<(GroupId, Membership)>, Vec<NodeId>) = handle.read_status(|status| {
+        let serving = status.groups.iter().filter(|(_, group)| group.serving);
+        let led = serving.filter_map(|(id, _)| Some((*id, status.memberships.get(id)?.clone())));
+        (led.collect(), status.live.clone())
+    });
+    let is_live = |node| node == me || live.contains(&node);
+    let next = |(group, present): (GroupId, Membership)| {
+        let replicas = &metadata.partition(group)?.replicas;
+        let wanted = metadata.voters(replicas);
+        let is_whole = wanted.voters().len() == replicas.as_slice().len();
+        Some((group, next_change(&present, &wanted, is_live).filter(|_| is_whole)?))
+    };
+    led.into_iter().filter_map(next).collect()
+}

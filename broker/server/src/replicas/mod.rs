@@ -1,0 +1,19 @@
+//! The background work on the replicas that this broker hosts.
+//!
+//! When the metadata changes, `plan` says what is missing, and `reconcile` does it. `members` changes who votes in the
+//! partitions that this broker leads, and `balance` transfers leadership to the preferred leaders.
+//!
+//! A broker removes the data of a partition only after a committed delete of its topic, or once the partition has
+//! committed that it goes on with other brokers (`moved`).
+
+pub(crate) mod balance;
+pub(crate) mod coordinator;
+pub(crate) mod members;
+mod moved;
+mod plan;
+pub(crate) mod reconcile;
+mod recovered;
+pub(crate) mod registry;
+pub(crate) mod retention;
+mod segments;
+pub(crate) mod throttles;

@@ -1,0 +1,174 @@
+//! Deletes old records, as the configs of their topics say, and removes their bytes from the disk.
+//!
+//! The leader of a partition decides, and then proposes a command to all replicas. So they have the same first record,
+//! also after a change of leader. Each replica looks after its own files.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use broker_core::partition::{
+    Command, Expired, Expiry, LogBounds, PartitionReader, Periods, Retention, Seal, Upkeep,
+};
+use broker_core::record::now_ms;
+use broker_core::service::PartitionRead;
+use bytes::Bytes;
+use flotilla_ops::rounds;
+use manager_metadata::{FeatureLevel, ManagerClient, Metadata, Topic, TopicKind};
+use raft_core::GroupId;
+use raft_net::{NodeHandle, Outcome};
+use tokio::task::JoinSet;
+
+use super::registry::Registry;
+
+/// How often to look at each replica.
+const TICK: Duration = Duration::from_secs(1);
+/// How often to look for old records.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// How long one round may read batches whose headers were never checked.
+const CHECK_TIME: Duration = Duration::from_secs(2);
+/// How long a command may take. If it fails, a later round tries again.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// How many commands are in flight at the same time.
+const AT_ONCE: usize = 64;
+
+/// What this broker knows about its replicas beyond their replicated state.
+type Replicas = HashMap<GroupId, (Upkeep, Expiry)>;
+
+/// A partition with records on this broker.
+struct Hosted {
+    group: GroupId,
+    reader: PartitionReader,
+    retention: Retention,
+    periods: Periods,
+}
+
+/// Deletes old records until the node stops.
+pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
+    let (mut ticks, mut replicas, mut next_round) = (rounds::every(TICK), Replicas::new(), Instant::now());
+    loop {
+        ticks.tick().await;
+        let commands = observe(&client, &registry, &mut replicas).await;
+        submit(client.handle(), commands).await;
+        if Instant::now() >= next_round {
+            next_round = Instant::now() + INTERVAL - TICK / 2;
+            replicas.retain(|group, _| registry.contains(*group));
+            registry.producers.prune();
+            submit(client.handle(), expire(&client, &registry, &mut replicas).await).await;
+        }
+    }
+}
+
+fn hosted(metadata: &Metadata, registry: &Registry) -> Vec<Hosted> {
+    let mut hosted = Vec::new();
+    for topic in metadata.topics() {
+        let TopicKind::Records(configs) = &topic.kind else { continue };
+        let retention = retention_of(topic);
+        let periods = Periods {
+            segment: Duration::from_millis(configs.segment_ms()),
+            retention: retention.ms.map(Duration::from_millis),
+        };
+        for group in topic.partitions.iter().map(|partition| partition.group) {
+            hosted.extend(registry.get(group).map(|reader| Hosted { group, reader, retention, periods }));
+        }
+    }
+    hosted
+}
+
+/// Takes the local steps that replicas need. Returns the commands that their leaders should propose.
+async fn observe(
+    client: &ManagerClient,
+    registry: &Registry,
+    replicas: &mut Replicas,
+) -> Vec<(GroupId, Bytes)> {
+    let (metadata, handle, mut commands) = (client.view().current(), client.handle(), Vec::new());
+    for Hosted { group, reader, periods, .. } in hosted(&metadata, registry) {
+        let view = *reader.watch().borrow();
+        let Some(status) = handle.status(group) else { continue };
+        let log = LogBounds { start: status.start, snapshot: status.snapshot, applied: status.applied };
+        let (upkeep, _) = replicas.entry(group).or_default();
+        let steps = upkeep.observe(Instant::now(), &view, reader.state(), log, periods);
+        if steps.roll {
+            handle.roll_segment(group).await;
+        }
+        if steps.snapshot {
+            handle.take_snapshot(group).await;
+        }
+        if steps.discard {
+            handle.discard_log(group).await;
+        }
+        if steps.seal && metadata.level() >= FeatureLevel::KAFKA_PARITY {
+            commands.push((group, Seal { time_ms: now_ms() }.to_bytes()));
+        }
+        if steps.renew {
+            commands.push((group, Command::StartAt(view.log_start).to_bytes()));
+        }
+    }
+    commands
+}
+
+/// The commands that delete old records.
+async fn expire(
+    client: &ManagerClient,
+    registry: &Registry,
+    replicas: &mut Replicas,
+) -> Vec<(GroupId, Bytes)> {
+    if due(&client.view().current(), registry, replicas).is_empty() {
+        return Vec::new();
+    }
+    // A broker that was away sees old settings first. They could delete what a topic keeps now.
+    let Ok(metadata) = client.read_current().await else { return Vec::new() };
+    // So could managers that were restored from a backup. Some broker may know better.
+    if client.check_followers(&metadata).is_err() {
+        return Vec::new();
+    }
+    let (deadline, mut commands) = (Instant::now() + CHECK_TIME, Vec::new());
+    for (Hosted { group, reader, .. }, expired) in due(&metadata, registry, replicas) {
+        let (_, expiry) = replicas.entry(group).or_default();
+        let start = expiry.check(&reader, expired, deadline).await;
+        if start > reader.watch().borrow().log_start {
+            commands.push((group, Command::StartAt(start).to_bytes()));
+        }
+    }
+    commands
+}
+
+/// The partitions that this broker leads and that have old records.
+fn due(metadata: &Metadata, registry: &Registry, replicas: &Replicas) -> Vec<(Hosted, Expired)> {
+    let (now, now_ms) = (Instant::now(), now_ms());
+    let due = hosted(metadata, registry).into_iter().filter_map(|hosted| {
+        hosted.reader.watch().borrow().serving().ok()?;
+        let (upkeep, expiry) = replicas.get(&hosted.group)?;
+        let settled = upkeep.settled(hosted.periods.retention.unwrap_or(Duration::MAX), now);
+        let expired = expiry.due(&hosted.reader, hosted.retention, settled, now_ms)?;
+        Some((hosted, expired))
+    });
+    due.collect()
+}
+
+async fn submit(handle: &NodeHandle, commands: Vec<(GroupId, Bytes)>) {
+    let mut running = JoinSet::new();
+    for (group, command) in commands {
+        if running.len() >= AT_ONCE {
+            running.join_next().await;
+        }
+        let handle = handle.clone();
+        running.spawn(async move {
+            match handle.submit(group, command, TIMEOUT).await {
+                Outcome::Done(_) => tracing::debug!(%group, "retention: the command is applied"),
+                other => tracing::debug!(%group, ?other, "retention: the command has failed"),
+            }
+        });
+    }
+    while running.join_next().await.is_some() {}
+}
+
+/// What the partitions of a topic keep.
+fn retention_of(topic: &Topic) -> Retention {
+    match &topic.kind {
+        TopicKind::Records(configs) if configs.deletes() => {
+            Retention { bytes: configs.retention_bytes(), ms: configs.retention_ms() }
+        }
+        _ => Retention { bytes: None, ms: None },
+    }
+}

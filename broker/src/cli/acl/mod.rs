@@ -1,0 +1,335 @@
+//! `broker acl`: lists, adds and removes rules for users, through the same requests as any Kafka client.
+
+mod names;
+
+use std::collections::BTreeSet;
+use std::io::Write;
+
+use broker_kafka::acl::{ANY, Acl, AclError, operation_name};
+use flotilla_ops::note;
+use flotilla_ops::table::{Table, count};
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use kafka_protocol::protocol::StrBytes;
+use manager_metadata::access::{Effect, Operation, Pattern, Resource, Rule, Who};
+use serde::Serialize;
+use serde_json::json;
+
+use super::args::{AclCommand, Bootstrap, RightArgs};
+use super::connect::{check, connect};
+use super::failure::Failure;
+use super::principal;
+use crate::client::Client;
+
+/// The version of the requests.
+const VERSION: i16 = 3;
+
+/// Runs one of the commands of `broker acl`.
+pub(super) fn run(command: AclCommand, out: &mut impl Write) -> Result<(), Failure> {
+    match command {
+        AclCommand::List { at } => list(&at, out),
+        AclCommand::Allow { rights, at } => add(&rights, Effect::Allow, &at, out),
+        AclCommand::Deny { rights, at } => add(&rights, Effect::Deny, &at, out),
+        AclCommand::Remove { rights, at } => remove(&rights, &at, out),
+    }
+}
+
+/// The resources as they were typed.
+fn resources(rights: &RightArgs) -> Vec<Resource<Pattern>> {
+    let topics = rights.topic.iter().cloned().map(Resource::Topic);
+    let groups = rights.group.iter().cloned().map(Resource::Group);
+    topics.chain(groups).chain(rights.cluster.then_some(Resource::Cluster)).collect()
+}
+
+/// The resources that a typed one stands for.
+fn meant(typed: &Resource<Pattern>, rights: &RightArgs) -> Vec<Resource<Pattern>> {
+    match typed {
+        Resource::Group(_) if rights.literal => vec![typed.clone()],
+        _ => names::normalized(typed),
+    }
+}
+
+/// A rule for each operation on each resource.
+fn rules(who: &Who, resources: &[Resource<Pattern>], rights: &RightArgs, effect: Effect) -> Vec<Rule> {
+    let rule = |resource: &Resource<Pattern>, operation| Rule {
+        who: who.clone(),
+        resource: resource.clone(),
+        operation,
+        from: rights.from.map(|from| from.to_canonical()),
+        effect,
+    };
+    resources.iter().flat_map(|it| rights.operations.iter().map(|operation| rule(it, *operation))).collect()
+}
+
+fn text(text: String) -> StrBytes {
+    StrBytes::from_string(text)
+}
+
+/// A rule of a response.
+fn understood(acl: &Acl) -> Result<Rule, Failure> {
+    let unknown = |why: AclError| Failure::new(format!("cannot read a rule of the broker: {why}"));
+    Rule::try_from(acl).map_err(|why| unknown(why).hint("use a newer version of this program"))
+}
+
+/// The ACLs of one principal, or all, sorted.
+pub(super) fn describe(who: Option<&Who>, client: &mut Client) -> Result<Vec<Rule>, Failure> {
+    let all = DescribeAclsRequest::default()
+        .with_resource_type_filter(ANY)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(ANY)
+        .with_principal_filter(who.map(|who| text(who.to_string())))
+        .with_host_filter(None)
+        .with_operation(ANY)
+        .with_permission_type(ANY);
+    let response = client.call(&all, VERSION)?;
+    check("cannot list the rules", response.error_code, response.error_message.as_deref())?;
+    let mut rules = Vec::new();
+    for resource in &response.resources {
+        for acl in &resource.acls {
+            rules.push(understood(&Acl {
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name.to_string(),
+                pattern_type: resource.pattern_type,
+                principal: acl.principal.to_string(),
+                host: acl.host.to_string(),
+                operation: acl.operation,
+                permission_type: acl.permission_type,
+            })?);
+        }
+    }
+    rules.sort();
+    Ok(rules)
+}
+
+fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    let rules = describe(None, &mut connect(at)?)?;
+    for flaw in rules.iter().filter_map(names::flaw).collect::<BTreeSet<_>>() {
+        note!("Warning: {flaw}");
+    }
+    if at.json {
+        return print_json(&rules, out);
+    }
+    if rules.is_empty() {
+        note!("There are no rules yet.");
+        return Ok(());
+    }
+    write!(out, "{}", table(&rules))?;
+    Ok(())
+}
+
+fn add(rights: &RightArgs, effect: Effect, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    let resources: Vec<_> = resources(rights).iter().flat_map(|typed| meant(typed, rights)).collect();
+    check_matches(rights, &resources, effect)?;
+    let mut client = connect(at)?;
+    let who = match &rights.who {
+        Who::User(typed) if !rights.literal => principal::resolve_checked(typed, &mut client)?,
+        who => who.clone(),
+    };
+    let mut rules = rules(&who, &resources, rights, effect);
+    let mut seen = BTreeSet::new();
+    rules.retain(|rule| seen.insert(rule.clone()));
+    let creations = rules.iter().map(Acl::from).map(|acl| {
+        AclCreation::default()
+            .with_resource_type(acl.resource_type)
+            .with_resource_name(text(acl.resource_name))
+            .with_resource_pattern_type(acl.pattern_type)
+            .with_principal(text(acl.principal))
+            .with_host(text(acl.host))
+            .with_operation(acl.operation)
+            .with_permission_type(acl.permission_type)
+    });
+    let request = CreateAclsRequest::default().with_creations(creations.collect());
+    for result in client.call(&request, VERSION)?.results {
+        check("cannot add the rules", result.error_code, result.error_message.as_deref())?;
+    }
+    print_changed("added", &rules, at, out)
+}
+
+/// Refuses ACLs that would never match a request, and warns about an operation that applies to none of the resources.
+fn check_matches(rights: &RightArgs, resources: &[Resource<Pattern>], effect: Effect) -> Result<(), Failure> {
+    resources.iter().try_for_each(|resource| names::check(resource, rights.literal))?;
+    if let Some(from) = rights.from.filter(|from| from.to_canonical().is_unspecified()) {
+        return Err(Failure::new(format!("no client has the address {from}"))
+            .hint("leave out --from for all addresses"));
+    }
+    let is_idle =
+        |operation: &&Operation| !resources.iter().any(|resource| names::applies(**operation, resource));
+    let idle: Vec<_> =
+        rights.operations.iter().filter(is_idle).map(|operation| operation_name(*operation)).collect();
+    let why = format!("no request needs {} on this type of resource", idle.join(" or "));
+    if effect == Effect::Deny && idle.len() == rights.operations.len() {
+        return Err(Failure::new(format!("this would deny nothing: {why}"))
+            .hint("an ACL on the cluster does not cover topics and groups: use --topic '*' or --group '*' for those"));
+    }
+    if !idle.is_empty() {
+        note!("Warning: {why}");
+    }
+    Ok(())
+}
+
+/// Removes ACLs, whether they allow or deny. Prints those that existed.
+///
+/// An ACL that is stored with the names exactly as typed comes first. So removing one for `User:ann`, which matches nothing,
+/// leaves the one for `ann` in force.
+fn remove(rights: &RightArgs, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    let who = match &rights.who {
+        Who::User(typed) if !rights.literal => {
+            principal::normalized(typed).unwrap_or_else(|_| rights.who.clone())
+        }
+        who => who.clone(),
+    };
+    let mut client = connect(at)?;
+    let (mut removed, mut absent) = (Vec::new(), Vec::new());
+    for typed in rules(&rights.who, &resources(rights), rights, Effect::Allow) {
+        let with = |resource| Rule { who: who.clone(), resource, ..typed.clone() };
+        let mut meant: Vec<Rule> = meant(&typed.resource, rights).into_iter().map(with).collect();
+        if meant != [typed.clone()] {
+            let found = delete(&typed, &mut client)?;
+            if !found.is_empty() {
+                note!(
+                    "Note: an ACL was stored with these names exactly as typed, and only that one is removed."
+                );
+                removed.extend(found);
+                meant.clear();
+            }
+        }
+        for rule in meant {
+            let mut found = delete(&rule, &mut client)?;
+            if let Some(resource) = names::with_literal_star(&rule.resource).filter(|_| found.is_empty()) {
+                found = delete(&with(resource), &mut client)?;
+            }
+            absent.extend(found.is_empty().then_some(rule));
+            removed.extend(found);
+        }
+    }
+    if removed.is_empty() {
+        return Err(Failure::new("there is no such rule, so nothing was removed")
+            .hint("`broker acl list` shows all rules"));
+    }
+    for Shown { user, operation, resource, name, .. } in absent.iter().map(Shown::of) {
+        let name = name.map_or_else(String::new, |name| format!(" '{name}'"));
+        note!("Warning: there was no ACL for {user} and {operation} on {resource}{name}");
+    }
+    print_changed("removed", &removed, at, out)
+}
+
+/// Deletes an ACL, whether it allows or denies. Returns those that existed.
+fn delete(rule: &Rule, client: &mut Client) -> Result<Vec<Rule>, Failure> {
+    let acl = Acl::from(rule);
+    let filter = DeleteAclsFilter::default()
+        .with_resource_type_filter(acl.resource_type)
+        .with_resource_name_filter(Some(text(acl.resource_name)))
+        .with_pattern_type_filter(acl.pattern_type)
+        .with_principal_filter(Some(text(acl.principal)))
+        .with_host_filter(Some(text(acl.host)))
+        .with_operation(acl.operation)
+        .with_permission_type(ANY);
+    let request = DeleteAclsRequest::default().with_filters(vec![filter]);
+    let mut removed = Vec::new();
+    for result in client.call(&request, VERSION)?.filter_results {
+        check("cannot remove the rules", result.error_code, result.error_message.as_deref())?;
+        for acl in result.matching_acls {
+            removed.push(understood(&Acl {
+                resource_type: acl.resource_type,
+                resource_name: acl.resource_name.to_string(),
+                pattern_type: acl.pattern_type,
+                principal: acl.principal.to_string(),
+                host: acl.host.to_string(),
+                operation: acl.operation,
+                permission_type: acl.permission_type,
+            })?);
+        }
+    }
+    Ok(removed)
+}
+
+/// A rule in the output. The field names are those in JSON, which scripts use: add new ones, and don't rename old ones.
+#[derive(Serialize)]
+struct Shown {
+    /// The user, or `*`.
+    user: String,
+    /// `allow` or `deny`.
+    effect: &'static str,
+    operation: &'static str,
+    /// `topic`, `group` or `cluster`.
+    resource: &'static str,
+    /// As it is typed: `team-*` stands for all names that begin like that. Null for the cluster.
+    name: Option<String>,
+    /// The only address for which it counts.
+    from: Option<String>,
+}
+
+impl Shown {
+    fn of(rule: &Rule) -> Self {
+        let (resource, name) = match &rule.resource {
+            Resource::Cluster => ("cluster", None),
+            Resource::Topic(pattern) => ("topic", Some(names::typed(pattern))),
+            Resource::Group(pattern) => ("group", Some(names::typed(pattern))),
+        };
+        Self {
+            user: match &rule.who {
+                Who::Everyone => "*".to_owned(),
+                Who::User(user) => user.to_string(),
+            },
+            effect: match rule.effect {
+                Effect::Allow => "allow",
+                Effect::Deny => "deny",
+            },
+            operation: operation_name(rule.operation),
+            resource,
+            name,
+            from: rule.from.map(|from| from.to_string()),
+        }
+    }
+}
+
+/// Prints rules that were added or removed.
+fn print_changed(how: &str, rules: &[Rule], at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    if at.json {
+        return print_json(rules, out);
+    }
+    let rule_count = count(i32::try_from(rules.len()).unwrap_or(i32::MAX), "rule");
+    write!(out, "{how} {rule_count}:\n{}", table(rules))?;
+    Ok(())
+}
+
+fn print_json(rules: &[Rule], out: &mut impl Write) -> Result<(), Failure> {
+    let shown: Vec<Shown> = rules.iter().map(Shown::of).collect();
+    writeln!(out, "{}", json!(shown))?;
+    Ok(())
+}
+
+fn table(rules: &[Rule]) -> Table {
+    let mut table = Table::new(["USER", "RULE", "OPERATION", "RESOURCE", "NAME", "FROM"]);
+    for Shown { user, effect, operation, resource, name, from } in rules.iter().map(Shown::of) {
+        let or = |text: Option<String>, none: &str| text.unwrap_or_else(|| none.to_owned());
+        let (effect, operation, resource) = (effect.to_owned(), operation.to_owned(), resource.to_owned());
+        table.row([user, effect, operation, resource, or(name, "-"), or(from, "*")]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::cli::args::{BrokerCli, Command};
+
+    #[test]
+    fn a_line_makes_a_rule_for_each_operation_on_each_resource() {
+        let line = "broker acl deny ann read,describe-configs --topic team-* --group * --cluster --from ::ffff:10.0.0.1";
+        let parsed = BrokerCli::try_parse_from(line.split_whitespace()).expect("it is valid");
+        let Command::Acl(AclCommand::Deny { rights, .. }) = parsed.command else { panic!("{parsed:?}") };
+        let shown: Vec<Shown> =
+            rules(&rights.who, &resources(&rights), &rights, Effect::Deny).iter().map(Shown::of).collect();
+        let rule = |operation, resource, name: Option<&str>| {
+            json!({"user": "ann", "effect": "deny", "operation": operation, "resource": resource, "name": name,
+                   "from": "10.0.0.1"})
+        };
+        let expected = [("topic", Some("team-*")), ("group", Some("*")), ("cluster", None)]
+            .map(|(resource, name)| ["read", "describe-configs"].map(|it| rule(it, resource, name)));
+        assert_eq!(json!(shown), json!(expected.concat()));
+    }
+}

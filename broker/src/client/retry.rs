@@ -1,0 +1,85 @@
+//! How long a client tries again.
+
+use std::sync::{Arc, OnceLock};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use flotilla_ops::note;
+
+/// The first pause between two attempts. Each further one is twice as long.
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+/// The longest pause between two attempts.
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+
+/// After this time, a person should know why nothing happens.
+const TOLD_AFTER: Duration = Duration::from_secs(3);
+
+/// When to give up an operation that fails for a reason that may pass.
+#[derive(Clone, Debug)]
+pub enum Patience {
+    /// This long after its first attempt. After a few seconds, it tells the person at the terminal once what it waits for.
+    For(Duration),
+    /// At the moment that another thread sets. Until then, never.
+    Until(Arc<OnceLock<Instant>>),
+}
+
+/// The attempts of one operation.
+#[derive(Debug)]
+pub struct Attempts {
+    patience: Patience,
+    began: Instant,
+    pause: Duration,
+    has_told: bool,
+}
+
+impl Patience {
+    /// Begins an operation.
+    pub fn begin(&self) -> Attempts {
+        Attempts { patience: self.clone(), began: Instant::now(), pause: FIRST_PAUSE, has_told: false }
+    }
+}
+
+impl Attempts {
+    /// Pauses before the next attempt. `false` if it is time to give up.
+    pub fn again(&mut self) -> bool {
+        if self.is_over(Instant::now()) {
+            return false;
+        }
+        let has_end = matches!(self.patience, Patience::For(_));
+        if has_end && !self.has_told && self.began.elapsed() >= TOLD_AFTER {
+            note!(
+                "waiting: a majority of brokers or managers may be down, or disks may be full. See: manager status"
+            );
+            self.has_told = true;
+        }
+        sleep(self.pause);
+        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        true
+    }
+
+    fn is_over(&self, now: Instant) -> bool {
+        match &self.patience {
+            Patience::For(longest) => now >= self.began + *longest,
+            Patience::Until(end) => end.get().is_some_and(|end| now >= *end),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_operation_ends_after_its_time_or_when_another_thread_says_so() {
+        let attempts = Patience::For(Duration::from_secs(10)).begin();
+        assert!(!attempts.is_over(attempts.began + Duration::from_secs(9)));
+        assert!(attempts.is_over(attempts.began + Duration::from_secs(10)));
+
+        let end = Arc::new(OnceLock::new());
+        let attempts = Patience::Until(end.clone()).begin();
+        let later = attempts.began + Duration::from_secs(1_000_000);
+        assert!(!attempts.is_over(later));
+        end.set(later).expect("it is set once");
+        assert!(attempts.is_over(later));
+    }
+}

@@ -1,0 +1,87 @@
+//! What only a broker knows, and reports to the managers for the status.
+//!
+//! The report is JSON. A reader ignores unknown fields and takes defaults for missing ones, so versions can mix.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use raft_core::GroupId;
+use raft_net::NodeHandle;
+use serde::{Deserialize, Serialize};
+
+use crate::state::BrokerId;
+
+/// With these bounds, a report is smaller than the 64 KiB that managers accept.
+const MAX_OFFENDERS: usize = 16;
+const MAX_STOPPED_REPLICAS: usize = 2_000;
+
+/// The problems that one broker reports.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Alerts {
+    /// The clients that have used up a share.
+    pub offenders: Vec<Offender>,
+    /// The partitions whose replica on this broker is fenced.
+    pub stopped_replicas: BTreeSet<GroupId>,
+}
+
+/// A client that has used up its share of one of a broker's resources.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Offender {
+    /// A principal such as `User:ann`, or an address.
+    pub client: String,
+    /// [`Offender::CONNECTIONS`], or the name of a memory pool such as `kafka_fetched`.
+    pub resource: String,
+    /// The connections or bytes that the client holds.
+    pub used: u64,
+}
+
+impl Offender {
+    /// The only resource that is not memory.
+    pub const CONNECTIONS: &'static str = "connections";
+
+    /// Describes a client that holds `used` of `resource`.
+    pub fn new(client: String, resource: &str, used: u64) -> Self {
+        Self { client, resource: resource.to_owned(), used }
+    }
+}
+
+impl Alerts {
+    /// Keeps the first 16 offenders and the first 2,000 stopped replicas.
+    pub fn new(mut offenders: Vec<Offender>, stopped_replicas: Vec<GroupId>) -> Self {
+        offenders.truncate(MAX_OFFENDERS);
+        Self {
+            offenders,
+            stopped_replicas: stopped_replicas.into_iter().take(MAX_STOPPED_REPLICAS).collect(),
+        }
+    }
+
+    /// The bytes for [`NodeHandle::report_to_founders`].
+    pub fn encode(&self) -> Bytes {
+        serde_json::to_vec(self).unwrap_or_default().into()
+    }
+
+    /// The alerts that brokers have sent to this manager lately. Skips reports that it cannot read.
+    pub fn received(handle: &NodeHandle) -> BTreeMap<BrokerId, Self> {
+        let decode =
+            |(broker, report): (BrokerId, Bytes)| Some((broker, serde_json::from_slice(&report).ok()?));
+        handle.peer_reports().into_iter().filter_map(decode).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::access::MAX_USER_NAME_BYTES;
+
+    #[test]
+    fn the_largest_report_fits_and_one_of_another_version_is_read() {
+        let client = format!("User:{}", "\"".repeat(MAX_USER_NAME_BYTES));
+        let offenders = vec![Offender::new(client, "kafka_lists_waiting", u64::MAX); 100];
+        let alerts = Alerts::new(offenders, (0..5_000).map(|n| GroupId::from_u64(u64::MAX - n)).collect());
+        assert!(alerts.encode().len() <= 64 << 10);
+        assert_eq!(serde_json::from_slice::<Alerts>(&alerts.encode()).unwrap(), alerts);
+        assert_eq!(serde_json::from_str::<Alerts>(r#"{"later": 1}"#).unwrap(), Alerts::default());
+    }
+}

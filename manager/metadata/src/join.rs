@@ -1,0 +1,67 @@
+//! How a node introduces itself to the managers when it starts.
+//!
+//! Its addresses or its version may have changed, so it does this at every start. It tries until the managers decide,
+//! however long they have no majority.
+
+use std::time::Duration;
+
+use raft_net::Refusal;
+
+use crate::client::{ManagerClient, RequestError};
+
+/// The pause between two attempts doubles from the first to the second value.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// How long one attempt may take.
+const ATTEMPT: Duration = Duration::from_secs(5);
+/// Every tenth failure is logged as a warning.
+const WARN_EVERY: u32 = 10;
+
+/// Repeats a request until the managers accept or refuse it. Returns `None` if the node stops first.
+///
+/// The request may be applied several times, so a repetition must do no harm.
+pub async fn until_decided<T, R: std::fmt::Display, F>(
+    client: &ManagerClient,
+    request: impl Fn(ManagerClient) -> F,
+) -> Option<Result<T, R>>
+where
+    F: Future<Output = Result<T, RequestError<R>>>,
+{
+    let client = client.with_timeout(ATTEMPT);
+    let mut pause = PAUSE_MIN;
+    for attempt in 1u32.. {
+        match request(client.clone()).await {
+            Ok(done) => return Some(Ok(done)),
+            Err(RequestError::Refused(refused)) => return Some(Err(refused)),
+            Err(RequestError::NotDone(Refusal::Stopping)) => return None,
+            Err(other) if attempt % WARN_EVERY == 0 => {
+                tracing::warn!(why = %other, attempt, "join: no answer from the managers yet");
+            }
+            Err(other) => tracing::debug!(why = %other, attempt, "join: no answer yet"),
+        }
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(PAUSE_MAX);
+    }
+    None
+}
+
+/// Tells the other managers which feature levels this one knows.
+pub async fn register_manager(client: ManagerClient) {
+    let decided = until_decided(&client, |client| async move { client.register_manager().await }).await;
+    if let Some(Err(refused)) = decided {
+        tracing::error!(%refused, "join: this manager is too old");
+    }
+}
+
+/// Tells the node which disks the brokers have, until it stops. The process of a disk that was replaced may still run, and must
+/// not keep its successor out.
+pub async fn prefer_registered_disks(client: ManagerClient) {
+    let mut view = client.view().clone();
+    loop {
+        let disks = view.current().brokers().map(|broker| broker.replica).collect();
+        client.handle().prefer_disks(disks).await;
+        if view.changed().await.is_err() {
+            return;
+        }
+    }
+}

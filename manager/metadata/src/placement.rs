@@ -1,0 +1,494 @@
+//! Chooses the brokers for the replicas of a new topic, and the preferred leader of each partition.
+//!
+//! The result depends only on the arguments. Replicas come first: each partition gets brokers of different racks, if
+//! there are enough, and among them those with the fewest replicas. A broker that is down is taken last, and is never a
+//! preferred leader. Then the preferred leaders are spread as evenly as the replicas allow: leadership moves along
+//! chains of partitions, until no chain makes the spread more even. Then no other choice does either (Harvey et al., "Semi-matchings for bipartite graphs and load
+//! balancing", 2006).
+//!
+//! The seed decides between equal brokers. So the partitions of one broker have their other replicas on many brokers,
+//! not always on the same two.
+//!
+//! Not yet: brokers of different sizes. [`manager::controller::reassign`] moves existing replicas.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use raft_core::NodeId;
+
+use crate::state::racks::RackNumber;
+use crate::state::{BrokerId, BrokerState, MAX_REPLICAS, Metadata, Replicas, ReplicasError};
+
+/// The most replicas that new partitions may bring a broker to. Lost copies are restored beyond it.
+pub const MAX_REPLICAS_PER_BROKER: u64 = 12_000;
+
+/// The partitions that a broker already holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub struct Load {
+    /// Its replicas, including those of partitions that it should lead.
+    pub replicas: u64,
+    /// The partitions that it should lead.
+    pub leaders: u64,
+}
+
+/// A broker that may get replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Candidate {
+    /// The broker.
+    pub broker: BrokerId,
+    /// The partitions that it already holds.
+    pub load: Load,
+    /// Its rack, if it names one.
+    pub rack: Option<RackNumber>,
+    /// Whether it is up. A broker that is down gets its copy when it returns.
+    pub is_live: bool,
+}
+
+/// Why the replicas could not be placed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PlacementError {
+    /// A partition needs more replicas than there are brokers.
+    #[error(
+        "{wanted} replicas need {wanted} registered brokers, found {registered}: start more brokers, or use fewer \
+         replicas"
+    )]
+    TooFewBrokers {
+        /// Replicas of each partition.
+        wanted: usize,
+        /// All brokers, live or not.
+        registered: usize,
+    },
+    /// So many brokers are down that a new partition would have no majority.
+    #[error(
+        "{wanted} replicas need {majority} live brokers, found {live} of {registered}: restart the others first"
+    )]
+    TooFewLive {
+        /// Replicas of each partition.
+        wanted: usize,
+        /// The live brokers that they need.
+        majority: usize,
+        /// The live brokers.
+        live: usize,
+        /// All brokers, live or not.
+        registered: usize,
+    },
+    /// The managers were recovered, and a broker has not said yet that it follows them.
+    #[error(
+        "the managers were recovered, and broker {broker} may have newer metadata: start it, or see: manager status"
+    )]
+    Unconfirmed {
+        /// The first such broker.
+        broker: BrokerId,
+    },
+    /// A broker would have more than [`MAX_REPLICAS_PER_BROKER`].
+    #[error(
+        "broker {broker} would hold more than {MAX_REPLICAS_PER_BROKER} partitions: use fewer, delete topics, or add brokers"
+    )]
+    Crowded {
+        /// The first such broker.
+        broker: BrokerId,
+    },
+    /// A broker no longer follows the metadata. If the managers were restored without its newest topics, new partitions would
+    /// get the numbers of these, and share their logs.
+    #[error(
+        "broker {broker} no longer follows the metadata, so new partitions could take over its logs: see `manager status`, \
+         and repair that first"
+    )]
+    Stopped {
+        /// The first such broker.
+        broker: BrokerId,
+    },
+    /// The number of replicas is 0 or too high.
+    #[error(transparent)]
+    Replicas(#[from] ReplicasError),
+}
+
+/// Places `partitions` partitions with `replicas` replicas each. If a candidate is listed twice, it counts once.
+///
+/// A broker that is down gets a replica only if there are too few live ones. So a majority of each partition's replicas
+/// is live. Two replicas share a rack only if the live brokers have fewer racks than a partition has replicas. If all
+/// brokers are live, have equal loads and name no racks, their numbers of new replicas differ by at most 1, and so do
+/// their numbers of new preferred leaders. With racks of equal sizes, the replicas differ by at most 2. Brokers of a
+/// small rack get more. The same arguments give the same result.
+///
+/// # Errors
+/// See [`PlacementError`].
+pub fn place(
+    partitions: usize,
+    replicas: usize,
+    candidates: &[Candidate],
+    seed: u64,
+) -> Result<Vec<Replicas>, PlacementError> {
+    let mut brokers = candidates.to_vec();
+    brokers.sort_unstable_by_key(|candidate| candidate.broker);
+    brokers.dedup_by_key(|candidate| candidate.broker);
+    if !(1..=MAX_REPLICAS).contains(&replicas) {
+        return Err(ReplicasError::Count(replicas).into());
+    }
+    let registered = brokers.len();
+    if replicas > registered {
+        return Err(PlacementError::TooFewBrokers { wanted: replicas, registered });
+    }
+    let live = brokers.iter().filter(|broker| broker.is_live).count();
+    let majority = replicas / 2 + 1;
+    if live < majority {
+        return Err(PlacementError::TooFewLive { wanted: replicas, majority, live, registered });
+    }
+    let mut sets = place_replicas(partitions, replicas, &brokers, seed);
+    check_room(&sets, &brokers)?;
+    Leaders::new(&mut sets, &brokers).level();
+    let name = |set: Vec<usize>| Replicas::new(set.into_iter().map(|place| brokers[place].broker).collect());
+    Ok(sets.into_iter().map(name).collect::<Result<_, _>>()?)
+}
+
+/// Chooses the brokers of each partition one by one. The result has their positions in `brokers`.
+fn place_replicas(partitions: usize, replicas: usize, brokers: &[Candidate], seed: u64) -> Vec<Vec<usize>> {
+    let mut held: Vec<u64> = brokers.iter().map(|broker| broker.load.replicas).collect();
+    let mut sets = Vec::with_capacity(partitions);
+    for partition in 0..partitions as u64 {
+        let mut set: Vec<usize> = Vec::with_capacity(replicas);
+        for _ in 0..replicas {
+            let rank = |&broker: &usize| {
+                let Candidate { rack, is_live, .. } = brokers[broker];
+                let neighbours =
+                    set.iter().filter(|&&other| rack.is_some() && brokers[other].rack == rack).count();
+                (!is_live, neighbours, held[broker], mix(seed, partition, broker as u64), broker)
+            };
+            let next = (0..brokers.len()).filter(|broker| !set.contains(broker)).min_by_key(rank);
+            set.extend(next);
+        }
+        for &broker in &set {
+            held[broker] += 1;
+        }
+        sets.push(set);
+    }
+    sets
+}
+
+/// Checks that the brokers together have room for `partitions` partitions with `replicas` replicas each. Its cost does
+/// not depend on `partitions`. With racks or with brokers that are down, [`place`] can still find one broker too full.
+///
+/// # Errors
+/// [`PlacementError::Crowded`], with the fullest broker.
+pub fn check_total_room(
+    partitions: usize,
+    replicas: usize,
+    candidates: &[Candidate],
+) -> Result<(), PlacementError> {
+    let partitions = partitions as u64;
+    let room = |it: &Candidate| MAX_REPLICAS_PER_BROKER.saturating_sub(it.load.replicas).min(partitions);
+    let is_short = candidates.iter().map(room).sum::<u64>() < partitions.saturating_mul(replicas as u64);
+    match candidates.iter().max_by_key(|it| it.load.replicas) {
+        Some(fullest) if is_short => Err(PlacementError::Crowded { broker: fullest.broker }),
+        _ => Ok(()),
+    }
+}
+
+/// Ignores the partitions that the brokers already hold.
+pub(crate) fn forget_loads(candidates: &mut [Candidate]) {
+    candidates.iter_mut().for_each(|it| it.load = Load::default());
+}
+
+fn check_room(sets: &[Vec<usize>], brokers: &[Candidate]) -> Result<(), PlacementError> {
+    let mut held: Vec<u64> = brokers.iter().map(|broker| broker.load.replicas).collect();
+    for &place in sets.iter().flatten() {
+        held[place] += 1;
+        if held[place] > MAX_REPLICAS_PER_BROKER {
+            return Err(PlacementError::Crowded { broker: brokers[place].broker });
+        }
+    }
+    Ok(())
+}
+
+/// The preferred leaders while they are being spread. The first broker of each set leads it.
+struct Leaders<'a> {
+    sets: &'a mut [Vec<usize>],
+    brokers: &'a [Candidate],
+    /// For each broker: how many partitions it leads, including existing ones.
+    load: Vec<u64>,
+    /// For each broker: the partitions in `sets` that it leads.
+    led: Vec<Vec<usize>>,
+}
+
+impl<'a> Leaders<'a> {
+    /// Begins with the least loaded live broker of each set as its leader, which is nearly even already.
+    fn new(sets: &'a mut [Vec<usize>], brokers: &'a [Candidate]) -> Self {
+        let mut load: Vec<u64> = brokers.iter().map(|broker| broker.load.leaders).collect();
+        let mut led = vec![Vec::new(); load.len()];
+        for (partition, set) in sets.iter_mut().enumerate() {
+            let live = (0..set.len()).filter(|&place| brokers[set[place]].is_live);
+            if let Some(place) = live.min_by_key(|&place| load[set[place]]) {
+                set.swap(0, place);
+                load[set[0]] += 1;
+                led[set[0]].push(partition);
+            }
+        }
+        Self { sets, brokers, load, led }
+    }
+
+    /// Moves leadership along chains until no chain leads from a broker to one that leads two partitions fewer.
+    fn level(&mut self) {
+        // Each move makes the sum of the squared loads smaller, so this ends.
+        while (0..self.load.len()).any(|from| self.move_from(from)) {}
+    }
+
+    /// Searches for a chain from `from` to a broker that leads at least two partitions fewer, and moves leadership
+    /// along it.
+    ///
+    /// Example: `from` leads partition 1, which broker b holds too. Broker b leads partition 2, which broker c holds
+    /// too. Then b takes over partition 1, and c takes over partition 2.
+    fn move_from(&mut self, from: usize) -> bool {
+        // For each broker: the partition through which the search reached it. The leader of that partition is the
+        // previous broker of the chain.
+        let mut reached_over: Vec<Option<usize>> = vec![None; self.load.len()];
+        let mut queue = VecDeque::from([from]);
+        while let Some(broker) = queue.pop_front() {
+            if self.load[broker] + 2 <= self.load[from] {
+                self.move_along(from, broker, &reached_over);
+                return true;
+            }
+            for &partition in &self.led[broker] {
+                for &next in &self.sets[partition] {
+                    let is_new = next != from && next != broker && reached_over[next].is_none();
+                    if is_new && self.brokers[next].is_live {
+                        reached_over[next] = Some(partition);
+                        queue.push_back(next);
+                    }
+                }
+            }
+        }
+        false
+    }
+
+    fn move_along(&mut self, from: usize, to: usize, reached_over: &[Option<usize>]) {
+        let mut broker = to;
+        while let Some(partition) = reached_over[broker].filter(|_| broker != from) {
+            let leader = self.sets[partition][0];
+            if let Some(place) = self.sets[partition].iter().position(|&holder| holder == broker) {
+                self.sets[partition].swap(0, place);
+            }
+            self.led[leader].retain(|&led| led != partition);
+            self.led[broker].push(partition);
+            broker = leader;
+        }
+        self.load[from] -= 1;
+        self.load[to] += 1;
+    }
+}
+
+/// A number that looks random and depends on all three arguments (the finalizer of SplitMix64, twice).
+fn mix(seed: u64, partition: u64, broker: u64) -> u64 {
+    let scramble = |mut x: u64| {
+        x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        x ^ (x >> 31)
+    };
+    scramble(scramble(seed.wrapping_add(partition.wrapping_mul(0x9e37_79b9_7f4a_7c15))).wrapping_add(broker))
+}
+
+impl Metadata {
+    /// The brokers that take new partitions, with their loads, for placement. `live` lists the nodes that are up.
+    pub fn candidates(&self, live: &[NodeId]) -> Vec<Candidate> {
+        let in_service = self.brokers().filter(|broker| broker.state == BrokerState::InService);
+        let mut loads: BTreeMap<BrokerId, Load> =
+            in_service.map(|broker| (broker.id(), Load::default())).collect();
+        for partition in self.topics().flat_map(|topic| &topic.partitions) {
+            for (place, broker) in partition.replicas.as_slice().iter().enumerate() {
+                if let Some(load) = loads.get_mut(broker) {
+                    load.replicas += 1;
+                    load.leaders += u64::from(place == 0);
+                }
+            }
+        }
+        let live: BTreeSet<&NodeId> = live.iter().collect();
+        let racks = self.racks();
+        let candidate = |(broker, load)| {
+            let (rack, is_live) = (racks.of(broker), live.contains(&broker));
+            Candidate { broker, load, rack, is_live }
+        };
+        loads.into_iter().map(candidate).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use raft_core::NodeId;
+
+    use super::*;
+
+    fn candidate(id: u64, load: Load) -> Candidate {
+        Candidate { broker: NodeId::new(id), load, rack: None, is_live: true }
+    }
+
+    fn equal(brokers: u64) -> Vec<Candidate> {
+        (1..=brokers).map(|id| candidate(id, Load::default())).collect()
+    }
+
+    fn load_after(broker: &Candidate, placed: &[Replicas]) -> Load {
+        let holds = |set: &&Replicas| set.contains(broker.broker);
+        let leads = |set: &&Replicas| set.preferred_leader() == broker.broker;
+        Load {
+            replicas: broker.load.replicas + placed.iter().filter(holds).count() as u64,
+            leaders: broker.load.leaders + placed.iter().filter(leads).count() as u64,
+        }
+    }
+
+    fn spread(values: impl Iterator<Item = u64> + Clone) -> u64 {
+        values.clone().max().unwrap_or(0) - values.min().unwrap_or(0)
+    }
+
+    /// One small request asked three brokers for 200,000 partitions. They tried, and all other topics lost their leaders.
+    #[test]
+    fn no_broker_gets_more_replicas_than_the_limit() {
+        let mut brokers = equal(3);
+        brokers[1].load.replicas = MAX_REPLICAS_PER_BROKER - 5;
+        assert!(place(5, 3, &brokers, 0).is_ok());
+        assert_eq!(place(6, 3, &brokers, 0), Err(PlacementError::Crowded { broker: NodeId::new(2) }));
+        assert!(place(6, 2, &brokers, 0).is_ok(), "the others have room");
+    }
+
+    /// A request that only validates once said yes to a topic that was then refused.
+    #[test]
+    fn the_total_room_tells_without_placing_whether_a_topic_fits() {
+        let mut brokers = equal(3);
+        brokers[1].load.replicas = MAX_REPLICAS_PER_BROKER - 5;
+        for (partitions, replicas) in [(5, 3), (6, 3), (6, 2), (10_000, 2), (10_000, 3)] {
+            let placed = place(partitions, replicas, &brokers, 0).map(drop);
+            assert_eq!(check_total_room(partitions, replicas, &brokers), placed);
+        }
+    }
+
+    /// The limit once refused the topic of consumer groups, too. A full cluster then had no consumer groups.
+    #[test]
+    fn full_brokers_can_be_given_room_for_one_more_topic() {
+        let mut brokers = equal(3);
+        brokers.iter_mut().for_each(|it| it.load.replicas = MAX_REPLICAS_PER_BROKER + 7);
+        assert!(place(50, 3, &brokers, 0).is_err());
+        forget_loads(&mut brokers);
+        assert_eq!(place(50, 3, &brokers, 0).map(|placed| placed.len()), Ok(50));
+    }
+
+    #[test]
+    fn more_replicas_than_brokers_are_refused_with_both_numbers() {
+        let too_few = |wanted, registered| Err(PlacementError::TooFewBrokers { wanted, registered });
+        assert_eq!(place(1, 3, &equal(2), 0), too_few(3, 2));
+        assert_eq!(place(1, 1, &[], 0), too_few(1, 0));
+        assert_eq!(place(1, 0, &equal(2), 0), Err(ReplicasError::Count(0).into()));
+        let twice = [candidate(1, Load::default()), candidate(1, Load::default())];
+        assert_eq!(place(1, 2, &twice, 0), too_few(2, 1));
+    }
+
+    /// Placement used to choose among live brokers only. With one of three down, a new topic was refused, or got two
+    /// replicas for good.
+    #[test]
+    fn a_broker_that_is_down_gets_a_replica_only_where_live_ones_do_not_suffice() {
+        let mut brokers = equal(3);
+        brokers[1].is_live = false;
+        for set in place(6, 3, &brokers, 5).unwrap() {
+            assert_eq!(set.as_slice().len(), 3);
+            assert_ne!(
+                set.preferred_leader(),
+                brokers[1].broker,
+                "a broker that is down is not a preferred leader"
+            );
+        }
+        let four = [brokers.clone(), vec![candidate(4, Load { replicas: 90, leaders: 90 })]].concat();
+        assert!(place(6, 3, &four, 5).unwrap().iter().all(|set| !set.contains(brokers[1].broker)));
+    }
+
+    #[test]
+    fn a_partition_whose_majority_would_be_down_is_refused() {
+        let mut brokers = equal(3);
+        brokers[0].is_live = false;
+        brokers[1].is_live = false;
+        let refused = place(1, 3, &brokers, 0).unwrap_err();
+        assert_eq!(refused, PlacementError::TooFewLive { wanted: 3, majority: 2, live: 1, registered: 3 });
+        assert_eq!(
+            refused.to_string(),
+            "3 replicas need 2 live brokers, found 1 of 3: restart the others first"
+        );
+        assert!(place(1, 1, &brokers, 0).is_ok());
+    }
+
+    #[test]
+    fn a_new_broker_gets_the_new_partitions_until_it_holds_as_many_as_the_others() {
+        let mut brokers: Vec<_> = (1..=3).map(|id| candidate(id, Load { replicas: 6, leaders: 6 })).collect();
+        brokers.push(candidate(4, Load::default()));
+        let placed = place(6, 1, &brokers, 9).unwrap();
+        assert!(placed.iter().all(|set| set.preferred_leader() == brokers[3].broker));
+    }
+
+    #[test]
+    fn successive_topics_of_one_partition_do_not_pile_up_on_one_broker() {
+        let mut brokers = equal(5);
+        for topic in 0..50 {
+            let placed = place(1, 3, &brokers, topic).unwrap();
+            for broker in &mut brokers {
+                broker.load = load_after(broker, &placed);
+            }
+        }
+        assert!(spread(brokers.iter().map(|b| b.load.replicas)) <= 1);
+        assert!(spread(brokers.iter().map(|b| b.load.leaders)) <= 1, "{brokers:?}");
+    }
+
+    #[test]
+    fn the_largest_topic_is_placed_evenly() {
+        let brokers = equal(100);
+        let placed = place(10_000, 3, &brokers, 1).unwrap();
+        let loads: Vec<Load> = brokers.iter().map(|b| load_after(b, &placed)).collect();
+        assert_eq!(spread(loads.iter().map(|l| l.replicas)), 0);
+        assert_eq!(spread(loads.iter().map(|l| l.leaders)), 0);
+    }
+
+    /// A lost rack took two of three copies with it, and 695 of 100,000 partitions stopped.
+    #[test]
+    fn a_partition_has_one_replica_in_a_rack_if_there_are_enough() {
+        let racks = |count: u64| {
+            let broker = |id: u64| candidate(id, Load::default());
+            let rack = |id: u64| Some(RackNumber((id % count) as usize));
+            (1..=12).map(|id| Candidate { rack: rack(id), ..broker(id) }).collect::<Vec<_>>()
+        };
+        for (count, most) in [(2, 2), (3, 1), (4, 1), (12, 1)] {
+            let brokers = racks(count);
+            let placed = place(40, 3, &brokers, count).unwrap();
+            for set in &placed {
+                let in_rack = |rack| set.as_slice().iter().filter(|id| id.as_u64() % count == rack).count();
+                assert!((0..count).map(in_rack).max() <= Some(most), "{count} racks: {set:?}");
+            }
+            let loads = brokers.iter().map(|broker| load_after(broker, &placed).replicas);
+            assert!(spread(loads) <= 2, "{count} racks");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn equal_brokers_differ_by_at_most_one_replica_and_one_leader(
+            brokers in 1u64..12, replicas in 1usize..8, partitions in 0usize..60, seed: u64,
+        ) {
+            prop_assume!(replicas as u64 <= brokers);
+            let brokers = equal(brokers);
+            let placed = place(partitions, replicas, &brokers, seed).unwrap();
+            prop_assert_eq!(placed.len(), partitions);
+            let loads: Vec<Load> = brokers.iter().map(|b| load_after(b, &placed)).collect();
+            prop_assert!(spread(loads.iter().map(|l| l.replicas)) <= 1);
+            prop_assert!(spread(loads.iter().map(|l| l.leaders)) <= 1, "{:?}", loads);
+        }
+
+        #[test]
+        fn a_partition_never_has_two_replicas_on_one_broker_and_the_result_is_deterministic(
+            loads in proptest::collection::vec((0u64..20, 0u64..20), 1..12),
+            replicas in 1usize..8, partitions in 0usize..40, seed: u64,
+        ) {
+            prop_assume!(replicas <= loads.len());
+            let load = |&(replicas, leaders): &(u64, u64)| Load { replicas, leaders };
+            let mut brokers: Vec<_> = (1..).zip(&loads).map(|(id, l)| candidate(id, load(l))).collect();
+            let placed = place(partitions, replicas, &brokers, seed).unwrap();
+            for set in &placed {
+                prop_assert_eq!(set.as_slice().len(), replicas);
+            }
+            brokers.reverse();
+            prop_assert_eq!(place(partitions, replicas, &brokers, seed).unwrap(), placed);
+        }
+    }
+}

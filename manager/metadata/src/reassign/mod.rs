@@ -1,0 +1,9 @@
+//! Plans reassignments when a broker is lost, draining or new. No I/O and no clock.
+//!
+//! The leading manager's controller runs [`tracker`] and [`plan`] once a second, and so does the simulator.
+
+pub mod balance;
+pub mod offsets;
+pub mod plan;
+mod targets;
+pub mod tracker;

@@ -1,0 +1,161 @@
+//! The brokers that can take replicas, and which one is best. No I/O, no clock.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::plan::COPIES_AT_ONCE;
+use crate::placement::{Candidate, Load};
+use crate::state::racks::{RackNumber, Racks};
+use crate::state::{BrokerId, Partition, Replicas};
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub(super) struct Targets {
+    loads: BTreeMap<BrokerId, Load>,
+    /// The brokers of each rack, those with the fewest replicas first. `None` has those that name no rack.
+    by_rack: BTreeMap<Option<RackNumber>, BTreeSet<(u64, BrokerId)>>,
+    /// Also of brokers that take nothing.
+    racks: Racks,
+    /// How many copies each broker is getting.
+    copies: BTreeMap<BrokerId, usize>,
+    /// How many replicas each broker would have if all had the same number, rounded down.
+    share: u64,
+}
+
+/// What a move should make better.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Aim {
+    /// Fewer replicas of the partition share a rack.
+    Racks,
+    /// The numbers of replicas on the brokers become more even.
+    Loads,
+}
+
+impl Targets {
+    /// `copying` names a broker for each copy that it is getting.
+    pub(super) fn new(brokers: &[Candidate], racks: Racks, copying: impl Iterator<Item = BrokerId>) -> Self {
+        let mut copies = BTreeMap::new();
+        copying.for_each(|broker| *copies.entry(broker).or_default() += 1);
+        let mut by_rack: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for Candidate { broker, load, .. } in brokers {
+            by_rack.entry(racks.of(*broker)).or_default().insert((load.replicas, *broker));
+        }
+        let replicas: u64 = brokers.iter().map(|broker| broker.load.replicas).sum();
+        let share = replicas / brokers.len().max(1) as u64;
+        let loads = brokers.iter().map(|broker| (broker.broker, broker.load)).collect();
+        Self { loads, by_rack, racks, copies, share }
+    }
+
+    /// Whether this broker is live and can take replicas.
+    pub(super) fn contains(&self, broker: BrokerId) -> bool {
+        self.loads.contains_key(&broker)
+    }
+
+    /// Whether this broker gets no further copy until another one is complete.
+    pub(super) fn is_busy(&self, broker: BrokerId) -> bool {
+        self.copies.get(&broker).is_some_and(|copies| *copies >= COPIES_AT_ONCE)
+    }
+
+    /// The best broker for a replica that leaves `from`: the one whose rack has the fewest of the others, and then the one
+    /// with the fewest replicas. It is busy only if all such brokers are.
+    pub(super) fn find(&self, replicas: &Replicas, from: BrokerId) -> Option<BrokerId> {
+        let best = self.by_rack.iter().filter_map(|(rack, brokers)| {
+            let mut free = brokers.iter().filter(|(_, broker)| !replicas.contains(*broker));
+            let first = free.clone().next()?;
+            let (load, broker) = free.find(|(_, broker)| !self.is_busy(*broker)).unwrap_or(first);
+            let neighbours = self.racks.count(*rack, others(replicas, from));
+            Some((neighbours, self.is_busy(*broker), *load, *broker))
+        });
+        best.min().map(|(.., broker)| broker)
+    }
+
+    /// How many replicas are in the rack of `broker`, without the one on `from`.
+    pub(super) fn neighbours(&self, replicas: &Replicas, from: BrokerId, broker: BrokerId) -> usize {
+        self.racks.count(self.racks.of(broker), others(replicas, from))
+    }
+
+    /// Counts a replica, and the leadership of its partition if it has that, for another broker, which is getting the copy.
+    pub(super) fn moved(&mut self, from: BrokerId, to: BrokerId, leads: bool) {
+        self.change(from, |load| {
+            load.replicas -= 1;
+            load.leaders -= u64::from(leads);
+        });
+        self.change(to, |load| {
+            load.replicas += 1;
+            load.leaders += u64::from(leads);
+        });
+        *self.copies.entry(to).or_default() += 1;
+    }
+
+    /// A broker that takes nothing is not counted.
+    fn change(&mut self, broker: BrokerId, change: impl FnOnce(&mut Load)) {
+        let Some(load) = self.loads.get_mut(&broker) else { return };
+        let brokers = self.by_rack.entry(self.racks.of(broker)).or_default();
+        brokers.remove(&(load.replicas, broker));
+        change(load);
+        brokers.insert((load.replicas, broker));
+    }
+
+    /// Whether any move can have this aim. If not, there is no need to look at the partitions, of which there may be
+    /// hundreds of thousands.
+    pub(super) fn may_improve(&self, aim: Aim) -> bool {
+        match aim {
+            // While an operator names the racks of one broker after another, the others may be in any rack.
+            Aim::Racks => !self.by_rack.contains_key(&None),
+            Aim::Loads => {
+                let most = self.loads.values().map(|load| load.replicas).max().unwrap_or(0);
+                let mut free = self.loads.iter().filter(|(broker, _)| !self.is_busy(**broker));
+                free.any(|(_, load)| !is_even(most, load.replicas))
+            }
+        }
+    }
+
+    /// The broker that should give its replica of a partition away, and the one that should get it. `None` if the partition
+    /// should stay as it is.
+    pub(super) fn improve(&self, partition: &Partition, aim: Aim) -> Option<(BrokerId, BrokerId)> {
+        let brokers = partition.replicas.as_slice();
+        let neighbours = |broker, from| self.neighbours(&partition.replicas, from, broker);
+        let loads = brokers.iter().filter_map(|broker| Some((self.loads.get(broker)?.replicas, *broker)));
+        let target = |from| self.find(&partition.replicas, from).filter(|to| !self.is_busy(*to));
+        match aim {
+            Aim::Racks if !self.racks.share(brokers) => None,
+            Aim::Racks => {
+                let (_, from) = loads.filter(|(_, broker)| neighbours(*broker, *broker) > 0).max()?;
+                target(from).filter(|to| neighbours(*to, from) < neighbours(from, from)).map(|to| (from, to))
+            }
+            // The fullest broker may be alone in its rack, so that no other can take its replica.
+            Aim::Loads => {
+                let moves = loads.filter_map(|(load, from)| {
+                    let to = self.level_to(load, from, target)?;
+                    (neighbours(to, from) <= neighbours(from, from)).then_some((load, from, to))
+                });
+                moves.max().map(|(_, from, to)| (from, to))
+            }
+        }
+    }
+
+    /// The `target` of a broker with `load` replicas, if that has clearly fewer. A broker with less than its share gives only to
+    /// its own rack, which may be a large one. Others would have to give the replica back.
+    fn level_to(
+        &self,
+        load: u64,
+        from: BrokerId,
+        target: impl Fn(BrokerId) -> Option<BrokerId>,
+    ) -> Option<BrokerId> {
+        let (has_more, rack) = (load > self.share, self.racks.of(from));
+        if !has_more && rack.is_none() {
+            return None;
+        }
+        let to = target(from).filter(|to| has_more || self.racks.of(*to) == rack)?;
+        (!is_even(load, self.loads.get(&to)?.replicas)).then_some(to)
+    }
+}
+
+/// The brokers of a partition without one of them.
+fn others(replicas: &Replicas, from: BrokerId) -> impl Iterator<Item = BrokerId> {
+    replicas.as_slice().iter().copied().filter(move |broker| *broker != from)
+}
+
+/// Whether the difference is less than a tenth, and not worth a copy.
+fn is_even(most: u64, least: u64) -> bool {
+    most <= least + 1 + least / 10
+}

@@ -1,0 +1,346 @@
+//! What a manager remembers from round to round: the brokers that are away, and the partitions that move. No I/O, and no
+//! clock.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use raft_core::{GroupId, LogIndex, NodeId};
+use raft_net::Progress;
+
+use super::plan::{Move, Plan, Situation, Stuck};
+use crate::state::{BrokerId, Metadata};
+
+/// The most time that counts between two rounds. If this process was suspended, it could not see who was there.
+const MAX_STEP: Duration = Duration::from_secs(2);
+/// A copy that has not grown for this long is stuck: the disk of its broker is full, or damaged.
+const STUCK_AFTER: Duration = Duration::from_secs(300);
+/// A broker with a stuck copy gets no further ones for this long.
+const AVOIDED_FOR: Duration = Duration::from_secs(3600);
+/// A broker without room for records is asked again after this time.
+const FULL_FOR: Duration = Duration::from_secs(60);
+/// A partition that could not move lets others go first for this long.
+const POSTPONED_FOR: Duration = Duration::from_secs(60);
+/// A new leading manager waits for this long at least before a broker counts as lost.
+pub const SECOND_LOOK: Duration = Duration::from_secs(30);
+
+/// What replicas say about themselves. One that does not answer in time is missing.
+pub type Answers = BTreeMap<(GroupId, BrokerId), Progress>;
+
+/// Who leads the managers, as one of them knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Leader {
+    /// Perhaps this manager is cut off.
+    Unknown,
+    /// Another manager leads.
+    Other,
+    /// This manager leads, and may change the metadata.
+    Me,
+}
+
+/// A replica that another broker gets.
+#[derive(Clone, Debug)]
+struct Copying {
+    to: BrokerId,
+    /// The broker that had the replica, if the partition can go back to it.
+    before: Option<BrokerId>,
+    /// Whether it was stuck on another broker, too.
+    is_second: bool,
+    /// The last entry that it had, and for how long it has had no more.
+    last: LogIndex,
+    quiet: Duration,
+}
+
+impl Copying {
+    fn new(to: BrokerId) -> Self {
+        Self { to, before: None, is_second: false, last: LogIndex::ZERO, quiet: Duration::ZERO }
+    }
+
+    fn is_stuck(&self) -> bool {
+        self.quiet >= STUCK_AFTER
+    }
+}
+
+/// See the module's documentation. Each round calls [`Self::look`], [`Self::hear`] and [`Self::plan`]. The leading manager
+/// then begins the moves for which [`Self::may_begin`].
+#[derive(Clone, Debug)]
+pub struct Memory {
+    restore_after: Duration,
+    /// Whether this manager led in the last round.
+    leads: bool,
+    away: BTreeMap<BrokerId, Duration>,
+    moving: BTreeMap<GroupId, Copying>,
+    /// The brokers that can take no copies, and for how long they get none.
+    avoided: BTreeMap<BrokerId, Duration>,
+    /// The partitions that could not move, and for how long others go first.
+    postponed: BTreeMap<GroupId, Duration>,
+    keep_leader: BTreeSet<GroupId>,
+    led: BTreeSet<GroupId>,
+}
+
+impl Memory {
+    /// Remembers nothing yet. A broker is lost once it is away for `restore_after`.
+    pub fn new(restore_after: Duration) -> Self {
+        Self {
+            restore_after,
+            leads: false,
+            away: BTreeMap::new(),
+            moving: BTreeMap::new(),
+            avoided: BTreeMap::new(),
+            postponed: BTreeMap::new(),
+            keep_leader: BTreeSet::new(),
+            led: BTreeSet::new(),
+        }
+    }
+
+    /// Begins a round. `live` are the brokers that are connected with their registered disks, and `elapsed` is the time since
+    /// the last round.
+    pub fn look(
+        &mut self,
+        leader: Leader,
+        metadata: &Metadata,
+        live: &BTreeSet<BrokerId>,
+        elapsed: Duration,
+    ) {
+        let leads = leader == Leader::Me;
+        if leads && !self.leads {
+            // Perhaps only the connections of this manager were cut, and the former leader saw these brokers.
+            let most = self.restore_after.saturating_sub(SECOND_LOOK);
+            self.away.values_mut().for_each(|time| *time = most.min(*time));
+        }
+        self.leads = leads;
+        if !leads {
+            self.moving.clear();
+            self.avoided.clear();
+            self.postponed.clear();
+            self.keep_leader.clear();
+        }
+        if leader == Leader::Unknown {
+            self.away.clear();
+            return;
+        }
+        observe(&mut self.away, metadata, live, elapsed);
+        let is_wanted = |group, broker| {
+            metadata.partition(group).is_some_and(|partition| partition.replicas.contains(broker))
+        };
+        self.moving.retain(|group, copying| is_wanted(*group, copying.to));
+        let step = elapsed.min(MAX_STEP);
+        // A broker that restarts may have more room.
+        self.avoided.retain(|broker, rest| goes_on(rest, step) && !self.away.contains_key(broker));
+        self.postponed.retain(|_, rest| goes_on(rest, step));
+    }
+
+    /// How long a broker is away before it is lost.
+    pub fn restore_after(&self) -> Duration {
+        self.restore_after
+    }
+
+    /// The brokers that are away, and for how long.
+    pub fn away(&self) -> &BTreeMap<BrokerId, Duration> {
+        &self.away
+    }
+
+    /// Whether this manager led in the last round.
+    pub fn leads(&self) -> bool {
+        self.leads
+    }
+
+    /// Goes on with the moves that the former leading manager has begun.
+    pub fn resume(&mut self, moving: impl IntoIterator<Item = (GroupId, BrokerId)>) {
+        self.moving.extend(moving.into_iter().map(|(group, to)| (group, Copying::new(to))));
+    }
+
+    /// The partitions that move, each with the broker that gets the copy. Some may be stuck.
+    pub fn moving(&self) -> BTreeMap<GroupId, BrokerId> {
+        self.moving.iter().map(|(group, copying)| (*group, copying.to)).collect()
+    }
+
+    /// What the new replicas of [`Self::moving`] say. Forgets the moves whose new replica has a vote now. Returns those that
+    /// are stuck since this round. While a partition has no leader, its copy cannot grow, and is not stuck.
+    pub fn hear(
+        &mut self,
+        said: &Answers,
+        elapsed: Duration,
+        is_led: impl Fn(GroupId) -> bool,
+    ) -> Vec<(GroupId, BrokerId)> {
+        let mut stuck = Vec::new();
+        self.moving.retain(|group, copying| {
+            let progress = said.get(&(*group, copying.to));
+            let last = progress.map_or(LogIndex::ZERO, |progress| progress.last);
+            let was_stuck = copying.is_stuck();
+            if last > copying.last || self.away.contains_key(&copying.to) {
+                copying.quiet = Duration::ZERO;
+            } else if is_led(*group) {
+                copying.quiet += elapsed.min(MAX_STEP);
+            }
+            copying.last = last.max(copying.last);
+            let votes = progress.is_some_and(|progress| progress.votes);
+            if votes {
+                self.avoided.remove(&copying.to);
+            } else if copying.is_stuck() && !was_stuck {
+                self.avoided.insert(copying.to, AVOIDED_FOR);
+                stuck.push((*group, copying.to));
+            }
+            !votes
+        });
+        stuck
+    }
+
+    /// Finds the partitions that have a leader, although the metadata does not tell why: a majority of their brokers is away,
+    /// or a copy is stuck. Their last move has not ended: other brokers still hold all records. So they can move again.
+    pub fn has_leaders(&mut self, metadata: &Metadata, is_led: impl Fn(GroupId) -> bool) {
+        self.led.clear();
+        let is_stuck = |group| self.moving.get(&group).is_some_and(Copying::is_stuck);
+        if self.away.is_empty() && !self.moving.values().any(Copying::is_stuck) {
+            return;
+        }
+        for partition in metadata.topics().flat_map(|topic| &topic.partitions) {
+            let brokers = partition.replicas.as_slice().iter();
+            let live = brokers.filter(|broker| !self.away.contains_key(broker)).count();
+            let is_in_doubt = live < partition.replicas.majority() || is_stuck(partition.group);
+            if is_in_doubt && is_led(partition.group) {
+                self.led.insert(partition.group);
+            }
+        }
+    }
+
+    /// Plans the next moves.
+    pub fn plan(&mut self, metadata: &Metadata) -> Plan {
+        let copies = self.moving.iter().filter(|(_, copying)| !self.away.contains_key(&copying.to));
+        let (stuck, growing): (Vec<_>, Vec<_>) = copies.partition(|(_, copying)| copying.is_stuck());
+        let moving: BTreeMap<_, _> =
+            growing.into_iter().map(|(group, copying)| (*group, copying.to)).collect();
+        let stuck = stuck.into_iter().map(|(group, copying)| {
+            let Copying { to, before, is_second, .. } = *copying;
+            (*group, Stuck { on: to, before, may_go_on: !is_second })
+        });
+        let plan = Situation {
+            metadata,
+            away: &self.away,
+            moving: &moving,
+            stuck: &stuck.collect(),
+            avoided: &self.avoided.keys().copied().collect(),
+            postponed: &self.postponed.keys().copied().collect(),
+            keep_leader: &self.keep_leader,
+            led: &self.led,
+            restore_after: self.restore_after,
+        }
+        .plan();
+        if plan.moves.is_empty() && moving.is_empty() {
+            self.postponed.clear();
+        }
+        if plan.orders.is_empty() {
+            self.keep_leader.clear();
+        }
+        plan
+    }
+
+    /// Whether a partition may move now: a majority of its replicas says that it has a vote, or others lead it. The metadata
+    /// tells which brokers should have one, not which have it already. If not, others get their turn first. A broker without
+    /// room for records gets no copy.
+    pub fn may_begin(&mut self, next: &Move, said: &Answers) -> bool {
+        if said.get(&(GroupId::ROOT, next.to)).is_some_and(|progress| !progress.has_room) {
+            self.avoided.insert(next.to, FULL_FOR);
+            return false;
+        }
+        let replicas = said.range((next.group, NodeId::new(0))..=(next.group, NodeId::new(u64::MAX)));
+        let votes = replicas.filter(|(_, progress)| progress.votes).count();
+        let may_begin = votes >= next.replicas.majority() || self.led.contains(&next.group);
+        if !may_begin {
+            self.postponed.insert(next.group, POSTPONED_FOR);
+        }
+        may_begin
+    }
+
+    /// The metadata has taken a move, or has refused it.
+    pub fn ended(&mut self, next: &Move, is_taken: bool) {
+        if is_taken {
+            let is_second = self
+                .moving
+                .get(&next.group)
+                .is_some_and(|earlier| earlier.to == next.from && earlier.is_stuck());
+            let before = Some(next.from).filter(|_| !is_second);
+            self.moving.insert(next.group, Copying { before, is_second, ..Copying::new(next.to) });
+        } else {
+            self.postponed.insert(next.group, POSTPONED_FOR);
+        }
+    }
+
+    /// A partition could not get another preferred leader. Others get their turn first.
+    pub fn keeps_leader(&mut self, group: GroupId) {
+        self.keep_leader.insert(group);
+    }
+}
+
+/// Takes a step from the rest of a time. Whether there is more.
+fn goes_on(rest: &mut Duration, step: Duration) -> bool {
+    *rest = rest.saturating_sub(step);
+    !rest.is_zero()
+}
+
+/// The replicas that must answer before [`Memory::may_begin`] can tell. All brokers follow the root group.
+pub fn replicas_of(metadata: &Metadata, moves: &[Move]) -> Vec<(GroupId, BrokerId)> {
+    let new = moves.iter().map(|next| (GroupId::ROOT, next.to));
+    let replicas = moves.iter().filter_map(|next| Some((next.group, metadata.partition(next.group)?)));
+    replicas
+        .flat_map(|(group, partition)| partition.replicas.as_slice().iter().map(move |id| (group, *id)))
+        .chain(new)
+        .collect()
+}
+
+/// Notes which brokers are away, and for how long.
+fn observe(
+    away: &mut BTreeMap<BrokerId, Duration>,
+    metadata: &Metadata,
+    live: &BTreeSet<BrokerId>,
+    elapsed: Duration,
+) {
+    away.retain(|broker, _| metadata.broker(*broker).is_some() && !live.contains(broker));
+    away.values_mut().for_each(|time| *time = time.saturating_add(elapsed.min(MAX_STEP)));
+    for broker in metadata.brokers().map(|broker| broker.id()).filter(|broker| !live.contains(broker)) {
+        away.entry(broker).or_default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{apply_all, register};
+
+    fn seconds(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn a_broker_is_away_for_the_time_in_which_this_process_could_see_that() {
+        let metadata = apply_all(&[register(1), register(2)]);
+        let [one, two] = [1, 2].map(NodeId::new);
+        let mut memory = Memory::new(seconds(300));
+        let mut look = |live: &[NodeId], elapsed| {
+            memory.look(Leader::Other, &metadata, &live.iter().copied().collect(), elapsed);
+            memory.away().clone()
+        };
+        assert_eq!(look(&[one], seconds(1)), BTreeMap::from([(two, seconds(0))]));
+        look(&[one], seconds(1));
+        // The process was suspended for an hour. Broker 2 may have returned meanwhile.
+        let away = BTreeMap::from([(one, seconds(0)), (two, seconds(1) + MAX_STEP)]);
+        assert_eq!(look(&[], seconds(3600)), away);
+        assert!(look(&[one, two], seconds(1)).is_empty());
+    }
+
+    #[test]
+    fn a_new_leading_manager_looks_for_a_while_before_a_broker_counts_as_lost() {
+        let metadata = apply_all(&[register(1)]);
+        let (mut memory, live) = (Memory::new(seconds(300)), BTreeSet::new());
+        let mut look = |leader| {
+            memory.look(leader, &metadata, &live, seconds(1));
+            memory.away().get(&NodeId::new(1)).copied()
+        };
+        let seen: Vec<_> = (0..=400).map(|_| look(Leader::Other)).collect();
+        assert_eq!(seen.last(), Some(&Some(seconds(400))));
+        assert_eq!(look(Leader::Me), Some(seconds(300) - SECOND_LOOK + seconds(1)));
+        assert_eq!(look(Leader::Me), Some(seconds(300) - SECOND_LOOK + seconds(2)));
+        // It is cut off, and cannot tell who is away.
+        assert_eq!(look(Leader::Unknown), None);
+        assert_eq!(look(Leader::Other), Some(seconds(0)));
+    }
+}

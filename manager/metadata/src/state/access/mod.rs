@@ -1,0 +1,257 @@
+//! Who may do what, and how much: users with their credentials, the rules for them, and quotas. [`Access::allows`] and
+//! [`Access::quota`] decide.
+
+mod acls;
+mod quotas;
+mod search;
+mod users;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+pub use acls::{Effect, MAX_RESOURCE_BYTES, Operation, Pattern, PatternError, Resource, Rule, Who};
+pub use quotas::{
+    ByteRate, ClientId, ClientIdError, EntityName, MAX_CLIENT_ID_BYTES, QuotaChange, QuotaEntity, QuotaKind,
+};
+pub use users::{CredentialError, MAX_USER_NAME_BYTES, Mechanism, ScramCredential, UserName, UserNameError};
+
+/// The most passwords and superusers together.
+pub const MAX_USERS: usize = 10_000;
+/// The most rules.
+pub const MAX_RULES: usize = 10_000;
+/// The most quotas.
+pub const MAX_QUOTAS: usize = 10_000;
+
+/// Users, rules and quotas, as the managers store them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Access {
+    /// Whether clients must log in, and may do only what rules allow.
+    pub(super) is_on: bool,
+    pub(super) credentials: BTreeMap<(UserName, Mechanism), ScramCredential>,
+    /// The users that may do everything.
+    pub(super) superusers: BTreeSet<UserName>,
+    pub(super) rules: BTreeSet<Rule>,
+    pub(super) quotas: BTreeMap<(QuotaEntity, QuotaKind), ByteRate>,
+}
+
+/// A change of users or their rights. It has a bound, because a command has one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AccessChange {
+    /// Gives a user a password, or takes it away.
+    Password {
+        /// The user.
+        user: UserName,
+        /// How the password is checked.
+        mechanism: Mechanism,
+        /// What it is checked with. `None` takes the password away.
+        credential: Option<ScramCredential>,
+    },
+    /// Says whether a user may do everything.
+    Superuser {
+        /// The user.
+        user: UserName,
+        /// Whether it may.
+        is_superuser: bool,
+    },
+    /// Adds and removes rules. One that exists already, or no longer, is no error.
+    Rules {
+        /// The new rules.
+        add: Vec<Rule>,
+        /// The rules that go.
+        remove: Vec<Rule>,
+    },
+    /// Says whether clients must log in, and may do only what rules allow.
+    Required(bool),
+    /// Adds, changes and removes quotas, in this order. To remove one that does not exist is no error.
+    Quotas(Vec<QuotaChange>),
+    /// Like [`Self::Password`], but refused if the user is a superuser when the change is applied.
+    OrdinaryPassword {
+        /// The user.
+        user: UserName,
+        /// How the password is checked.
+        mechanism: Mechanism,
+        /// What it is checked with. `None` takes the password away.
+        credential: Option<ScramCredential>,
+    },
+}
+
+impl Access {
+    /// Whether clients must log in, and may do only what rules allow. It is off in a new cluster.
+    pub fn is_on(&self) -> bool {
+        self.is_on
+    }
+
+    /// What a user's password is checked with.
+    pub fn credential(&self, user: &UserName, mechanism: Mechanism) -> Option<&ScramCredential> {
+        self.credentials.get(&(user.clone(), mechanism))
+    }
+
+    /// All credentials, sorted by user.
+    pub fn credentials(&self) -> impl Iterator<Item = (&UserName, Mechanism, &ScramCredential)> {
+        self.credentials.iter().map(|((user, mechanism), credential)| (user, *mechanism, credential))
+    }
+
+    /// The users that may do everything, sorted.
+    pub fn superusers(&self) -> impl ExactSizeIterator<Item = &UserName> {
+        self.superusers.iter()
+    }
+
+    /// Whether a user may do everything.
+    pub fn is_superuser(&self, name: &str) -> bool {
+        self.superusers.contains(name)
+    }
+
+    /// How many entries there are for users.
+    pub(super) fn user_count(&self) -> usize {
+        self.credentials.len() + self.superusers.len()
+    }
+
+    /// All rules, sorted.
+    pub fn rules(&self) -> impl ExactSizeIterator<Item = &Rule> {
+        self.rules.iter()
+    }
+
+    /// Whether a user that is connected from an address may do this. As in Kafka, one rule that denies it outweighs all that
+    /// allow it, and without any rule it is denied.
+    pub fn allows(
+        &self,
+        user: &UserName,
+        from: IpAddr,
+        operation: Operation,
+        resource: &Resource<&str>,
+    ) -> bool {
+        self.decide(user, from, operation, resource) == Some(Effect::Allow)
+    }
+
+    /// Whether an ACL denies this explicitly. No ACL applies to a superuser.
+    pub fn denies(
+        &self,
+        user: &UserName,
+        from: IpAddr,
+        operation: Operation,
+        resource: &Resource<&str>,
+    ) -> bool {
+        self.decide(user, from, operation, resource) == Some(Effect::Deny)
+    }
+
+    /// `None` if no ACL applies.
+    fn decide(
+        &self,
+        user: &UserName,
+        from: IpAddr,
+        operation: Operation,
+        resource: &Resource<&str>,
+    ) -> Option<Effect> {
+        if self.superusers.contains(user) {
+            return Some(Effect::Allow);
+        }
+        let mut effect = None;
+        let about = |who| search::rules_about(&self.rules, who, resource);
+        let rules = about(Who::Everyone).into_iter().chain(about(Who::User(user.clone())));
+        for rule in rules.filter(|rule| rule.is_from(from)) {
+            match rule.effect {
+                Effect::Deny if rule.operation.includes(operation) => return Some(Effect::Deny),
+                Effect::Allow if rule.operation.implies(operation) => effect = Some(Effect::Allow),
+                _ => {}
+            }
+        }
+        effect
+    }
+
+    /// Whether a user may do this with any topic or group at all. Then it may also do what needs no particular one.
+    pub fn allows_any(&self, user: &UserName, from: IpAddr, operation: Operation) -> bool {
+        let is_allowed = |rule: &Rule| {
+            rule.effect == Effect::Allow && rule.is_from(from) && rule.operation.implies(operation)
+        };
+        self.superusers.contains(user) || self.rules_for(user).any(is_allowed)
+    }
+
+    /// The rules that name this user, and those for everyone.
+    fn rules_for(&self, user: &UserName) -> impl Iterator<Item = &Rule> {
+        let of = |who: Who| {
+            self.rules
+                .range(Rule::first_of(who.clone(), Resource::Cluster)..)
+                .take_while(move |rule| rule.who == who)
+        };
+        of(Who::Everyone).chain(of(Who::User(user.clone())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
+    fn user(name: &str) -> UserName {
+        UserName::new(name).unwrap()
+    }
+
+    fn rule(who: &str, effect: Effect, operation: Operation, resource: Resource<Pattern>) -> Rule {
+        let who = if who == "*" { Who::Everyone } else { Who::User(user(who)) };
+        Rule { who, resource, operation, from: None, effect }
+    }
+
+    fn access(rules: impl IntoIterator<Item = Rule>) -> Access {
+        Access { rules: rules.into_iter().collect(), ..Access::default() }
+    }
+
+    fn exactly(name: &str) -> Pattern {
+        Pattern::exactly(name).unwrap()
+    }
+
+    #[test]
+    fn without_a_rule_only_superusers_may_do_anything() {
+        let mut access = access([]);
+        access.superusers.insert(user("root"));
+        for operation in Operation::ALL {
+            assert!(!access.allows(&user("ann"), HERE, operation, &Resource::Topic("lines")));
+            assert!(access.allows(&user("root"), HERE, operation, &Resource::Topic("lines")));
+        }
+    }
+
+    #[test]
+    fn a_rule_counts_for_its_user_its_resource_and_its_address() {
+        let mut rule = rule("ann", Effect::Allow, Operation::Read, Resource::Topic(exactly("lines")));
+        let may = |access: &Access, name: &str, resource| {
+            access.allows(&user(name), HERE, Operation::Read, &resource)
+        };
+        let given = access([rule.clone()]);
+        assert!(may(&given, "ann", Resource::Topic("lines")));
+        assert!(!may(&given, "anna", Resource::Topic("lines")));
+        assert!(!may(&given, "ann", Resource::Topic("lines2")));
+        assert!(!may(&given, "ann", Resource::Group("lines")));
+        rule.from = Some([10, 0, 0, 1].into());
+        assert!(!may(&access([rule]), "ann", Resource::Topic("lines")));
+    }
+
+    #[test]
+    fn a_prefix_and_everyone_match_and_a_denial_outweighs_them() {
+        let all = Resource::Topic(Pattern::prefix("team-").unwrap());
+        let allowed = rule("*", Effect::Allow, Operation::All, all.clone());
+        let denied = rule("ann", Effect::Deny, Operation::Write, all);
+        let access = access([allowed, denied]);
+        let may =
+            |name: &str, operation| access.allows(&user(name), HERE, operation, &Resource::Topic("team-a"));
+        assert!(may("bob", Operation::Write) && may("ann", Operation::Read));
+        assert!(!may("ann", Operation::Write));
+        assert!(may("ann", Operation::Describe), "to deny one operation denies nothing that it implies");
+    }
+
+    #[test]
+    fn who_may_read_or_write_a_topic_may_see_it() {
+        for (given, asked, is_allowed) in [
+            (Operation::Read, Operation::Describe, true),
+            (Operation::Write, Operation::Describe, true),
+            (Operation::Describe, Operation::Read, false),
+            (Operation::AlterConfigs, Operation::DescribeConfigs, true),
+            (Operation::Read, Operation::DescribeConfigs, false),
+        ] {
+            let access = access([rule("ann", Effect::Allow, given, Resource::Topic(Pattern::Any))]);
+            let may = access.allows(&user("ann"), HERE, asked, &Resource::Topic("lines"));
+            assert_eq!(may, is_allowed, "{given:?} for {asked:?}");
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Finds the rules about one resource without reading all rules. A request can name 200,000 resources.
+
+use std::collections::BTreeSet;
+
+use super::acls::{MAX_RESOURCE_BYTES, Pattern, Resource, Rule, Who};
+
+/// The rules that name `who`, and whose pattern matches the resource.
+pub(super) fn rules_about<'a>(
+    rules: &'a BTreeSet<Rule>,
+    who: Who,
+    resource: &Resource<&str>,
+) -> Vec<&'a Rule> {
+    let mut search = Search { rules, first: Rule::first_of(who, Resource::Cluster), found: Vec::new() };
+    match resource {
+        Resource::Cluster => search.take(Resource::Cluster),
+        Resource::Topic(name) => search.take_matching(Resource::Topic, name),
+        Resource::Group(name) => search.take_matching(Resource::Group, name),
+    }
+    search.found
+}
+
+struct Search<'a> {
+    rules: &'a BTreeSet<Rule>,
+    /// The lowest rule about the resource that was looked up last.
+    first: Rule,
+    found: Vec<&'a Rule>,
+}
+
+impl<'a> Search<'a> {
+    /// Takes the rules with exactly this resource.
+    fn take(&mut self, resource: Resource<Pattern>) {
+        self.first.resource = resource;
+        let Self { rules, first, found } = self;
+        let is_same = |rule: &&Rule| rule.who == first.who && rule.resource == first.resource;
+        found.extend(rules.range(&*first..).take_while(is_same));
+    }
+
+    fn take_matching(&mut self, kind: fn(Pattern) -> Resource<Pattern>, name: &str) {
+        self.take(kind(Pattern::Any));
+        if let Ok(exactly) = Pattern::exactly(name) {
+            self.take(kind(exactly));
+        }
+        let mut longest = (0..=MAX_RESOURCE_BYTES.min(name.len())).rev().find_map(|len| name.get(..len));
+        while let Some((start, Ok(prefix))) = longest.map(|start| (start, Pattern::prefix(start))) {
+            self.take(kind(prefix));
+            // A shorter prefix in a rule sorts before `start`, so the prefix just before `start` begins with it, too.
+            longest = self.prefix_before().map(|before| common_start(start, before));
+        }
+    }
+
+    /// The prefix in the rule before those that were looked up last, if it is for the same user and kind of resource.
+    fn prefix_before(&self) -> Option<&'a str> {
+        let before = self.rules.range(..&self.first).next_back().filter(|rule| rule.who == self.first.who)?;
+        match (&before.resource, &self.first.resource) {
+            (Resource::Topic(Pattern::Prefix(prefix)), Resource::Topic(_))
+            | (Resource::Group(Pattern::Prefix(prefix)), Resource::Group(_)) => Some(prefix.as_str()),
+            _ => None,
+        }
+    }
+}
+
+fn common_start<'a>(text: &'a str, other: &str) -> &'a str {
+    let same = text.chars().zip(other.chars()).take_while(|(a, b)| a == b);
+    &text[..same.map(|(a, _)| a.len_utf8()).sum()]
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::state::access::{Effect, UserName};
+
+    fn who() -> impl Strategy<Value = Who> {
+        prop_oneof![Just(Who::Everyone), "[ab]".prop_map(|name| Who::User(UserName::new(&name).unwrap()))]
+    }
+
+    fn rule() -> impl Strategy<Value = Rule> {
+        let pattern = || {
+            prop_oneof![
+                1 => Just(Pattern::Any),
+                2 => "[aéè]{1,3}".prop_map(|name| Pattern::exactly(name).unwrap()),
+                6 => "[aéè]{1,4}".prop_map(|name| Pattern::prefix(name).unwrap()),
+            ]
+        };
+        let resource = prop_oneof![
+            1 => Just(Resource::Cluster),
+            4 => pattern().prop_map(Resource::Topic),
+            4 => pattern().prop_map(Resource::Group),
+        ];
+        let effect = prop_oneof![Just(Effect::Allow), Just(Effect::Deny)];
+        (who(), resource, effect)
+            .prop_map(|(who, resource, effect)| Rule { effect, ..Rule::first_of(who, resource) })
+    }
+
+    fn matches(pattern: &Pattern, name: &str) -> bool {
+        match pattern {
+            Pattern::Any => true,
+            Pattern::Exactly(exactly) => name == exactly.as_str(),
+            Pattern::Prefix(start) => name.starts_with(start.as_str()),
+        }
+    }
+
+    proptest! {
+        /// The broker used to compare each name with each rule. With 9,000 rules, one request took it a minute.
+        #[test]
+        fn the_search_finds_what_a_comparison_with_each_rule_finds(
+            rules in prop::collection::btree_set(rule(), 0..100),
+            who in who(),
+            name in "[aéè]{0,5}|[aéè]{200,300}",
+        ) {
+            for resource in [Resource::Cluster, Resource::Topic(&*name), Resource::Group(&*name)] {
+                let is_about = |rule: &&Rule| match (&rule.resource, &resource) {
+                    (Resource::Cluster, Resource::Cluster) => true,
+                    (Resource::Topic(pattern), Resource::Topic(name))
+                    | (Resource::Group(pattern), Resource::Group(name)) => matches(pattern, name),
+                    _ => false,
+                };
+                let expected: Vec<&Rule> = rules.iter().filter(|rule| rule.who == who).filter(is_about).collect();
+                let mut found = rules_about(&rules, who.clone(), &resource);
+                found.sort();
+                prop_assert_eq!(found, expected);
+            }
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Pins partitions, and starts and ends their reassignments.
+
+use std::sync::Arc;
+
+use raft_core::{GroupId, LogIndex};
+
+use crate::state::assignments::AssignmentChange;
+use crate::state::command::Response;
+use crate::state::metadata::Metadata;
+use crate::state::model::Topic;
+use crate::state::refused::SetReplicasRefused;
+use crate::state::replicas::Replicas;
+
+impl Metadata {
+    pub(super) fn assign(&mut self, at: LogIndex, change: AssignmentChange) -> Response {
+        match change {
+            AssignmentChange::CreateTopic { name, id, kind, partitions } => {
+                let created = self.create_topic(at, name, id, kind, partitions);
+                Response::CreateTopic(created.inspect(|created| self.pin(at, created.groups.iter())))
+            }
+            AssignmentChange::AddPartitions { topic, first, partitions } => {
+                let added = self.add_partitions(at, topic, first, partitions);
+                Response::AddPartitions(added.inspect(|groups| self.pin(at, groups.iter())))
+            }
+            AssignmentChange::Reassign { group, replicas } => {
+                Response::SetReplicas(self.reassign(at, group, replicas))
+            }
+            AssignmentChange::Cancel { group } => Response::SetReplicas(self.cancel(at, group)),
+            AssignmentChange::Complete { group, epoch } => {
+                Response::SetReplicas(self.complete(at, group, epoch))
+            }
+        }
+    }
+
+    /// Pins partitions, which ends their reassignments.
+    fn pin(&mut self, at: LogIndex, groups: impl IntoIterator<Item = GroupId>) {
+        let assignments = Arc::make_mut(&mut self.assignments);
+        for group in groups {
+            assignments.original.remove(&group);
+            assignments.pinned.insert(group);
+        }
+        self.changed_at = at;
+    }
+
+    fn reassign(
+        &mut self,
+        at: LogIndex,
+        group: GroupId,
+        target: Replicas,
+    ) -> Result<u64, SetReplicasRefused> {
+        let partition = self.partition(group).ok_or(SetReplicasRefused::Unknown { group })?;
+        let original = self.assignments.original.get(&group).unwrap_or(&partition.replicas).clone();
+        let is_complete = target.without(&original).chain(original.without(&target)).next().is_none();
+        let epoch = self.set_replicas(at, group, partition.epoch, target)?;
+        if is_complete {
+            self.pin(at, [group]);
+        } else {
+            Arc::make_mut(&mut self.assignments).original.insert(group, original);
+            self.changed_at = at;
+        }
+        Ok(epoch)
+    }
+
+    fn cancel(&mut self, at: LogIndex, group: GroupId) -> Result<u64, SetReplicasRefused> {
+        let (topic, id) = self.partition_of(group).ok_or(SetReplicasRefused::Unknown { group })?;
+        let original = self.assignments.original.get(&group).ok_or(SetReplicasRefused::NoReassignment)?;
+        // A broker that has begun to drain meanwhile gets its replica back, and the managers then move it.
+        self.check_replicas(original, Some(original), &topic.kind).map_err(SetReplicasRefused::Placement)?;
+        let (topic, original) = (Topic::clone(topic), original.clone());
+        Arc::make_mut(&mut self.assignments).original.remove(&group);
+        Ok(self.put_replicas(at, topic, id, original))
+    }
+
+    fn complete(&mut self, at: LogIndex, group: GroupId, epoch: u64) -> Result<u64, SetReplicasRefused> {
+        let partition = self.partition(group).ok_or(SetReplicasRefused::Unknown { group })?;
+        if partition.epoch != epoch {
+            return Err(SetReplicasRefused::OtherEpoch { epoch: partition.epoch });
+        }
+        if !self.assignments.original.contains_key(&group) {
+            return Err(SetReplicasRefused::NoReassignment);
+        }
+        self.pin(at, [group]);
+        Ok(epoch)
+    }
+
+    /// Forgets the assignments of a deleted topic.
+    pub(super) fn forget_assignments(&mut self, topic: &Topic) {
+        for partition in &topic.partitions {
+            if self.is_pinned(partition.group) {
+                let assignments = Arc::make_mut(&mut self.assignments);
+                assignments.pinned.remove(&partition.group);
+                assignments.original.remove(&partition.group);
+            }
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! The replica assignments that users have chosen, and their reassignments in progress (KIP-455).
+//!
+//! A partition is *pinned* once a user has chosen its brokers. The managers do not move a pinned partition to balance the
+//! cluster, but they still replace a replica on a lost or draining broker. Their own moves are no reassignments.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_core::GroupId;
+use serde::{Deserialize, Serialize};
+
+use super::metadata::Metadata;
+use super::model::TopicKind;
+use super::names::{BrokerId, PartitionId, TopicId, TopicName};
+use super::replicas::Replicas;
+
+/// A change in which a user chooses the brokers of partitions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum AssignmentChange {
+    /// Like [`super::Command::CreateTopic`] and with its response, but pins the partitions.
+    CreateTopic {
+        /// The name of the topic.
+        name: TopicName,
+        /// Its id, which the proposer draws.
+        id: TopicId,
+        /// What it holds, and its configs.
+        kind: TopicKind,
+        /// The replicas of each partition.
+        partitions: Vec<Replicas>,
+    },
+    /// Like [`super::Command::AddPartitions`] and with its response, but pins the new partitions.
+    AddPartitions {
+        /// The topic.
+        topic: TopicId,
+        /// The number of the first new partition.
+        first: PartitionId,
+        /// The replicas of each new partition.
+        partitions: Vec<Replicas>,
+    },
+    /// Starts a reassignment, or gives a running one another target. One that needs no other brokers completes at once.
+    /// This and the following changes get a [`super::Response::SetReplicas`].
+    Reassign {
+        /// The group of the partition.
+        group: GroupId,
+        /// The target replicas.
+        replicas: Replicas,
+    },
+    /// Ends a reassignment, and restores the replicas from before it.
+    Cancel {
+        /// The group of the partition.
+        group: GroupId,
+    },
+    /// Ends a reassignment, and pins the partition. Its leader sends this once the target replicas are the committed voters.
+    Complete {
+        /// The group of the partition.
+        group: GroupId,
+        /// The epoch of the replicas that the leader has compared with its voters.
+        epoch: u64,
+    },
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Assignments {
+    pub(super) pinned: BTreeSet<GroupId>,
+    /// The partitions that are being reassigned, with their replicas from before the reassignment.
+    pub(super) original: BTreeMap<GroupId, Replicas>,
+}
+
+impl Assignments {
+    pub(super) fn groups(&self) -> impl Iterator<Item = GroupId> {
+        self.pinned.iter().chain(self.original.keys()).copied()
+    }
+}
+
+/// A reassignment in progress.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reassignment {
+    /// The target replicas, followed by those of `removing`.
+    pub replicas: Vec<BrokerId>,
+    /// The target replicas that the partition did not have before.
+    pub adding: Vec<BrokerId>,
+    /// The replicas that it had before and that are not in the target, without decommissioned brokers.
+    pub removing: Vec<BrokerId>,
+}
+
+impl Metadata {
+    /// Whether a user has chosen the brokers of this partition, or is reassigning it.
+    pub fn is_pinned(&self, group: GroupId) -> bool {
+        self.assignments.pinned.contains(&group) || self.assignments.original.contains_key(&group)
+    }
+
+    /// The groups of the partitions that users are reassigning, in ascending order.
+    pub fn reassigning(&self) -> impl Iterator<Item = GroupId> {
+        self.assignments.original.keys().copied()
+    }
+
+    /// The reassignment of this partition, if a user has started one and it is not complete.
+    pub fn reassignment(&self, group: GroupId) -> Option<Reassignment> {
+        let original = self.assignments.original.get(&group)?;
+        let target = &self.partition(group)?.replicas;
+        let adding = target.without(original).collect();
+        let removing: Vec<_> = original.without(target).filter(|id| self.broker(*id).is_some()).collect();
+        Some(Reassignment { replicas: [target.as_slice(), &removing].concat(), adding, removing })
+    }
+}

@@ -1,0 +1,88 @@
+//! The changes of IncrementalAlterConfigs (KIP-339).
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::definition::{ConfigDef, excerpt, items, join_distinct};
+use crate::state::{BrokerId, SettingError, TopicId};
+
+/// What has configs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConfigResource {
+    /// A topic.
+    Topic(TopicId),
+    /// A broker. `None` stands for the default of all brokers.
+    Broker(Option<BrokerId>),
+}
+
+/// A change of one config.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigChange {
+    /// The name of the config.
+    pub name: String,
+    /// What happens to its value.
+    pub operation: ConfigOperation,
+}
+
+/// What happens to the value of a config.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConfigOperation {
+    /// It is replaced.
+    Set(String),
+    /// The default counts again. This succeeds for any name, as MirrorMaker 2 expects.
+    Delete,
+    /// The list gains those of these items that it lacks. A list that is not set begins with its default.
+    Append(String),
+    /// The list loses these items.
+    Subtract(String),
+}
+
+impl ConfigChange {
+    /// Sets a value.
+    pub fn set(name: &str, value: &str) -> Self {
+        Self { name: name.to_owned(), operation: ConfigOperation::Set(value.to_owned()) }
+    }
+
+    /// Goes back to the default.
+    pub fn delete(name: &str) -> Self {
+        Self { name: name.to_owned(), operation: ConfigOperation::Delete }
+    }
+
+    /// The value after this change, for the config `definition` that has the value `current`. `None` means not set.
+    pub(super) fn apply(
+        &self,
+        definition: Option<&ConfigDef>,
+        current: Option<&str>,
+    ) -> Result<Option<String>, SettingError> {
+        let known = || definition.ok_or_else(|| SettingError::UnknownConfig { name: excerpt(&self.name) });
+        let list = || match known()? {
+            list if list.syntax.is_list() => Ok(current.map_or_else(|| list.default_value(), str::to_owned)),
+            _ => Err(SettingError::NotAList { name: self.name.clone() }),
+        };
+        let value = match &self.operation {
+            ConfigOperation::Delete => return Ok(None),
+            ConfigOperation::Set(value) => value.clone(),
+            ConfigOperation::Append(added) => join_distinct(items(&list()?).chain(items(added))),
+            ConfigOperation::Subtract(removed) => {
+                let removed: BTreeSet<&str> = items(removed).collect();
+                join_distinct(items(&list()?).filter(|item| !removed.contains(item)))
+            }
+        };
+        known()?.normalize(&value).map(Some)
+    }
+}
+
+/// For logs. Names and values are escaped, because they come from clients.
+impl fmt::Display for ConfigChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (sign, value) = match &self.operation {
+            ConfigOperation::Set(value) => ("=", value.as_str()),
+            ConfigOperation::Delete => (" is the default", ""),
+            ConfigOperation::Append(items) => ("+=", items.as_str()),
+            ConfigOperation::Subtract(items) => ("-=", items.as_str()),
+        };
+        write!(f, "{}{sign}{}", excerpt(&self.name).escape_debug(), excerpt(value).escape_debug())
+    }
+}

@@ -1,0 +1,159 @@
+//! The definition of a config, and Kafka's syntax for its values.
+
+use std::collections::BTreeSet;
+
+use crate::state::SettingError;
+
+/// The longest value of a config, in bytes, as in Kafka.
+pub const MAX_CONFIG_VALUE_BYTES: usize = i16::MAX as usize;
+
+/// A config that clients can set.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ConfigDef {
+    /// Kafka's name.
+    pub name: &'static str,
+    /// The name under which a broker describes the default of a topic config, if it has one.
+    pub broker_synonym: Option<&'static str>,
+    /// Its values, and its default.
+    pub syntax: Syntax,
+    /// What it does here, or why it cannot matter.
+    pub documentation: &'static str,
+}
+
+/// The values of a config. Spaces around a value, and around the items of a list, are ignored.
+#[derive(Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Syntax {
+    /// `true` or `false`, in any letter case. The default is `false`.
+    Boolean,
+    /// A number of 32 bits.
+    Int {
+        /// The default, which is valid even if it is out of bounds.
+        default: i32,
+        /// The lowest value, inclusive.
+        min: i32,
+        /// The highest value, inclusive.
+        max: i32,
+    },
+    /// A number of 64 bits.
+    Long {
+        /// The default.
+        default: i64,
+        /// The lowest value, inclusive.
+        min: i64,
+    },
+    /// A number from 0 to 1. The default is 0.5.
+    Ratio,
+    /// One of these words. The first is the default.
+    OneOf(&'static [&'static str]),
+    /// A list of these words, which may be empty. The default is the first word.
+    ListOf(&'static [&'static str]),
+    /// A list of `PARTITION:BROKER`, or `*` for all replicas. The default is empty.
+    Replicas,
+}
+
+impl ConfigDef {
+    /// The value that counts unless one is set.
+    pub fn default_value(&self) -> String {
+        match self.syntax {
+            Syntax::Boolean => "false".to_owned(),
+            Syntax::Int { default, .. } => default.to_string(),
+            Syntax::Long { default, .. } => default.to_string(),
+            Syntax::Ratio => "0.5".to_owned(),
+            Syntax::OneOf(words) | Syntax::ListOf(words) => words[0].to_owned(),
+            Syntax::Replicas => String::new(),
+        }
+    }
+
+    /// Checks a value, and returns it as Kafka describes it: `False` becomes `false`, and a list keeps its order.
+    ///
+    /// # Errors
+    /// [`SettingError::InvalidValue`]
+    pub fn normalize(&self, value: &str) -> Result<String, SettingError> {
+        let text = value.trim();
+        let normalized = match self.syntax {
+            _ if value.len() > MAX_CONFIG_VALUE_BYTES => {
+                return Err(self.invalid(value, format!("at most {MAX_CONFIG_VALUE_BYTES} bytes")));
+            }
+            Syntax::Boolean => text.to_ascii_lowercase().parse::<bool>().ok().map(|flag| flag.to_string()),
+            Syntax::Int { default, min, max } => {
+                let number =
+                    text.parse().ok().filter(|number| (min..=max).contains(number) || *number == default);
+                number.map(|number| number.to_string())
+            }
+            Syntax::Long { min, .. } => {
+                text.parse::<i64>().ok().filter(|number| *number >= min).map(|number| number.to_string())
+            }
+            Syntax::Ratio => text.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio)).map(java_double),
+            Syntax::OneOf(words) => words.contains(&text).then(|| text.to_owned()),
+            Syntax::ListOf(words) => {
+                items(text).all(|item| words.contains(&item)).then(|| join_distinct(items(text)))
+            }
+            Syntax::Replicas => {
+                let is_valid =
+                    text == "*" || items(text).all(|item| item.is_empty() || replica(item).is_some());
+                is_valid.then(|| join_distinct(items(text).filter(|item| !item.is_empty())))
+            }
+        };
+        normalized.ok_or_else(|| self.invalid(value, self.syntax.expected()))
+    }
+
+    /// The error for a value of this config. `expected` completes the sentence "use ...".
+    pub fn invalid(&self, value: &str, expected: String) -> SettingError {
+        SettingError::InvalidValue { name: self.name.to_owned(), value: excerpt(value), expected }
+    }
+}
+
+impl Syntax {
+    /// Whether a value is a list, so that APPEND and SUBTRACT work on it.
+    pub const fn is_list(&self) -> bool {
+        matches!(self, Self::ListOf(_) | Self::Replicas)
+    }
+
+    /// The valid values, in words.
+    pub fn expected(&self) -> String {
+        match *self {
+            Self::Boolean => "true or false".to_owned(),
+            Self::Int { default, min, max } if default < min => format!("{min} to {max}, or {default}"),
+            Self::Int { min, max, .. } => format!("{min} to {max}"),
+            Self::Long { min: i64::MIN, .. } => "a number".to_owned(),
+            Self::Long { min, .. } => format!("a number from {min} up"),
+            Self::Ratio => "0 to 1".to_owned(),
+            Self::OneOf(words) => format!("one of {}", words.join(", ")),
+            Self::ListOf(words) => format!("a list of {}, with commas", words.join(" and ")),
+            Self::Replicas => "a list of PARTITION:BROKER with commas, or * alone".to_owned(),
+        }
+    }
+}
+
+/// The items of a list. An empty value has none.
+pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
+    let list = list.trim();
+    list.split(',').map(str::trim).filter(move |_| !list.is_empty())
+}
+
+/// A list with the first occurrence of each item.
+pub(super) fn join_distinct<'a>(items: impl Iterator<Item = &'a str>) -> String {
+    let mut seen = BTreeSet::new();
+    items.filter(|item| seen.insert(*item)).collect::<Vec<_>>().join(",")
+}
+
+/// The partition and the broker of `PARTITION:BROKER`.
+pub(super) fn replica(item: &str) -> Option<(u32, u64)> {
+    let (partition, broker) = item.split_once(':').filter(|_| !item.contains('+'))?;
+    Some((partition.parse().ok()?, broker.parse().ok()?))
+}
+
+/// The beginning of a client's text, for an error message.
+pub(super) fn excerpt(text: &str) -> String {
+    text.chars().take(100).collect()
+}
+
+/// A number from 0 to 1 as Java prints it: `1.0`, `0.001`, `1.0E-4`.
+fn java_double(ratio: f64) -> String {
+    if ratio == 0.0 || ratio >= 0.001 {
+        return format!("{ratio:?}");
+    }
+    let scientific = format!("{ratio:E}");
+    if scientific.contains('.') { scientific } else { scientific.replace('E', ".0E") }
+}

@@ -1,0 +1,275 @@
+//! The configs that were set for one topic.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::definition::{items, replica};
+use super::table::{self, TOPIC_CONFIGS};
+use super::{ConfigChange, ConfigDef, Syntax};
+use crate::state::{
+    BrokerId, CleanupPolicy, FeatureLevel, PartitionId, PlacementRefused, Replicas, Setting, SettingChange,
+    SettingError, SettingKey, TimestampType,
+};
+
+/// The configs that were set for a topic: each at most once, and with a valid value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Vec<Stored>", into = "Vec<Stored>")]
+pub struct TopicSettings {
+    /// The values by name, normalized.
+    values: BTreeMap<&'static str, String>,
+    /// Derived from `values`, and sorted by key: see [`Self::iter`].
+    typed: Vec<Setting>,
+}
+
+/// One config in the log and in snapshots. The first seven variants are those of [`Setting`], which level 1 has. A value is
+/// stored as one of them whenever that gives the same text back.
+#[derive(Serialize, Deserialize)]
+enum Stored {
+    CleanupPolicy(CleanupPolicy),
+    MaxMessageBytes(u32),
+    TimestampType(TimestampType),
+    MinInsyncReplicas(u8),
+    RetentionBytes(Option<u64>),
+    RetentionMs(Option<u64>),
+    SegmentBytes(u32),
+    Text { name: String, value: String },
+}
+
+impl TopicSettings {
+    /// Configs with these values. If one appears twice, the last value counts.
+    ///
+    /// # Errors
+    /// [`SettingError::BadValue`]
+    pub fn new(settings: impl IntoIterator<Item = Setting>) -> Result<Self, SettingError> {
+        let mut all = Self::default();
+        settings.into_iter().try_for_each(|setting| all.change(SettingChange::Set(setting)))?;
+        Ok(all)
+    }
+
+    /// The names and values that were set, sorted by name.
+    pub fn values(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.values.iter().map(|(name, value)| (*name, value.as_str()))
+    }
+
+    /// The value that was set.
+    pub fn get(&self, config: &ConfigDef) -> Option<&str> {
+        self.values.get(config.name).map(String::as_str)
+    }
+
+    /// The meaning of those configs that were set and have a [`Setting`], in the order of their keys. An empty
+    /// `cleanup.policy` has none: use [`Self::compacts`] and [`Self::deletes`].
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &Setting> {
+        self.typed.iter()
+    }
+
+    /// Makes one change of level 1. An earlier value is replaced.
+    ///
+    /// # Errors
+    /// [`SettingError::BadValue`]
+    pub fn change(&mut self, change: SettingChange) -> Result<(), SettingError> {
+        let value = match change {
+            SettingChange::Set(setting) => Some(setting.checked()?.to_string()),
+            SettingChange::Reset(_) => None,
+        };
+        self.put(change.key().as_str(), value);
+        Ok(())
+    }
+
+    /// The configs after these changes, in their order.
+    ///
+    /// # Errors
+    /// If a config is unknown, a value is invalid, or two values contradict each other.
+    pub fn altered(&self, changes: &[ConfigChange]) -> Result<Self, SettingError> {
+        let mut altered = self.clone();
+        changes.iter().try_for_each(|change| altered.alter(change))?;
+        let (min, max) = (&table::MIN_COMPACTION_LAG_MS, &table::MAX_COMPACTION_LAG_MS);
+        if altered.number(min) > altered.number(max) {
+            let expected = format!("at most {}, which is {}", max.name, altered.number(max));
+            return Err(min.invalid(&altered.number(min).to_string(), expected));
+        }
+        Ok(altered)
+    }
+
+    /// The changes of level 1 that lead from these configs to `wanted`. `None` if `wanted` needs a higher level.
+    pub fn changes_to(&self, wanted: &Self) -> Option<Vec<SettingChange>> {
+        let differs = |key: &SettingKey| self.values.get(key.as_str()) != wanted.values.get(key.as_str());
+        let change = |key| wanted.exactly(key).map_or(SettingChange::Reset(key), SettingChange::Set);
+        (wanted.level() == FeatureLevel::FIRST)
+            .then(|| SettingKey::ALL.into_iter().filter(differs).map(change).collect())
+    }
+
+    /// The feature level that can store these configs.
+    pub fn level(&self) -> FeatureLevel {
+        let exact = SettingKey::ALL.into_iter().filter_map(|key| self.exactly(key)).count();
+        if exact == self.values.len() { FeatureLevel::FIRST } else { FeatureLevel::KAFKA_PARITY }
+    }
+
+    /// Whether `cleanup.policy` includes `compact`.
+    pub fn compacts(&self) -> bool {
+        self.get(&table::CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact"))
+    }
+
+    /// Whether `cleanup.policy` includes `delete`, as it does by default.
+    pub fn deletes(&self) -> bool {
+        self.get(&table::CLEANUP_POLICY).is_none_or(|policy| policy.contains("delete"))
+    }
+
+    /// `retention.ms`. `None` means no limit.
+    pub fn retention_ms(&self) -> Option<u64> {
+        self.number(&table::RETENTION_MS).try_into().ok()
+    }
+
+    /// `retention.bytes`. `None` means no limit.
+    pub fn retention_bytes(&self) -> Option<u64> {
+        self.number(&table::RETENTION_BYTES).try_into().ok()
+    }
+
+    /// `segment.ms`
+    pub fn segment_ms(&self) -> u64 {
+        self.number(&table::SEGMENT_MS).unsigned_abs()
+    }
+
+    /// `message.timestamp.before.max.ms`
+    pub fn timestamp_before_max_ms(&self) -> u64 {
+        self.number(&table::TIMESTAMP_BEFORE_MAX_MS).unsigned_abs()
+    }
+
+    /// `message.timestamp.after.max.ms`
+    pub fn timestamp_after_max_ms(&self) -> u64 {
+        self.number(&table::TIMESTAMP_AFTER_MAX_MS).unsigned_abs()
+    }
+
+    /// `max.message.bytes`
+    pub fn max_message_bytes(&self) -> u64 {
+        self.number(&table::MAX_MESSAGE_BYTES).unsigned_abs()
+    }
+
+    /// `max.decompressed.message.bytes`
+    pub fn max_decompressed_message_bytes(&self) -> u64 {
+        self.number(&table::MAX_DECOMPRESSED_MESSAGE_BYTES).unsigned_abs()
+    }
+
+    /// Tells which replicas one of the two lists of throttled replicas names. `None` if the list is empty.
+    pub fn throttled(&self, list: &ConfigDef) -> Option<impl Fn(PartitionId, BrokerId) -> bool + use<>> {
+        let list = self.get(list).filter(|list| !list.is_empty())?;
+        let is_all = list == "*";
+        let named: std::collections::BTreeSet<(u32, u64)> = items(list).filter_map(replica).collect();
+        Some(move |partition: PartitionId, broker: BrokerId| {
+            is_all || named.contains(&(partition.as_u32(), broker.as_u64()))
+        })
+    }
+
+    /// Checks that a majority of these replicas satisfies `min.insync.replicas`. As in Kafka, a value above the number of
+    /// replicas stands for all of them.
+    ///
+    /// # Errors
+    /// [`PlacementRefused::MinInsync`]
+    pub fn check_majority(&self, replicas: &Replicas) -> Result<(), PlacementRefused> {
+        self.check_majority_at(FeatureLevel::NEWEST, replicas)
+    }
+
+    /// Like [`Self::check_majority`], by the rule of a feature level. Below level 5, the value counts as it is.
+    pub(crate) fn check_majority_at(
+        &self,
+        level: FeatureLevel,
+        replicas: &Replicas,
+    ) -> Result<(), PlacementRefused> {
+        let demanded = self.number(&table::MIN_INSYNC_REPLICAS).unsigned_abs() as usize;
+        let (count, majority) = (replicas.as_slice().len(), replicas.majority());
+        let effective = if level >= FeatureLevel::KAFKA_PARITY { demanded.min(count) } else { demanded };
+        if effective > majority {
+            return Err(PlacementRefused::MinInsync { demanded, replicas: count, majority });
+        }
+        Ok(())
+    }
+
+    fn alter(&mut self, change: &ConfigChange) -> Result<(), SettingError> {
+        let config = table::find(TOPIC_CONFIGS, &change.name);
+        let value = change.apply(config, config.and_then(|config| self.get(config)))?;
+        if let Some(config) = config {
+            self.put(config.name, value);
+        }
+        Ok(())
+    }
+
+    fn put(&mut self, name: &'static str, value: Option<String>) {
+        match value {
+            Some(value) => self.values.insert(name, value),
+            None => self.values.remove(name),
+        };
+        self.typed = SettingKey::ALL.into_iter().filter_map(|key| self.meaning(key)).collect();
+    }
+
+    /// The value of a numeric config, or its default.
+    fn number(&self, config: &ConfigDef) -> i64 {
+        let default = match config.syntax {
+            Syntax::Int { default, .. } => default.into(),
+            Syntax::Long { default, .. } => default,
+            _ => unreachable!("{} is not a number", config.name),
+        };
+        self.get(config).and_then(|value| value.parse().ok()).unwrap_or(default)
+    }
+
+    /// The setting of level 1 that means the same as the value, if one is set.
+    fn meaning(&self, key: SettingKey) -> Option<Setting> {
+        let value = self.values.get(key.as_str())?;
+        match key {
+            SettingKey::RetentionBytes => Some(Setting::RetentionBytes(value.parse().ok())),
+            SettingKey::MaxMessageBytes => value.parse().ok().map(Setting::MaxMessageBytes),
+            _ => key.parse(value).ok(),
+        }
+    }
+
+    /// The setting of level 1 that also has the same text, if there is one.
+    fn exactly(&self, key: SettingKey) -> Option<Setting> {
+        let value = self.values.get(key.as_str())?;
+        key.parse(value).ok().filter(|setting| setting.to_string() == *value)
+    }
+}
+
+impl TryFrom<Vec<Stored>> for TopicSettings {
+    type Error = SettingError;
+
+    fn try_from(stored: Vec<Stored>) -> Result<Self, SettingError> {
+        let mut all = Self::default();
+        for config in stored {
+            let setting = match config {
+                Stored::CleanupPolicy(policy) => Setting::CleanupPolicy(policy),
+                Stored::MaxMessageBytes(bytes) => Setting::MaxMessageBytes(bytes),
+                Stored::TimestampType(timestamps) => Setting::TimestampType(timestamps),
+                Stored::MinInsyncReplicas(replicas) => Setting::MinInsyncReplicas(replicas),
+                Stored::RetentionBytes(limit) => Setting::RetentionBytes(limit),
+                Stored::RetentionMs(limit) => Setting::RetentionMs(limit),
+                Stored::SegmentBytes(bytes) => Setting::SegmentBytes(bytes),
+                Stored::Text { name, value } => {
+                    all.alter(&ConfigChange::set(&name, &value))?;
+                    continue;
+                }
+            };
+            all.change(SettingChange::Set(setting))?;
+        }
+        Ok(all)
+    }
+}
+
+impl From<TopicSettings> for Vec<Stored> {
+    fn from(settings: TopicSettings) -> Self {
+        let exact: Vec<Setting> =
+            SettingKey::ALL.into_iter().filter_map(|key| settings.exactly(key)).collect();
+        let mut values = settings.values;
+        values.retain(|name, _| !exact.iter().any(|setting| setting.key().as_str() == *name));
+        let exact = exact.into_iter().map(|setting| match setting {
+            Setting::CleanupPolicy(policy) => Stored::CleanupPolicy(policy),
+            Setting::MaxMessageBytes(bytes) => Stored::MaxMessageBytes(bytes),
+            Setting::TimestampType(timestamps) => Stored::TimestampType(timestamps),
+            Setting::MinInsyncReplicas(replicas) => Stored::MinInsyncReplicas(replicas),
+            Setting::RetentionBytes(limit) => Stored::RetentionBytes(limit),
+            Setting::RetentionMs(limit) => Stored::RetentionMs(limit),
+            Setting::SegmentBytes(bytes) => Stored::SegmentBytes(bytes),
+        });
+        exact
+            .chain(values.into_iter().map(|(name, value)| Stored::Text { name: name.to_owned(), value }))
+            .collect()
+    }
+}

@@ -1,0 +1,243 @@
+//! The whole metadata as bytes: for linearizable reads, for state files, and for comparing replicas.
+//!
+//! Equal states give equal bytes, also on nodes of different versions. Decoding checks all invariants, so decoded
+//! metadata is as valid as applied metadata. `docs/formats/metadata.md` describes the format.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_core::{Configuration, GroupId, LogIndex, NodeId, ReplicaId};
+use serde::{Deserialize, Serialize};
+
+use super::access::Access;
+use super::assignments::Assignments;
+use super::command::{from_bytes, to_bytes};
+use super::configs::DynamicConfigs;
+use super::level::FeatureLevel;
+use super::metadata::Metadata;
+use super::model::{Broker, Partition, Topic, TopicKind};
+use super::names::{TopicId, TopicName};
+use super::recovery::LastRecovery;
+use super::replicas::Replicas;
+
+/// Why bytes are not valid metadata.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DecodeError {
+    /// The cluster has a feature level that this program does not know.
+    #[error(
+        "the metadata has feature level {level}, and this program knows levels up to {}: upgrade it",
+        FeatureLevel::NEWEST
+    )]
+    TooNew {
+        /// The level of the cluster.
+        level: FeatureLevel,
+    },
+    /// The bytes are not exactly one encoded state.
+    #[error("cannot decode {bytes} bytes as metadata")]
+    Malformed {
+        /// Their length.
+        bytes: usize,
+    },
+    /// The state breaks a rule, so no commands lead to it.
+    #[error("the metadata breaks a rule: {rule}")]
+    Invalid {
+        /// The broken rule.
+        rule: &'static str,
+    },
+}
+
+/// The state at level 1, after the level itself. From level 2 on, [`Access`] follows it, from level 3 on
+/// [`LastRecovery`], and from level 5 on [`DynamicConfigs`] and [`Assignments`].
+#[derive(Serialize, Deserialize)]
+struct State {
+    managers: Vec<(NodeId, FeatureLevel)>,
+    brokers: Vec<Broker>,
+    retired: Vec<ReplicaId>,
+    /// All first voters of all partitions, sorted. A disk has 16 bytes, and most partitions share a few of them.
+    founders: Vec<ReplicaId>,
+    topics: Vec<StoredTopic>,
+    next_group: u32,
+    next_incarnation: u32,
+    next_producer_id: i64,
+    changed_at: LogIndex,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredTopic {
+    name: TopicName,
+    id: TopicId,
+    kind: TopicKind,
+    created_at: LogIndex,
+    partitions: Vec<StoredPartition>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredPartition {
+    /// Its number and its incarnation.
+    group: (u32, u32),
+    /// The positions of the first voters in [`State::founders`]. The one that campaigned first is the first.
+    genesis: Vec<usize>,
+    replicas: Replicas,
+    epoch: u64,
+}
+
+impl Metadata {
+    /// The whole state as bytes, never empty. Equal states give equal bytes.
+    pub fn encode(&self) -> Bytes {
+        let partitions = self.topics.values().flat_map(|topic| &topic.partitions);
+        let founders: BTreeSet<ReplicaId> =
+            partitions.flat_map(|partition| partition.genesis.voters()).copied().collect();
+        let founders: Vec<ReplicaId> = founders.into_iter().collect();
+        let state = State {
+            managers: self.managers.iter().map(|(id, knows)| (*id, *knows)).collect(),
+            brokers: self.brokers.values().map(|broker| Broker::clone(broker)).collect(),
+            retired: self.retired.iter().copied().collect(),
+            topics: self.topics.values().map(|topic| StoredTopic::new(topic, &founders)).collect(),
+            founders,
+            next_group: self.next_group,
+            next_incarnation: self.next_incarnation,
+            next_producer_id: self.next_producer_id,
+            changed_at: self.changed_at,
+        };
+        match self.level {
+            FeatureLevel::FIRST => to_bytes(&(self.level, state)),
+            FeatureLevel::ACCESS => to_bytes(&(self.level, state, &*self.access)),
+            FeatureLevel::RECOVERY | FeatureLevel::ORDINARY_PASSWORD => {
+                to_bytes(&(self.level, state, &*self.access, &*self.recovery))
+            }
+            _ => to_bytes(&(
+                self.level,
+                state,
+                &*self.access,
+                &*self.recovery,
+                (&*self.dynamic_configs, &*self.assignments),
+            )),
+        }
+    }
+
+    /// Decodes the bytes of [`Metadata::encode`].
+    ///
+    /// # Errors
+    /// See [`DecodeError`].
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let malformed = || DecodeError::Malformed { bytes: bytes.len() };
+        let (level, state): (FeatureLevel, _) = postcard::take_from_bytes(bytes).map_err(|_| malformed())?;
+        if level > FeatureLevel::NEWEST {
+            return Err(DecodeError::TooNew { level });
+        }
+        let (state, rest): (State, _) = postcard::take_from_bytes(state).map_err(|_| malformed())?;
+        let added = match level {
+            FeatureLevel::FIRST => rest.is_empty().then(Default::default),
+            FeatureLevel::ACCESS => {
+                from_sorted(rest).map(|access| (access, LastRecovery::default(), Default::default()))
+            }
+            FeatureLevel::RECOVERY | FeatureLevel::ORDINARY_PASSWORD => {
+                from_sorted(rest).map(|(access, recovery)| (access, recovery, Default::default()))
+            }
+            _ => from_sorted(rest),
+        };
+        let (access, recovery, (configs, assignments)) = added.ok_or_else(malformed)?;
+        let metadata = state.restore(level, access, recovery, configs, assignments).ok_or_else(malformed)?;
+        metadata.check_invariants().map_err(|rule| DecodeError::Invalid { rule })?;
+        Ok(metadata)
+    }
+}
+
+impl StoredTopic {
+    fn new(topic: &Topic, founders: &[ReplicaId]) -> Self {
+        let place = |voter: &ReplicaId| founders.partition_point(|founder| founder < voter);
+        let partition = |partition: &Partition| {
+            let mut voters = partition.genesis.voters().to_vec();
+            voters.sort_by_key(|voter| Some(voter.node) != partition.genesis.first());
+            StoredPartition {
+                group: (partition.group.number(), partition.group.incarnation()),
+                genesis: voters.iter().map(place).collect(),
+                replicas: partition.replicas.clone(),
+                epoch: partition.epoch,
+            }
+        };
+        Self {
+            name: topic.name.clone(),
+            id: topic.id,
+            kind: topic.kind.clone(),
+            created_at: topic.created_at,
+            partitions: topic.partitions.iter().map(partition).collect(),
+        }
+    }
+
+    /// The topic. `None` if the first voters of a partition are not in the list or make no configuration.
+    fn restore(self, founders: &[ReplicaId]) -> Option<Topic> {
+        let partition = |stored: StoredPartition| {
+            let voters: Option<Vec<ReplicaId>> =
+                stored.genesis.into_iter().map(|place| founders.get(place).copied()).collect();
+            Some(Partition {
+                group: GroupId::new(stored.group.0, stored.group.1),
+                genesis: Configuration::new(voters?).ok()?,
+                replicas: stored.replicas,
+                epoch: stored.epoch,
+            })
+        };
+        let partitions = self.partitions.into_iter().map(partition).collect::<Option<Vec<_>>>()?;
+        let Self { name, id, kind, created_at, .. } = self;
+        Some(Topic { name, id, kind, partitions, created_at })
+    }
+}
+
+impl State {
+    /// The state with its indexes. `None` if something is not in its place, or is listed twice.
+    fn restore(
+        self,
+        level: FeatureLevel,
+        access: Access,
+        recovery: LastRecovery,
+        configs: DynamicConfigs,
+        assignments: Assignments,
+    ) -> Option<Metadata> {
+        let founders = self.founders;
+        let topics = self.topics.into_iter().map(|topic| topic.restore(&founders).map(Arc::new));
+        let topics = topics.collect::<Option<Vec<_>>>()?;
+        let brokers = self.brokers.into_iter().map(|broker| (broker.id(), Arc::new(broker)));
+        Some(Metadata {
+            level,
+            managers: sorted(self.managers)?,
+            brokers: sorted(brokers)?,
+            retired: Arc::new(
+                sorted(self.retired.into_iter().map(|disk| (disk, ())))?.keys().copied().collect(),
+            ),
+            by_id: topics.iter().map(|topic| (topic.id, topic.clone())).collect(),
+            by_group: topics.iter().flat_map(|topic| topic.runs()).collect(),
+            topics: Arc::unwrap_or_clone(sorted(
+                topics.into_iter().map(|topic| (topic.name.clone(), topic)),
+            )?)
+            .into_iter()
+            .collect(),
+            next_group: self.next_group,
+            next_incarnation: self.next_incarnation,
+            next_producer_id: self.next_producer_id,
+            dynamic_configs: Arc::new(configs),
+            access: Arc::new(access),
+            recovery: Arc::new(recovery),
+            assignments: Arc::new(assignments),
+            changed_at: self.changed_at,
+        })
+    }
+}
+
+/// Decodes exactly one value. If its lists are not sorted, its own encoding is another one, and the result is `None`.
+fn from_sorted<'a, T: Serialize + Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
+    from_bytes(bytes).filter(|decoded| to_bytes(decoded) == bytes)
+}
+
+/// A map with these entries. `None` if they are not in ascending order, so that each state has only one encoding.
+fn sorted<K: Ord + Clone, V>(entries: impl IntoIterator<Item = (K, V)>) -> Option<Arc<BTreeMap<K, V>>> {
+    let mut map = BTreeMap::new();
+    for (key, value) in entries {
+        if map.last_key_value().is_some_and(|(last, _)| *last >= key) {
+            return None;
+        }
+        map.insert(key, value);
+    }
+    Some(Arc::new(map))
+}

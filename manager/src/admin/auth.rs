@@ -1,0 +1,304 @@
+//! Who may see and change the cluster over HTTP.
+//!
+//! | | the token | a user | everyone |
+//! |---|---|---|---|
+//! | while clients need not log in | sees, changes | | sees |
+//! | once they must | sees, changes | sees with `describe` on the cluster, changes with `alter` | |
+//!
+//! Who must log in, and who may do everything, is for superusers and the token only.
+//!
+//! A wrong login is answered late, and the audit log has a line about it, as it has about a user without the right. Nodes with
+//! certificates may see everything. `/healthz`, `/readyz` and `/metrics` are open to all.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::extract::{Extension, Request, State};
+use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use flotilla_ops::http::Peer;
+use manager_metadata::access::{Access, Operation, Resource, UserName};
+use manager_metadata::auth::{Audit, Decoys, FAILED_LOGIN, LoginError, Passwords, PlainLogin};
+use manager_metadata::machine::MetadataView;
+use raft_net::Owner;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+use super::token::{AdminToken, NAMES_FILE, TOKEN_FILE};
+
+/// What a request needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Need {
+    /// To see the cluster.
+    See,
+    /// To change it.
+    Change,
+    /// To change who may do what.
+    Rule,
+}
+
+/// Why a request is refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Denied {
+    /// It has no valid credentials: status 401.
+    Unauthenticated,
+    /// Its user is known, but not authorized: status 403.
+    Forbidden(UserName),
+}
+
+/// Decides about each request.
+#[derive(Clone)]
+pub(crate) struct Gate {
+    token: AdminToken,
+    view: MetadataView,
+    passwords: Passwords,
+    audit: Arc<Audit>,
+    /// Whether this manager knows if clients must log in. One that has just started knows only what was true before.
+    is_current: watch::Receiver<bool>,
+    /// Whether all requests change who may do what.
+    is_for_rules: bool,
+}
+
+impl Gate {
+    /// Until `is_current` holds true, strangers see nothing.
+    pub(crate) fn new(token: AdminToken, view: MetadataView, is_current: watch::Receiver<bool>) -> Self {
+        Self {
+            token,
+            view,
+            passwords: Passwords::default(),
+            audit: Arc::default(),
+            is_current,
+            is_for_rules: false,
+        }
+    }
+
+    /// The same gate, for requests that change who may do what.
+    pub(super) fn for_rules(&self) -> Self {
+        Self { is_for_rules: true, ..self.clone() }
+    }
+
+    async fn authorize(
+        &self,
+        need: Need,
+        headers: &HeaderMap,
+        from: SocketAddr,
+        peer: Peer,
+    ) -> Result<(), Denied> {
+        // In this order: a manager that becomes current learns of the rules first.
+        let is_current = *self.is_current.borrow();
+        let access = self.view.current().access().clone();
+        let is_open = is_current && !access.is_on();
+        if self.token.is_in(headers) || need == Need::See && (is_open || peer.owner == Some(Owner::Node)) {
+            return Ok(());
+        }
+        if !access.is_on() {
+            return Err(Denied::Unauthenticated);
+        }
+        let user = self.user(headers, from, peer, &access).await.ok_or(Denied::Unauthenticated)?;
+        let operation = if need == Need::See { Operation::Describe } else { Operation::Alter };
+        let is_allowed = match need {
+            Need::Rule => access.is_superuser(user.as_str()),
+            _ => access.allows(&user, from.ip(), operation, &Resource::Cluster),
+        };
+        if !is_allowed {
+            self.audit.denied(Some(&user), from, operation, &Resource::Cluster);
+            return Err(Denied::Forbidden(user));
+        }
+        Ok(())
+    }
+
+    /// The user of the certificate or, without one, of the login. A wrong login is answered late.
+    async fn user(
+        &self,
+        headers: &HeaderMap,
+        from: SocketAddr,
+        peer: Peer,
+        access: &Arc<Access>,
+    ) -> Option<UserName> {
+        if let Some(Owner::Client(name)) = peer.owner {
+            return UserName::new(&name).ok();
+        }
+        let header = headers.get(AUTHORIZATION).filter(|_| peer.is_encrypted)?;
+        let begun = Instant::now();
+        let checked = match header.to_str().ok().and_then(PlainLogin::of_header) {
+            Some(login) => self.passwords.check(login, access.clone(), Decoys::new("")).await,
+            None => Err(LoginError::Wrong),
+        };
+        if let Err(why) = checked {
+            self.audit.no_login(from, why);
+            sleep_until(begun + FAILED_LOGIN).await;
+        }
+        checked.ok()
+    }
+
+    /// Says how to get in.
+    fn refusal(&self, from: SocketAddr, peer: &Peer) -> Response {
+        let mut refused = HeaderMap::from_iter([(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))]);
+        if peer.is_encrypted {
+            refused.append(
+                WWW_AUTHENTICATE,
+                HeaderValue::from_static("Basic realm=\"Flotilla\", charset=\"UTF-8\""),
+            );
+        }
+        let mut file = format!("the file {TOKEN_FILE} in its data directory");
+        // Others need not know where this manager keeps its files.
+        if from.ip().to_canonical().is_loopback() {
+            file = self.token.file.display().to_string();
+            if let Ok(named) = HeaderValue::from_str(&file) {
+                refused.insert(NAMES_FILE, named);
+            }
+        }
+        let why = format!("this needs the manager's token: use --token-file with a copy of {file}\n");
+        (StatusCode::UNAUTHORIZED, refused, why).into_response()
+    }
+}
+
+/// Lets a request pass, or refuses it.
+pub(crate) async fn check(
+    State(gate): State<Gate>,
+    Extension(from): Extension<SocketAddr>,
+    Extension(peer): Extension<Peer>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_reading = matches!(*request.method(), Method::GET | Method::HEAD);
+    let need = match is_reading {
+        _ if gate.is_for_rules => Need::Rule,
+        true => Need::See,
+        false => Need::Change,
+    };
+    match gate.authorize(need, request.headers(), from, peer.clone()).await {
+        Ok(()) => next.run(request).await,
+        Err(Denied::Unauthenticated) => gate.refusal(from, &peer),
+        Err(Denied::Forbidden(user)) => {
+            let needed = match need {
+                Need::See => "an ACL that allows describe on the cluster",
+                Need::Change => "an ACL that allows alter on the cluster",
+                Need::Rule => "a superuser",
+            };
+            let why = format!("user {user} is not authorized: this needs {needed}, or the manager's token\n");
+            (StatusCode::FORBIDDEN, why).into_response()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use manager_metadata::access::{AccessChange, Effect, Mechanism, Rule, Who};
+    use manager_metadata::auth::scram::{DEFAULT_ITERATIONS, SaltedPassword, to_base64};
+    use manager_metadata::machine::MetadataMachine;
+    use manager_metadata::{Command, FeatureLevel};
+    use raft_core::{LogId, LogIndex, NodeId, Term};
+    use raft_net::{Body, LogMachine};
+
+    use super::*;
+
+    const HERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
+
+    /// Gates before and after clients must log in. `root` may do everything, `bob` alter the cluster, and `ann` nothing.
+    fn gates() -> [Gate; 2] {
+        let dir = tempfile::tempdir().unwrap();
+        let token = AdminToken::open(&dir.path().join(TOKEN_FILE)).unwrap();
+        let gate = |closed: bool| {
+            let (mut machine, view) = MetadataMachine::new();
+            let (manager, knows) = (NodeId::new(101), FeatureLevel::ACCESS);
+            let salted = SaltedPassword::new(Mechanism::ScramSha256, "secret", &[7; 16], DEFAULT_ITERATIONS);
+            let credential = salted.credential(vec![7; 16], DEFAULT_ITERATIONS.get()).ok();
+            let password = |name| AccessChange::Password {
+                user: UserName::new(name).unwrap(),
+                mechanism: Mechanism::ScramSha256,
+                credential: credential.clone(),
+            };
+            let root = UserName::new("root").unwrap();
+            let bob_alters = Rule {
+                who: Who::User(UserName::new("bob").unwrap()),
+                resource: Resource::Cluster,
+                operation: Operation::Alter,
+                from: None,
+                effect: Effect::Allow,
+            };
+            let changes = [
+                password("root"),
+                password("ann"),
+                password("bob"),
+                AccessChange::Rules { add: vec![bob_alters.clone()], remove: Vec::new() },
+                AccessChange::Superuser { user: root, is_superuser: true },
+                AccessChange::Required(closed),
+            ];
+            let level = [
+                Command::RegisterManager { manager, knows },
+                Command::RaiseLevel { to: knows, managers: vec![manager] },
+            ];
+            for (index, command) in (1..).zip(level.into_iter().chain(changes.map(Command::ChangeAccess))) {
+                let id = LogId::new(Term::new(1), LogIndex::new(index));
+                machine.apply(id, &Body::Command(command.encode())).unwrap();
+            }
+            // The view stays when its machine is gone.
+            Gate::new(token.clone(), view, watch::channel(true).1)
+        };
+        [gate(false), gate(true)]
+    }
+
+    #[tokio::test]
+    async fn once_clients_must_log_in_the_pages_are_for_those_with_a_right() {
+        let [open, closed] = gates();
+        let header = |value: String| HeaderMap::from_iter([(AUTHORIZATION, value.parse().unwrap())]);
+        let empty = HeaderMap::new();
+        let token = header(format!("Bearer {}", open.token.secret()));
+        let login = |name| header(format!("Basic {}", to_base64(format!("{name}:secret"))));
+        let encrypted = |owner| Peer { is_encrypted: true, owner };
+        let (sees, changes, rules) = (Need::See, Need::Change, Need::Rule);
+        for (gate, need, headers, peer, is_allowed) in [
+            (&open, sees, &empty, Peer::default(), true),
+            (&open, changes, &empty, Peer::default(), false),
+            (&open, changes, &login("root"), encrypted(None), false),
+            (&open, changes, &token, Peer::default(), true),
+            (&closed, sees, &empty, encrypted(None), false),
+            (&closed, sees, &token, Peer::default(), true),
+            (&closed, sees, &empty, encrypted(Some(Owner::Node)), true),
+            (&closed, changes, &empty, encrypted(Some(Owner::Node)), false),
+            (&closed, sees, &empty, encrypted(Some(Owner::Client("root".to_owned()))), true),
+            (&closed, changes, &login("root"), encrypted(None), true),
+            (&closed, changes, &login("root"), Peer::default(), false),
+            (&closed, changes, &login("bob"), encrypted(None), true),
+            (&closed, rules, &login("bob"), encrypted(None), false),
+            (&closed, rules, &login("root"), encrypted(None), true),
+            (&closed, rules, &token, Peer::default(), true),
+            (&closed, sees, &login("ann"), encrypted(None), false),
+        ] {
+            let seen = gate.authorize(need, headers, HERE, peer.clone()).await.is_ok();
+            assert_eq!(seen, is_allowed, "{need:?} with {headers:?} and {peer:?}");
+        }
+    }
+
+    /// Strangers could read its pages until it had found the other managers.
+    #[tokio::test]
+    async fn a_manager_that_has_just_started_shows_strangers_nothing() {
+        let [open, _] = gates();
+        let (current, is_current) = watch::channel(false);
+        let gate = Gate { is_current, ..open };
+        let sees = async |headers: &HeaderMap| {
+            gate.authorize(Need::See, headers, HERE, Peer::default()).await.is_ok()
+        };
+        let token = format!("Bearer {}", gate.token.secret()).parse().unwrap();
+        assert!(
+            !sees(&HeaderMap::new()).await && sees(&HeaderMap::from_iter([(AUTHORIZATION, token)])).await
+        );
+        current.send(true).unwrap();
+        assert!(sees(&HeaderMap::new()).await);
+    }
+
+    #[tokio::test]
+    async fn only_an_authenticated_user_is_forbidden() {
+        let [_, closed] = gates();
+        let denied = async |login: &str| {
+            let value = format!("Basic {}", to_base64(login)).parse().unwrap();
+            let peer = Peer { is_encrypted: true, owner: None };
+            closed.authorize(Need::See, &HeaderMap::from_iter([(AUTHORIZATION, value)]), HERE, peer).await
+        };
+        assert_eq!(denied("ann:secret").await, Err(Denied::Forbidden(UserName::new("ann").unwrap())));
+        assert_eq!(denied("ann:wrong").await, Err(Denied::Unauthenticated));
+    }
+}

@@ -1,0 +1,173 @@
+//! The commands that ask a running manager.
+
+use std::fmt::Display;
+use std::io::{ErrorKind, IsTerminal, Write, stderr, stdout};
+use std::process::ExitCode;
+use std::thread::sleep;
+use std::time::Duration;
+
+use anyhow::Context;
+use flotilla_ops::{note, output};
+use manager::admin::client::Managers;
+use manager::events::Event;
+use manager::status::lists::{BrokerDetails, Brokers, MAX_ITEMS, PartitionPage};
+use manager::status::preview::Preview;
+use manager::status::{PartitionStatus, Partitions, Status};
+use raft_core::NodeId;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// How often `drain` looks, and the pause before `events` asks again.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The width of the progress bar, in characters.
+const BAR: usize = 30;
+
+fn get<T: DeserializeOwned>(managers: &Managers, page: &str) -> anyhow::Result<T> {
+    let answer = managers.ask(&format!("GET {page}"))?;
+    serde_json::from_str(&answer).context("the manager runs another version: use its own `manager` program")
+}
+
+/// The status, as the first manager tells it that knows a leader, and that manager. Another one may be cut off, and take all
+/// brokers for dead. If none knows a leader, the first one that answers.
+fn read(managers: &Managers) -> anyhow::Result<(Status, Managers)> {
+    let mut answers = managers.each().map(|manager| Ok((get::<Status>(&manager, "/v1/status")?, manager)));
+    let mut first = answers.next().context("name a manager: --http HOST:PORT")?;
+    while !matches!(&first, Ok((Status { leader: Some(_), .. }, _))) {
+        match answers.next() {
+            Some(Ok(next)) if first.is_err() || next.0.leader.is_some() => first = Ok(next),
+            Some(_) => {}
+            None => break,
+        }
+    }
+    first
+}
+
+/// Prints a result. The reader may have enough, as in `manager partitions | head`.
+fn print(json: bool, result: &impl Serialize, text: &impl Display) -> anyhow::Result<()> {
+    match json {
+        true => output::print(serde_json::to_string(result)? + "\n")?,
+        false => output::print(text)?,
+    }
+    Ok(())
+}
+
+fn exit_code(is_good: bool) -> ExitCode {
+    if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+pub(crate) fn status(managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
+    let (status, _) = read(managers)?;
+    print(json, &status, &status)?;
+    Ok(exit_code(status.is_healthy()))
+}
+
+/// Lists the partitions without a leader or with too few copies.
+pub(crate) fn problems(managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
+    let partitions = read(managers)?.0.partitions;
+    let text = match &partitions[..] {
+        [] => "Every partition has a leader and all its copies.\n".to_owned(),
+        bad => Partitions(bad).to_string(),
+    };
+    print(json, &partitions, &text)?;
+    Ok(exit_code(partitions.is_empty()))
+}
+
+/// Lists all partitions.
+pub(crate) fn partitions(managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
+    let (_, managers) = read(managers)?;
+    let mut partitions: Vec<PartitionStatus> = Vec::new();
+    let mut after = String::new();
+    loop {
+        let page: PartitionPage = get(&managers, &format!("/v1/partitions?limit={MAX_ITEMS}{after}"))?;
+        partitions.extend(page.partitions);
+        match page.next {
+            Some(last) => after = format!("&after={last}"),
+            None => break,
+        }
+    }
+    print(json, &partitions, &Partitions(&partitions))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(crate) fn brokers(managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
+    let brokers: Vec<BrokerDetails> = get(&read(managers)?.1, "/v1/brokers")?;
+    print(json, &brokers, &Brokers(&brokers))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(crate) fn rebalance(managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
+    let preview: Preview = get(&read(managers)?.1, "/v1/rebalance")?;
+    print(json, &preview, &preview)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the events that the manager knows. Then, if `follows`, those that come, also from another manager if this one is
+/// away.
+pub(crate) fn events(managers: &Managers, json: bool, follows: bool) -> anyhow::Result<ExitCode> {
+    let mut last = 0;
+    loop {
+        let events: Vec<Event> = match get(managers, &format!("/v1/events?after={last}")) {
+            Err(why) if last > 0 => {
+                note!("{why:#}");
+                sleep(INTERVAL);
+                continue;
+            }
+            events => events?,
+        };
+        for event in &events {
+            let line = if json { serde_json::to_string(event)? } else { event.to_string() };
+            // The reader may have enough, as in `manager events --follow | head`.
+            match writeln!(stdout(), "{line}") {
+                Err(why) if why.kind() == ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
+                printed => printed.context("cannot print the result")?,
+            }
+        }
+        last = events.last().map_or(last, |event| event.time_us);
+        if !follows {
+            return Ok(ExitCode::SUCCESS);
+        }
+        if events.is_empty() {
+            // A manager that many others ask answers at once.
+            sleep(INTERVAL);
+        }
+    }
+}
+
+/// Asks for a change, and prints what the manager says.
+pub(crate) fn tell(managers: &Managers, request: &str) -> anyhow::Result<ExitCode> {
+    output::print(managers.ask(request)? + "\n")?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns when no partition needs a draining broker any more.
+pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow::Result<ExitCode> {
+    let page = format!("/v1/brokers/{broker}/draining");
+    let (mut all, mut last_problem) = (0, String::new());
+    loop {
+        let left: u64 =
+            managers.ask(&format!("GET {page}"))?.parse().context("the manager runs another version")?;
+        all = left.max(all);
+        show(all - left, all);
+        if left == 0 {
+            output::print(format_args!(
+                "broker {broker} holds no partition. Stop it for a while, or run: manager decommission {broker}\n"
+            ))?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        let (status, _) = read(managers)?;
+        let problem = status.problems.iter().find(|problem| problem.contains("is draining"));
+        if let Some(problem) = problem.filter(|problem| **problem != last_problem) {
+            note!("{}{problem}", if stderr().is_terminal() { "\n" } else { "" });
+            last_problem.clone_from(problem);
+        }
+        sleep(INTERVAL);
+    }
+}
+
+fn show(moved: u64, all: u64) {
+    if stderr().is_terminal() {
+        let done = BAR * moved as usize / all.max(1) as usize;
+        let (done, left) = ("#".repeat(done), "-".repeat(BAR - done));
+        eprint!("\r[{done}{left}] {moved} of {all} partitions\x1b[K{}", if moved == all { "\n" } else { "" });
+    }
+}

@@ -1,0 +1,232 @@
+//! Gives partitions new replicas when a broker is lost, draining or new.
+//!
+//! This runs on every manager. Once a second it looks which brokers are connected, and plans the next moves ([`plan`]). Only
+//! the leading manager writes them into the metadata. The leaders of the partitions then copy the logs. Nothing periodic
+//! enters the log.
+//!
+//! Every manager measures how long brokers are away, so that a new leading one continues. A manager that knows no leader may
+//! be cut off itself, and begins again from zero. So it moves nothing too early when it is back.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use flotilla_ops::rounds;
+use manager_metadata::reassign::balance::Reorder;
+use manager_metadata::reassign::offsets::{self, Growth};
+use manager_metadata::reassign::plan::{Move, Plan};
+use manager_metadata::reassign::tracker::{self, Answers, Leader, Memory};
+use manager_metadata::{BrokerId, ManagerClient, Metadata, Replicas};
+use raft_core::{GroupId, ReplicaId};
+use tokio::time::Instant;
+
+use crate::status::preview;
+use crate::status::reassignments::{NextMove, RestoreReport};
+
+/// How long a broker is away before its replicas move, unless the manager is told otherwise.
+pub const DEFAULT_RESTORE_AFTER: Duration = Duration::from_secs(300);
+/// How often to look.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How long replicas have to say how far they are.
+const ANSWER_TIME: Duration = Duration::from_secs(1);
+
+/// The latest report. `None` while this manager knows no leader.
+pub(crate) type Latest = Arc<RwLock<Option<RestoreReport>>>;
+
+/// Looks after the replicas as long as it is polled.
+pub(crate) async fn run(client: ManagerClient, restore_after: Duration, latest: Latest) {
+    let mut restorer = Restorer::new(client, restore_after);
+    let mut ticks = rounds::every(INTERVAL);
+    loop {
+        ticks.tick().await;
+        let report = restorer.round().await;
+        let mut shown = latest.write().unwrap_or_else(PoisonError::into_inner);
+        let had_advice = shown.iter().any(|report| !report.advice.is_empty());
+        // The numbers in it change while partitions move. One line at the beginning is enough.
+        let first = report.iter().find_map(|report| report.advice.first());
+        if let Some(first) = first.filter(|_| !had_advice) {
+            tracing::warn!("restore: {first}");
+        }
+        *shown = report;
+    }
+}
+
+struct Restorer {
+    client: ManagerClient,
+    memory: Memory,
+    looked_at: Instant,
+}
+
+impl Restorer {
+    fn new(client: ManagerClient, restore_after: Duration) -> Self {
+        Self { client, memory: Memory::new(restore_after), looked_at: Instant::now() }
+    }
+
+    /// Looks once. The leading manager begins the next moves. `None` if this manager knows no leader.
+    async fn round(&mut self) -> Option<RestoreReport> {
+        let elapsed = self.looked_at.elapsed();
+        self.looked_at = Instant::now();
+        let leader = match self.client.handle().status(GroupId::ROOT) {
+            Some(status) if status.leader.is_some() && status.serving => Leader::Me,
+            Some(status) if status.leader.is_some() => Leader::Other,
+            _ => Leader::Unknown,
+        };
+        let metadata = self.client.view().current();
+        let live = if leader == Leader::Unknown { BTreeSet::new() } else { self.live(&metadata).await };
+        let is_new = leader == Leader::Me && !self.memory.leads();
+        self.memory.look(leader, &metadata, &live, elapsed);
+        if leader == Leader::Unknown {
+            return None;
+        }
+        if is_new {
+            self.resume(&metadata).await;
+        }
+        let said = self.ask(self.memory.moving().into_iter().collect()).await;
+        let leader_of = |group| self.client.handle().leader(group);
+        let is_led = |group| leader_of(group).is_some_and(|(_, node)| live.contains(&node));
+        for (group, to) in self.memory.hear(&said, elapsed, is_led) {
+            tracing::warn!(%group, %to, "restore: this broker takes no copy: see its log");
+        }
+        self.memory.has_leaders(&metadata, is_led);
+        let plan = self.memory.plan(&metadata);
+        let report = self.report(&plan, leader);
+        // The plan does not know the new replicas, so it waits for the next round.
+        if leader == Leader::Me && !self.grow_offsets(&metadata, &live).await {
+            self.begin(&metadata, plan.moves).await;
+            self.reorder(plan.orders).await;
+        }
+        Some(report)
+    }
+
+    /// The brokers that are connected with their registered disks. One that has lost its disk holds no replica.
+    async fn live(&self, metadata: &Metadata) -> BTreeSet<BrokerId> {
+        let peers = self.client.handle().peers(metadata.brokers().map(|broker| broker.id()).collect()).await;
+        let is_registered =
+            |peer: &ReplicaId| metadata.broker(peer.node).is_some_and(|broker| broker.replica == *peer);
+        peers.into_iter().filter(is_registered).map(|peer| peer.node).collect()
+    }
+
+    /// Finds the moves that the former leading manager has begun: a replica that should be there says that it has no vote. One
+    /// that has a vote and lacks entries does not move.
+    async fn resume(&mut self, metadata: &Metadata) {
+        let handle = self.client.handle();
+        let behind = handle.read_status(|status| {
+            preview::copying(metadata, &status.behind, |broker| status.live.contains(broker))
+        });
+        let said = handle.ask_replicas(behind, ANSWER_TIME).await;
+        let copies = said.into_iter().filter(|(_, progress)| !progress.votes);
+        self.memory.resume(copies.map(|(replica, _)| replica));
+    }
+
+    /// Adds replicas to `__consumer_offsets` if it has too few. Returns whether the metadata has changed.
+    async fn grow_offsets(&self, metadata: &Metadata, live: &BTreeSet<BrokerId>) -> bool {
+        let growths = self.client.handle().read_status(|status| {
+            offsets::grow(metadata, |broker| {
+                live.contains(&broker)
+                    && !status.full.contains(&broker)
+                    && !status.is_behind(GroupId::ROOT, broker)
+            })
+        });
+        let mut has_grown = false;
+        for Growth { group, epoch, replicas } in growths {
+            let count = replicas.as_slice().len();
+            if let Err(why) = self.client.set_replicas(group, epoch, replicas).await {
+                tracing::debug!(%group, %why, "restore: a partition of the consumer offsets keeps its replicas");
+                break;
+            }
+            tracing::info!(%group, replicas = count, "restore: a partition of the consumer offsets gets more replicas");
+            has_grown = true;
+        }
+        has_grown
+    }
+
+    /// Writes the moves into the metadata.
+    async fn begin(&mut self, metadata: &Metadata, moves: Vec<Move>) {
+        let said = self.ask(tracker::replicas_of(metadata, &moves)).await;
+        for next in moves {
+            // A broker whose metadata has stopped would never hear of the move.
+            let has_stopped =
+                self.client.handle().read_status(|status| status.is_behind(GroupId::ROOT, next.to));
+            if has_stopped || !self.memory.may_begin(&next, &said) {
+                continue;
+            }
+            let Move { group, epoch, from, to, ref replicas } = next;
+            let taken = self.client.set_replicas(group, epoch, replicas.clone()).await;
+            match &taken {
+                Ok(_) => tracing::info!(%group, %from, %to, "restore: the partition gets another broker"),
+                Err(why) => tracing::debug!(%group, %why, "restore: the partition stays where it is"),
+            }
+            self.memory.ended(&next, taken.is_ok());
+        }
+    }
+
+    /// Lets another broker lead partitions. Their leaders hand them over.
+    ///
+    /// All replicas must say that they have a vote, because any of them may be the new leader.
+    async fn reorder(&mut self, orders: Vec<Reorder>) {
+        let settled = settled(&self.client, orders.iter().map(|order| (order.group, &order.replicas))).await;
+        for Reorder { group, epoch, replicas } in orders {
+            if !settled.contains(&group) {
+                self.memory.keeps_leader(group);
+                continue;
+            }
+            let leader = replicas.as_slice().first().copied();
+            match self.client.set_replicas(group, epoch, replicas).await {
+                Ok(_) => {
+                    tracing::info!(%group, ?leader, "restore: the partition gets another preferred leader")
+                }
+                Err(why) => {
+                    self.memory.keeps_leader(group);
+                    tracing::debug!(%group, %why, "restore: the partition keeps its preferred leader");
+                }
+            }
+        }
+    }
+
+    async fn ask(&self, replicas: Vec<(GroupId, BrokerId)>) -> Answers {
+        ask(&self.client, replicas).await
+    }
+
+    fn report(&self, plan: &Plan, leader: Leader) -> RestoreReport {
+        let next = |next: &Move| NextMove {
+            group: next.group.to_string(),
+            from: next.from.as_u64(),
+            to: next.to.as_u64(),
+        };
+        RestoreReport {
+            away: self.memory.away().iter().map(|(broker, time)| (broker.as_u64(), time.as_secs())).collect(),
+            after_seconds: self.memory.restore_after().as_secs(),
+            moving: (leader == Leader::Me).then(|| self.memory.moving().len()),
+            next: plan.moves.iter().map(next).collect(),
+            advice: plan.advice(self.memory.away()),
+        }
+    }
+}
+
+/// Asks replicas how far they are. Those that do not answer within [`ANSWER_TIME`] are missing in the result.
+pub(crate) async fn ask(client: &ManagerClient, replicas: Vec<(GroupId, BrokerId)>) -> Answers {
+    if replicas.is_empty() {
+        return Answers::new();
+    }
+    let mut said = client.handle().ask_replicas(replicas, ANSWER_TIME).await;
+    // Only complete copies count. A broker that was a member earlier still takes itself for one. The leader knows better.
+    client.handle().read_status(|status| {
+        for ((group, broker), progress) in &mut said {
+            progress.votes = progress.is_complete() && !status.is_behind(*group, *broker);
+        }
+    });
+    said
+}
+
+/// Those of the groups whose replicas all say that they have a vote. One that does not answer in time has none.
+async fn settled<'a>(
+    client: &ManagerClient,
+    groups: impl Iterator<Item = (GroupId, &'a Replicas)> + Clone,
+) -> BTreeSet<GroupId> {
+    let replicas = |(group, replicas): (GroupId, &'a Replicas)| {
+        replicas.as_slice().iter().map(move |broker| (group, *broker))
+    };
+    let said = ask(client, groups.clone().flat_map(replicas).collect()).await;
+    let votes = |replica| said.get(&replica).is_some_and(|progress| progress.votes);
+    groups.filter(|group| replicas(*group).all(votes)).map(|(group, _)| group).collect()
+}

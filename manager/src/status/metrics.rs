@@ -1,0 +1,57 @@
+//! What the leading manager knows about the whole cluster.
+//!
+//! Only one node reports it, so a sum over all nodes is right. While no manager leads, these metrics are absent.
+
+use axum::Router;
+use axum::routing::get;
+use flotilla_ops::http::guard::readable;
+use flotilla_ops::metrics::{Page, add_node, load};
+use raft_net::NodeHandle;
+
+use super::view::{Facts, FactsSource};
+use crate::status::ClusterCounts;
+
+pub(super) fn add_cluster(page: &mut Page, facts: &Facts) {
+    if !facts.root.is_some_and(|root| root.serving) {
+        return;
+    }
+    let counts = ClusterCounts::of(facts);
+    page.gauge("flotilla_cluster_partitions", "Partitions of all topics.", counts.partitions);
+    page.gauge(
+        "flotilla_cluster_partitions_without_all_copies",
+        "Partitions with a copy that is away or lacks records.",
+        counts.without_all_copies,
+    );
+    page.gauge(
+        "flotilla_cluster_partitions_without_leader",
+        "Partitions whose leader is unknown or away.",
+        counts.without_leader,
+    );
+    page.gauge(
+        "flotilla_cluster_partitions_without_majority",
+        "Partitions that take no records, because most of their brokers are away.",
+        counts.without_majority,
+    );
+    let moving = facts.restore.as_ref().and_then(|restore| restore.moving).unwrap_or(0);
+    page.gauge("flotilla_cluster_partitions_moving", "Partitions that another broker gets.", moving as u64);
+    page.gauge("flotilla_cluster_replicas", "Copies that all partitions should have.", counts.replicas);
+    page.gauge("flotilla_cluster_replicas_in_sync", "Copies that lack no records.", counts.in_sync);
+    page.gauge("flotilla_cluster_brokers", "Registered brokers.", counts.brokers);
+    page.gauge("flotilla_cluster_brokers_away", "Registered brokers that are away.", counts.brokers_away);
+    page.gauge("flotilla_cluster_managers", "Managers.", counts.managers);
+    page.gauge("flotilla_cluster_managers_away", "Managers that are away.", counts.managers_away);
+}
+
+/// `GET /metrics` of a manager.
+pub(crate) fn routes(handle: NodeHandle, facts: FactsSource) -> Router {
+    let metrics = async move || {
+        let facts = facts();
+        let load = load(&handle).await;
+        let mut page = Page::default();
+        page.healthy(facts.health().is_ok());
+        add_node(&mut page, &handle, load.as_ref());
+        add_cluster(&mut page, &facts);
+        page
+    };
+    readable(Router::new().route("/metrics", get(metrics)))
+}

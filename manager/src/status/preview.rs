@@ -1,0 +1,232 @@
+//! What the leading manager would move now, and why it moves nothing: `manager rebalance --dry-run`. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use flotilla_ops::table::count;
+use manager_metadata::reassign::plan::{COPIES_AT_ONCE, Plan, Situation};
+use manager_metadata::{BrokerId, BrokerState, Metadata};
+use raft_core::{GroupId, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::view::Facts;
+
+/// The next moves. The names of the fields are a contract.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Preview {
+    /// The replicas that get another broker.
+    pub replicas: Vec<PlannedMove>,
+    /// The partitions that another one of their brokers should lead.
+    pub leaders: Vec<PlannedMove>,
+    /// How many partitions are being copied to another broker, as far as this manager can tell.
+    pub copying: usize,
+    /// Why nothing moves, or not all that should.
+    pub reasons: Vec<String>,
+}
+
+/// A replica or the leadership of a partition goes from one broker to another.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlannedMove {
+    /// `TOPIC/NUMBER`.
+    pub partition: String,
+    /// The broker that has it now.
+    pub from: u64,
+    /// The broker that gets it.
+    pub to: u64,
+}
+
+impl Preview {
+    /// Plans as the leading manager does, with what this manager knows.
+    pub fn of(facts: &Facts) -> Self {
+        let (restore, metadata) = match (&facts.restore, facts.health()) {
+            (Some(restore), Ok(())) => (restore, &facts.metadata),
+            (_, Err(why)) => return Self { reasons: vec![why.to_string()], ..Self::default() },
+            _ => return Self { reasons: vec!["no manager leads yet".to_owned()], ..Self::default() },
+        };
+        let restore_after = Duration::from_secs(restore.after_seconds);
+        let away = restore.away.iter().map(|(id, time)| (NodeId::new(*id), Duration::from_secs(*time)));
+        let away: BTreeMap<BrokerId, Duration> = away.collect();
+        let moving = copying(metadata, &facts.behind, |broker| !away.contains_key(broker));
+        let moving = &moving.into_iter().collect();
+        let leaders = facts.leaders.iter().filter(|(_, (_, node))| facts.live.contains(node));
+        let led = &leaders.map(|(group, _)| *group).collect();
+        let (none, stuck) = (&BTreeSet::new(), &BTreeMap::new());
+        let plan = Situation {
+            metadata,
+            away: &away,
+            moving,
+            stuck,
+            avoided: &facts.full,
+            postponed: none,
+            keep_leader: none,
+            led,
+            restore_after,
+        }
+        .plan();
+        let (replicas, leaders) = named(metadata, &plan);
+        let mut preview = Self { replicas, leaders, copying: moving.len(), reasons: plan.advice(&away) };
+        preview.reasons.extend(waits_for(&away, restore_after));
+        let full = facts.full.iter().filter(|id| metadata.broker(**id).is_some());
+        preview
+            .reasons
+            .extend(full.map(|id| format!("the disk of broker {id} is nearly full: it gets no copies")));
+        preview.explain(metadata, &away, moving);
+        preview
+    }
+
+    /// Adds why no more moves.
+    fn explain(
+        &mut self,
+        metadata: &Metadata,
+        away: &BTreeMap<BrokerId, Duration>,
+        moving: &BTreeMap<GroupId, BrokerId>,
+    ) {
+        let copies = |to: &BrokerId| moving.values().filter(|other| *other == to).count();
+        if let Some(busy) = moving.values().find(|to| copies(to) >= COPIES_AT_ONCE) {
+            self.reasons.push(format!("broker {busy} gets {COPIES_AT_ONCE} copies at a time: others wait"));
+        } else if !moving.is_empty() && self.replicas.is_empty() {
+            let partitions = count(moving.len() as i32, "partition");
+            self.reasons.push(format!("leaders move after the copies: {partitions} to go"));
+        }
+        if self.is_empty() && self.reasons.is_empty() {
+            let is_draining = metadata.brokers().any(|broker| broker.state == BrokerState::Draining);
+            let reason = match away.is_empty() && !is_draining {
+                true => "replicas and leaders are spread evenly",
+                false => "replicas are spread again when no broker is away or draining",
+            };
+            self.reasons.push(reason.to_owned());
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.replicas.is_empty() && self.leaders.is_empty()
+    }
+}
+
+/// The moves of replicas and those of leaders, with the names of their partitions.
+fn named(metadata: &Metadata, plan: &Plan) -> (Vec<PlannedMove>, Vec<PlannedMove>) {
+    let name = |group: GroupId| {
+        let partition = metadata.partition_of(group);
+        partition.map_or_else(|| group.to_string(), |(topic, id)| format!("{}/{id}", topic.name))
+    };
+    let replicas = plan.moves.iter().map(|next| PlannedMove {
+        partition: name(next.group),
+        from: next.from.as_u64(),
+        to: next.to.as_u64(),
+    });
+    let leaders = plan.orders.iter().filter_map(|order| {
+        Some(PlannedMove {
+            partition: name(order.group),
+            from: metadata.partition(order.group)?.replicas.preferred_leader().as_u64(),
+            to: order.replicas.preferred_leader().as_u64(),
+        })
+    });
+    (replicas.collect(), leaders.collect())
+}
+
+/// The partitions that have moved, with each broker that is there and lacks entries or a vote. The leading manager knows more.
+pub(crate) fn copying(
+    metadata: &Metadata,
+    behind: &BTreeMap<GroupId, Vec<NodeId>>,
+    is_there: impl Fn(&BrokerId) -> bool,
+) -> Vec<(GroupId, BrokerId)> {
+    let mut copying = Vec::new();
+    for (group, brokers) in behind {
+        let Some(partition) = metadata.partition(*group).filter(|partition| partition.epoch > 0) else {
+            continue;
+        };
+        let late = brokers.iter().filter(|broker| partition.replicas.contains(**broker) && is_there(broker));
+        copying.extend(late.map(|broker| (*group, *broker)));
+    }
+    copying
+}
+
+/// The partitions of a broker that is away stay until it is lost.
+fn waits_for(away: &BTreeMap<BrokerId, Duration>, after: Duration) -> impl Iterator<Item = String> {
+    away.iter().filter(move |(_, time)| **time < after).map(move |(broker, time)| {
+        format!(
+            "broker {broker} is away for {} s: its partitions move after {} s",
+            time.as_secs(),
+            after.as_secs()
+        )
+    })
+}
+
+impl fmt::Display for Preview {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for PlannedMove { partition, from, to } in &self.replicas {
+            writeln!(f, "{partition}: a copy moves from broker {from} to broker {to}")?;
+        }
+        for PlannedMove { partition, from, to } in &self.leaders {
+            writeln!(f, "{partition}: broker {to} leads in place of broker {from}")?;
+        }
+        if self.is_empty() {
+            writeln!(f, "{} moves now.", if self.copying == 0 { "Nothing" } else { "Nothing else" })?;
+        }
+        self.reasons.iter().try_for_each(|reason| writeln!(f, "- {reason}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use manager_metadata::testing::{apply_all, create, register};
+
+    use super::*;
+    use crate::status::reassignments::RestoreReport;
+    use crate::status::view::tests::facts;
+
+    fn preview(brokers: u64, away: &[(u64, u64)], partitions: &[&[u64]]) -> String {
+        let mut commands: Vec<_> = (1..=brokers).map(register).collect();
+        commands.push(create("lines", 7, partitions));
+        let restore =
+            RestoreReport { away: away.iter().copied().collect(), after_seconds: 300, ..Default::default() };
+        let metadata = Arc::new(apply_all(&commands));
+        Preview::of(&Facts { metadata, restore: Some(restore), ..facts() }).to_string()
+    }
+
+    #[test]
+    fn a_new_broker_gets_copies() {
+        let text = preview(4, &[], &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 2, 3]]);
+        assert!(text.starts_with("lines/") && text.contains("to broker 4\n"), "{text}");
+    }
+
+    /// The preview listed moves that the leading manager would never begin.
+    #[test]
+    fn a_full_broker_gets_none() {
+        let mut commands: Vec<_> = (1..=4).map(register).collect();
+        commands.push(create("lines", 7, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 2, 3]]));
+        let (metadata, restore) = (Arc::new(apply_all(&commands)), Some(RestoreReport::default()));
+        let text =
+            Preview::of(&Facts { metadata, restore, full: [NodeId::new(4)].into(), ..facts() }).to_string();
+        assert_eq!(text, "Nothing moves now.\n- the disk of broker 4 is nearly full: it gets no copies\n");
+    }
+
+    #[test]
+    fn it_says_why_nothing_moves() {
+        let even = preview(3, &[], &[&[1, 2, 3]]);
+        assert_eq!(even, "Nothing moves now.\n- replicas and leaders are spread evenly\n");
+        let waits = preview(4, &[(3, 41)], &[&[1, 2, 3]]);
+        assert!(waits.contains("broker 3 is away for 41 s: its partitions move after 300 s"), "{waits}");
+        assert!(
+            preview(4, &[(3, 300)], &[&[1, 2, 3]])
+                .contains("lines/0: a copy moves from broker 3 to broker 4")
+        );
+        assert!(preview(3, &[(3, 300)], &[&[1, 2, 3]]).contains("start a broker with a new id"));
+        assert!(preview(4, &[(4, 300)], &[&[1, 2, 3]]).contains("when no broker is away or draining"));
+    }
+
+    #[test]
+    fn leaders_move_without_a_copy() {
+        let text = preview(3, &[], &[&[1, 2, 3], &[1, 2, 3], &[1, 3, 2]]);
+        assert!(text.contains("leads in place of broker 1"), "{text}");
+    }
+
+    #[test]
+    fn without_a_leader_nothing_moves() {
+        let text = Preview::of(&Facts { root: None, ..facts() }).to_string();
+        assert!(text.contains("no leader is known"), "{text}");
+    }
+}

@@ -1,0 +1,31 @@
+//! What the controller reports of lost brokers and of the replicas that it moves.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+/// What a manager sees of lost and draining brokers, and what the leading one does about them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct RestoreReport {
+    /// The brokers that are away, with the seconds since they left or since this manager has known a leader.
+    pub away: BTreeMap<u64, u64>,
+    /// A broker that is away for this many seconds loses its replicas.
+    pub after_seconds: u64,
+    /// How many partitions are being copied to another broker. `None` if another manager leads.
+    pub moving: Option<usize>,
+    /// The moves that come next.
+    pub next: Vec<NextMove>,
+    /// What an operator has to do.
+    pub advice: Vec<String>,
+}
+
+/// A move that is planned.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct NextMove {
+    /// The group of the partition, as `NUMBER.INCARNATION`.
+    pub group: String,
+    /// The broker that loses its replica.
+    pub from: u64,
+    /// The broker that gets one.
+    pub to: u64,
+}

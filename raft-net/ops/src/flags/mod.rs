@@ -1,0 +1,5 @@
+//! Commands and flags that several programs have.
+
+pub mod manual;
+pub mod recover;
+pub mod trust;

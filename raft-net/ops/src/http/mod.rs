@@ -1,0 +1,6 @@
+//! HTTP for the admin API of managers and the gateway of brokers.
+
+pub mod guard;
+mod server;
+
+pub use server::{CONNECTION_TIME, ConnectionLimits, HttpServer, MAX_CONNECTIONS, Peer};

@@ -1,0 +1,293 @@
+//! An HTTP server with limits on its clients.
+//!
+//! A connection carries one request, and is closed after [`CONNECTION_TIME`] at the latest. At most [`MAX_CONNECTIONS`] are
+//! open; further ones wait in the listener's backlog. One address gets half of them at most.
+
+use std::error::Error;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use axum::{Extension, Router};
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use raft_net::{Certificates, Owner, Places};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::{AbortHandle, JoinHandle, JoinSet};
+use tokio_rustls::TlsAcceptor;
+
+/// The longest time from accepting a connection to the last byte of the response.
+pub const CONNECTION_TIME: Duration = Duration::from_secs(10);
+
+/// The largest number of open connections.
+pub const MAX_CONNECTIONS: usize = 64;
+
+/// The largest request head, approximately. hyper buffers this much, then answers 431.
+const MAX_HEAD_BYTES: usize = 16 * 1024;
+
+/// The pause after the system refused to accept a connection, for example because no descriptor is free.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Limits for the clients of an HTTP server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConnectionLimits {
+    /// The longest time from accepting a connection to the last byte of the response.
+    pub time: Duration,
+    /// The largest number of open connections. Further ones wait in the listener's backlog.
+    pub connections: usize,
+}
+
+impl Default for ConnectionLimits {
+    fn default() -> Self {
+        Self { time: CONNECTION_TIME, connections: MAX_CONNECTIONS }
+    }
+}
+
+/// Who is at the other end of a connection. Each request has this as an extension.
+#[derive(Clone, Debug, Default)]
+pub struct Peer {
+    /// Whether others cannot read the connection.
+    pub is_encrypted: bool,
+    /// The owner of the certificate that the peer has shown.
+    pub owner: Option<Owner>,
+}
+
+/// A running HTTP server. It stops when dropped.
+pub struct HttpServer {
+    address: SocketAddr,
+    stop: watch::Sender<()>,
+    task: JoinHandle<()>,
+}
+
+impl HttpServer {
+    /// Listens on `address` (port 0 takes a free port), and serves `routes` until stopped. With `certificates`, it speaks
+    /// TLS only.
+    ///
+    /// # Errors
+    /// When it cannot listen on the address.
+    pub async fn serve(
+        address: SocketAddr,
+        routes: Router,
+        limits: ConnectionLimits,
+        certificates: Option<Arc<Certificates>>,
+    ) -> io::Result<Self> {
+        let listener = TcpListener::bind(address).await?;
+        let address = listener.local_addr()?;
+        let (stop, stopped) = watch::channel(());
+        let task = tokio::spawn(accept(
+            listener,
+            Site { routes, time: limits.time, certificates },
+            limits.connections,
+            stopped,
+        ));
+        Ok(Self { address, stop, task })
+    }
+
+    /// The address on which it listens.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Closes the port and all connections. Returns when they are closed.
+    pub async fn stop(self) {
+        drop(self.stop);
+        let _ = self.task.await;
+    }
+}
+
+/// What the server does with a connection.
+#[derive(Clone)]
+struct Site {
+    routes: Router,
+    /// The longest time from accepting a connection to the last byte of the response.
+    time: Duration,
+    certificates: Option<Arc<Certificates>>,
+}
+
+/// Accepts connections until `stopped` closes, then closes them all.
+async fn accept(listener: TcpListener, site: Site, connections: usize, mut stopped: watch::Receiver<()>) {
+    let room = Arc::new(Semaphore::new(connections));
+    let places = Arc::new(Places::new(connections, connections.div_ceil(2)));
+    let mut connections: JoinSet<()> = JoinSet::new();
+    // The connections that have sent nothing yet, the oldest first. Each drops its address at its first byte.
+    let mut silent: Vec<(Weak<SocketAddr>, AbortHandle)> = Vec::new();
+    loop {
+        tokio::select! {
+            _ = stopped.changed() => return,
+            Some(_) = connections.join_next() => {}
+            accepted = next(&listener, room.clone()) => {
+                let Some((stream, from, permit)) = accepted else { continue };
+                silent.retain(|(address, _)| address.strong_count() > 0);
+                let mut place = places.take(from.ip());
+                let is_neighbour = |address: &Weak<SocketAddr>| address.upgrade().is_some_and(|it| it.ip() == from.ip());
+                if place.is_none() && let Some((_, oldest)) = silent.iter().find(|it| is_neighbour(&it.0)) {
+                    tracing::info!(%from, "http: a silent connection of this address makes way for a new one");
+                    oldest.abort();
+                    while !oldest.is_finished() && connections.join_next().await.is_some() {}
+                    place = places.take(from.ip());
+                }
+                let Some(place) = place else {
+                    tracing::info!(%from, "http: connection closed: its address has half of all connections");
+                    continue;
+                };
+                let (site, while_silent) = (site.clone(), Arc::new(from));
+                let address = Arc::downgrade(&while_silent);
+                let task = connections.spawn(async move {
+                    site.serve(stream, from, while_silent).await;
+                    drop((permit, place));
+                });
+                silent.push((address, task));
+            }
+        }
+    }
+}
+
+/// Waits until there is room, then accepts a connection. After an error it pauses, and returns `None`.
+async fn next(
+    listener: &TcpListener,
+    room: Arc<Semaphore>,
+) -> Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
+    let permit = room.acquire_owned().await.ok()?;
+    match listener.accept().await {
+        Ok((stream, from)) => Some((stream, from, permit)),
+        Err(why) => {
+            tracing::warn!(%why, "http: cannot accept a connection");
+            tokio::time::sleep(ACCEPT_PAUSE).await;
+            None
+        }
+    }
+}
+
+impl Site {
+    /// Serves one request on one connection. Drops `while_silent` when its first byte arrives.
+    async fn serve(self, stream: TcpStream, from: SocketAddr, while_silent: Arc<SocketAddr>) {
+        let time = self.time;
+        let answer = async move {
+            stream.peek(&mut [0]).await?;
+            drop(while_silent);
+            self.answer(stream, from).await
+        };
+        match tokio::time::timeout(time, answer).await {
+            Ok(Ok(())) => {}
+            Ok(Err(why)) => tracing::info!(%from, %why, "http: connection closed"),
+            Err(_) => tracing::info!(%from, ?time, "http: connection timed out"),
+        }
+    }
+
+    async fn answer(self, stream: TcpStream, from: SocketAddr) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let service =
+            |peer: Peer| TowerToHyperService::new(self.routes.layer(Extension(from)).layer(Extension(peer)));
+        let mut server = http1::Builder::new();
+        server
+            .timer(TokioTimer::new())
+            .header_read_timeout(self.time.min(CONNECTION_TIME))
+            .keep_alive(false)
+            .max_buf_size(MAX_HEAD_BYTES);
+        match self.certificates {
+            None => server.serve_connection(TokioIo::new(stream), service(Peer::default())).await?,
+            Some(certificates) => {
+                let accepting = TlsAcceptor::from(certificates.for_clients()).accept(stream);
+                let stream = tokio::time::timeout(CONNECTION_TIME, accepting).await??;
+                let owner = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).and_then(Owner::of);
+                server
+                    .serve_connection(TokioIo::new(stream), service(Peer { is_encrypted: true, owner }))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    fn routes() -> Router {
+        Router::new().route("/healthz", axum::routing::get(async || "ok"))
+    }
+
+    async fn server() -> HttpServer {
+        HttpServer::serve(([127, 0, 0, 1], 0).into(), routes(), ConnectionLimits::default(), None)
+            .await
+            .unwrap()
+    }
+
+    /// Sends bytes on a connection of their own and returns everything that comes back.
+    async fn exchange(address: SocketAddr, request: &[u8]) -> String {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        // The server may answer and close before it has read everything.
+        let _ = stream.write_all(request).await;
+        let mut answer = Vec::new();
+        let _ = stream.read_to_end(&mut answer).await;
+        String::from_utf8_lossy(&answer).into_owned()
+    }
+
+    async fn get(address: SocketAddr, path: &str) -> String {
+        exchange(address, format!("GET {path} HTTP/1.1\r\nHost: h\r\n\r\n").as_bytes()).await
+    }
+
+    #[tokio::test]
+    async fn garbage_and_oversized_heads_close_their_connection_and_nothing_else() {
+        let server = server().await;
+        let oversized = format!("GET / HTTP/1.1\r\nX: {}\r\n\r\n", "x".repeat(4 * MAX_HEAD_BYTES));
+        let declares_2_gib = b"\x80\x00\x00\x00 frame of something else\r\n\r\n";
+        for garbage in [&b"\0\0\0\x10garbage\r\n\r\n"[..], declares_2_gib, oversized.as_bytes()] {
+            let answer = exchange(server.address(), garbage).await;
+            assert!(!answer.starts_with("HTTP/1.1 2"), "{answer}");
+        }
+        assert!(get(server.address(), "/healthz").await.starts_with("HTTP/1.1 200 "));
+    }
+
+    #[tokio::test]
+    async fn a_connection_that_never_finishes_its_request_is_closed_in_time() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let (_stop, stopped) = watch::channel(());
+        let time = Duration::from_millis(50);
+        let site = Site { routes: routes(), time, certificates: None };
+        tokio::spawn(accept(listener, site, MAX_CONNECTIONS, stopped));
+        let begun = Instant::now();
+        let answer = exchange(address, b"GET /healthz HTT").await;
+        assert!(!answer.starts_with("HTTP/1.1 2"), "{answer}");
+        assert!(begun.elapsed() >= time && begun.elapsed() < CONNECTION_TIME);
+    }
+
+    #[tokio::test]
+    async fn one_address_leaves_room_for_others() {
+        let limits = ConnectionLimits { connections: 4, ..ConnectionLimits::default() };
+        let routes = routes();
+        let server = HttpServer::serve(([127, 0, 0, 1], 0).into(), routes, limits, None).await.unwrap();
+        let connect = async || TcpStream::connect(server.address()).await.unwrap();
+        let mut idle = [connect().await, connect().await];
+        let answer = get(server.address(), "/healthz").await;
+        assert!(answer.starts_with("HTTP/1.1 200 "), "the oldest silent one makes way: {answer}");
+        assert_eq!(idle[0].read(&mut [0]).await.unwrap(), 0);
+        let _more = [connect().await, connect().await, connect().await];
+        let elsewhere = TcpSocket::new_v4().unwrap();
+        elsewhere.bind(([127, 0, 0, 2], 0).into()).unwrap();
+        let mut other = elsewhere.connect(server.address()).await.unwrap();
+        other.write_all(b"GET /healthz HTTP/1.1\r\nHost: h\r\n\r\n").await.unwrap();
+        let mut answer = String::new();
+        other.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+    }
+
+    #[tokio::test]
+    async fn stopping_closes_open_connections() {
+        let server = server().await;
+        let mut open = TcpStream::connect(server.address()).await.unwrap();
+        open.write_all(b"GET /").await.unwrap();
+        server.stop().await;
+        let mut rest = Vec::new();
+        let _ = open.read_to_end(&mut rest).await;
+        assert!(rest.is_empty());
+    }
+}

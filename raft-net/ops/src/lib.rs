@@ -1,0 +1,15 @@
+//! What the programs share: signals, logging, tables, flags and metrics. It knows nothing of topics or of Kafka.
+//!
+//! The feature `http` adds the HTTP server and client.
+#![forbid(unsafe_code)]
+
+pub mod flags;
+#[cfg(feature = "http")]
+pub mod http;
+pub mod input;
+pub mod metrics;
+pub mod output;
+pub mod process;
+pub mod ready;
+pub mod rounds;
+pub mod table;

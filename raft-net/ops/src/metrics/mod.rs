@@ -1,0 +1,26 @@
+//! `GET /metrics`, for Prometheus: the text format, and what every node measures.
+//!
+//! A page has about 300 lines, however many topics, partitions and clients there are. Its labels are words of ours and
+//! name no topic, client or address. So anyone who reaches the port may read it, also by a host name with a dot, which
+//! `http::guard` refuses elsewhere. Only requests that a foreign web page sends are refused here, too.
+//!
+//! The counters are in raft-net and in the broker. The text is written here, because a metrics library wants to own
+//! the counters, and the text is simple.
+
+mod node;
+mod text;
+
+use std::time::Duration;
+
+use raft_net::{Load, NodeHandle};
+
+pub use node::add_node;
+pub use text::Page;
+
+/// How long a page waits for the node. A node that does not answer in time is not healthy.
+const NODE_TIME: Duration = Duration::from_secs(1);
+
+/// The load of a node. `None` if it has stopped, or does not answer within a second.
+pub async fn load(handle: &NodeHandle) -> Option<Load> {
+    tokio::time::timeout(NODE_TIME, handle.load()).await.ok().flatten()
+}

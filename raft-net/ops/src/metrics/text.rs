@@ -1,0 +1,173 @@
+//! Prometheus's text format, version 0.0.4.
+
+use std::fmt::{Display, Write as _};
+
+use raft_net::Times;
+
+/// The metrics of one node. Names are constants. Label values are escaped, since clients choose some of them.
+#[derive(Debug, Default)]
+pub struct Page(String);
+
+impl Page {
+    /// Adds whether `GET /healthz` answers with 200.
+    pub fn healthy(&mut self, is_healthy: bool) {
+        self.gauge(
+            "flotilla_healthy",
+            "1 if GET /healthz returns 200. If it is 0, that page says why.",
+            is_healthy.into(),
+        );
+    }
+
+    /// Adds a number that only rises. Its name ends with `_total`.
+    pub fn counter(&mut self, name: &str, help: &str, value: u64) {
+        self.family("counter", name, help);
+        self.sample(name, &[], value);
+    }
+
+    /// Adds a counter for each value of a label.
+    pub fn counters<'a>(
+        &mut self,
+        (name, label): (&str, &str),
+        help: &str,
+        values: impl IntoIterator<Item = (&'a str, u64)>,
+    ) {
+        self.family("counter", name, help);
+        values.into_iter().for_each(|(of, value)| self.sample(name, &[(label, of)], value));
+    }
+
+    /// Adds a number that rises and falls.
+    pub fn gauge(&mut self, name: &str, help: &str, value: u64) {
+        self.family("gauge", name, help);
+        self.sample(name, &[], value);
+    }
+
+    /// Adds a gauge for each value of a label.
+    pub fn gauges<'a>(
+        &mut self,
+        (name, label): (&str, &str),
+        help: &str,
+        values: impl IntoIterator<Item = (&'a str, u64)>,
+    ) {
+        self.family("gauge", name, help);
+        values.into_iter().for_each(|(of, value)| self.sample(name, &[(label, of)], value));
+    }
+
+    /// Adds a gauge for each set of labels, which are pairs of a name and a value.
+    pub fn labelled_gauges<'a, const N: usize>(
+        &mut self,
+        name: &str,
+        help: &str,
+        values: impl IntoIterator<Item = ([(&'a str, &'a str); N], u64)>,
+    ) {
+        self.family("gauge", name, help);
+        values.into_iter().for_each(|(labels, value)| self.sample(name, &labels, value));
+    }
+
+    /// Adds a histogram of times. Its name ends with `_seconds`.
+    pub fn histogram(&mut self, name: &str, help: &str, times: &Times) {
+        self.family("histogram", name, help);
+        self.times(name, None, times);
+    }
+
+    /// Adds a histogram for each value of a label.
+    pub fn histograms<'a>(
+        &mut self,
+        (name, label): (&str, &str),
+        help: &str,
+        values: impl IntoIterator<Item = (&'a str, Times)>,
+    ) {
+        self.family("histogram", name, help);
+        values.into_iter().for_each(|(of, times)| self.times(name, Some((label, of)), &times));
+    }
+
+    /// The whole page.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    fn family(&mut self, kind: &str, name: &str, help: &str) {
+        debug_assert_eq!(kind == "counter", name.ends_with("_total"), "{name}");
+        debug_assert_eq!(kind == "histogram", name.ends_with("_seconds"), "{name}");
+        // Writing into a string cannot fail.
+        let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
+    }
+
+    fn times(&mut self, name: &str, label: Option<(&str, &str)>, times: &Times) {
+        let bucket = format!("{name}_bucket");
+        let mut up_to = |bound: &str, count| {
+            let labels: Vec<_> = label.into_iter().chain([("le", bound)]).collect();
+            self.sample(&bucket, &labels, count);
+        };
+        times.up_to().for_each(|(bound, count)| up_to(&bound.as_secs_f64().to_string(), count));
+        up_to("+Inf", times.count());
+        let labels: Vec<_> = label.into_iter().collect();
+        self.sample(&format!("{name}_sum"), &labels, times.sum().as_secs_f64());
+        self.sample(&format!("{name}_count"), &labels, times.count());
+    }
+
+    fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
+        let escape = |value: &str| value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+        let labels: Vec<String> =
+            labels.iter().map(|(label, of)| format!("{label}=\"{}\"", escape(of))).collect();
+        let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
+        let _ = writeln!(self.0, "{name}{labels} {value}");
+    }
+}
+
+#[cfg(feature = "http")]
+impl axum::response::IntoResponse for Page {
+    fn into_response(self) -> axum::response::Response {
+        ([(axum::http::header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], self.0)
+            .into_response()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use raft_net::Histogram;
+
+    use super::*;
+
+    #[test]
+    fn label_values_are_escaped() {
+        let mut page = Page::default();
+        page.labelled_gauges("x", "What x is.", [([("client", "a\"b\\c\n"), ("resource", "r")], 1)]);
+        assert_eq!(page.as_str().lines().last(), Some(r#"x{client="a\"b\\c\n",resource="r"} 1"#));
+    }
+
+    #[test]
+    fn each_family_has_its_help_and_type_and_buckets_add_up() {
+        let mut page = Page::default();
+        page.counter("x_total", "What x is.", 7);
+        page.gauges(("y", "queue"), "What y is.", [("disk", 1), ("journal", 2)]);
+        assert_eq!(
+            page.as_str(),
+            "# HELP x_total What x is.\n# TYPE x_total counter\nx_total 7\n\
+             # HELP y What y is.\n# TYPE y gauge\ny{queue=\"disk\"} 1\ny{queue=\"journal\"} 2\n"
+        );
+        let histogram = Histogram::default();
+        [150, 20_000_000].map(Duration::from_micros).iter().for_each(|time| histogram.record(*time));
+        let mut page = Page::default();
+        page.histograms(("z_seconds", "api"), "What z is.", [("Fetch", histogram.read())]);
+        let lines: Vec<&str> = page.as_str().lines().skip(1).collect();
+        assert_eq!(
+            lines[..3],
+            [
+                "# TYPE z_seconds histogram",
+                "z_seconds_bucket{api=\"Fetch\",le=\"0.0001\"} 0",
+                "z_seconds_bucket{api=\"Fetch\",le=\"0.00025\"} 1"
+            ]
+        );
+        assert_eq!(
+            lines[lines.len() - 4..],
+            [
+                "z_seconds_bucket{api=\"Fetch\",le=\"10\"} 1",
+                "z_seconds_bucket{api=\"Fetch\",le=\"+Inf\"} 2",
+                "z_seconds_sum{api=\"Fetch\"} 20.00015",
+                "z_seconds_count{api=\"Fetch\"} 2"
+            ]
+        );
+    }
+}
