@@ -9,7 +9,7 @@
 //! The decisions do no I/O, so you can try them without a cluster. Four brokers register, and share a topic:
 //!
 //! ```
-//! use manager::metadata::{Command, FeatureLevel, Introduction, TopicKind};
+//! use manager::metadata::{BrokerRegistration, Command, FeatureLevel, TopicKind};
 //! use manager::{Metadata, TopicId, TopicName, placement};
 //! use raft_core::{DiskId, NodeId, ReplicaId};
 //! use raft_net::HostPort;
@@ -17,7 +17,7 @@
 //! let mut metadata = Metadata::default();
 //! let live = [1, 2, 3, 4].map(NodeId::new);
 //! for id in live {
-//!     let broker = Introduction {
+//!     let broker = BrokerRegistration {
 //!         replica: ReplicaId::new(id, DiskId::new(id.as_u64().into())),
 //!         kafka: HostPort::new(format!("broker-{id}"), 9092)?,
 //!         peer: HostPort::new(format!("broker-{id}"), 7001)?,

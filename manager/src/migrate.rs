@@ -11,8 +11,8 @@ use std::process::ExitCode;
 
 use bytes::Bytes;
 use manager_metadata::{
-    BrokerId, CONSUMER_OFFSETS, Command, FeatureLevel, Introduction, Replicas, Setting, TopicId, TopicKind,
-    TopicName, TopicRef, TopicSettings,
+    BrokerId, BrokerRegistration, CONSUMER_OFFSETS, Command, FeatureLevel, Replicas, Setting, TopicId,
+    TopicKind, TopicName, TopicRef, TopicSettings,
 };
 use raft_core::{Configuration, GroupId, ReplicaId};
 use raft_net::HostPort;
@@ -65,13 +65,15 @@ impl Converter {
     /// The command with the same effect. `None` if the old one was refused whatever the state.
     fn command(&self, old: OldCommand) -> Result<Option<Command>, String> {
         Ok(Some(match old {
-            OldCommand::RegisterBroker { replica, kafka, peer } => Command::RegisterBroker(Introduction {
-                replica,
-                kafka,
-                peer,
-                rack: None,
-                knows: FeatureLevel::FIRST,
-            }),
+            OldCommand::RegisterBroker { replica, kafka, peer } => {
+                Command::RegisterBroker(BrokerRegistration {
+                    replica,
+                    kafka,
+                    peer,
+                    rack: None,
+                    knows: FeatureLevel::FIRST,
+                })
+            }
             OldCommand::CreateTopic { name, id, assignments } => {
                 // The disk of a broker never changed in version 1, so its node id names the same replica.
                 let brokers =

@@ -17,7 +17,7 @@ use raft_net::{ClusterRole, DiskHooks, Founders, HostPort, NodeConfig, NodeHandl
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::admin::auth::Gate;
+use crate::admin::auth::AdminAuth;
 use crate::admin::dev::DevControl;
 use crate::admin::groups::Brokers;
 use crate::admin::token::{AdminToken, TOKEN_FILE};
@@ -25,7 +25,7 @@ use crate::admin::{self, Shown};
 use crate::controller::{isolation, reassign, upgrade};
 use crate::events;
 use crate::status::metrics;
-use crate::status::view::{Facts, FactsSource};
+use crate::status::view::{ClusterView, ViewSource};
 
 /// How long a stopping manager may take to hand leadership over.
 const HANDING_OVER: Duration = Duration::from_secs(2);
@@ -205,18 +205,22 @@ pub async fn run_with_hosts(
     };
     let peer_addr = handle.address();
     let restore = reassign::Latest::default();
-    let facts = facts_source(managers, handle.clone(), view.clone(), restore.clone());
+    let cluster_view = view_source(managers, handle.clone(), view.clone(), restore.clone());
     let history = events::History::default();
     let client = ManagerClient::new(handle.clone(), view.clone());
     let brokers = Brokers::new(broker_http, certificates.clone());
     // Without certificates, no one has to log in.
     let (current, is_current) = watch::channel(certificates.is_none());
-    let gate = Gate::new(token, view.clone(), is_current);
+    let auth = AdminAuth::new(token, view.clone(), is_current);
     let shown =
-        Shown { facts: facts.clone(), history: history.clone(), brokers, gate: gate.clone(), control };
-    let admin = admin::routes(client.clone(), shown).merge(metrics::routes(handle.clone(), facts.clone()));
-    let routes =
-        guard::with_hosts(admin::routes::all(facts.clone(), admin, Some(gate)), hosts, certificates.clone());
+        Shown { view: cluster_view.clone(), history: history.clone(), brokers, auth: auth.clone(), control };
+    let admin =
+        admin::routes(client.clone(), shown).merge(metrics::routes(handle.clone(), cluster_view.clone()));
+    let routes = guard::with_hosts(
+        admin::routes::all(cluster_view.clone(), admin, Some(auth)),
+        hosts,
+        certificates.clone(),
+    );
     let http = match HttpServer::serve(http, routes, ConnectionLimits::default(), certificates).await {
         Ok(server) => server,
         Err(why) => {
@@ -226,7 +230,7 @@ pub async fn run_with_hosts(
     };
     let manager = Manager { handle, view, peer_addr, http_addr: http.address(), http };
     tokio::spawn(catch_up(client.clone(), current));
-    tokio::spawn(events::watch(client, facts, history));
+    tokio::spawn(events::watch(client, cluster_view, history));
     tokio::spawn(join::register_manager(manager.client()));
     tokio::spawn(join::prefer_registered_disks(manager.client()));
     tokio::spawn(look_after(manager.client(), restore_after, restore));
@@ -277,16 +281,16 @@ impl Manager {
     }
 }
 
-fn facts_source(
+fn view_source(
     managers: Founders,
     handle: NodeHandle,
     view: MetadataView,
     restore: reassign::Latest,
-) -> FactsSource {
+) -> ViewSource {
     Arc::new(move || {
         let restore = restore.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let facts =
-            handle.read_status(|node_status| Facts::gather(handle.replica(), &managers, node_status, &view));
-        Facts { restore, foreign: handle.foreign_nodes(), ..facts }
+        let cluster_view = handle
+            .read_status(|node_status| ClusterView::gather(handle.replica(), &managers, node_status, &view));
+        ClusterView { restore, foreign: handle.foreign_nodes(), ..cluster_view }
     })
 }

@@ -12,9 +12,9 @@ use manager::events::Event;
 use manager::serve::{Manager, ManagerConfig};
 use manager_metadata::client::{CreateTopicError, RequestError};
 use manager_metadata::{
-    AlterSettingsRefused, BrokerState, CreateTopicRefused, DeleteTopicRefused, FeatureLevel, Introduction,
-    ManagerClient, Metadata, MetadataMachine, MetadataView, RegisterBrokerRefused, Registration, Replicas,
-    SettingChange, SettingKey, TopicKind, TopicName, TopicRef, TopicSettings,
+    AlterSettingsRefused, BrokerRegistration, BrokerState, CreateTopicRefused, DeleteTopicRefused,
+    FeatureLevel, ManagerClient, Metadata, MetadataMachine, MetadataView, RegisterBrokerRefused,
+    Registration, Replicas, SettingChange, SettingKey, TopicKind, TopicName, TopicRef, TopicSettings,
 };
 use raft_core::{ChangeError, DiskId, GroupId, LogId, LogIndex, NodeId, ReplicaId};
 use raft_net::{
@@ -150,16 +150,16 @@ async fn caught_up(view: &MetadataView, index: LogIndex) -> std::sync::Arc<Metad
     within(view.clone().wait_for(|metadata| metadata.changed_at() >= index)).await.unwrap()
 }
 
-fn broker(id: u64) -> Introduction {
+fn broker(id: u64) -> BrokerRegistration {
     let address = |base: u16| HostPort::new("127.0.0.1", base + id as u16).unwrap();
     let replica = ReplicaId::new(NodeId::new(id), DiskId::new(0xd15c_0000 + u128::from(id)));
     let knows = FeatureLevel::NEWEST;
-    Introduction { replica, kafka: address(9091), peer: address(7000), rack: None, knows }
+    BrokerRegistration { replica, kafka: address(9091), peer: address(7000), rack: None, knows }
 }
 
 async fn register(
     client: &ManagerClient,
-    broker: Introduction,
+    broker: BrokerRegistration,
 ) -> Result<Registration, RequestError<RegisterBrokerRefused>> {
     within(client.register_broker(broker)).await
 }
@@ -187,7 +187,7 @@ async fn every_manager_and_learner_comes_to_the_same_metadata() {
     for id in 1..=3 {
         assert_eq!(register(&follower, broker(id)).await, Ok(Registration::New));
     }
-    let wiped = Introduction { replica: ReplicaId::new(NodeId::new(1), DiskId::new(7)), ..broker(1) };
+    let wiped = BrokerRegistration { replica: ReplicaId::new(NodeId::new(1), DiskId::new(7)), ..broker(1) };
     let refused = register(&follower, wiped).await.unwrap_err();
     assert!(matches!(refused, RequestError::Refused(RegisterBrokerRefused::OtherDisk { .. })), "{refused}");
 
@@ -457,8 +457,8 @@ async fn an_operator_drains_and_decommissions_a_broker() {
     let cluster = Cluster::start().await;
     let (node, client) = cluster.join(1).await;
     let id = node.id();
-    let introduction = Introduction { replica: node.replica(), ..broker(1) };
-    register(&client, introduction.clone()).await.unwrap();
+    let registration = BrokerRegistration { replica: node.replica(), ..broker(1) };
+    register(&client, registration.clone()).await.unwrap();
     let https: Vec<HostPort> =
         cluster.running.values().map(|manager| HostPort::try_from(manager.http_addr).unwrap()).collect();
     let managers = Managers::new(https, None).unwrap();
@@ -490,7 +490,7 @@ async fn an_operator_drains_and_decommissions_a_broker() {
     let done = asked("DELETE /v1/brokers/1").await.unwrap();
     assert!(done.contains("no longer part of the cluster"), "{done}");
     assert!(client.read_current().await.unwrap().broker(id).is_none());
-    let retired = register(&client, introduction).await.unwrap_err();
+    let retired = register(&client, registration).await.unwrap_err();
     assert!(matches!(retired, RequestError::Refused(RegisterBrokerRefused::Retired { .. })), "{retired}");
     within(node.stop()).await;
     cluster.stop().await;
@@ -500,7 +500,7 @@ async fn an_operator_drains_and_decommissions_a_broker() {
 async fn any_manager_tells_what_has_happened_and_how_far_replicas_are() {
     let cluster = Cluster::start().await;
     let (manager, (node, client)) = (cluster.follower().await, cluster.join(1).await);
-    register(&client, Introduction { replica: node.replica(), ..broker(1) }).await.unwrap();
+    register(&client, BrokerRegistration { replica: node.replica(), ..broker(1) }).await.unwrap();
     within(client.create_topic(name("lines"), records(), 2, 1, &[node.id()])).await.unwrap();
     let at = Managers::from(HostPort::try_from(manager.http_addr).unwrap());
     let events = tokio::task::spawn_blocking(move || {

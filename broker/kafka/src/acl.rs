@@ -1,9 +1,9 @@
-//! Rules in the words of Kafka's access control lists, for the requests about them and for the command line.
+//! ACLs in Kafka's wire format, for the requests about them and for the command line.
 
 use std::net::IpAddr;
 
 use manager_metadata::access::{
-    Effect, Operation, Pattern, PatternError, Resource, Rule, UserName, UserNameError, Who,
+    AclBinding, Effect, Operation, Pattern, PatternError, Resource, UserName, UserNameError, Who,
 };
 
 /// Kafka's name for the cluster as a resource.
@@ -74,7 +74,7 @@ pub enum AclError {
     PermissionType,
 }
 
-impl TryFrom<&Acl> for Rule {
+impl TryFrom<&Acl> for AclBinding {
     type Error = AclError;
 
     fn try_from(acl: &Acl) -> Result<Self, AclError> {
@@ -112,8 +112,8 @@ impl TryFrom<&Acl> for Rule {
     }
 }
 
-impl From<&Rule> for Acl {
-    fn from(rule: &Rule) -> Self {
+impl From<&AclBinding> for Acl {
+    fn from(rule: &AclBinding) -> Self {
         let pattern = |pattern: &Pattern| match pattern {
             Pattern::Any => (ALL.to_owned(), LITERAL),
             Pattern::Exactly(name) => (name.as_str().to_owned(), LITERAL),
@@ -259,8 +259,8 @@ mod tests {
                     (Who::Everyone, None, Effect::Allow),
                     (Who::User(UserName::new("a:b").unwrap()), Some([10, 0, 0, 1].into()), Effect::Deny),
                 ] {
-                    let rule = Rule { who, resource: resource.clone(), operation, from, effect };
-                    assert_eq!(Rule::try_from(&Acl::from(&rule)), Ok(rule));
+                    let rule = AclBinding { who, resource: resource.clone(), operation, from, effect };
+                    assert_eq!(AclBinding::try_from(&Acl::from(&rule)), Ok(rule));
                 }
             }
         }
@@ -269,7 +269,7 @@ mod tests {
     #[test]
     fn what_is_no_rule_is_refused_with_a_reason() {
         let good = acl(2, "lines", LITERAL);
-        assert!(Rule::try_from(&good).is_ok());
+        assert!(AclBinding::try_from(&good).is_ok());
         let text = |text: &str| text.to_owned();
         for (bad, error) in [
             (acl(5, "tx", LITERAL), AclError::TransactionalId),
@@ -285,7 +285,7 @@ mod tests {
             (Acl { operation: ANY, ..good.clone() }, AclError::Operation),
             (Acl { permission_type: ANY, ..good.clone() }, AclError::PermissionType),
         ] {
-            assert_eq!(Rule::try_from(&bad), Err(error), "{bad:?}");
+            assert_eq!(AclBinding::try_from(&bad), Err(error), "{bad:?}");
         }
     }
 

@@ -1,6 +1,6 @@
-//! What the user of a connection may do.
+//! Authorization: checks the principal of a connection against the ACLs.
 //!
-//! Each API lists the rights that it asks for in [`Api::needs`], and asks for them through [`Rights`], which denies any
+//! Each API lists the rights that it asks for in [`Api::needs`], and asks for them through [`Authorizer`], which denies any
 //! other. So an API cannot be added without a decision about its rights.
 
 use std::sync::Arc;
@@ -82,7 +82,7 @@ const CLUSTER_OPERATIONS: &[Operation] = {
 
 /// What a client may do with one request. The rules are those of the moment when the request was taken.
 #[derive(Debug)]
-pub(crate) struct Rights<'a> {
+pub(crate) struct Authorizer<'a> {
     /// `None` if everyone may do everything.
     access: Option<Arc<Access>>,
     api: &'static Api,
@@ -90,7 +90,7 @@ pub(crate) struct Rights<'a> {
     audit: &'a Audit,
 }
 
-impl<'a> Rights<'a> {
+impl<'a> Authorizer<'a> {
     pub(crate) fn new(
         access: Arc<Access>,
         api: &'static Api,

@@ -20,7 +20,7 @@ use tokio::task::AbortHandle;
 
 use crate::limits::Limits;
 use crate::pool::{OFFENDER_PART, Pool, Share};
-use crate::response_budget::AnswerBudget;
+use crate::response_budget::ResponseBudget;
 
 /// Whose share a connection uses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -37,7 +37,7 @@ pub(crate) enum Principal {
 #[derive(Clone, Debug)]
 pub(crate) struct Shares {
     pub(crate) requests: Arc<Share>,
-    pub(crate) answers: AnswerBudget,
+    pub(crate) responses: ResponseBudget,
 }
 
 /// The connection limit that was reached.
@@ -127,13 +127,13 @@ impl Shares {
         let requests = Pool::new("kafka_requests", limits.all_in_flight_bytes, limits.max_request_bytes);
         Self {
             requests: requests.share(&Principal::Node),
-            answers: AnswerBudget::new(limits, &Principal::Node),
+            responses: ResponseBudget::new(limits, &Principal::Node),
         }
     }
 
     /// Empty shares of the same pools.
     pub(crate) fn for_client(&self, client: &Principal) -> Self {
-        Self { requests: self.requests.pool().share(client), answers: self.answers.for_client(client) }
+        Self { requests: self.requests.pool().share(client), responses: self.responses.for_client(client) }
     }
 }
 
@@ -201,8 +201,8 @@ impl Clients {
         let (mut table, mut offenders) = (self.table(), Vec::new());
         let established = table.established;
         for (principal, client) in &mut table.clients {
-            let Shares { requests, answers } = &client.shares;
-            offenders.extend(answers.shares().into_iter().chain([requests]).filter_map(|it| it.offender()));
+            let Shares { requests, responses } = &client.shares;
+            offenders.extend(responses.shares().into_iter().chain([requests]).filter_map(|it| it.offender()));
             let (open, share) = (client.connections(), share(self.limit, established - client.established));
             client.has_reached_share &= open >= share - share / 8 && open >= self.limit / OFFENDER_PART;
             if client.has_reached_share {

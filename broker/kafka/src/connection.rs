@@ -25,10 +25,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use crate::apis::{self, Call, CallError, produce};
 use crate::authenticate;
 use crate::clients::{ConnectionLimit, Slot};
-use crate::context::Edge;
+use crate::context::ServerContext;
 use crate::limits::{Limits, time_earned};
 use crate::pace::Pace;
-use crate::response_budget::{Answer, Reserved};
+use crate::response_budget::{Reserved, Response};
 use crate::session::Session;
 use crate::wire::{ClosedAfter, FrameError, FrameReader, HeaderError, Reply, Request};
 
@@ -107,7 +107,7 @@ impl From<ClosedAfter> for Closed {
 }
 
 /// The work that a request still needs. Ends without an answer if the client wants none (acks=0).
-type Work = Pin<Box<dyn Future<Output = Result<Option<Answer>, Closed>> + Send>>;
+type Work = Pin<Box<dyn Future<Output = Result<Option<Response>, Closed>> + Send>>;
 
 /// Work in the queue, with its place there until its answer is written.
 struct Queued {
@@ -123,7 +123,7 @@ struct Queued {
 /// Serves a client until it closes the connection, breaks a rule, or `stop` holds true. If the client closes only its
 /// sending half, or the broker stops, requests in flight are still answered within `limits.unfinished`.
 pub(crate) async fn serve<R, W>(
-    edge: Arc<Edge>,
+    context: Arc<ServerContext>,
     session: Arc<Session>,
     read: R,
     write: W,
@@ -133,14 +133,14 @@ where
     R: AsyncRead + Unpin + Send,
     W: AsyncWrite + Unpin + Send,
 {
-    let Limits { in_flight_requests, unfinished, .. } = edge.limits;
+    let Limits { in_flight_requests, unfinished, .. } = context.limits;
     let (queue, work) = mpsc::channel(in_flight_requests.max(1));
-    let mut reader = Reader::new(edge.clone(), session.clone(), read, queue);
-    let mut writer = Box::pin(write_answers(work, write, &edge));
+    let mut reader = Reader::new(context.clone(), session.clone(), read, queue);
+    let mut writer = Box::pin(write_answers(work, write, &context));
     let closed = tokio::select! {
         closed = reader.run() => closed,
         () = stopped(&mut stop) => Closed::Stopping,
-        closed = lacks_login(&edge, &session) => closed,
+        closed = lacks_login(&context, &session) => closed,
         written = &mut writer => return written.err().unwrap_or(Closed::Frame(FrameError::Closed)),
     };
     if matches!(closed, Closed::Frame(FrameError::Closed) | Closed::Stopping) {
@@ -152,22 +152,22 @@ where
 }
 
 /// Whether this client must log in, perhaps again, before it can do anything else.
-fn must_log_in(edge: &Edge, session: &Session) -> bool {
+fn must_log_in(context: &ServerContext, session: &Session) -> bool {
     let has_ended = || session.login_ends().is_some_and(|end| end <= Instant::now());
-    (session.user().is_none() || has_ended()) && !session.is_node() && edge.backend.access().is_on()
+    (session.user().is_none() || has_ended()) && !session.is_node() && context.backend.access().is_on()
 }
 
 /// Waits until a client that has been served needs a login, and has none: a login with a token ends, a user can be deleted, and
 /// the cluster can ask for logins later. A connection that has not got that far may take its time.
-async fn lacks_login(edge: &Edge, session: &Session) -> Closed {
+async fn lacks_login(context: &ServerContext, session: &Session) -> Closed {
     loop {
-        sleep(edge.limits.login).await;
+        sleep(context.limits.login).await;
         let was_served = || session.has_logged_in() || session.slot().is_some_and(Slot::is_established);
-        if must_log_in(edge, session) && was_served() {
+        if must_log_in(context, session) && was_served() {
             return Closed::LateLogin;
         }
         if let Some(user) = session.user_of_password()
-            && (is_deleted(&edge.backend.access(), user) || session.slot().is_some_and(Slot::is_revoked))
+            && (is_deleted(&context.backend.access(), user) || session.slot().is_some_and(Slot::is_revoked))
         {
             return Closed::DeletedUser;
         }
@@ -188,14 +188,14 @@ pub(crate) async fn stopped(stop: &mut watch::Receiver<bool>) {
 async fn write_answers(
     mut queue: mpsc::Receiver<Queued>,
     mut write: impl AsyncWrite + Unpin,
-    edge: &Edge,
+    context: &ServerContext,
 ) -> Result<(), Closed> {
-    let stall = edge.limits.write_stall;
+    let stall = context.limits.write_stall;
     while let Some(queued) = queue.recv().await {
         let outcome = queued.work.await;
         let now = Instant::now();
         let has_failed = outcome.as_ref().map_or(true, |answer| answer.iter().any(|it| it.reply.has_error()));
-        edge.traffic.answered(queued.api, now - queued.begun, has_failed);
+        context.request_metrics.answered(queued.api, now - queued.begun, has_failed);
         if let Some(mut answer) = outcome? {
             let (mut deadline, mut pace) = (now + stall, Pace::new(now));
             while answer.reply.has_remaining() {
@@ -206,7 +206,7 @@ async fn write_answers(
                 let on_stall = || {
                     answer.memory.on_stall()
                         || answer._elements.on_stall()
-                        || edge.requests.is_pool_exhausted()
+                        || context.requests.is_pool_exhausted()
                 };
                 let written = tokio::select! {
                     biased;
@@ -236,7 +236,7 @@ async fn write_answers(
 
 struct Reader<R> {
     /// Has the shares of the client for which this connection counts.
-    edge: Arc<Edge>,
+    context: Arc<ServerContext>,
     session: Arc<Session>,
     frames: FrameReader<R>,
     queue: mpsc::Sender<Queued>,
@@ -253,13 +253,13 @@ struct Reader<R> {
 }
 
 impl<R: AsyncRead + Unpin> Reader<R> {
-    fn new(edge: Arc<Edge>, session: Arc<Session>, read: R, queue: mpsc::Sender<Queued>) -> Self {
-        let Limits { max_request_bytes, unfinished, .. } = edge.limits;
-        let slots = Arc::new(Semaphore::new(slot_count(&edge.limits)));
-        let bytes = Arc::new(Semaphore::new(byte_count(&edge.limits)));
-        let frames = FrameReader::new(read, edge.requests.clone(), max_request_bytes, unfinished);
+    fn new(context: Arc<ServerContext>, session: Arc<Session>, read: R, queue: mpsc::Sender<Queued>) -> Self {
+        let Limits { max_request_bytes, unfinished, .. } = context.limits;
+        let slots = Arc::new(Semaphore::new(slot_count(&context.limits)));
+        let bytes = Arc::new(Semaphore::new(byte_count(&context.limits)));
+        let frames = FrameReader::new(read, context.requests.clone(), max_request_bytes, unfinished);
         Self {
-            edge,
+            context,
             session,
             frames,
             queue,
@@ -287,7 +287,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 
     async fn take_request(&mut self) -> Result<(), Closed> {
         // Strangers could fill the memory for requests with what they never read answers to.
-        if must_log_in(&self.edge, &self.session)
+        if must_log_in(&self.context, &self.session)
             && let Some(earlier) = self.barrier.take()
         {
             let _ = earlier.await;
@@ -298,24 +298,24 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             // The next requests would fill the memory meanwhile. They stay with the client.
             self.await_earlier().await;
         }
-        if self.edge.throttle.is_used() {
+        if self.context.throttle.is_used() {
             self.await_quota().await;
         }
-        let limit = if must_log_in(&self.edge, &self.session) {
-            self.edge.limits.max_login_bytes
+        let limit = if must_log_in(&self.context, &self.session) {
+            self.context.limits.max_login_bytes
         } else {
             usize::MAX
         };
         let length = self.frames.length_within(limit).await?;
-        if self.edge.throttle.is_used() {
+        if self.context.throttle.is_used() {
             self.await_debt().await?;
         }
         let waiting = Instant::now();
-        let bytes = acquire(&self.bytes, length.min(byte_count(&self.edge.limits))).await?;
+        let bytes = acquire(&self.bytes, length.min(byte_count(&self.context.limits))).await?;
         self.frames.excuse(waiting.elapsed());
         let (frame, memory) = self.frames.body(length).await?;
         let begun = Instant::now();
-        let request = Request::parse(frame, self.edge.served)?;
+        let request = Request::parse(frame, self.context.served)?;
         let request = Request { memory: Some((bytes, memory)), ..request };
         let (api, version) = (request.api.key, request.version);
         self.check_login(api)?;
@@ -326,7 +326,11 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         let (work, done) = match api {
             ApiKey::Produce => {
                 let started = self.start_produce(request).await;
-                (started.inspect_err(|_| self.edge.traffic.answered(api, begun.elapsed(), true))?, None)
+                (
+                    started
+                        .inspect_err(|_| self.context.request_metrics.answered(api, begun.elapsed(), true))?,
+                    None,
+                )
             }
             _ => self.prepare(request),
         };
@@ -348,17 +352,17 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     async fn take_raw_token(&mut self) -> Result<(), Closed> {
         let slot = acquire(&self.slots, 1).await?;
         self.await_begin().await?;
-        let length = self.frames.token_length(self.edge.limits.max_login_bytes).await?;
+        let length = self.frames.token_length(self.context.limits.max_login_bytes).await?;
         let (token, _memory) = self.frames.body(length).await?;
         let (api, begun) = (ApiKey::SaslAuthenticate, Instant::now());
-        let Ok(message) = authenticate::step(&self.edge, &self.session, &token).await else {
-            self.edge.traffic.answered(api, begun.elapsed(), true);
-            sleep_until(begun + self.edge.limits.failed_login).await;
+        let Ok(message) = authenticate::step(&self.context, &self.session, &token).await else {
+            self.context.request_metrics.answered(api, begun.elapsed(), true);
+            sleep_until(begun + self.context.limits.failed_login).await;
             return Err(Closed::FailedLogin);
         };
         let reply = Reply::raw_token(message.as_bytes());
         let answer =
-            Answer { reply, memory: Reserved::default(), _elements: Reserved::default(), _request: None };
+            Response { reply, memory: Reserved::default(), _elements: Reserved::default(), _request: None };
         let work = Box::pin(std::future::ready(Ok(Some(answer))));
         self.enqueue(Queued { api, begun, work, _slot: slot, _done: None }).await
     }
@@ -376,7 +380,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     fn use_own_shares(&mut self) {
         if let Some(shares) = self.session.slot().and_then(Slot::shares) {
             self.frames.set_share(shares.requests.clone());
-            self.edge = Arc::new(self.edge.with_shares(shares));
+            self.context = Arc::new(self.context.with_shares(shares));
         }
     }
 
@@ -387,7 +391,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 
     /// Refuses a request that needs a login. All requests of all clients pass here, before anything is done for them.
     fn check_login(&self, api: ApiKey) -> Result<(), Closed> {
-        if is_for_login(api) || !must_log_in(&self.edge, &self.session) {
+        if is_for_login(api) || !must_log_in(&self.context, &self.session) {
             Ok(())
         } else {
             Err(Closed::NeedsLogin(api))
@@ -397,11 +401,11 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     /// Waits for the first byte of the next request. A connection without requests in flight may be idle for
     /// `limits.idle`.
     async fn await_begin(&mut self) -> Result<(), Closed> {
-        let idle = self.edge.limits.idle;
+        let idle = self.context.limits.idle;
         loop {
             match timeout(idle, self.frames.begin()).await {
                 Ok(begun) => return Ok(begun?),
-                Err(_) if self.slots.available_permits() + 1 < slot_count(&self.edge.limits) => {}
+                Err(_) if self.slots.available_permits() + 1 < slot_count(&self.context.limits) => {}
                 Err(_) => return Err(Closed::Idle(idle)),
             }
         }
@@ -423,7 +427,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         let waiting = Instant::now();
         let until = self.session.paused_until();
         if let Some(until) = until.filter(|until| *until > Instant::now()) {
-            self.edge.traffic.throttled_request();
+            self.context.request_metrics.throttled_request();
             sleep_until(until).await;
         }
         self.frames.excuse(waiting.elapsed());
@@ -440,7 +444,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         if !self.settled.contains(&kind) {
             self.settled.push(kind);
             self.await_earlier().await; // It may be the login.
-            self.edge.throttle.inherit_debt(&self.edge.backend.access(), kind, &self.session);
+            self.context.throttle.inherit_debt(&self.context.backend.access(), kind, &self.session);
             self.await_quota().await;
         }
         Ok(())
@@ -451,15 +455,15 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         if let Some(earlier) = self.barrier.take() {
             let _ = earlier.await;
         }
-        let started = produce::start(Call::new(&self.edge, &self.session, &mut request)).await?;
+        let started = produce::start(Call::new(&self.context, &self.session, &mut request)).await?;
         // Only the batches hold the frame now, so a partition can patch its batch in place instead of copying it.
         request.frame = Bytes::new();
-        let (edge, session) = (self.edge.clone(), self.session.clone());
+        let (context, session) = (self.context.clone(), self.session.clone());
         Ok(Box::pin(async move {
             let finished = produce::finish(started).await;
-            edge.traffic.produced(finished.committed());
+            context.request_metrics.produced(finished.committed());
             if finished.is_response_wanted() {
-                return Ok(Some(finished.answer(&mut request, &*edge.backend, &session)));
+                return Ok(Some(finished.answer(&mut request, &*context.backend, &session)));
             }
             match finished.failure() {
                 Some(refused) => Err(Closed::Unanswered(refused.message.clone())),
@@ -470,11 +474,11 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 
     /// Leaves all of the work to the writer.
     fn prepare(&mut self, mut request: Request) -> (Work, Option<oneshot::Sender<()>>) {
-        let (edge, session) = (self.edge.clone(), self.session.clone());
+        let (context, session) = (self.context.clone(), self.session.clone());
         let (done, barrier) = oneshot::channel();
         self.barrier = Some(barrier);
         self.waits_for_group = matches!(request.api.key, ApiKey::JoinGroup | ApiKey::SyncGroup);
-        let work = async move { Ok(Some(apis::answer(Call::new(&edge, &session, &mut request)).await?)) };
+        let work = async move { Ok(Some(apis::answer(Call::new(&context, &session, &mut request)).await?)) };
         (Box::pin(work), Some(done))
     }
 }

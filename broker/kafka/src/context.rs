@@ -10,14 +10,14 @@ use tokio::sync::Semaphore;
 use crate::clients::Shares;
 use crate::limits::Limits;
 use crate::pool::Share;
-use crate::request_metrics::Traffic;
-use crate::response_budget::AnswerBudget;
-use crate::sasl::Logins;
+use crate::request_metrics::RequestMetrics;
+use crate::response_budget::ResponseBudget;
+use crate::sasl::Authenticator;
 use crate::throttle::Throttle;
 use crate::wire::Api;
 
 /// The broker behind the Kafka port, and the limits of its clients.
-pub(crate) struct Edge {
+pub(crate) struct ServerContext {
     /// The broker.
     pub(crate) backend: Arc<dyn Backend>,
     /// The APIs that clients may call.
@@ -27,53 +27,53 @@ pub(crate) struct Edge {
     /// The client's memory for requests in flight.
     pub(crate) requests: Arc<Share>,
     /// The client's memory for responses.
-    pub(crate) answers: AnswerBudget,
+    pub(crate) responses: ResponseBudget,
     /// One permit for each batch that may be decompressed at the same time: as many as the machine has cores.
     pub(crate) decompressing: Arc<Semaphore>,
     /// Checks who clients are.
-    pub(crate) logins: Logins,
+    pub(crate) authenticator: Authenticator,
     /// What clients have requested so far.
-    pub(crate) traffic: Arc<Traffic>,
+    pub(crate) request_metrics: Arc<RequestMetrics>,
     /// Logs what clients may not do.
     pub(crate) audit: Arc<Audit>,
     /// Slows down clients that write or read too much.
     pub(crate) throttle: Arc<Throttle>,
 }
 
-impl Edge {
+impl ServerContext {
     pub(crate) fn new(backend: Arc<dyn Backend>, served: &'static [&'static Api], limits: Limits) -> Self {
-        let Shares { requests, answers } = Shares::new(&limits);
+        let Shares { requests, responses } = Shares::new(&limits);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             backend,
             served,
             requests,
-            answers,
+            responses,
             decompressing: Arc::new(Semaphore::new(cores)),
-            logins: Logins::default(),
-            traffic: Arc::new(Traffic::new(served)),
+            authenticator: Authenticator::default(),
+            request_metrics: Arc::new(RequestMetrics::new(served)),
             audit: Arc::default(),
             throttle: Arc::default(),
             limits,
         }
     }
 
-    /// The memory of this edge's client.
+    /// The memory of this context's client.
     pub(crate) fn shares(&self) -> Shares {
-        Shares { requests: self.requests.clone(), answers: self.answers.clone() }
+        Shares { requests: self.requests.clone(), responses: self.responses.clone() }
     }
 
-    /// The same edge for the client with these shares.
-    pub(crate) fn with_shares(&self, Shares { requests, answers }: Shares) -> Self {
+    /// The same context for the client with these shares.
+    pub(crate) fn with_shares(&self, Shares { requests, responses }: Shares) -> Self {
         Self {
             backend: self.backend.clone(),
             served: self.served,
             limits: self.limits.clone(),
             requests,
-            answers,
+            responses,
             decompressing: self.decompressing.clone(),
-            logins: self.logins.clone(),
-            traffic: self.traffic.clone(),
+            authenticator: self.authenticator.clone(),
+            request_metrics: self.request_metrics.clone(),
             audit: self.audit.clone(),
             throttle: self.throttle.clone(),
         }
@@ -81,6 +81,6 @@ impl Edge {
 
     /// The memory that the requests and responses of all clients take, with its limits.
     pub(crate) fn queues(&self) -> Vec<Queue> {
-        [self.requests.pool().queue()].into_iter().chain(self.answers.queues()).collect()
+        [self.requests.pool().queue()].into_iter().chain(self.responses.queues()).collect()
     }
 }

@@ -8,7 +8,7 @@
 //! - `wire` decodes requests and encodes responses.
 //! - `sasl` checks who a client is.
 //! - `apis` answers them. It has one file for each API; its documentation says how to add one.
-//! - `rights` decides what a user may do, and `throttle` slows it down.
+//! - `authorizer` decides what a user may do, and `throttle` slows it down.
 //!
 //! A request that breaks the protocol or one of the [`Limits`] closes its connection. The log names the client's address and
 //! the reason.

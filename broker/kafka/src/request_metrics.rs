@@ -1,9 +1,9 @@
-//! What clients have requested, in numbers for operators.
+//! Request metrics: counts, errors, latencies and bytes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use flotilla_ops::metrics::Page;
+use flotilla_ops::metrics::MetricsText;
 use kafka_protocol::messages::ApiKey;
 use raft_net::Histogram;
 
@@ -11,7 +11,7 @@ use crate::wire::Api;
 
 /// Counts what the clients of a broker request. Each request costs a few additions.
 #[derive(Debug)]
-pub(crate) struct Traffic {
+pub(crate) struct RequestMetrics {
     apis: Vec<(ApiKey, Requests)>,
     produce_times: Histogram,
     fetch_times: Histogram,
@@ -45,7 +45,7 @@ impl std::ops::AddAssign for Volume {
     }
 }
 
-impl Traffic {
+impl RequestMetrics {
     /// No traffic yet. `served` is sorted by number.
     pub(crate) fn new(served: &[&Api]) -> Self {
         Self {
@@ -96,7 +96,7 @@ impl Traffic {
     }
 
     /// Adds all counts to a page.
-    pub(super) fn add_metrics(&self, page: &mut Page) {
+    pub(super) fn add_metrics(&self, page: &mut MetricsText) {
         let of = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let names: Vec<String> = self.apis.iter().map(|(api, _)| format!("{api:?}")).collect();
         let by_api = |count: fn(&Requests) -> &AtomicU64| {

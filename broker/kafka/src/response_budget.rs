@@ -34,7 +34,7 @@ const ELEMENT_BYTES: usize = 400;
 
 /// The memory that the responses to one client may take.
 #[derive(Clone, Debug)]
-pub(crate) struct AnswerBudget {
+pub(crate) struct ResponseBudget {
     batches: Arc<Share>,
     topics: Arc<Share>,
     elements: Arc<Share>,
@@ -43,7 +43,7 @@ pub(crate) struct AnswerBudget {
 
 /// A response, with the memory that is reserved for it.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     /// The encoded response.
     pub(crate) reply: Reply,
     /// Memory for the bytes of `reply`.
@@ -54,7 +54,7 @@ pub(crate) struct Answer {
     pub(crate) _request: Option<RequestMemory>,
 }
 
-impl AnswerBudget {
+impl ResponseBudget {
     /// Shares of new pools.
     pub(crate) fn new(limits: &Limits, client: &Principal) -> Self {
         let share = |name, limit| Pool::new(name, limit, 0).share(client);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::service::Backend;
-use flotilla_ops::metrics::Page;
+use flotilla_ops::metrics::MetricsText;
 use manager_metadata::MetadataView;
 use manager_metadata::alerts::Offender;
 use raft_net::{Certificates, Owner, Queue};
@@ -20,10 +20,10 @@ use tokio_rustls::TlsAcceptor;
 use crate::apis::SERVED;
 use crate::clients::{Clients, Evicted, Slot};
 use crate::connection;
-use crate::context::Edge;
+use crate::context::ServerContext;
 use crate::limits::Limits;
 use crate::outside::{Listeners, OutsideAddresses};
-use crate::sasl::Logins;
+use crate::sasl::Authenticator;
 use crate::sasl::token::Tokens;
 use crate::session::Session;
 
@@ -34,12 +34,12 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// The Kafka port of a broker, and what its clients have requested.
 pub struct Port {
     clients: Arc<Clients>,
-    edge: Arc<Edge>,
+    context: Arc<ServerContext>,
 }
 
 impl Clone for Port {
     fn clone(&self) -> Self {
-        Self { clients: self.clients.clone(), edge: self.edge.clone() }
+        Self { clients: self.clients.clone(), context: self.context.clone() }
     }
 }
 
@@ -47,9 +47,12 @@ impl Port {
     /// A port that no client can reach yet. Clients may log in with `tokens`, if there are any.
     pub fn new(limits: Limits, backend: Arc<dyn Backend>, tokens: Option<Arc<Tokens>>) -> Self {
         let limits = within_open_files(limits, open_files::limit());
-        let mut edge = Edge::new(backend, SERVED, limits);
-        edge.logins.tokens = tokens;
-        Self { clients: Clients::new(edge.limits.connections, edge.shares()), edge: Arc::new(edge) }
+        let mut context = ServerContext::new(backend, SERVED, limits);
+        context.authenticator.tokens = tokens;
+        Self {
+            clients: Clients::new(context.limits.connections, context.shares()),
+            context: Arc::new(context),
+        }
     }
 
     /// Serves clients on `listeners` until `stop` holds true or its sender is dropped. Then it reads no more requests, has
@@ -70,8 +73,8 @@ impl Port {
     }
 
     /// Adds what clients have requested to a page of metrics.
-    pub fn add_metrics(&self, page: &mut Page) {
-        let limit = self.edge.limits.connections;
+    pub fn add_metrics(&self, page: &mut MetricsText) {
+        let limit = self.context.limits.connections;
         page.gauge(
             "flotilla_kafka_connections",
             "Kafka clients that are connected.",
@@ -88,7 +91,7 @@ impl Port {
             "1 for each client that has used up its share of a resource.",
             offenders.iter().map(|it| ([("client", &*it.client), ("resource", &*it.resource)], 1)),
         );
-        self.edge.traffic.add_metrics(page);
+        self.context.request_metrics.add_metrics(page);
     }
 
     /// The clients that have used up their share of the memory or of the connections.
@@ -100,19 +103,19 @@ impl Port {
     /// check, even if the user exists again by then.
     pub async fn revoke_deleted_users(self, mut metadata: MetadataView) {
         while metadata.changed().await.is_ok() {
-            let access = self.edge.backend.access();
+            let access = self.context.backend.access();
             self.clients.revoke(|user| connection::is_deleted(&access, user));
         }
     }
 
     /// Checks who clients are, also for other ports.
-    pub fn logins(&self) -> Logins {
-        self.edge.logins.clone()
+    pub fn authenticator(&self) -> Authenticator {
+        self.context.authenticator.clone()
     }
 
     /// The memory that requests and responses take, with its limits.
     pub fn queues(&self) -> Vec<Queue> {
-        self.edge.queues()
+        self.context.queues()
     }
 }
 
@@ -162,11 +165,11 @@ impl Server {
             }
         };
         while self.connections.try_join_next().is_some() {}
-        let Port { clients, edge } = self.port.clone();
+        let Port { clients, context } = self.port.clone();
         let (slot, evicted) = match clients.admit(peer) {
             Ok(admitted) => admitted,
             Err(reason) => {
-                edge.traffic.refused_connection();
+                context.request_metrics.refused_connection();
                 return tracing::warn!(%peer, %reason, "close");
             }
         };
@@ -174,13 +177,14 @@ impl Server {
             self.close(evicted).await;
         }
         let (id, stop, certificates) = (slot.id(), self.stop.clone(), self.certificates.clone());
-        let task = self.connections.spawn(serve_one(edge, stream, peer, slot, outside, certificates, stop));
+        let task =
+            self.connections.spawn(serve_one(context, stream, peer, slot, outside, certificates, stop));
         clients.set_task(id, task);
     }
 
     /// Returns when the socket is closed, so that a flood of connections cannot use up the file descriptors.
     async fn close(&mut self, Evicted { peer, task, reason }: Evicted) {
-        self.port.edge.traffic.refused_connection();
+        self.port.context.request_metrics.refused_connection();
         tracing::warn!(%peer, %reason, "close: an unused connection makes way for a new one");
         if let Some(task) = task {
             task.abort();
@@ -190,7 +194,7 @@ impl Server {
 }
 
 async fn serve_one(
-    edge: Arc<Edge>,
+    context: Arc<ServerContext>,
     mut stream: TcpStream,
     peer: SocketAddr,
     slot: Slot,
@@ -210,20 +214,20 @@ async fn serve_one(
     let (session, reason) = match certificates {
         None => {
             let (session, (read, write)) = (Arc::new(session), stream.split());
-            (session.clone(), connection::serve(edge, session, read, write, stop).await)
+            (session.clone(), connection::serve(context, session, read, write, stop).await)
         }
         Some(certificates) => {
             // Some clients connect early, and begin the handshake only with their first request.
             let mut first = [0];
             let is_begun = tokio::select! {
-                peeked = timeout(edge.limits.idle, stream.peek(&mut first)) => peeked.is_ok(),
+                peeked = timeout(context.limits.idle, stream.peek(&mut first)) => peeked.is_ok(),
                 () = connection::stopped(&mut stop) => false,
             };
             if !is_begun {
                 return tracing::debug!(%peer, "close: no TLS handshake");
             }
             let accepting = TlsAcceptor::from(certificates.for_clients()).accept(stream);
-            let stream = match timeout(edge.limits.login, accepting).await {
+            let stream = match timeout(context.limits.login, accepting).await {
                 Ok(Ok(stream)) => stream,
                 Ok(Err(why)) => return tracing::info!(%peer, %why, "close: no encryption"),
                 Err(_) => return tracing::info!(%peer, "close: no encryption in time"),
@@ -231,7 +235,7 @@ async fn serve_one(
             let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).and_then(Owner::of);
             let session = Arc::new(session.with_encryption(true).with_certificate(shown));
             let (read, write) = tokio::io::split(stream);
-            (session.clone(), connection::serve(edge, session, read, write, stop).await)
+            (session.clone(), connection::serve(context, session, read, write, stop).await)
         }
     };
     let software = session.software().map(tracing::field::display);

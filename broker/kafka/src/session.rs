@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::clients::{Principal, Slot};
 use crate::outside::OutsideAddresses;
-use crate::sasl::{Login, LoginError};
+use crate::sasl::{LoginError, SaslState};
 
 /// Facts about the client of one connection, for its requests and for log lines.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub struct Session {
     outside: Option<Arc<OutsideAddresses>>,
     is_encrypted: bool,
     certified: Certified,
-    login: Mutex<Login>,
+    login: Mutex<SaslState>,
     user: OnceLock<UserName>,
     /// When the login ends, if it does. Only one with a token ends.
     login_ends: Mutex<Option<Instant>>,
@@ -135,18 +135,18 @@ impl Session {
     }
 
     /// Takes how far the login has come, and leaves none.
-    pub(crate) fn take_login(&self) -> Login {
+    pub(crate) fn take_login(&self) -> SaslState {
         std::mem::take(&mut *self.login.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Remembers how far the login has come.
-    pub(crate) fn set_login(&self, login: Login) {
+    pub(crate) fn set_login(&self, login: SaslState) {
         *self.login.lock().unwrap_or_else(PoisonError::into_inner) = login;
     }
 
     /// Whether the client has chosen a SASL mechanism, and owes its next message.
     pub(crate) fn is_authenticating(&self) -> bool {
-        !matches!(*self.login.lock().unwrap_or_else(PoisonError::into_inner), Login::NotBegun)
+        !matches!(*self.login.lock().unwrap_or_else(PoisonError::into_inner), SaslState::NotBegun)
     }
 
     /// The user that has logged in or, without a login, that of the certificate.

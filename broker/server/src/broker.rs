@@ -13,7 +13,7 @@ use broker_kafka::{Limits, Listeners, Port};
 use flotilla_ops::http::HttpServer;
 use flotilla_ops::http::guard::AllowedHost;
 use manager_metadata::{
-    FeatureLevel, Introduction, ManagerClient, MetadataMachine, MetadataView, RegisterBrokerRefused,
+    BrokerRegistration, FeatureLevel, ManagerClient, MetadataMachine, MetadataView, RegisterBrokerRefused,
 };
 use raft_core::ReplicaId;
 use raft_net::{Certificates, DiskHooks, HostPort, NodeHandle};
@@ -24,7 +24,7 @@ use tokio::task::JoinHandle;
 use crate::backend::{ClusterBackend, reassignments, remote_leaders};
 use crate::config::{BrokerConfig, OutsideListener, StartBrokerError};
 use crate::health::{self, Monitor};
-use crate::http::{self, Queue};
+use crate::http::{self, Gateway};
 use crate::join;
 use crate::replicas::reconcile::Reconciler;
 use crate::replicas::registry::Registry;
@@ -68,14 +68,14 @@ impl Broker {
         hosts: Vec<AllowedHost>,
     ) -> Result<Self, StartBrokerError> {
         let (listeners, kafka) = listen(&config).await?;
-        let (client, introduction) = start_node(&config, kafka).await?;
+        let (client, registration) = start_node(&config, kafka).await?;
         let certificates = config.trust.certificates().cloned();
         let registry = Arc::new(Registry::default());
         let backend = Arc::new(ClusterBackend::new(
             client.clone(),
             registry.clone(),
             config.defaults,
-            config.described(&listeners, &introduction),
+            config.described(&listeners, &registration),
             &config.managers,
             certificates.is_some(),
         ));
@@ -83,24 +83,24 @@ impl Broker {
         let (refused_sender, refused) = watch::channel(None);
         let (serving_sender, is_serving) = watch::channel(false);
         let port = Port::new(Limits::default(), backend.clone(), config.tokens);
-        let queue = Queue::new(
+        let gateway = Gateway::new(
             backend.clone(),
             config.id,
             kafka,
             listeners.certificates.clone(),
-            port.logins(),
+            port.authenticator(),
             is_serving.clone(),
         );
         backend.set_peers(Peers::new(config.id, kafka, listeners.certificates.clone()));
         let peers = Peers::new(config.id, kafka, listeners.certificates.clone());
-        let pages = health::routes(Monitor {
+        let probes = health::routes(Monitor {
             backend: backend.clone(),
             port: port.clone(),
             managers: config.managers,
             refused: refused.clone(),
             is_serving: is_serving.clone(),
         });
-        let http = match serve_http(config.http, queue, pages, certificates, hosts).await {
+        let http = match serve_http(config.http, gateway, probes, certificates, hosts).await {
             Ok(http) => http,
             Err(error) => {
                 client.handle().stop().await;
@@ -111,7 +111,7 @@ impl Broker {
         let reconciler = Reconciler::new(client.clone(), registry.clone(), config.groups);
         let serving = serve_once_known(
             client.view().clone(),
-            introduction.clone(),
+            registration.clone(),
             listeners,
             backend.clone(),
             port.clone(),
@@ -130,7 +130,7 @@ impl Broker {
             tokio::spawn(remote_leaders::run(backend.clone(), peers)),
             tokio::spawn(manager_metadata::join::prefer_registered_disks(client.clone())),
             tokio::spawn(join::confirm_recoveries(client.clone())),
-            tokio::spawn(join(client.clone(), introduction, refused_sender)),
+            tokio::spawn(join(client.clone(), registration, refused_sender)),
         ];
         let serving = tokio::spawn(serving);
         Ok(Self { client, kafka, backend, refused, is_serving, http, stopping, serving, tasks })
@@ -253,15 +253,15 @@ async fn listen(config: &BrokerConfig) -> Result<(Listeners, SocketAddr), StartB
 async fn start_node(
     config: &BrokerConfig,
     kafka: SocketAddr,
-) -> Result<(ManagerClient, Introduction), StartBrokerError> {
+) -> Result<(ManagerClient, BrokerRegistration), StartBrokerError> {
     let kafka = config.advertise.clone().map_or_else(|| reachable(kafka), Ok)?;
     let peer = |address| config.advertise_peer.clone().map_or_else(|| reachable(address), Ok);
     peer(config.listen)?; // Fails while nothing runs yet.
     let (machine, view) = MetadataMachine::new();
     let handle = raft_net::start_log_machine(config.node(), Box::new(machine), DiskHooks::default()).await?;
     let (replica, peer, rack) = (handle.replica(), peer(handle.address())?, config.rack.clone());
-    let introduction = Introduction { replica, kafka, peer, rack, knows: FeatureLevel::NEWEST };
-    Ok((ManagerClient::new(handle, view), introduction))
+    let registration = BrokerRegistration { replica, kafka, peer, rack, knows: FeatureLevel::NEWEST };
+    Ok((ManagerClient::new(handle, view), registration))
 }
 
 async fn bind(address: SocketAddr) -> Result<TcpListener, StartBrokerError> {
@@ -270,13 +270,13 @@ async fn bind(address: SocketAddr) -> Result<TcpListener, StartBrokerError> {
 
 async fn serve_http(
     address: Option<SocketAddr>,
-    queue: Queue,
-    pages: Router,
+    gateway: Gateway,
+    probes: Router,
     certificates: Option<Arc<Certificates>>,
     hosts: Vec<AllowedHost>,
 ) -> Result<Option<HttpServer>, StartBrokerError> {
     let Some(address) = address else { return Ok(None) };
-    let server = http::serve(address, queue, pages, certificates, hosts).await;
+    let server = http::serve(address, gateway, probes, certificates, hosts).await;
     server.map(Some).map_err(|why| StartBrokerError::Http { address, why })
 }
 
@@ -292,10 +292,10 @@ fn reachable(address: SocketAddr) -> Result<HostPort, StartBrokerError> {
 
 async fn join(
     client: ManagerClient,
-    introduction: Introduction,
+    registration: BrokerRegistration,
     refused: watch::Sender<Option<RegisterBrokerRefused>>,
 ) {
-    if let Err(reason) = join::register(&client, &introduction).await {
+    if let Err(reason) = join::register(&client, &registration).await {
         tracing::error!(%reason, "join: the managers refuse this broker");
         refused.send_replace(Some(reason));
     }
@@ -305,14 +305,14 @@ async fn join(
 
 async fn serve_once_known(
     mut view: MetadataView,
-    introduction: Introduction,
+    registration: BrokerRegistration,
     listeners: Listeners,
     backend: Arc<ClusterBackend>,
     port: Port,
     is_serving: watch::Sender<bool>,
     stop: watch::Receiver<bool>,
 ) {
-    let Introduction { replica, kafka, .. } = introduction;
+    let BrokerRegistration { replica, kafka, .. } = registration;
     let known = view.wait_for(|metadata| {
         metadata.broker(replica.node).is_some_and(|broker| broker.replica == replica && broker.kafka == kafka)
     });

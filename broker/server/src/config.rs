@@ -7,7 +7,7 @@ use std::sync::Arc;
 use broker_core::group::classic::Settings;
 use broker_core::service::{BrokerSettings, Listener};
 use broker_kafka::{Listeners, OutsideAddresses, Tokens};
-use manager_metadata::{Introduction, Rack};
+use manager_metadata::{BrokerRegistration, Rack};
 use raft_core::NodeId;
 use raft_net::{ClusterRole, Founders, HostPort, NodeConfig, StartError, Trust};
 
@@ -54,12 +54,16 @@ pub struct BrokerConfig {
 
 impl BrokerConfig {
     /// What DescribeConfigs says about a broker that has these listeners, and introduces itself like this.
-    pub(super) fn described(&self, listeners: &Listeners, introduction: &Introduction) -> BrokerSettings {
+    pub(super) fn described(
+        &self,
+        listeners: &Listeners,
+        registration: &BrokerRegistration,
+    ) -> BrokerSettings {
         let outside =
             listeners.outside.iter().map(|(listener, addresses)| (listener, addresses.get(self.id)));
         let all =
             [(&listeners.inside, None)].into_iter().chain(outside).filter_map(|(listener, advertised)| {
-                let advertised = advertised.unwrap_or(&introduction.kafka).to_string();
+                let advertised = advertised.unwrap_or(&registration.kafka).to_string();
                 Some(Listener { bound: listener.local_addr().ok()?, advertised })
             });
         BrokerSettings {

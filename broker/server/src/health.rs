@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use broker_kafka::Port;
 use flotilla_ops::http::guard;
-use flotilla_ops::metrics::{self, Page};
+use flotilla_ops::metrics::{self, MetricsText};
 use flotilla_ops::ready::has_caught_up;
 use flotilla_ops::rounds;
 use manager_metadata::alerts::Alerts;
@@ -128,10 +128,10 @@ impl Monitor {
             .count()
     }
 
-    async fn metrics(&self) -> Page {
+    async fn metrics(&self) -> MetricsText {
         let handle = self.backend.handle();
         let mut load = metrics::load(handle).await;
-        let mut page = Page::default();
+        let mut page = MetricsText::default();
         page.healthy(self.health(load.as_ref()).is_ok());
         if let Some(load) = &mut load {
             load.queues.extend(self.backend.queues());

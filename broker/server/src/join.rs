@@ -4,7 +4,7 @@
 //! reason, it gives up. After a recovery of the managers, it tells them that it follows them.
 
 use manager_metadata::join::until_decided;
-use manager_metadata::{Introduction, ManagerClient, Metadata, RegisterBrokerRefused, Registration};
+use manager_metadata::{BrokerRegistration, ManagerClient, Metadata, RegisterBrokerRefused, Registration};
 
 /// Registers the broker, and again if the metadata later has another disk for it. Returns when the node stops.
 ///
@@ -12,12 +12,12 @@ use manager_metadata::{Introduction, ManagerClient, Metadata, RegisterBrokerRefu
 /// When the managers refuse the broker. Another try would be refused too.
 pub(super) async fn register(
     client: &ManagerClient,
-    introduction: &Introduction,
+    registration: &BrokerRegistration,
 ) -> Result<(), RegisterBrokerRefused> {
-    let Introduction { replica, kafka, peer, .. } = introduction;
+    let BrokerRegistration { replica, kafka, peer, .. } = registration;
     let request = |client: ManagerClient| {
-        let introduction = introduction.clone();
-        async move { client.register_broker(introduction).await }
+        let registration = registration.clone();
+        async move { client.register_broker(registration).await }
     };
     loop {
         let how = match until_decided(client, request).await {

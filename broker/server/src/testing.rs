@@ -2,7 +2,7 @@
 
 use manager_metadata::testing::replicas;
 use manager_metadata::{
-    Command, FeatureLevel, Introduction, Metadata, Topic, TopicId, TopicKind, TopicName, TopicSettings,
+    BrokerRegistration, Command, FeatureLevel, Metadata, Topic, TopicId, TopicKind, TopicName, TopicSettings,
 };
 use raft_core::{DiskId, LogIndex, NodeId, ReplicaId};
 use raft_net::HostPort;
@@ -24,7 +24,7 @@ pub(crate) fn cluster() -> Metadata {
         let address = HostPort::new("b", id as u16).expect("an address");
         apply(
             &mut metadata,
-            Command::RegisterBroker(Introduction {
+            Command::RegisterBroker(BrokerRegistration {
                 replica: broker(id),
                 kafka: address.clone(),
                 peer: address,

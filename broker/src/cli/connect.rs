@@ -8,7 +8,7 @@ use manager_metadata::TopicName;
 use super::args::Bootstrap;
 use super::failure::Failure;
 use crate::client::consumer::ConsumeError;
-use crate::client::retry::Patience;
+use crate::client::retry::RetryPolicy;
 use crate::client::topic::{IfAbsent, Topic, TopicError};
 use crate::client::{Client, ClientError};
 
@@ -31,7 +31,7 @@ pub(super) fn connect(at: &Bootstrap) -> Result<Client, Failure> {
 }
 
 /// How long the commands for records try again while a partition has no leader.
-pub(super) const PATIENCE: Patience = Patience::For(Duration::from_secs(60));
+pub(super) const PATIENCE: RetryPolicy = RetryPolicy::For(Duration::from_secs(60));
 
 /// Finds a topic through the first broker in the list that answers.
 pub(super) fn find_topic(name: &str, if_absent: IfAbsent, at: &Bootstrap) -> Result<Topic, Failure> {

@@ -18,7 +18,7 @@ use super::connect::{PATIENCE, find_topic};
 use super::failure::Failure;
 use super::group::{Member, Standing};
 use crate::client::consumer::{Consumer, Fetched};
-use crate::client::topic::{Edge, IfAbsent};
+use crate::client::topic::{IfAbsent, OffsetSpec};
 
 /// How often to commit the offsets of a group.
 const COMMIT_EVERY: Duration = Duration::from_secs(1);
@@ -54,9 +54,9 @@ fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result
     let mut out = BufWriter::with_capacity(1 << 16, out);
     let mut topic = find_topic(&args.topic, IfAbsent::Fail, &args.at)?;
     let is_follower = args.follow || !args.from_beginning && args.group.is_none();
-    let from = if args.from_beginning || args.group.is_some() { Edge::Start } else { Edge::End };
+    let from = if args.from_beginning || args.group.is_some() { OffsetSpec::Start } else { OffsetSpec::End };
     let mut positions = topic.offsets(from, &PATIENCE)?;
-    let ends = if is_follower { BTreeMap::new() } else { topic.offsets(Edge::End, &PATIENCE)? };
+    let ends = if is_follower { BTreeMap::new() } else { topic.offsets(OffsetSpec::End, &PATIENCE)? };
     let mut share = match &args.group {
         Some(group) => Some(Share::join(Member::new(group, &args.topic, &args.at), &mut positions)?),
         None => None,

@@ -10,7 +10,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest};
 
-use super::retry::{Attempts, Patience};
+use super::retry::{Attempts, RetryPolicy};
 use super::topic::{IfAbsent, Topic, TopicError};
 
 /// How long a broker waits for new records. It also delays the records of other brokers.
@@ -89,7 +89,7 @@ pub struct Consumer {
     topic: Topic,
     /// The next offset of each partition to read.
     positions: BTreeMap<i32, i64>,
-    patience: Patience,
+    retry: RetryPolicy,
     /// Set while a partition has no leader that answers.
     failing: Option<Attempts>,
     rounds: usize,
@@ -97,8 +97,8 @@ pub struct Consumer {
 
 impl Consumer {
     /// Reads these partitions from these offsets on.
-    pub fn new(topic: Topic, positions: BTreeMap<i32, i64>, patience: Patience) -> Self {
-        Self { topic, positions, patience, failing: None, rounds: 0 }
+    pub fn new(topic: Topic, positions: BTreeMap<i32, i64>, retry: RetryPolicy) -> Self {
+        Self { topic, positions, retry, failing: None, rounds: 0 }
     }
 
     /// The topic.
@@ -172,7 +172,7 @@ impl Consumer {
 
     /// Asks another broker for the leaders.
     fn find_leader(&mut self, partition: i32, is_idle: bool) -> Result<(), TopicError> {
-        let attempts = self.failing.get_or_insert_with(|| self.patience.begin());
+        let attempts = self.failing.get_or_insert_with(|| self.retry.begin());
         // The records that were read must not wait.
         if is_idle && !attempts.again() {
             return Err(self.topic.leaderless(partition));

@@ -12,7 +12,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 
-use super::retry::Patience;
+use super::retry::RetryPolicy;
 use super::topic::{IfAbsent, REQUEST_MS, Topic};
 
 /// After this sequence the producer takes a new id, so that sequences never wrap. A batch has fewer records than are
@@ -48,7 +48,7 @@ pub struct Delivery {
 #[derive(Debug)]
 pub struct Producer {
     topic: Topic,
-    patience: Patience,
+    retry: RetryPolicy,
     identity: Option<Identity>,
     /// The message that came with the last refusal of a batch.
     refusal: Option<String>,
@@ -69,8 +69,8 @@ struct InFlight {
 
 impl Producer {
     /// A producer for a topic.
-    pub fn new(topic: Topic, patience: Patience) -> Self {
-        Self { topic, patience, identity: None, refusal: None }
+    pub fn new(topic: Topic, retry: RetryPolicy) -> Self {
+        Self { topic, retry, identity: None, refusal: None }
     }
 
     /// The topic.
@@ -106,7 +106,7 @@ impl Producer {
                 (partition, InFlight { records: records.len(), bytes: encode(sequence, &records) })
             })
             .collect();
-        let mut attempts = self.patience.begin();
+        let mut attempts = self.retry.begin();
         loop {
             for (partition, outcome) in self.attempt(&waiting) {
                 if let Some(batch) = waiting.remove(&partition) {
@@ -184,7 +184,7 @@ impl Producer {
     fn new_identity(&mut self) -> Result<Identity, ResponseError> {
         let request =
             InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(0);
-        let mut attempts = self.patience.begin();
+        let mut attempts = self.retry.begin();
         loop {
             let error = match self.topic.any(&request, 4) {
                 Some(answer) => match ResponseError::try_from_code(answer.error_code) {

@@ -16,7 +16,7 @@ const TOLD_AFTER: Duration = Duration::from_secs(3);
 
 /// When to give up an operation that fails for a reason that may pass.
 #[derive(Clone, Debug)]
-pub enum Patience {
+pub enum RetryPolicy {
     /// This long after its first attempt. After a few seconds, it tells the person at the terminal once what it waits for.
     For(Duration),
     /// At the moment that another thread sets. Until then, never.
@@ -26,16 +26,16 @@ pub enum Patience {
 /// The attempts of one operation.
 #[derive(Debug)]
 pub struct Attempts {
-    patience: Patience,
+    retry: RetryPolicy,
     began: Instant,
     pause: Duration,
     has_told: bool,
 }
 
-impl Patience {
+impl RetryPolicy {
     /// Begins an operation.
     pub fn begin(&self) -> Attempts {
-        Attempts { patience: self.clone(), began: Instant::now(), pause: FIRST_PAUSE, has_told: false }
+        Attempts { retry: self.clone(), began: Instant::now(), pause: FIRST_PAUSE, has_told: false }
     }
 }
 
@@ -45,7 +45,7 @@ impl Attempts {
         if self.is_over(Instant::now()) {
             return false;
         }
-        let has_end = matches!(self.patience, Patience::For(_));
+        let has_end = matches!(self.retry, RetryPolicy::For(_));
         if has_end && !self.has_told && self.began.elapsed() >= TOLD_AFTER {
             note!(
                 "waiting: a majority of brokers or managers may be down, or disks may be full. See: manager status"
@@ -58,9 +58,9 @@ impl Attempts {
     }
 
     fn is_over(&self, now: Instant) -> bool {
-        match &self.patience {
-            Patience::For(longest) => now >= self.began + *longest,
-            Patience::Until(end) => end.get().is_some_and(|end| now >= *end),
+        match &self.retry {
+            RetryPolicy::For(longest) => now >= self.began + *longest,
+            RetryPolicy::Until(end) => end.get().is_some_and(|end| now >= *end),
         }
     }
 }
@@ -71,12 +71,12 @@ mod tests {
 
     #[test]
     fn an_operation_ends_after_its_time_or_when_another_thread_says_so() {
-        let attempts = Patience::For(Duration::from_secs(10)).begin();
+        let attempts = RetryPolicy::For(Duration::from_secs(10)).begin();
         assert!(!attempts.is_over(attempts.began + Duration::from_secs(9)));
         assert!(attempts.is_over(attempts.began + Duration::from_secs(10)));
 
         let end = Arc::new(OnceLock::new());
-        let attempts = Patience::Until(end.clone()).begin();
+        let attempts = RetryPolicy::Until(end.clone()).begin();
         let later = attempts.began + Duration::from_secs(1_000_000);
         assert!(!attempts.is_over(later));
         end.set(later).expect("it is set once");

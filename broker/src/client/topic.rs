@@ -9,7 +9,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, MetadataRequest, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
 
-use super::retry::Patience;
+use super::retry::RetryPolicy;
 use super::security::Security;
 use super::{Client, ClientError};
 
@@ -62,7 +62,7 @@ pub enum IfAbsent {
 
 /// A place in a partition to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Edge {
+pub enum OffsetSpec {
     /// Its first record.
     Start,
     /// After its last record.
@@ -93,7 +93,7 @@ impl Topic {
         security: Security,
         name: &str,
         if_absent: IfAbsent,
-        patience: &Patience,
+        retry: &RetryPolicy,
     ) -> Result<Self, TopicError> {
         let mut topic = Self {
             name: name.to_owned(),
@@ -104,7 +104,7 @@ impl Topic {
             connections: BTreeMap::new(),
             asked: 0,
         };
-        let mut attempts = patience.begin();
+        let mut attempts = retry.begin();
         let mut absent = 0;
         loop {
             let error = match topic.refresh(if_absent) {
@@ -247,12 +247,16 @@ impl Topic {
     ///
     /// # Errors
     /// [`TopicError::Leaderless`] if it is time to give up.
-    pub fn offsets(&mut self, edge: Edge, patience: &Patience) -> Result<BTreeMap<i32, i64>, TopicError> {
-        let timestamp = match edge {
-            Edge::Start => -2,
-            Edge::End => -1,
+    pub fn offsets(
+        &mut self,
+        spec: OffsetSpec,
+        retry: &RetryPolicy,
+    ) -> Result<BTreeMap<i32, i64>, TopicError> {
+        let timestamp = match spec {
+            OffsetSpec::Start => -2,
+            OffsetSpec::End => -1,
         };
-        let mut attempts = patience.begin();
+        let mut attempts = retry.begin();
         let mut offsets = BTreeMap::new();
         loop {
             let missing = self.partitions().filter(|partition| !offsets.contains_key(partition));

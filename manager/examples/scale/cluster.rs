@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use manager_metadata::reassign::plan::{Move, Plan};
-use manager_metadata::reassign::tracker::{Answers, Leader, Memory, replicas_of};
+use manager_metadata::reassign::tracker::{Answers, Leader, MoveTracker, replicas_of};
 use manager_metadata::{
-    BrokerId, Command, FeatureLevel, Introduction, Metadata, MetadataMachine, MetadataView, Rack, Response,
-    TopicId, TopicKind, TopicName, TopicSettings, placement,
+    BrokerId, BrokerRegistration, Command, FeatureLevel, Metadata, MetadataMachine, MetadataView, Rack,
+    Response, TopicId, TopicKind, TopicName, TopicSettings, placement,
 };
 use raft_core::{DiskId, GroupId, LogId, LogIndex, NodeId, ReplicaId, RoleKind, Term};
 use raft_net::{Body, HostPort, LogMachine, Progress};
@@ -81,7 +81,7 @@ impl Cluster {
     pub(crate) fn register(&self, broker: BrokerId) -> Command {
         let id = broker.as_u64();
         let host = |port| HostPort::new(format!("broker-{id}.example.net"), port).expect("a valid address");
-        Command::RegisterBroker(Introduction {
+        Command::RegisterBroker(BrokerRegistration {
             replica: ReplicaId::new(broker, DiskId::new(u128::MAX / u128::from(id))),
             kafka: host(9092),
             peer: host(7000),
@@ -114,24 +114,24 @@ impl Cluster {
         restore_after: Duration,
         copying: Duration,
     ) -> Recovery {
-        let (mut memory, mut recovery) = (Memory::new(restore_after), Recovery::default());
+        let (mut tracker, mut recovery) = (MoveTracker::new(restore_after), Recovery::default());
         let mut ends: BTreeMap<(GroupId, BrokerId), Duration> = BTreeMap::new();
         loop {
             recovery.rounds += 1;
             recovery.time += ROUND;
             let metadata = self.metadata();
-            memory.look(Leader::Me, &metadata, live, ROUND);
+            tracker.look(Leader::Me, &metadata, live, ROUND);
             let said =
                 ends.iter().map(|(replica, end)| (*replica, progress(*end <= recovery.time))).collect();
-            let before = memory.moving().len();
-            memory.hear(&said, ROUND, |_| true);
-            let moving = memory.moving();
+            let before = tracker.moving().len();
+            tracker.hear(&said, ROUND, |_| true);
+            let moving = tracker.moving();
             ends.retain(|(group, to), _| moving.get(group) == Some(to));
-            let is_waiting = memory.away().values().any(|time| *time < restore_after);
+            let is_waiting = tracker.away().values().any(|time| *time < restore_after);
             if is_waiting || (before > 0 && moving.len() == before) {
                 continue; // There is nothing to plan.
             }
-            let Plan { moves, stopped, .. } = memory.plan(&metadata);
+            let Plan { moves, stopped, .. } = tracker.plan(&metadata);
             if moves.is_empty() && moving.is_empty() {
                 recovery.stopped = stopped.values().sum();
                 return recovery;
@@ -140,11 +140,11 @@ impl Cluster {
             let said: Answers =
                 replicas_of(&metadata, &moves).into_iter().map(|replica| (replica, progress(true))).collect();
             for next in moves {
-                assert!(memory.may_begin(&next, &said));
+                assert!(tracker.may_begin(&next, &said));
                 let Move { group, epoch, to, ref replicas, .. } = next;
                 let response = self.apply(&Command::SetReplicas { group, epoch, replicas: replicas.clone() });
                 assert!(matches!(response, Response::SetReplicas(Ok(_))), "{response:?}");
-                memory.ended(&next, true);
+                tracker.ended(&next, true);
                 ends.insert((group, to), recovery.time + copying);
                 recovery.moves += 1;
             }

@@ -16,7 +16,7 @@ use clap::Parser;
 use manager::controller::reassign::DEFAULT_RESTORE_AFTER;
 use manager::status::Status;
 use manager::status::view::Facts;
-use manager_metadata::reassign::tracker::{Leader, Memory};
+use manager_metadata::reassign::tracker::{Leader, MoveTracker};
 use manager_metadata::{Command, Metadata, Replicas};
 use raft_core::{NodeId, Term};
 use raft_net::{GroupStatus, LogMachine};
@@ -129,10 +129,10 @@ fn rounds(cluster: &Cluster) {
     let metadata = &*cluster.metadata();
     let all: BTreeSet<_> = metadata.brokers().map(|broker| broker.id()).collect();
     let round = |live: &BTreeSet<NodeId>| {
-        let mut memory = Memory::new(Duration::ZERO);
+        let mut tracker = MoveTracker::new(Duration::ZERO);
         time(|| {
-            memory.look(Leader::Me, metadata, live, Duration::from_secs(1));
-            memory.plan(metadata)
+            tracker.look(Leader::Me, metadata, live, Duration::from_secs(1));
+            tracker.plan(metadata)
         })
     };
     row("a round of the managers while all brokers are there", round(&all));

@@ -23,11 +23,11 @@ use crate::state::access::AccessChange;
 use crate::state::configs::{ConfigChange, ConfigResource};
 use crate::state::{
     AccessRefused, AddPartitionsRefused, AllocateProducerIdsRefused, AlterSettingsRefused, AssignmentChange,
-    BrokerId, BrokerRefused, BrokerState, Command, CreateTopicRefused, DeleteTopicRefused, FeatureLevel,
-    Introduction, MAX_PARTITIONS_PER_TOPIC, Metadata, NewGroups, Partition, PartitionId, ProducerIdBlock,
-    RaiseLevelRefused, RegisterBrokerRefused, Registration, ReplaceDiskRefused, Replicas, Response,
-    SetReplicasRefused, SettingChange, TooOld, TopicCreated, TopicDeleted, TopicId, TopicKind, TopicName,
-    TopicRef,
+    BrokerId, BrokerRefused, BrokerRegistration, BrokerState, Command, CreateTopicRefused,
+    DeleteTopicRefused, FeatureLevel, MAX_PARTITIONS_PER_TOPIC, Metadata, NewGroups, Partition, PartitionId,
+    ProducerIdBlock, RaiseLevelRefused, RegisterBrokerRefused, Registration, ReplaceDiskRefused, Replicas,
+    Response, SetReplicasRefused, SettingChange, TooOld, TopicCreated, TopicDeleted, TopicId, TopicKind,
+    TopicName, TopicRef,
 };
 
 /// The timeout of a request, unless [`ManagerClient::with_timeout`] sets another.
@@ -161,9 +161,9 @@ impl ManagerClient {
     /// [`RequestError`]. The managers refuse a broker that is registered with another disk.
     pub async fn register_broker(
         &self,
-        introduction: Introduction,
+        registration: BrokerRegistration,
     ) -> Result<Registration, RequestError<RegisterBrokerRefused>> {
-        self.submit(Command::RegisterBroker(introduction), pick!(RegisterBroker)).await
+        self.submit(Command::RegisterBroker(registration), pick!(RegisterBroker)).await
     }
 
     /// Replaces the disk of a broker. The broker must have lost the old one, which can never return.

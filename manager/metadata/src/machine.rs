@@ -162,7 +162,7 @@ mod tests {
 
     use super::*;
     use crate::state::{FeatureLevel, Response};
-    use crate::testing::{introduction, register};
+    use crate::testing::{register, registration};
 
     fn at(index: u64) -> LogId {
         LogId::new(Term::new(1), LogIndex::new(index))
@@ -246,7 +246,7 @@ mod tests {
     #[tokio::test]
     async fn a_view_waits_for_a_version_and_ends_with_the_node() {
         let (mut machine, mut view) = MetadataMachine::new();
-        let wanted = introduction(2).replica.node;
+        let wanted = registration(2).replica.node;
         let waiting =
             tokio::spawn(async move { (view.wait_for(|m| m.broker(wanted).is_some()).await, view) });
         machine.apply(at(1), &command(&register(1))).unwrap();

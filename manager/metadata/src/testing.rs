@@ -7,9 +7,9 @@ use uuid::Uuid;
 use crate::state::*;
 
 /// What the broker of [`register`] says about itself.
-pub fn introduction(id: u64) -> Introduction {
+pub fn registration(id: u64) -> BrokerRegistration {
     let address = |base: u16| HostPort::new("127.0.0.1", base + id as u16).unwrap();
-    Introduction {
+    BrokerRegistration {
         replica: ReplicaId::new(NodeId::new(id), disk(id)),
         kafka: address(9091),
         peer: address(7000),
@@ -25,7 +25,7 @@ pub fn disk(id: u64) -> DiskId {
 
 /// Registers broker `id`, at most 1000.
 pub fn register(id: u64) -> Command {
-    Command::RegisterBroker(introduction(id))
+    Command::RegisterBroker(registration(id))
 }
 
 /// These brokers, the preferred leader first.
@@ -90,8 +90,9 @@ pub(crate) const RECOVERY_TERM: Term = Term::new(1_234_567);
 pub(crate) fn cluster_at(level: FeatureLevel) -> Metadata {
     let manager = NodeId::new(101);
     let mut commands = vec![Command::RegisterManager { manager, knows: level }];
-    commands
-        .extend((1..=3).map(|id| Command::RegisterBroker(Introduction { knows: level, ..introduction(id) })));
+    commands.extend(
+        (1..=3).map(|id| Command::RegisterBroker(BrokerRegistration { knows: level, ..registration(id) })),
+    );
     commands.push(Command::RaiseLevel { to: level, managers: vec![manager] });
     apply_all(&commands)
 }

@@ -1,4 +1,4 @@
-//! Who may see and change the cluster over HTTP.
+//! Authentication and authorization for the admin API.
 //!
 //! | | the token | a user | everyone |
 //! |---|---|---|---|
@@ -36,7 +36,7 @@ enum Need {
     /// To change it.
     Change,
     /// To change who may do what.
-    Rule,
+    AclBinding,
 }
 
 /// Why a request is refused.
@@ -50,7 +50,7 @@ enum Denied {
 
 /// Decides about each request.
 #[derive(Clone)]
-pub(crate) struct Gate {
+pub(crate) struct AdminAuth {
     token: AdminToken,
     view: MetadataView,
     passwords: Passwords,
@@ -61,7 +61,7 @@ pub(crate) struct Gate {
     is_for_rules: bool,
 }
 
-impl Gate {
+impl AdminAuth {
     /// Until `is_current` holds true, strangers see nothing.
     pub(crate) fn new(token: AdminToken, view: MetadataView, is_current: watch::Receiver<bool>) -> Self {
         Self {
@@ -99,7 +99,7 @@ impl Gate {
         let user = self.user(headers, from, peer, &access).await.ok_or(Denied::Unauthenticated)?;
         let operation = if need == Need::See { Operation::Describe } else { Operation::Alter };
         let is_allowed = match need {
-            Need::Rule => access.is_superuser(user.as_str()),
+            Need::AclBinding => access.is_superuser(user.as_str()),
             _ => access.allows(&user, from.ip(), operation, &Resource::Cluster),
         };
         if !is_allowed {
@@ -157,7 +157,7 @@ impl Gate {
 
 /// Lets a request pass, or refuses it.
 pub(crate) async fn check(
-    State(gate): State<Gate>,
+    State(auth): State<AdminAuth>,
     Extension(from): Extension<SocketAddr>,
     Extension(peer): Extension<Peer>,
     request: Request,
@@ -165,18 +165,18 @@ pub(crate) async fn check(
 ) -> Response {
     let is_reading = matches!(*request.method(), Method::GET | Method::HEAD);
     let need = match is_reading {
-        _ if gate.is_for_rules => Need::Rule,
+        _ if auth.is_for_rules => Need::AclBinding,
         true => Need::See,
         false => Need::Change,
     };
-    match gate.authorize(need, request.headers(), from, peer.clone()).await {
+    match auth.authorize(need, request.headers(), from, peer.clone()).await {
         Ok(()) => next.run(request).await,
-        Err(Denied::Unauthenticated) => gate.refusal(from, &peer),
+        Err(Denied::Unauthenticated) => auth.refusal(from, &peer),
         Err(Denied::Forbidden(user)) => {
             let needed = match need {
                 Need::See => "an ACL that allows describe on the cluster",
                 Need::Change => "an ACL that allows alter on the cluster",
-                Need::Rule => "a superuser",
+                Need::AclBinding => "a superuser",
             };
             let why = format!("user {user} is not authorized: this needs {needed}, or the manager's token\n");
             (StatusCode::FORBIDDEN, why).into_response()
@@ -186,7 +186,7 @@ pub(crate) async fn check(
 
 #[cfg(test)]
 mod tests {
-    use manager_metadata::access::{AccessChange, Effect, Mechanism, Rule, Who};
+    use manager_metadata::access::{AccessChange, AclBinding, Effect, Mechanism, Who};
     use manager_metadata::auth::scram::{DEFAULT_ITERATIONS, SaltedPassword, to_base64};
     use manager_metadata::machine::MetadataMachine;
     use manager_metadata::{Command, FeatureLevel};
@@ -198,10 +198,10 @@ mod tests {
     const HERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
     /// Gates before and after clients must log in. `root` may do everything, `bob` alter the cluster, and `ann` nothing.
-    fn gates() -> [Gate; 2] {
+    fn gates() -> [AdminAuth; 2] {
         let dir = tempfile::tempdir().unwrap();
         let token = AdminToken::open(&dir.path().join(TOKEN_FILE)).unwrap();
-        let gate = |closed: bool| {
+        let auth = |closed: bool| {
             let (mut machine, view) = MetadataMachine::new();
             let (manager, knows) = (NodeId::new(101), FeatureLevel::ACCESS);
             let salted = SaltedPassword::new(Mechanism::ScramSha256, "secret", &[7; 16], DEFAULT_ITERATIONS);
@@ -212,7 +212,7 @@ mod tests {
                 credential: credential.clone(),
             };
             let root = UserName::new("root").unwrap();
-            let bob_alters = Rule {
+            let bob_alters = AclBinding {
                 who: Who::User(UserName::new("bob").unwrap()),
                 resource: Resource::Cluster,
                 operation: Operation::Alter,
@@ -236,9 +236,9 @@ mod tests {
                 machine.apply(id, &Body::Command(command.encode())).unwrap();
             }
             // The view stays when its machine is gone.
-            Gate::new(token.clone(), view, watch::channel(true).1)
+            AdminAuth::new(token.clone(), view, watch::channel(true).1)
         };
-        [gate(false), gate(true)]
+        [auth(false), auth(true)]
     }
 
     #[tokio::test]
@@ -249,8 +249,8 @@ mod tests {
         let token = header(format!("Bearer {}", open.token.secret()));
         let login = |name| header(format!("Basic {}", to_base64(format!("{name}:secret"))));
         let encrypted = |owner| Peer { is_encrypted: true, owner };
-        let (sees, changes, rules) = (Need::See, Need::Change, Need::Rule);
-        for (gate, need, headers, peer, is_allowed) in [
+        let (sees, changes, rules) = (Need::See, Need::Change, Need::AclBinding);
+        for (auth, need, headers, peer, is_allowed) in [
             (&open, sees, &empty, Peer::default(), true),
             (&open, changes, &empty, Peer::default(), false),
             (&open, changes, &login("root"), encrypted(None), false),
@@ -268,7 +268,7 @@ mod tests {
             (&closed, rules, &token, Peer::default(), true),
             (&closed, sees, &login("ann"), encrypted(None), false),
         ] {
-            let seen = gate.authorize(need, headers, HERE, peer.clone()).await.is_ok();
+            let seen = auth.authorize(need, headers, HERE, peer.clone()).await.is_ok();
             assert_eq!(seen, is_allowed, "{need:?} with {headers:?} and {peer:?}");
         }
     }
@@ -278,11 +278,11 @@ mod tests {
     async fn a_manager_that_has_just_started_shows_strangers_nothing() {
         let [open, _] = gates();
         let (current, is_current) = watch::channel(false);
-        let gate = Gate { is_current, ..open };
+        let auth = AdminAuth { is_current, ..open };
         let sees = async |headers: &HeaderMap| {
-            gate.authorize(Need::See, headers, HERE, Peer::default()).await.is_ok()
+            auth.authorize(Need::See, headers, HERE, Peer::default()).await.is_ok()
         };
-        let token = format!("Bearer {}", gate.token.secret()).parse().unwrap();
+        let token = format!("Bearer {}", auth.token.secret()).parse().unwrap();
         assert!(
             !sees(&HeaderMap::new()).await && sees(&HeaderMap::from_iter([(AUTHORIZATION, token)])).await
         );

@@ -1,4 +1,4 @@
-//! The command line's end: sends one request to a manager, and prints what it says.
+//! The client of the admin API, for the command line.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};

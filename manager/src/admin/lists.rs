@@ -1,4 +1,4 @@
-//! The pages that this manager answers from what it knows: lists, events, and the next moves.
+//! The endpoints that this manager serves from its own view: lists, events, and the next moves.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::json;
 use crate::events::History;
 use crate::status::lists::{self, MAX_ITEMS, Part};
 use crate::status::preview::Preview;
-use crate::status::view::FactsSource;
+use crate::status::view::ViewSource;
 
 /// How long a request for events waits for one.
 const EVENTS_WAIT: Duration = Duration::from_secs(5);
@@ -18,20 +18,20 @@ const EVENTS_WAIT: Duration = Duration::from_secs(5);
 /// How many items a page has if the request does not say it.
 const DEFAULT_ITEMS: usize = 100;
 
-pub(super) async fn brokers(State(facts): State<FactsSource>) -> Response {
-    json(&lists::brokers(&facts()))
+pub(super) async fn brokers(State(view): State<ViewSource>) -> Response {
+    json(&lists::brokers(&view()))
 }
 
-pub(super) async fn topics(State(facts): State<FactsSource>, uri: Uri) -> Response {
-    part(&uri).map_or_else(refused, |part| json(&lists::topics(&facts(), &part)))
+pub(super) async fn topics(State(view): State<ViewSource>, uri: Uri) -> Response {
+    part(&uri).map_or_else(refused, |part| json(&lists::topics(&view(), &part)))
 }
 
-pub(super) async fn partitions(State(facts): State<FactsSource>, uri: Uri) -> Response {
-    part(&uri).map_or_else(refused, |part| json(&lists::partitions(&facts(), &part)))
+pub(super) async fn partitions(State(view): State<ViewSource>, uri: Uri) -> Response {
+    part(&uri).map_or_else(refused, |part| json(&lists::partitions(&view(), &part)))
 }
 
-pub(super) async fn rebalance(State(facts): State<FactsSource>) -> Response {
-    json(&Preview::of(&facts()))
+pub(super) async fn rebalance(State(view): State<ViewSource>) -> Response {
+    json(&Preview::of(&view()))
 }
 
 pub(super) async fn events(State(history): State<History>, uri: Uri) -> Response {

@@ -16,7 +16,7 @@
 //! | `PUT /v1/superusers/NAME`, `DELETE` | `manager superuser NAME`, `manager superuser NAME --undo` |
 //! | `GET /v1/dev`, `POST /v1/dev/nodes/ID/ACTION` | `broker dev kill ID` and others, for its own nodes ([`dev`]) |
 //!
-//! Any manager takes them. `gate` decides who may ask. Foreign web pages in an operator's browser are refused
+//! Any manager takes them. `auth` decides who may ask. Foreign web pages in an operator's browser are refused
 //! ([`flotilla_ops::http::guard`]).
 
 mod access;
@@ -46,32 +46,32 @@ use manager_metadata::alerts::Alerts;
 
 use crate::events::History;
 use crate::status::Status;
-use crate::status::view::FactsSource;
+use crate::status::view::ViewSource;
 
 /// The time for a manager to decide. The answer must be on its way before the connection is closed.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What the pages show, besides the metadata.
 pub(crate) struct Shown {
-    pub(crate) facts: FactsSource,
+    pub(crate) view: ViewSource,
     pub(crate) history: History,
     /// The brokers that know the consumer groups.
     pub(crate) brokers: groups::Brokers,
-    pub(crate) gate: auth::Gate,
+    pub(crate) auth: auth::AdminAuth,
     /// Only in `broker dev`.
     pub(crate) control: Option<dev::DevControl>,
 }
 
 pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
-    let Shown { facts, history, brokers, gate, control } = shown;
+    let Shown { view, history, brokers, auth, control } = shown;
     let client = client.with_timeout(TIMEOUT);
     let pages = Router::new()
-        .route("/v1/status", get(status).with_state((facts.clone(), client.handle().clone())))
+        .route("/v1/status", get(status).with_state((view.clone(), client.handle().clone())))
         .route("/v1/brokers", get(lists::brokers))
         .route("/v1/topics", get(lists::topics))
         .route("/v1/partitions", get(lists::partitions))
         .route("/v1/rebalance", get(lists::rebalance))
-        .with_state(facts);
+        .with_state(view);
     let events = Router::new().route("/v1/events", get(lists::events)).with_state(history.clone());
     let groups = Router::new().route("/v1/groups", get(groups::list)).with_state(brokers);
     let partition = Router::new()
@@ -81,7 +81,7 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .route("/v1/access", put(access::require).delete(access::open))
         .route("/v1/superusers/{name}", put(access::promote).delete(access::demote))
         .with_state(client.clone())
-        .layer(from_fn_with_state(gate.for_rules(), auth::check));
+        .layer(from_fn_with_state(auth.for_rules(), auth::check));
     let draining = get(brokers::left).put(brokers::drain).delete(brokers::undrain);
     Router::new()
         .route("/v1/nodes/{id}/disk", put(replace::put_disk))
@@ -92,7 +92,7 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .merge(events)
         .merge(groups)
         .merge(partition)
-        .layer(from_fn_with_state(gate, auth::check))
+        .layer(from_fn_with_state(auth, auth::check))
         .merge(rights)
         .merge(dev::routes(control))
         .layer(from_fn(refuse_foreign))
@@ -106,8 +106,8 @@ pub(crate) async fn refuse_foreign(request: Request, next: Next) -> Response {
     }
 }
 
-async fn status(State((facts, handle)): State<(FactsSource, raft_net::NodeHandle)>) -> Response {
-    json(&Status::with_alerts(&facts(), &Alerts::received(&handle)))
+async fn status(State((view, handle)): State<(ViewSource, raft_net::NodeHandle)>) -> Response {
+    json(&Status::with_alerts(&view(), &Alerts::received(&handle)))
 }
 
 fn json(page: &impl serde::Serialize) -> Response {

@@ -10,26 +10,25 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use flotilla_ops::http::guard;
 
-use super::auth::{self, Gate};
+use super::auth::{self, AdminAuth};
 use super::refuse_foreign;
 use crate::console;
-use crate::status::view::FactsSource;
+use crate::status::view::ViewSource;
 
 /// The largest request body.
 const MAX_BODY_BYTES: usize = 64 * 1024;
 
 /// Everything that the server answers.
-pub(crate) fn all(facts: FactsSource, admin: Router, gate: Option<Gate>) -> Router {
+pub(crate) fn all(view: ViewSource, admin: Router, auth: Option<AdminAuth>) -> Router {
     let mut shown = Router::new()
         .route("/cluster", get(cluster))
-        .with_state(facts.clone())
+        .with_state(view.clone())
         .layer(from_fn(refuse_foreign))
         .route("/", get(console::home));
-    if let Some(gate) = gate {
-        shown = shown.layer(from_fn_with_state(gate, auth::check));
+    if let Some(auth) = auth {
+        shown = shown.layer(from_fn_with_state(auth, auth::check));
     }
-    let health =
-        Router::new().route("/healthz", get(healthz)).route("/readyz", get(readyz)).with_state(facts);
+    let health = Router::new().route("/healthz", get(healthz)).route("/readyz", get(readyz)).with_state(view);
     Router::new()
         .merge(shown)
         .merge(guard::readable(health))
@@ -40,11 +39,11 @@ pub(crate) fn all(facts: FactsSource, admin: Router, gate: Option<Gate>) -> Rout
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
 }
 
-async fn healthz(State(facts): State<FactsSource>) -> Response {
-    let facts = facts();
-    match facts.health() {
+async fn healthz(State(view): State<ViewSource>) -> Response {
+    let view = view();
+    match view.health() {
         Ok(()) => {
-            let advice = facts.restore.unwrap_or_default().advice;
+            let advice = view.restore.unwrap_or_default().advice;
             std::iter::once("ok")
                 .chain(advice.iter().map(String::as_str))
                 .fold(String::new(), |text, line| text + line + "\n")
@@ -54,12 +53,12 @@ async fn healthz(State(facts): State<FactsSource>) -> Response {
     }
 }
 
-async fn readyz(State(facts): State<FactsSource>) -> Response {
-    let (facts, root) = (facts(), &raft_core::GroupId::ROOT);
-    let (announced, behind) = (facts.leaders.get(root), facts.behind.get(root));
+async fn readyz(State(view): State<ViewSource>) -> Response {
+    let (view, root) = (view(), &raft_core::GroupId::ROOT);
+    let (announced, behind) = (view.leaders.get(root), view.behind.get(root));
     let has_caught_up =
-        flotilla_ops::ready::has_caught_up(facts.manager, facts.root.as_ref(), announced, behind);
-    let why = match facts.health() {
+        flotilla_ops::ready::has_caught_up(view.manager, view.root.as_ref(), announced, behind);
+    let why = match view.health() {
         Ok(()) if has_caught_up => return "ok\n".into_response(),
         Ok(()) => "this manager has not caught up: wait before you stop another one\n".to_owned(),
         Err(why) => format!("{why}\n"),
@@ -67,8 +66,8 @@ async fn readyz(State(facts): State<FactsSource>) -> Response {
     (StatusCode::SERVICE_UNAVAILABLE, why).into_response()
 }
 
-async fn cluster(State(facts): State<FactsSource>) -> Response {
-    match serde_json::to_vec(&facts().cluster()) {
+async fn cluster(State(view): State<ViewSource>) -> Response {
+    match serde_json::to_vec(&view().cluster()) {
         Ok(body) => ([(CONTENT_TYPE, "application/json")], body).into_response(),
         Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{why}\n")).into_response(),
     }
@@ -92,11 +91,11 @@ mod tests {
     use tokio::net::TcpStream;
 
     use super::*;
-    use crate::status::view::Facts;
-    use crate::status::view::tests::facts;
+    use crate::status::view::ClusterView;
+    use crate::status::view::tests::cluster_view;
 
-    async fn server(facts: FactsSource) -> HttpServer {
-        let routes = guard::with_hosts(all(facts, Router::new(), None), Vec::new(), None);
+    async fn server(view: ViewSource) -> HttpServer {
+        let routes = guard::with_hosts(all(view, Router::new(), None), Vec::new(), None);
         HttpServer::serve(([127, 0, 0, 1], 0).into(), routes, ConnectionLimits::default(), None)
             .await
             .unwrap()
@@ -118,10 +117,10 @@ mod tests {
 
     #[tokio::test]
     async fn health_is_200_with_a_leader_and_503_with_the_reason_without() {
-        let healthy = server(Arc::new(facts)).await;
+        let healthy = server(Arc::new(cluster_view)).await;
         let answer = get(healthy.address(), "/healthz").await;
         assert!(answer.starts_with("HTTP/1.1 200 ") && answer.ends_with("\r\n\r\nok\n"), "{answer}");
-        let leaderless = server(Arc::new(|| Facts { root: None, ..facts() })).await;
+        let leaderless = server(Arc::new(|| ClusterView { root: None, ..cluster_view() })).await;
         let answer = get(leaderless.address(), "/healthz").await;
         assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
         assert!(answer.contains("no leader is known: 1 of 2 other managers are connected"), "{answer}");
@@ -129,18 +128,18 @@ mod tests {
 
     #[tokio::test]
     async fn the_cluster_is_one_json_object() {
-        let server = server(Arc::new(facts)).await;
+        let server = server(Arc::new(cluster_view)).await;
         let answer = get(server.address(), "/cluster").await;
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
         assert!(head.starts_with("HTTP/1.1 200 ") && head.contains("application/json"), "{head}");
         let json: serde_json::Value = serde_json::from_str(body).unwrap();
-        assert_eq!(json, serde_json::to_value(facts().cluster()).unwrap());
+        assert_eq!(json, serde_json::to_value(cluster_view().cluster()).unwrap());
     }
 
     /// The page has the names and addresses of everything.
     #[tokio::test]
     async fn the_cluster_is_not_shown_to_a_web_page_that_lets_its_name_point_here() {
-        let server = server(Arc::new(facts)).await;
+        let server = server(Arc::new(cluster_view)).await;
         for (path, status) in [("/cluster", "403"), ("/healthz", "200")] {
             let request = format!("GET {path} HTTP/1.1\r\nHost: evil.example\r\n\r\n");
             let answer = exchange(server.address(), request.as_bytes()).await;
@@ -150,7 +149,7 @@ mod tests {
 
     #[tokio::test]
     async fn other_paths_and_methods_are_refused_with_a_hint() {
-        let server = server(Arc::new(facts)).await;
+        let server = server(Arc::new(cluster_view)).await;
         let answer = get(server.address(), "/nothing").await;
         assert!(answer.starts_with("HTTP/1.1 404 ") && answer.contains("/cluster"), "{answer}");
         let post = b"POST /cluster HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\n\r\nabc";

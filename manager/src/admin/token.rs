@@ -1,4 +1,4 @@
-//! The token of a manager, with which an operator may do everything: see `gate`.
+//! The token of a manager, with which an operator may do everything: see `auth`.
 //!
 //! The token is in a file that only the manager's own user can read. Commands on the same machine find that file by
 //! themselves, because the manager names it. For another machine, an operator copies the file.

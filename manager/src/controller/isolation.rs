@@ -19,12 +19,12 @@ const LONGEST_WAIT: Duration = Duration::from_secs(600);
 const HANDING_OVER: Duration = Duration::from_secs(2);
 
 /// How long this manager has led without brokers. No I/O.
-struct Patience {
+struct IsolationTimer {
     waited: Duration,
     limit: Duration,
 }
 
-impl Patience {
+impl IsolationTimer {
     const NEW: Self = Self { waited: Duration::ZERO, limit: FIRST_WAIT };
 
     /// Call it once in each [`INTERVAL`]. Returns whether to hand over now.
@@ -45,7 +45,7 @@ impl Patience {
 /// Watches the connections to the brokers as long as it is polled.
 pub(crate) async fn run(client: ManagerClient) {
     let handle = client.handle();
-    let mut patience = Patience::NEW;
+    let mut timer = IsolationTimer::NEW;
     let mut ticks = rounds::every(INTERVAL);
     loop {
         ticks.tick().await;
@@ -53,7 +53,7 @@ pub(crate) async fn run(client: ManagerClient) {
         let leads = handle.status(GroupId::ROOT).is_some_and(|status| status.serving);
         let reaches_one =
             handle.read_status(|status| status.live.iter().any(|id| metadata.broker(*id).is_some()));
-        if patience.ends(leads, metadata.brokers().len() > 0 && !reaches_one) {
+        if timer.ends(leads, metadata.brokers().len() > 0 && !reaches_one) {
             tracing::warn!("this manager leads and reaches no broker, so it offers its place to another one");
             let _ = handle.transfer_leadership(GroupId::ROOT, successor(handle), HANDING_OVER).await;
         }
@@ -77,12 +77,12 @@ mod tests {
     /// The leader lost its cable to the brokers only. It went on leading, and no topic could be created.
     #[test]
     fn a_leader_without_brokers_hands_over_more_and_more_rarely() {
-        let mut patience = Patience::NEW;
-        let wait = |patience: &mut Patience| (1..1_000).find(|_| patience.ends(true, true));
-        assert!((0..100).all(|_| !patience.ends(false, true) && !patience.ends(true, false)));
-        let seconds: Vec<u32> = (0..8).filter_map(|_| wait(&mut patience)).collect();
+        let mut timer = IsolationTimer::NEW;
+        let wait = |timer: &mut IsolationTimer| (1..1_000).find(|_| timer.ends(true, true));
+        assert!((0..100).all(|_| !timer.ends(false, true) && !timer.ends(true, false)));
+        let seconds: Vec<u32> = (0..8).filter_map(|_| wait(&mut timer)).collect();
         assert_eq!(seconds, [10, 20, 40, 80, 160, 320, 600, 600]);
-        patience.ends(false, false);
-        assert_eq!(wait(&mut patience), Some(10), "a broker was there");
+        timer.ends(false, false);
+        assert_eq!(wait(&mut timer), Some(10), "a broker was there");
     }
 }

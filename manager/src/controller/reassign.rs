@@ -15,13 +15,13 @@ use flotilla_ops::rounds;
 use manager_metadata::reassign::balance::Reorder;
 use manager_metadata::reassign::offsets::{self, Growth};
 use manager_metadata::reassign::plan::{Move, Plan};
-use manager_metadata::reassign::tracker::{self, Answers, Leader, Memory};
+use manager_metadata::reassign::tracker::{self, Answers, Leader, MoveTracker};
 use manager_metadata::{BrokerId, ManagerClient, Metadata, Replicas};
 use raft_core::{GroupId, ReplicaId};
 use tokio::time::Instant;
 
 use crate::status::preview;
-use crate::status::reassignments::{NextMove, RestoreReport};
+use crate::status::reassignments::{NextMove, ReassignmentReport};
 
 /// How long a broker is away before its replicas move, unless the manager is told otherwise.
 pub const DEFAULT_RESTORE_AFTER: Duration = Duration::from_secs(300);
@@ -31,15 +31,15 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
 /// The latest report. `None` while this manager knows no leader.
-pub(crate) type Latest = Arc<RwLock<Option<RestoreReport>>>;
+pub(crate) type Latest = Arc<RwLock<Option<ReassignmentReport>>>;
 
 /// Looks after the replicas as long as it is polled.
 pub(crate) async fn run(client: ManagerClient, restore_after: Duration, latest: Latest) {
-    let mut restorer = Restorer::new(client, restore_after);
+    let mut reassigner = Reassigner::new(client, restore_after);
     let mut ticks = rounds::every(INTERVAL);
     loop {
         ticks.tick().await;
-        let report = restorer.round().await;
+        let report = reassigner.round().await;
         let mut shown = latest.write().unwrap_or_else(PoisonError::into_inner);
         let had_advice = shown.iter().any(|report| !report.advice.is_empty());
         // The numbers in it change while partitions move. One line at the beginning is enough.
@@ -51,19 +51,19 @@ pub(crate) async fn run(client: ManagerClient, restore_after: Duration, latest: 
     }
 }
 
-struct Restorer {
+struct Reassigner {
     client: ManagerClient,
-    memory: Memory,
+    tracker: MoveTracker,
     looked_at: Instant,
 }
 
-impl Restorer {
+impl Reassigner {
     fn new(client: ManagerClient, restore_after: Duration) -> Self {
-        Self { client, memory: Memory::new(restore_after), looked_at: Instant::now() }
+        Self { client, tracker: MoveTracker::new(restore_after), looked_at: Instant::now() }
     }
 
     /// Looks once. The leading manager begins the next moves. `None` if this manager knows no leader.
-    async fn round(&mut self) -> Option<RestoreReport> {
+    async fn round(&mut self) -> Option<ReassignmentReport> {
         let elapsed = self.looked_at.elapsed();
         self.looked_at = Instant::now();
         let leader = match self.client.handle().status(GroupId::ROOT) {
@@ -73,22 +73,22 @@ impl Restorer {
         };
         let metadata = self.client.view().current();
         let live = if leader == Leader::Unknown { BTreeSet::new() } else { self.live(&metadata).await };
-        let is_new = leader == Leader::Me && !self.memory.leads();
-        self.memory.look(leader, &metadata, &live, elapsed);
+        let is_new = leader == Leader::Me && !self.tracker.leads();
+        self.tracker.look(leader, &metadata, &live, elapsed);
         if leader == Leader::Unknown {
             return None;
         }
         if is_new {
             self.resume(&metadata).await;
         }
-        let said = self.ask(self.memory.moving().into_iter().collect()).await;
+        let said = self.ask(self.tracker.moving().into_iter().collect()).await;
         let leader_of = |group| self.client.handle().leader(group);
         let is_led = |group| leader_of(group).is_some_and(|(_, node)| live.contains(&node));
-        for (group, to) in self.memory.hear(&said, elapsed, is_led) {
+        for (group, to) in self.tracker.hear(&said, elapsed, is_led) {
             tracing::warn!(%group, %to, "restore: this broker takes no copy: see its log");
         }
-        self.memory.has_leaders(&metadata, is_led);
-        let plan = self.memory.plan(&metadata);
+        self.tracker.has_leaders(&metadata, is_led);
+        let plan = self.tracker.plan(&metadata);
         let report = self.report(&plan, leader);
         // The plan does not know the new replicas, so it waits for the next round.
         if leader == Leader::Me && !self.grow_offsets(&metadata, &live).await {
@@ -115,7 +115,7 @@ impl Restorer {
         });
         let said = handle.ask_replicas(behind, ANSWER_TIME).await;
         let copies = said.into_iter().filter(|(_, progress)| !progress.votes);
-        self.memory.resume(copies.map(|(replica, _)| replica));
+        self.tracker.resume(copies.map(|(replica, _)| replica));
     }
 
     /// Adds replicas to `__consumer_offsets` if it has too few. Returns whether the metadata has changed.
@@ -147,7 +147,7 @@ impl Restorer {
             // A broker whose metadata has stopped would never hear of the move.
             let has_stopped =
                 self.client.handle().read_status(|status| status.is_behind(GroupId::ROOT, next.to));
-            if has_stopped || !self.memory.may_begin(&next, &said) {
+            if has_stopped || !self.tracker.may_begin(&next, &said) {
                 continue;
             }
             let Move { group, epoch, from, to, ref replicas } = next;
@@ -156,7 +156,7 @@ impl Restorer {
                 Ok(_) => tracing::info!(%group, %from, %to, "restore: the partition gets another broker"),
                 Err(why) => tracing::debug!(%group, %why, "restore: the partition stays where it is"),
             }
-            self.memory.ended(&next, taken.is_ok());
+            self.tracker.ended(&next, taken.is_ok());
         }
     }
 
@@ -167,7 +167,7 @@ impl Restorer {
         let settled = settled(&self.client, orders.iter().map(|order| (order.group, &order.replicas))).await;
         for Reorder { group, epoch, replicas } in orders {
             if !settled.contains(&group) {
-                self.memory.keeps_leader(group);
+                self.tracker.keeps_leader(group);
                 continue;
             }
             let leader = replicas.as_slice().first().copied();
@@ -176,7 +176,7 @@ impl Restorer {
                     tracing::info!(%group, ?leader, "restore: the partition gets another preferred leader")
                 }
                 Err(why) => {
-                    self.memory.keeps_leader(group);
+                    self.tracker.keeps_leader(group);
                     tracing::debug!(%group, %why, "restore: the partition keeps its preferred leader");
                 }
             }
@@ -187,18 +187,23 @@ impl Restorer {
         ask(&self.client, replicas).await
     }
 
-    fn report(&self, plan: &Plan, leader: Leader) -> RestoreReport {
+    fn report(&self, plan: &Plan, leader: Leader) -> ReassignmentReport {
         let next = |next: &Move| NextMove {
             group: next.group.to_string(),
             from: next.from.as_u64(),
             to: next.to.as_u64(),
         };
-        RestoreReport {
-            away: self.memory.away().iter().map(|(broker, time)| (broker.as_u64(), time.as_secs())).collect(),
-            after_seconds: self.memory.restore_after().as_secs(),
-            moving: (leader == Leader::Me).then(|| self.memory.moving().len()),
+        ReassignmentReport {
+            away: self
+                .tracker
+                .away()
+                .iter()
+                .map(|(broker, time)| (broker.as_u64(), time.as_secs()))
+                .collect(),
+            after_seconds: self.tracker.restore_after().as_secs(),
+            moving: (leader == Leader::Me).then(|| self.tracker.moving().len()),
             next: plan.moves.iter().map(next).collect(),
-            advice: plan.advice(self.memory.away()),
+            advice: plan.advice(self.tracker.away()),
         }
     }
 }

@@ -43,8 +43,8 @@ async fn raise(client: &ManagerClient) {
 
 #[cfg(test)]
 mod tests {
-    use manager_metadata::testing::{apply_all, introduction};
-    use manager_metadata::{Command, Introduction};
+    use manager_metadata::testing::{apply_all, registration};
+    use manager_metadata::{BrokerRegistration, Command};
 
     use super::*;
 
@@ -53,7 +53,7 @@ mod tests {
         let [old, new] = [1, 2].map(FeatureLevel::new);
         let managers = [101, 102].map(NodeId::new);
         let manager = |id, knows| Command::RegisterManager { manager: NodeId::new(id), knows };
-        let broker = |knows| Command::RegisterBroker(Introduction { knows, ..introduction(1) });
+        let broker = |knows| Command::RegisterBroker(BrokerRegistration { knows, ..registration(1) });
         let next = |commands: &[Command]| next_level(&apply_all(commands), &managers);
         assert_eq!(next(&[]), None);
         assert_eq!(next(&[manager(101, new)]), None, "manager 102 has not said what it knows");

@@ -8,7 +8,7 @@ use manager_metadata::{Broker, BrokerState, FeatureLevel, Metadata, Topic};
 use raft_core::{GroupId, NodeId, Term};
 
 use super::Kind;
-use crate::status::view::Facts;
+use crate::status::view::ClusterView;
 
 /// How many events of one sort are told one by one. More at once are counted.
 const MAX_SINGLE: usize = 8;
@@ -52,19 +52,19 @@ pub struct Changes {
 
 impl Seen {
     /// The first look.
-    pub fn first(facts: &Facts) -> Self {
-        let seen = Self::look(facts, None);
+    pub fn first(view: &ClusterView) -> Self {
+        let seen = Self::look(view, None);
         let away = seen.nodes().filter(|node| !seen.live.contains(node)).collect();
         Self { away, ..seen }
     }
 
     /// The look after this one. A node that has not connected yet since it was added is not away.
     #[must_use]
-    pub fn next(&self, facts: &Facts) -> Self {
-        let mut seen = Self::look(facts, self.leader);
+    pub fn next(&self, view: &ClusterView) -> Self {
+        let mut seen = Self::look(view, self.leader);
         // Between two leaders, a partition has none for a moment. The next one is news only if it differs from the last.
         for (group, last) in
-            self.leaders.iter().filter(|(group, _)| facts.metadata.partition_of(**group).is_some())
+            self.leaders.iter().filter(|(group, _)| view.metadata.partition_of(**group).is_some())
         {
             seen.leaders.entry(*group).or_insert(*last);
         }
@@ -73,20 +73,20 @@ impl Seen {
         Self { away, ..seen }
     }
 
-    fn look(facts: &Facts, last_leader: Option<(Term, NodeId)>) -> Self {
-        let leader = facts.root.and_then(|root| Some((root.term, root.leader?)));
-        let restore = facts.restore.iter().flat_map(|restore| restore.away.keys());
-        let mut live = facts.live.clone();
-        live.insert(facts.manager);
+    fn look(view: &ClusterView, last_leader: Option<(Term, NodeId)>) -> Self {
+        let leader = view.root.and_then(|root| Some((root.term, root.leader?)));
+        let restore = view.restore.iter().flat_map(|restore| restore.away.keys());
+        let mut live = view.live.clone();
+        live.insert(view.manager);
         Self {
-            manager: facts.manager,
-            managers: facts.managers.ids().collect(),
+            manager: view.manager,
+            managers: view.managers.ids().collect(),
             leader: leader.or(last_leader),
-            leaders: facts.leaders.clone(),
+            leaders: view.leaders.clone(),
             live,
             away: BTreeSet::new(),
             lost: restore.copied().map(NodeId::new).collect(),
-            metadata: facts.metadata.clone(),
+            metadata: view.metadata.clone(),
         }
     }
 

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
 use self::changes::{Changes, Election, Seen};
-use crate::status::view::FactsSource;
+use crate::status::view::ViewSource;
 
 /// The most events that a manager keeps.
 pub const MAX_EVENTS: usize = 1_000;
@@ -158,24 +158,24 @@ impl History {
 }
 
 /// Adds what this manager sees to `history`, until the node stops.
-pub(crate) async fn watch(client: ManagerClient, facts: FactsSource, history: History) {
+pub(crate) async fn watch(client: ManagerClient, cluster_view: ViewSource, history: History) {
     let handle = client.handle().clone();
     tokio::select! {
-        () = look_again_and_again(client, facts, history) => {}
+        () = look_again_and_again(client, cluster_view, history) => {}
         () = handle.ended() => {}
     }
 }
 
-async fn look_again_and_again(client: ManagerClient, facts: FactsSource, history: History) {
+async fn look_again_and_again(client: ManagerClient, cluster_view: ViewSource, history: History) {
     // A manager that starts reads old changes from its log. They are no news.
     while client.read_current().await.is_err() {
         tokio::time::sleep(RETRY).await;
     }
     let (mut changes, mut view) = (client.handle().changes(), client.view().clone());
     let connected =
-        async { while !Seen::first(&facts()).is_complete() && changes.changed().await.is_ok() {} };
+        async { while !Seen::first(&cluster_view()).is_complete() && changes.changed().await.is_ok() {} };
     let _ = tokio::time::timeout(CONNECT_WITHIN, connected).await;
-    let mut seen = Seen::first(&facts());
+    let mut seen = Seen::first(&cluster_view());
     history.add(now_us(), Changes { events: vec![seen.opening()], ..Changes::default() });
     loop {
         tokio::select! {
@@ -183,7 +183,7 @@ async fn look_again_and_again(client: ManagerClient, facts: FactsSource, history
             changed = view.changed() => if changed.is_err() { return },
         }
         tokio::time::sleep(GATHER).await;
-        let now = seen.next(&facts());
+        let now = seen.next(&cluster_view());
         history.add(now_us(), Changes::between(&seen, &now));
         seen = now;
     }

@@ -2,7 +2,7 @@
 
 use raft_core::NodeId;
 
-use super::view::Facts;
+use super::view::ClusterView;
 use super::{Copies, is_there, there};
 
 /// How much there is in the cluster, and how much of it is not as it should be.
@@ -22,19 +22,19 @@ pub(crate) struct ClusterCounts {
 }
 
 impl ClusterCounts {
-    pub(crate) fn of(facts: &Facts) -> Self {
-        let is_manager_there = |id: &NodeId| *id == facts.manager || facts.live.contains(id);
-        let brokers = facts.metadata.brokers();
+    pub(crate) fn of(view: &ClusterView) -> Self {
+        let is_manager_there = |id: &NodeId| *id == view.manager || view.live.contains(id);
+        let brokers = view.metadata.brokers();
         let mut counts = Self {
-            brokers: facts.metadata.brokers().count() as u64,
-            brokers_away: brokers.filter(|broker| !is_there(facts, broker.id())).count() as u64,
-            managers: facts.managers.len() as u64,
-            managers_away: facts.managers.ids().filter(|id| !is_manager_there(id)).count() as u64,
+            brokers: view.metadata.brokers().count() as u64,
+            brokers_away: brokers.filter(|broker| !is_there(view, broker.id())).count() as u64,
+            managers: view.managers.len() as u64,
+            managers_away: view.managers.ids().filter(|id| !is_manager_there(id)).count() as u64,
             ..Self::default()
         };
-        let there = there(facts);
-        for partition in facts.metadata.topics().flat_map(|topic| &topic.partitions) {
-            let copies = Copies::of(facts, &there, partition);
+        let there = there(view);
+        for partition in view.metadata.topics().flat_map(|topic| &topic.partitions) {
+            let copies = Copies::of(view, &there, partition);
             let (replicas, in_sync) = (partition.replicas.as_slice().len(), copies.in_sync().count());
             counts.partitions += 1;
             counts.without_all_copies += u64::from(in_sync < replicas);

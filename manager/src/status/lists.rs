@@ -6,7 +6,7 @@ use flotilla_ops::table::Table;
 use manager_metadata::{Partition, PartitionId, Rack, Topic};
 use serde::{Deserialize, Serialize};
 
-use super::view::Facts;
+use super::view::ClusterView;
 use crate::status::{BrokerStatus, Copies, PartitionStatus, Status, there};
 
 /// The most items on a page.
@@ -76,8 +76,8 @@ pub struct Part {
 
 impl Part {
     /// The topics with the right beginning. Their names are sorted.
-    fn topics<'a>(&'a self, facts: &'a Facts) -> impl Iterator<Item = &'a Topic> {
-        let topics = facts.metadata.topics().map(|topic| &**topic);
+    fn topics<'a>(&'a self, view: &'a ClusterView) -> impl Iterator<Item = &'a Topic> {
+        let topics = view.metadata.topics().map(|topic| &**topic);
         topics.filter(|topic| topic.name.as_str().starts_with(&self.prefix))
     }
 
@@ -91,7 +91,7 @@ impl Part {
 }
 
 /// All brokers, by id.
-pub fn brokers(facts: &Facts) -> Vec<BrokerDetails> {
+pub fn brokers(view: &ClusterView) -> Vec<BrokerDetails> {
     let details =
         |(status, broker): (BrokerStatus, &std::sync::Arc<manager_metadata::Broker>)| BrokerDetails {
             status,
@@ -100,42 +100,42 @@ pub fn brokers(facts: &Facts) -> Vec<BrokerDetails> {
             rack: broker.rack.as_ref().map(Rack::to_string),
             feature_level: broker.knows.as_u16(),
         };
-    Status::of(facts).brokers.into_iter().zip(facts.metadata.brokers()).map(details).collect()
+    Status::of(view).brokers.into_iter().zip(view.metadata.brokers()).map(details).collect()
 }
 
 /// One page of topics.
-pub fn topics(facts: &Facts, part: &Part) -> TopicPage {
-    let there = there(facts);
-    let is_whole = |partition: &&Partition| Copies::of(facts, &there, partition).is_whole();
+pub fn topics(view: &ClusterView, part: &Part) -> TopicPage {
+    let there = there(view);
+    let is_whole = |partition: &&Partition| Copies::of(view, &there, partition).is_whole();
     let is_after = |topic: &&Topic| part.after.as_deref().is_none_or(|after| topic.name.as_str() > after);
-    let (topics, has_more) = part.take(part.topics(facts).filter(is_after), |topic| TopicSummary {
+    let (topics, has_more) = part.take(part.topics(view).filter(is_after), |topic| TopicSummary {
         name: topic.name.to_string(),
         partitions: topic.partitions.len(),
         replicas: topic.partitions.first().map_or(0, |partition| partition.replicas.as_slice().len()),
         whole: topic.partitions.iter().filter(is_whole).count(),
     });
     let next = topics.last().filter(|_| has_more).map(|last| last.name.clone());
-    TopicPage { count: part.topics(facts).count(), topics, next }
+    TopicPage { count: part.topics(view).count(), topics, next }
 }
 
 /// One page of partitions. `after` is `TOPIC/NUMBER`; anything else begins after that topic.
-pub fn partitions(facts: &Facts, part: &Part) -> PartitionPage {
+pub fn partitions(view: &ClusterView, part: &Part) -> PartitionPage {
     let (topic, number) =
         match part.after.as_deref().map(|after| after.rsplit_once('/').unwrap_or((after, ""))) {
             Some((topic, number)) => (topic, number.parse().map_or(u32::MAX, |number: u32| number)),
             None => ("", u32::MAX),
         };
-    let all = part.topics(facts).filter(|shown| shown.name.as_str() >= topic);
+    let all = part.topics(view).filter(|shown| shown.name.as_str() >= topic);
     let all = all.flat_map(|topic| topic.numbered().map(move |(id, partition)| (topic, id, partition)));
     let is_after =
         |(shown, id, _): &(&Topic, PartitionId, _)| shown.name.as_str() > topic || id.as_u32() > number;
-    let there = there(facts);
+    let there = there(view);
     let (partitions, has_more) = part.take(all.filter(is_after), |(topic, id, partition)| {
-        Copies::of(facts, &there, partition).status(topic, id.as_u32())
+        Copies::of(view, &there, partition).status(topic, id.as_u32())
     });
     let next =
         partitions.last().filter(|_| has_more).map(|last| format!("{}/{}", last.topic, last.partition));
-    PartitionPage { count: part.topics(facts).map(|topic| topic.partitions.len()).sum(), partitions, next }
+    PartitionPage { count: part.topics(view).map(|topic| topic.partitions.len()).sum(), partitions, next }
 }
 
 /// Brokers as a table.
@@ -164,7 +164,7 @@ impl fmt::Display for Brokers<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::view::tests::facts;
+    use crate::status::view::tests::cluster_view;
 
     fn part(after: Option<&str>, limit: usize) -> Part {
         Part { prefix: String::new(), after: after.map(str::to_owned), limit }
@@ -172,27 +172,27 @@ mod tests {
 
     #[test]
     fn the_pages_of_partitions_follow_each_other() {
-        let facts = facts();
-        let first = partitions(&facts, &part(None, 1));
+        let view = cluster_view();
+        let first = partitions(&view, &part(None, 1));
         assert_eq!((first.count, first.partitions[0].leader), (2, Some(2)));
         assert_eq!(first.next.as_deref(), Some("lines/0"));
-        let second = partitions(&facts, &part(first.next.as_deref(), 1));
+        let second = partitions(&view, &part(first.next.as_deref(), 1));
         assert_eq!((second.partitions[0].partition, second.next), (1, None));
-        assert!(partitions(&facts, &part(Some("lines"), 9)).partitions.is_empty());
+        assert!(partitions(&view, &part(Some("lines"), 9)).partitions.is_empty());
     }
 
     #[test]
     fn topics_are_listed_with_the_number_of_their_whole_partitions() {
-        let page = topics(&facts(), &Part { prefix: "li".to_owned(), ..part(None, 0) });
+        let page = topics(&cluster_view(), &Part { prefix: "li".to_owned(), ..part(None, 0) });
         let lines = TopicSummary { name: "lines".to_owned(), partitions: 2, replicas: 2, whole: 0 };
         assert_eq!((page.count, page.topics, page.next), (1, vec![lines], None));
-        assert_eq!(topics(&facts(), &Part { prefix: "x".to_owned(), ..part(None, 9) }).count, 0);
-        assert!(topics(&facts(), &part(Some("lines"), 9)).topics.is_empty());
+        assert_eq!(topics(&cluster_view(), &Part { prefix: "x".to_owned(), ..part(None, 9) }).count, 0);
+        assert!(topics(&cluster_view(), &part(Some("lines"), 9)).topics.is_empty());
     }
 
     #[test]
     fn brokers_are_listed_with_their_addresses() {
-        let text = Brokers(&brokers(&facts())).to_string();
+        let text = Brokers(&brokers(&cluster_view())).to_string();
         assert!(
             text.contains("     1  away   -     127.0.0.1:9092  127.0.0.1:7001           2      0      1"),
             "{text}"

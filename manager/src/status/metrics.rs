@@ -5,17 +5,17 @@
 use axum::Router;
 use axum::routing::get;
 use flotilla_ops::http::guard::readable;
-use flotilla_ops::metrics::{Page, add_node, load};
+use flotilla_ops::metrics::{MetricsText, add_node, load};
 use raft_net::NodeHandle;
 
-use super::view::{Facts, FactsSource};
+use super::view::{ClusterView, ViewSource};
 use crate::status::ClusterCounts;
 
-pub(super) fn add_cluster(page: &mut Page, facts: &Facts) {
-    if !facts.root.is_some_and(|root| root.serving) {
+pub(super) fn add_cluster(page: &mut MetricsText, view: &ClusterView) {
+    if !view.root.is_some_and(|root| root.serving) {
         return;
     }
-    let counts = ClusterCounts::of(facts);
+    let counts = ClusterCounts::of(view);
     page.gauge("flotilla_cluster_partitions", "Partitions of all topics.", counts.partitions);
     page.gauge(
         "flotilla_cluster_partitions_without_all_copies",
@@ -32,7 +32,7 @@ pub(super) fn add_cluster(page: &mut Page, facts: &Facts) {
         "Partitions that take no records, because most of their brokers are away.",
         counts.without_majority,
     );
-    let moving = facts.restore.as_ref().and_then(|restore| restore.moving).unwrap_or(0);
+    let moving = view.restore.as_ref().and_then(|restore| restore.moving).unwrap_or(0);
     page.gauge("flotilla_cluster_partitions_moving", "Partitions that another broker gets.", moving as u64);
     page.gauge("flotilla_cluster_replicas", "Copies that all partitions should have.", counts.replicas);
     page.gauge("flotilla_cluster_replicas_in_sync", "Copies that lack no records.", counts.in_sync);
@@ -43,14 +43,14 @@ pub(super) fn add_cluster(page: &mut Page, facts: &Facts) {
 }
 
 /// `GET /metrics` of a manager.
-pub(crate) fn routes(handle: NodeHandle, facts: FactsSource) -> Router {
+pub(crate) fn routes(handle: NodeHandle, view: ViewSource) -> Router {
     let metrics = async move || {
-        let facts = facts();
+        let view = view();
         let load = load(&handle).await;
-        let mut page = Page::default();
-        page.healthy(facts.health().is_ok());
+        let mut page = MetricsText::default();
+        page.healthy(view.health().is_ok());
         add_node(&mut page, &handle, load.as_ref());
-        add_cluster(&mut page, &facts);
+        add_cluster(&mut page, &view);
         page
     };
     readable(Router::new().route("/metrics", get(metrics)))

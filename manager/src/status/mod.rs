@@ -1,7 +1,7 @@
 //! Whether the cluster is healthy, why not, and what to do: `manager status`.
 //!
 //! Any manager can tell. It sees itself which brokers are away, and the leaders of the partitions tell all nodes which
-//! copies are behind. [`Status::of`] computes the page from [`Facts`], without I/O. Brokers add what only they know
+//! copies are behind. [`Status::of`] computes the page from [`ClusterView`], without I/O. Brokers add what only they know
 //! as [`Alerts`].
 
 mod counts;
@@ -21,7 +21,7 @@ use raft_core::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use self::problems::problems;
-use self::view::Facts;
+use self::view::ClusterView;
 
 pub(crate) use self::counts::ClusterCounts;
 pub use self::text::Partitions;
@@ -87,14 +87,14 @@ pub struct PartitionStatus {
 }
 
 /// Whether a broker is connected with the disk that it is registered with.
-fn is_there(facts: &Facts, broker: BrokerId) -> bool {
-    let is_away = facts.restore.as_ref().is_some_and(|restore| restore.away.contains_key(&broker.as_u64()));
-    facts.live.contains(&broker) && !is_away
+fn is_there(view: &ClusterView, broker: BrokerId) -> bool {
+    let is_away = view.restore.as_ref().is_some_and(|restore| restore.away.contains_key(&broker.as_u64()));
+    view.live.contains(&broker) && !is_away
 }
 
 /// The brokers of [`is_there`], looked up once for all partitions.
-pub(crate) fn there(facts: &Facts) -> BTreeSet<BrokerId> {
-    facts.metadata.brokers().map(|broker| broker.id()).filter(|id| is_there(facts, *id)).collect()
+pub(crate) fn there(view: &ClusterView) -> BTreeSet<BrokerId> {
+    view.metadata.brokers().map(|broker| broker.id()).filter(|id| is_there(view, *id)).collect()
 }
 
 /// What a manager knows about the copies of a partition.
@@ -110,19 +110,19 @@ pub(crate) struct Copies<'a> {
 }
 
 impl<'a> Copies<'a> {
-    pub(crate) fn of(facts: &Facts, there: &BTreeSet<BrokerId>, partition: &'a Partition) -> Self {
-        let behind = facts.behind.get(&partition.group).map_or(&[][..], Vec::as_slice);
-        let leader = facts.leaders.get(&partition.group).map(|(_, node)| *node);
-        let leader = leader.filter(|node| facts.live.contains(node));
+    pub(crate) fn of(view: &ClusterView, there: &BTreeSet<BrokerId>, partition: &'a Partition) -> Self {
+        let behind = view.behind.get(&partition.group).map_or(&[][..], Vec::as_slice);
+        let leader = view.leaders.get(&partition.group).map(|(_, node)| *node);
+        let leader = leader.filter(|node| view.live.contains(node));
         // A leader whose metadata has stopped does not hear of a move, so it has copied nothing.
         let has_stopped =
-            |node: NodeId| facts.behind.get(&GroupId::ROOT).is_some_and(|all| all.contains(&node));
+            |node: NodeId| view.behind.get(&GroupId::ROOT).is_some_and(|all| all.contains(&node));
         let is_stuck = leader.is_some_and(|node| !partition.replicas.contains(node) && has_stopped(node));
         let (mut missing, mut live, mut with_room) = (Vec::new(), 0, 0);
         for broker in partition.replicas.as_slice() {
             let is_there = there.contains(broker);
             live += usize::from(is_there);
-            with_room += usize::from(is_there && !facts.full.contains(broker));
+            with_room += usize::from(is_there && !view.full.contains(broker));
             if !is_there || is_stuck || behind.contains(broker) {
                 missing.push(*broker);
             }
@@ -187,22 +187,22 @@ impl<'a> Copies<'a> {
 
 impl Status {
     /// The status, as one manager sees it by itself.
-    pub fn of(facts: &Facts) -> Self {
-        Self::with_alerts(facts, &BTreeMap::new())
+    pub fn of(view: &ClusterView) -> Self {
+        Self::with_alerts(view, &BTreeMap::new())
     }
 
     /// The status, as one manager sees it with the alerts of the brokers.
-    pub fn with_alerts(facts: &Facts, alerts: &BTreeMap<BrokerId, Alerts>) -> Self {
-        let (metadata, there): (&Metadata, _) = (&facts.metadata, there(facts));
+    pub fn with_alerts(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -> Self {
+        let (metadata, there): (&Metadata, _) = (&view.metadata, there(view));
         let partitions: Vec<(&Topic, u32, Copies<'_>)> = metadata
             .topics()
             .flat_map(|topic| topic.numbered().map(move |(id, partition)| (topic, id.as_u32(), partition)))
-            .map(|(topic, id, partition)| (&**topic, id, Copies::of(facts, &there, partition)))
+            .map(|(topic, id, partition)| (&**topic, id, Copies::of(view, &there, partition)))
             .collect();
         let (up, down): (Vec<NodeId>, Vec<NodeId>) =
-            facts.managers.ids().partition(|id| *id == facts.manager || facts.live.contains(id));
+            view.managers.ids().partition(|id| *id == view.manager || view.live.contains(id));
         let number = |ids: Vec<NodeId>| ids.into_iter().map(NodeId::as_u64).collect();
-        let mut tallies = tallies(&partitions, &facts.full);
+        let mut tallies = tallies(&partitions, &view.full);
         let is_copying = partitions.iter().any(|(_, _, copies)| copies.is_copying());
         let needy =
             || partitions.iter().map(|(_, _, copies)| copies).filter(|copies| copies.may_need_others());
@@ -213,18 +213,18 @@ impl Status {
             let mut tally = tallies.remove(&broker.id()).unwrap_or_default();
             tally.is_needed |=
                 needs_any || (is_copying || needs_draining) && broker.state == BrokerState::Draining;
-            broker_status(facts, broker, tally)
+            broker_status(view, broker, tally)
         });
         let brokers: Vec<BrokerStatus> = brokers.collect();
         Self {
-            problems: problems(facts, alerts, &down, &brokers, &partitions),
-            manager: facts.manager.as_u64(),
-            leader: facts.root.and_then(|root| root.leader).map(NodeId::as_u64),
+            problems: problems(view, alerts, &down, &brokers, &partitions),
+            manager: view.manager.as_u64(),
+            leader: view.root.and_then(|root| root.leader).map(NodeId::as_u64),
             managers_up: number(up),
             managers_down: number(down),
             brokers,
             partition_count: partitions.len(),
-            moving: facts.restore.as_ref().and_then(|restore| restore.moving),
+            moving: view.restore.as_ref().and_then(|restore| restore.moving),
             partitions: partitions
                 .iter()
                 .filter(|(_, _, copies)| !copies.is_whole())
@@ -268,10 +268,10 @@ fn tallies(partitions: &[(&Topic, u32, Copies<'_>)], full: &BTreeSet<BrokerId>) 
     tallies
 }
 
-fn broker_status(facts: &Facts, broker: &Broker, tally: Tally) -> BrokerStatus {
+fn broker_status(view: &ClusterView, broker: &Broker, tally: Tally) -> BrokerStatus {
     let id = broker.id();
-    let is_live = is_there(facts, id);
-    let away = facts.restore.as_ref().and_then(|restore| restore.away.get(&id.as_u64()).copied());
+    let is_live = is_there(view, id);
+    let away = view.restore.as_ref().and_then(|restore| restore.away.get(&id.as_u64()).copied());
     BrokerStatus {
         id: id.as_u64(),
         state: match broker.state {

@@ -10,7 +10,7 @@ use manager_metadata::{BrokerId, BrokerState, Metadata};
 use raft_core::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::view::Facts;
+use super::view::ClusterView;
 
 /// The next moves. The names of the fields are a contract.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,18 +38,18 @@ pub struct PlannedMove {
 
 impl Preview {
     /// Plans as the leading manager does, with what this manager knows.
-    pub fn of(facts: &Facts) -> Self {
-        let (restore, metadata) = match (&facts.restore, facts.health()) {
-            (Some(restore), Ok(())) => (restore, &facts.metadata),
+    pub fn of(view: &ClusterView) -> Self {
+        let (restore, metadata) = match (&view.restore, view.health()) {
+            (Some(restore), Ok(())) => (restore, &view.metadata),
             (_, Err(why)) => return Self { reasons: vec![why.to_string()], ..Self::default() },
             _ => return Self { reasons: vec!["no manager leads yet".to_owned()], ..Self::default() },
         };
         let restore_after = Duration::from_secs(restore.after_seconds);
         let away = restore.away.iter().map(|(id, time)| (NodeId::new(*id), Duration::from_secs(*time)));
         let away: BTreeMap<BrokerId, Duration> = away.collect();
-        let moving = copying(metadata, &facts.behind, |broker| !away.contains_key(broker));
+        let moving = copying(metadata, &view.behind, |broker| !away.contains_key(broker));
         let moving = &moving.into_iter().collect();
-        let leaders = facts.leaders.iter().filter(|(_, (_, node))| facts.live.contains(node));
+        let leaders = view.leaders.iter().filter(|(_, (_, node))| view.live.contains(node));
         let led = &leaders.map(|(group, _)| *group).collect();
         let (none, stuck) = (&BTreeSet::new(), &BTreeMap::new());
         let plan = Situation {
@@ -57,7 +57,7 @@ impl Preview {
             away: &away,
             moving,
             stuck,
-            avoided: &facts.full,
+            avoided: &view.full,
             postponed: none,
             keep_leader: none,
             led,
@@ -67,7 +67,7 @@ impl Preview {
         let (replicas, leaders) = named(metadata, &plan);
         let mut preview = Self { replicas, leaders, copying: moving.len(), reasons: plan.advice(&away) };
         preview.reasons.extend(waits_for(&away, restore_after));
-        let full = facts.full.iter().filter(|id| metadata.broker(**id).is_some());
+        let full = view.full.iter().filter(|id| metadata.broker(**id).is_some());
         preview
             .reasons
             .extend(full.map(|id| format!("the disk of broker {id} is nearly full: it gets no copies")));
@@ -175,16 +175,19 @@ mod tests {
     use manager_metadata::testing::{apply_all, create, register};
 
     use super::*;
-    use crate::status::reassignments::RestoreReport;
-    use crate::status::view::tests::facts;
+    use crate::status::reassignments::ReassignmentReport;
+    use crate::status::view::tests::cluster_view;
 
     fn preview(brokers: u64, away: &[(u64, u64)], partitions: &[&[u64]]) -> String {
         let mut commands: Vec<_> = (1..=brokers).map(register).collect();
         commands.push(create("lines", 7, partitions));
-        let restore =
-            RestoreReport { away: away.iter().copied().collect(), after_seconds: 300, ..Default::default() };
+        let restore = ReassignmentReport {
+            away: away.iter().copied().collect(),
+            after_seconds: 300,
+            ..Default::default()
+        };
         let metadata = Arc::new(apply_all(&commands));
-        Preview::of(&Facts { metadata, restore: Some(restore), ..facts() }).to_string()
+        Preview::of(&ClusterView { metadata, restore: Some(restore), ..cluster_view() }).to_string()
     }
 
     #[test]
@@ -198,9 +201,10 @@ mod tests {
     fn a_full_broker_gets_none() {
         let mut commands: Vec<_> = (1..=4).map(register).collect();
         commands.push(create("lines", 7, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 2, 3]]));
-        let (metadata, restore) = (Arc::new(apply_all(&commands)), Some(RestoreReport::default()));
+        let (metadata, restore) = (Arc::new(apply_all(&commands)), Some(ReassignmentReport::default()));
         let text =
-            Preview::of(&Facts { metadata, restore, full: [NodeId::new(4)].into(), ..facts() }).to_string();
+            Preview::of(&ClusterView { metadata, restore, full: [NodeId::new(4)].into(), ..cluster_view() })
+                .to_string();
         assert_eq!(text, "Nothing moves now.\n- the disk of broker 4 is nearly full: it gets no copies\n");
     }
 
@@ -226,7 +230,7 @@ mod tests {
 
     #[test]
     fn without_a_leader_nothing_moves() {
-        let text = Preview::of(&Facts { root: None, ..facts() }).to_string();
+        let text = Preview::of(&ClusterView { root: None, ..cluster_view() }).to_string();
         assert!(text.contains("no leader is known"), "{text}");
     }
 }

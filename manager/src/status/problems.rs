@@ -7,30 +7,30 @@ use manager_metadata::alerts::{Alerts, Offender};
 use manager_metadata::{BrokerId, BrokerState, Rack, Topic};
 use raft_core::{GroupId, NodeId};
 
-use super::view::{Facts, Unhealthy};
+use super::view::{ClusterView, Unhealthy};
 use super::{BrokerStatus, Copies, is_there};
 
 pub(super) fn problems(
-    facts: &Facts,
+    view: &ClusterView,
     alerts: &BTreeMap<BrokerId, Alerts>,
     managers_down: &[NodeId],
     brokers: &[BrokerStatus],
     partitions: &[(&Topic, u32, Copies<'_>)],
 ) -> Vec<String> {
-    let health = facts.health().err();
+    let health = view.health().err();
     let mut problems: Vec<String> = health.iter().map(Unhealthy::to_string).collect();
-    if matches!(health, Some(Unhealthy::NoLeader { .. })) && facts.live.is_empty() {
+    if matches!(health, Some(Unhealthy::NoLeader { .. })) && view.live.is_empty() {
         // It does not see the brokers either. They may be well.
-        let id = facts.manager;
+        let id = view.manager;
         problems.push(format!(
             "manager {id} is connected to no other node: ask another manager, or start the other nodes"
         ));
         return problems;
     }
-    let alerts = || alerts.iter().filter(|(broker, _)| facts.live.contains(broker));
+    let alerts = || alerts.iter().filter(|(broker, _)| view.live.contains(broker));
     // Waiting does not help these, so they come before all advice to wait.
     problems.extend(alerts().filter_map(|(broker, alerts)| stopped_replicas(*broker, alerts, partitions)));
-    problems.extend(without_leader(facts, partitions));
+    problems.extend(without_leader(view, partitions));
     match partitions.iter().filter(|(_, _, copies)| copies.lacks_room()).count() {
         0 => {}
         count => problems.push(format!(
@@ -38,19 +38,19 @@ pub(super) fn problems(
             partitions_have(count)
         )),
     }
-    problems.extend(facts.full.iter().map(|node| disk_full(facts, *node)));
+    problems.extend(view.full.iter().map(|node| disk_full(view, *node)));
     let away = brokers.iter().filter(|broker| broker.state == "away");
     let is_settled = partitions.iter().all(|(_, _, copies)| copies.leader.is_some() && !copies.is_copying());
-    problems.extend(away.map(|broker| broker_away(facts, broker, is_settled)));
-    problems.extend(of_managers(facts, managers_down));
-    let advice = facts.restore.iter().flat_map(|restore| &restore.advice);
+    problems.extend(away.map(|broker| broker_away(view, broker, is_settled)));
+    problems.extend(of_managers(view, managers_down));
+    let advice = view.restore.iter().flat_map(|restore| &restore.advice);
     problems.extend(advice.cloned());
-    problems.extend(drains_that_wait_for_racks(facts, partitions));
+    problems.extend(drains_that_wait_for_racks(view, partitions));
     for (broker, alerts) in alerts() {
         problems.extend(alerts.offenders.iter().map(|offender| share_exhausted(*broker, offender)));
     }
     if !brokers.is_empty() {
-        problems.extend(facts.foreign.iter().map(|node| {
+        problems.extend(view.foreign.iter().map(|node| {
             format!(
                 "node {node} belongs to another cluster: check its --managers and --data. If the managers have lost their \
                  data, restore the backup"
@@ -61,7 +61,7 @@ pub(super) fn problems(
         let has_stopped = |(id, alerts): (&BrokerId, &Alerts)| {
             id == broker && alerts.stopped_replicas.contains(&copies.partition.group)
         };
-        is_there(facts, *broker) && !alerts().any(has_stopped)
+        is_there(view, *broker) && !alerts().any(has_stopped)
     };
     let behind = partitions.iter().filter(|(_, _, copies)| {
         copies.leader.is_some() && copies.missing.iter().any(|broker| catches_up(copies, broker))
@@ -113,13 +113,13 @@ fn share_exhausted(broker: BrokerId, offender: &Offender) -> String {
 
 /// A good replica leaves a draining broker only when no broker that is away, and not yet lost, would keep the partition in more
 /// racks. See [`manager_metadata::reassign::plan`].
-fn drains_that_wait_for_racks(facts: &Facts, partitions: &[(&Topic, u32, Copies<'_>)]) -> Vec<String> {
-    let Some(restore) = &facts.restore else { return Vec::new() };
+fn drains_that_wait_for_racks(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) -> Vec<String> {
+    let Some(restore) = &view.restore else { return Vec::new() };
     let (mut draining, mut targets, mut returning) = (Vec::new(), Vec::new(), Vec::new());
-    for broker in facts.metadata.brokers() {
+    for broker in view.metadata.brokers() {
         match (broker.state, restore.away.get(&broker.id().as_u64())) {
             (BrokerState::Draining, None) => draining.push(broker.id()),
-            (BrokerState::InService, None) if !facts.full.contains(&broker.id()) => targets.push(broker.id()),
+            (BrokerState::InService, None) if !view.full.contains(&broker.id()) => targets.push(broker.id()),
             (BrokerState::InService, Some(seconds)) if *seconds < restore.after_seconds => {
                 returning.push(broker)
             }
@@ -129,7 +129,7 @@ fn drains_that_wait_for_racks(facts: &Facts, partitions: &[(&Topic, u32, Copies<
     if draining.is_empty() || returning.is_empty() {
         return Vec::new();
     }
-    let (racks, mut waits) = (facts.metadata.racks(), BTreeMap::<_, usize>::new());
+    let (racks, mut waits) = (view.metadata.racks(), BTreeMap::<_, usize>::new());
     for (_, _, copies) in partitions {
         let replicas = copies.partition.replicas.as_slice();
         let Some(from) = replicas.iter().find(|broker| draining.contains(broker)) else { continue };
@@ -153,11 +153,11 @@ fn drains_that_wait_for_racks(facts: &Facts, partitions: &[(&Topic, u32, Copies<
     waits.into_iter().map(describe).collect()
 }
 
-fn without_leader(facts: &Facts, partitions: &[(&Topic, u32, Copies<'_>)]) -> Vec<String> {
+fn without_leader(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) -> Vec<String> {
     let mut problems = Vec::new();
     let mut stopped: BTreeMap<BTreeSet<NodeId>, usize> = BTreeMap::new();
     for (_, _, copies) in partitions.iter().filter(|(_, _, copies)| copies.is_stopped()) {
-        let away = copies.partition.replicas.as_slice().iter().filter(|id| !is_there(facts, **id));
+        let away = copies.partition.replicas.as_slice().iter().filter(|id| !is_there(view, **id));
         *stopped.entry(away.copied().collect()).or_default() += 1;
     }
     for (away, count) in stopped {
@@ -166,7 +166,7 @@ fn without_leader(facts: &Facts, partitions: &[(&Topic, u32, Copies<'_>)]) -> Ve
              broker log recover --help. If they run, check their network to manager {}",
             partitions_have(count),
             either(&away),
-            facts.manager
+            view.manager
         ));
     }
     let leaderless =
@@ -184,8 +184,8 @@ fn without_leader(facts: &Facts, partitions: &[(&Topic, u32, Copies<'_>)]) -> Ve
     problems
 }
 
-fn disk_full(facts: &Facts, node: NodeId) -> String {
-    if facts.managers.contains(node) {
+fn disk_full(view: &ClusterView, node: NodeId) -> String {
+    if view.managers.contains(node) {
         return format!("the disk of manager {node} is nearly full: free some space");
     }
     format!(
@@ -195,11 +195,11 @@ fn disk_full(facts: &Facts, node: NodeId) -> String {
 }
 
 /// `is_settled` says that no partition can be on its way from one broker to another.
-fn broker_away(facts: &Facts, broker: &BrokerStatus, is_settled: bool) -> String {
+fn broker_away(view: &ClusterView, broker: &BrokerStatus, is_settled: bool) -> String {
     let since = broker.away_seconds.map_or(String::new(), |seconds| format!(" for {seconds} s"));
     let id = broker.id;
     match broker.partitions {
-        _ if facts.live.contains(&NodeId::new(id)) => format!(
+        _ if view.live.contains(&NodeId::new(id)) => format!(
             "broker {id} is away{since}: its process runs, and its log says why. If it has a new disk, run: manager \
              replace {id}"
         ),
@@ -217,11 +217,11 @@ fn broker_away(facts: &Facts, broker: &BrokerStatus, is_settled: bool) -> String
     }
 }
 
-fn of_managers(facts: &Facts, managers_down: &[NodeId]) -> Vec<String> {
+fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
     let mut problems = Vec::new();
-    let runs = |id: &&NodeId| **id == facts.manager || facts.live.contains(id);
-    for id in facts.behind.get(&GroupId::ROOT).into_iter().flatten().filter(runs) {
-        problems.push(if facts.managers.contains(*id) {
+    let runs = |id: &&NodeId| **id == view.manager || view.live.contains(id);
+    for id in view.behind.get(&GroupId::ROOT).into_iter().flatten().filter(runs) {
+        problems.push(if view.managers.contains(*id) {
             format!("manager {id} lacks metadata: wait, and check its network. If it has a new disk, run: manager replace {id}")
         } else {
             format!(
@@ -231,18 +231,18 @@ fn of_managers(facts: &Facts, managers_down: &[NodeId]) -> Vec<String> {
         });
     }
     let has_stopped = |id: &NodeId| {
-        facts.live.contains(id) && facts.behind.get(&GroupId::ROOT).is_some_and(|all| all.contains(id))
+        view.live.contains(id) && view.behind.get(&GroupId::ROOT).is_some_and(|all| all.contains(id))
     };
-    for id in facts.metadata.last_recovery().unconfirmed.iter().filter(|id| !has_stopped(id)) {
+    for id in view.metadata.last_recovery().unconfirmed.iter().filter(|id| !has_stopped(id)) {
         problems.push(format!(
             "broker {id} may have newer metadata than the recovered managers, so no topic is created and retention waits: \
              start it. If its disk is lost, replace that, or drain and decommission the broker"
         ));
     }
-    for manager in facts.without_vote.iter().filter(|id| facts.live.contains(id)) {
+    for manager in view.without_vote.iter().filter(|id| view.live.contains(id)) {
         problems.push(format!("manager {manager} has no vote: run manager replace {manager}"));
     }
-    if 2 * managers_down.len() >= facts.managers.len() {
+    if 2 * managers_down.len() >= view.managers.len() {
         problems.push(format!(
             "most managers are away, so nothing is created or repaired: start or reconnect manager {}. If most of their \
              disks are lost for good, see: manager log recover --help",

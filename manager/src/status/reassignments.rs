@@ -6,7 +6,7 @@ use serde::Serialize;
 
 /// What a manager sees of lost and draining brokers, and what the leading one does about them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct RestoreReport {
+pub struct ReassignmentReport {
     /// The brokers that are away, with the seconds since they left or since this manager has known a leader.
     pub away: BTreeMap<u64, u64>,
     /// A broker that is away for this many seconds loses its replicas.

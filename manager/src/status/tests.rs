@@ -1,26 +1,26 @@
 //! What the status says about clusters with all kinds of faults.
 
 use manager_metadata::alerts::Offender;
-use manager_metadata::testing::{apply_all, create, introduction, register, replicas};
-use manager_metadata::{Command, FeatureLevel, Introduction, Replicas};
+use manager_metadata::testing::{apply_all, create, register, registration, replicas};
+use manager_metadata::{BrokerRegistration, Command, FeatureLevel, Replicas};
 use raft_core::{GroupId, Term};
 
-use super::reassignments::RestoreReport;
+use super::reassignments::ReassignmentReport;
 use super::*;
 
 /// Three brokers and two partitions, which broker 1 leads. All nodes are there.
-fn facts() -> Facts {
-    let mut facts = super::view::tests::facts();
-    facts.metadata =
+fn cluster_view() -> ClusterView {
+    let mut view = super::view::tests::cluster_view();
+    view.metadata =
         apply_all(&[register(1), register(2), register(3), create("lines", 7, &[&[1, 2, 3][..]; 2])]).into();
-    facts.live = [1, 2, 3, 102, 103].map(NodeId::new).into();
-    facts.leaders = [1, 2].map(|group| (GroupId::new(group, 1), (Term::new(2), NodeId::new(1)))).into();
-    facts
+    view.live = [1, 2, 3, 102, 103].map(NodeId::new).into();
+    view.leaders = [1, 2].map(|group| (GroupId::new(group, 1), (Term::new(2), NodeId::new(1)))).into();
+    view
 }
 
 #[test]
 fn a_healthy_cluster_says_so_and_any_broker_may_stop() {
-    let status = Status::of(&facts());
+    let status = Status::of(&cluster_view());
     assert_eq!(status.problems, [""; 0]);
     assert!(status.partitions.is_empty() && status.brokers.iter().all(|broker| broker.may_stop));
     let text = status.to_string();
@@ -30,9 +30,9 @@ fn a_healthy_cluster_says_so_and_any_broker_may_stop() {
 
 #[test]
 fn while_a_copy_is_behind_no_other_broker_may_stop() {
-    let mut facts = facts();
-    facts.behind.insert(GroupId::new(2, 1), vec![NodeId::new(3)]);
-    let status = Status::of(&facts);
+    let mut view = cluster_view();
+    view.behind.insert(GroupId::new(2, 1), vec![NodeId::new(3)]);
+    let status = Status::of(&view);
     let may_stop: Vec<bool> = status.brokers.iter().map(|broker| broker.may_stop).collect();
     assert_eq!(may_stop, [false, false, true]);
     assert!(
@@ -43,7 +43,7 @@ fn while_a_copy_is_behind_no_other_broker_may_stop() {
 
 #[test]
 fn the_counts_tell_copies_that_are_away_from_those_that_are_behind() {
-    let mut facts = facts();
+    let mut view = cluster_view();
     let healthy = ClusterCounts {
         partitions: 2,
         replicas: 6,
@@ -52,11 +52,11 @@ fn the_counts_tell_copies_that_are_away_from_those_that_are_behind() {
         managers: 3,
         ..ClusterCounts::default()
     };
-    assert_eq!(ClusterCounts::of(&facts), healthy);
-    facts.behind.insert(GroupId::new(2, 1), vec![NodeId::new(3)]);
+    assert_eq!(ClusterCounts::of(&view), healthy);
+    view.behind.insert(GroupId::new(2, 1), vec![NodeId::new(3)]);
     let behind = ClusterCounts { without_all_copies: 1, in_sync: 5, ..healthy };
-    assert_eq!(ClusterCounts::of(&facts), behind);
-    facts.live = [2, 102].map(NodeId::new).into();
+    assert_eq!(ClusterCounts::of(&view), behind);
+    view.live = [2, 102].map(NodeId::new).into();
     let away = ClusterCounts {
         without_all_copies: 2,
         without_leader: 2,
@@ -66,17 +66,17 @@ fn the_counts_tell_copies_that_are_away_from_those_that_are_behind() {
         managers_away: 1,
         ..healthy
     };
-    assert_eq!(ClusterCounts::of(&facts), away);
+    assert_eq!(ClusterCounts::of(&view), away);
 }
 
 #[test]
 fn partitions_without_a_majority_come_first_with_the_brokers_to_restart() {
-    let mut facts = facts();
-    facts.live = [1, 102, 103].map(NodeId::new).into();
-    let recovered = Status::of(&facts);
+    let mut view = cluster_view();
+    view.live = [1, 102, 103].map(NodeId::new).into();
+    let recovered = Status::of(&view);
     assert!(recovered.partitions.iter().any(|partition| !partition.is_stopped), "broker 1 leads alone");
-    facts.leaders.clear();
-    let status = Status::of(&facts);
+    view.leaders.clear();
+    let status = Status::of(&view);
     assert!(status.problems[0].contains("restart broker 2 or 3"), "{:?}", status.problems);
     assert!(status.partitions.iter().all(|partition| partition.is_stopped));
     assert!(Partitions(&status.partitions).to_string().contains("no majority"));
@@ -85,9 +85,9 @@ fn partitions_without_a_majority_come_first_with_the_brokers_to_restart() {
 /// All brokers were there, so the cluster was "healthy", and each of them might stop.
 #[test]
 fn a_partition_without_a_leader_is_a_problem_and_needs_all_its_brokers() {
-    let mut facts = facts();
-    facts.leaders.remove(&GroupId::new(2, 1));
-    let status = Status::of(&facts);
+    let mut view = cluster_view();
+    view.leaders.remove(&GroupId::new(2, 1));
+    let status = Status::of(&view);
     assert!(status.problems[0].starts_with("1 partition has no leader: wait."), "{:?}", status.problems);
     assert!(status.problems[0].contains("log recover"), "after two new disks of three, waiting never helps");
     assert!(status.brokers.iter().all(|broker| !broker.may_stop));
@@ -96,40 +96,40 @@ fn a_partition_without_a_leader_is_a_problem_and_needs_all_its_brokers() {
 /// The advice was to start it again, forever. While a broker is away, new ones get no copies.
 #[test]
 fn a_broker_that_is_away_and_holds_nothing_can_be_decommissioned() {
-    let mut facts = facts();
-    facts.metadata = apply_all(&[register(1), register(2)]).into();
-    facts.live.remove(&NodeId::new(2));
-    let problems = Status::of(&facts).problems;
+    let mut view = cluster_view();
+    view.metadata = apply_all(&[register(1), register(2)]).into();
+    view.live.remove(&NodeId::new(2));
+    let problems = Status::of(&view).problems;
     assert!(problems[0].ends_with("run: manager decommission 2"), "{problems:?}");
 }
 
 #[test]
 fn a_broker_that_leads_a_partition_of_others_may_have_its_only_copy() {
-    let mut facts = facts();
-    facts.metadata = apply_all(&[register(1), register(2), create("lines", 7, &[&[2]])]).into();
-    let brokers = Status::of(&facts).brokers;
+    let mut view = cluster_view();
+    view.metadata = apply_all(&[register(1), register(2), create("lines", 7, &[&[2]])]).into();
+    let brokers = Status::of(&view).brokers;
     assert_eq!((brokers[0].leads, brokers[0].may_stop), (1, false));
 }
 
 /// It named all brokers, and how to give up their disks, while the cluster was well.
 #[test]
 fn a_manager_that_is_cut_off_says_only_that() {
-    let mut facts = facts();
-    facts.live.clear();
-    facts.root.as_mut().unwrap().leader = None;
-    let problems = Status::of(&facts).problems;
+    let mut view = cluster_view();
+    view.live.clear();
+    view.root.as_mut().unwrap().leader = None;
+    let problems = Status::of(&view).problems;
     assert!(problems.len() == 2 && problems[1].contains("ask another manager"), "{problems:?}");
 }
 
 #[test]
 fn partitions_without_a_majority_are_counted_together_in_any_order_of_their_brokers() {
-    let mut facts = facts();
+    let mut view = cluster_view();
     let partitions = [&[1, 2, 3][..], &[1, 3, 2]];
-    facts.metadata =
+    view.metadata =
         apply_all(&[register(1), register(2), register(3), create("lines", 7, &partitions)]).into();
-    facts.live = [1, 102, 103].map(NodeId::new).into();
-    facts.leaders.clear();
-    let first = &Status::of(&facts).problems[0];
+    view.live = [1, 102, 103].map(NodeId::new).into();
+    view.leaders.clear();
+    let first = &Status::of(&view).problems[0];
     assert!(
         first.starts_with("2 partitions have no majority") && first.contains("broker 2 or 3."),
         "{first}"
@@ -138,11 +138,11 @@ fn partitions_without_a_majority_are_counted_together_in_any_order_of_their_brok
 
 #[test]
 fn a_lost_majority_of_the_managers_is_shown_with_what_recovers_it() {
-    let mut facts = facts();
-    facts.live.remove(&NodeId::new(103));
-    assert!(Status::of(&facts).problems[0].starts_with("manager 103 is away: start or reconnect it."));
-    facts.live.remove(&NodeId::new(102));
-    let problems = Status::of(&facts).problems.join("\n");
+    let mut view = cluster_view();
+    view.live.remove(&NodeId::new(103));
+    assert!(Status::of(&view).problems[0].starts_with("manager 103 is away: start or reconnect it."));
+    view.live.remove(&NodeId::new(102));
+    let problems = Status::of(&view).problems.join("\n");
     assert!(
         problems.contains("manager 102 or 103") && problems.contains("manager log recover"),
         "{problems}"
@@ -152,9 +152,9 @@ fn a_lost_majority_of_the_managers_is_shown_with_what_recovers_it() {
 /// Its partitions went on, so the cluster looked healthy. But it learned of no new topic, right or move.
 #[test]
 fn a_broker_whose_metadata_has_stopped_is_a_problem() {
-    let mut facts = facts();
-    facts.behind.insert(GroupId::ROOT, vec![NodeId::new(2)]);
-    let problems = Status::of(&facts).problems;
+    let mut view = cluster_view();
+    view.behind.insert(GroupId::ROOT, vec![NodeId::new(2)]);
+    let problems = Status::of(&view).problems;
     assert!(
         matches!(&problems[..], [only] if only.starts_with("broker 2 no longer follows")),
         "{problems:?}"
@@ -164,11 +164,11 @@ fn a_broker_whose_metadata_has_stopped_is_a_problem() {
 /// A manager with an empty disk has no vote, and only that one said so.
 #[test]
 fn nodes_with_a_new_disk_are_a_problem() {
-    let mut facts = facts();
-    facts.behind.insert(GroupId::ROOT, vec![NodeId::new(103)]);
+    let mut view = cluster_view();
+    view.behind.insert(GroupId::ROOT, vec![NodeId::new(103)]);
     let away = [(3, 7)].into();
-    facts.restore = Some(super::reassignments::RestoreReport { away, ..Default::default() });
-    let status = Status::of(&facts);
+    view.restore = Some(super::reassignments::ReassignmentReport { away, ..Default::default() });
+    let status = Status::of(&view);
     assert_eq!(status.brokers[2].state, "away", "it is connected with another disk");
     let problems = status.problems.join("\n");
     assert!(
@@ -182,47 +182,47 @@ fn nodes_with_a_new_disk_are_a_problem() {
 /// Most managers had lost their disks, and the last one went on alone. The cluster was "healthy", with one vote.
 #[test]
 fn managers_without_a_vote_are_a_problem() {
-    let facts = Facts { without_vote: vec![NodeId::new(103)], ..facts() };
-    assert_eq!(Status::of(&facts).problems, ["manager 103 has no vote: run manager replace 103"]);
+    let view = ClusterView { without_vote: vec![NodeId::new(103)], ..cluster_view() };
+    assert_eq!(Status::of(&view).problems, ["manager 103 has no vote: run manager replace 103"]);
 }
 
 /// The status said that the broker holds no partition, and that the empty disk of the next one is in sync.
 #[test]
 fn a_broker_that_stops_during_a_move_may_have_the_only_copy() {
-    let mut facts = facts();
-    facts.metadata = apply_all(&[register(1), register(2), create("lines", 7, &[&[2][..]])]).into();
-    facts.live.remove(&NodeId::new(1));
-    let status = Status::of(&facts);
+    let mut view = cluster_view();
+    view.metadata = apply_all(&[register(1), register(2), create("lines", 7, &[&[2][..]])]).into();
+    view.live.remove(&NodeId::new(1));
+    let status = Status::of(&view);
     assert!(status.problems.iter().any(|problem| problem.contains("keep its disk")), "{status}");
     assert!(!status.to_string().contains("holds no partition"), "{status}");
     assert_eq!(status.partitions[0].in_sync, [0; 0]);
-    facts.leaders.insert(GroupId::new(1, 1), (Term::new(3), NodeId::new(2)));
-    assert!(Status::of(&facts).to_string().contains("holds no partition"));
+    view.leaders.insert(GroupId::new(1, 1), (Term::new(3), NodeId::new(2)));
+    assert!(Status::of(&view).to_string().contains("holds no partition"));
 }
 
 /// The next broker had nothing, and was in sync. So the operator emptied the disk with the only copy.
 #[test]
 fn a_leader_whose_metadata_has_stopped_has_moved_nothing() {
-    let mut facts = facts();
-    facts.metadata = apply_all(&[register(1), register(2), create("lines", 7, &[&[2][..]])]).into();
-    facts.behind.insert(GroupId::ROOT, vec![NodeId::new(1)]);
-    let status = Status::of(&facts);
+    let mut view = cluster_view();
+    view.metadata = apply_all(&[register(1), register(2), create("lines", 7, &[&[2][..]])]).into();
+    view.behind.insert(GroupId::ROOT, vec![NodeId::new(1)]);
+    let status = Status::of(&view);
     assert_eq!((status.partitions[0].leader, &status.partitions[0].in_sync[..]), (Some(1), &[][..]));
 }
 
 #[test]
 fn a_draining_broker_is_shown_as_such() {
-    let mut facts = facts();
-    let mut metadata = Metadata::clone(&facts.metadata);
+    let mut view = cluster_view();
+    let mut metadata = Metadata::clone(&view.metadata);
     let draining = Command::SetBrokerState { broker: NodeId::new(2), state: BrokerState::Draining };
     metadata.apply(metadata.changed_at().next(), draining);
-    facts.metadata = metadata.into();
-    let draining = Status::of(&facts).brokers[1].clone();
+    view.metadata = metadata.into();
+    let draining = Status::of(&view).brokers[1].clone();
     assert_eq!((draining.state.as_str(), draining.may_stop), ("draining", true));
     // The metadata lists the new brokers of a partition before they have its log.
-    facts.behind.insert(GroupId::new(2, 1), vec![NodeId::new(3)]);
-    facts.metadata = {
-        let mut moved = Metadata::clone(&facts.metadata);
+    view.behind.insert(GroupId::new(2, 1), vec![NodeId::new(3)]);
+    view.metadata = {
+        let mut moved = Metadata::clone(&view.metadata);
         let replicas = Replicas::new(vec![NodeId::new(1), NodeId::new(3)]).unwrap();
         for group in [GroupId::new(1, 1), GroupId::new(2, 1)] {
             let change = Command::SetReplicas { group, epoch: 0, replicas: replicas.clone() };
@@ -230,38 +230,40 @@ fn a_draining_broker_is_shown_as_such() {
         }
         moved.into()
     };
-    assert!(!Status::of(&facts).brokers[1].may_stop, "it may have the only other complete copy");
+    assert!(!Status::of(&view).brokers[1].may_stop, "it may have the only other complete copy");
 }
 
 #[test]
 fn a_node_of_another_cluster_is_named_but_a_manager_with_brokers_stays_in_service() {
-    let facts = Facts { foreign: vec![NodeId::new(7)], ..facts() };
-    assert_eq!(facts.health(), Ok(()));
-    assert!(Status::of(&facts).problems[0].starts_with("node 7 belongs to another cluster"));
+    let view = ClusterView { foreign: vec![NodeId::new(7)], ..cluster_view() };
+    assert_eq!(view.health(), Ok(()));
+    assert!(Status::of(&view).problems[0].starts_with("node 7 belongs to another cluster"));
 }
 
 /// The advice was to start it, although it ran and waited for `manager replace`.
 #[test]
 fn a_running_broker_with_a_new_disk_and_no_partition_needs_no_start() {
-    let restore = super::reassignments::RestoreReport { away: [(1, 7)].into(), ..Default::default() };
-    let facts = Facts { metadata: apply_all(&[register(1)]).into(), restore: Some(restore), ..facts() };
-    assert!(Status::of(&facts).problems[0].ends_with("manager replace 1"));
+    let restore = super::reassignments::ReassignmentReport { away: [(1, 7)].into(), ..Default::default() };
+    let view =
+        ClusterView { metadata: apply_all(&[register(1)]).into(), restore: Some(restore), ..cluster_view() };
+    assert!(Status::of(&view).problems[0].ends_with("manager replace 1"));
 }
 
 /// All disks were full and took no record, and the cluster was "healthy".
 #[test]
 fn a_full_disk_is_a_problem() {
-    let problems = Status::of(&Facts { full: [2, 102].map(NodeId::new).into(), ..facts() }).problems;
+    let problems =
+        Status::of(&ClusterView { full: [2, 102].map(NodeId::new).into(), ..cluster_view() }).problems;
     assert!(problems[0].starts_with("the disk of broker 2 is nearly full"), "{problems:?}");
     assert!(problems[1].starts_with("the disk of manager 102 is nearly full"), "{problems:?}");
 }
 
 #[test]
 fn a_broker_that_has_not_confirmed_a_recovery_is_named_once() {
-    let mut facts = facts();
-    facts.metadata = manager_metadata::testing::recovered().into();
-    facts.behind.insert(GroupId::ROOT, vec![NodeId::new(2)]);
-    let problems = Status::of(&facts).problems;
+    let mut view = cluster_view();
+    view.metadata = manager_metadata::testing::recovered().into();
+    view.behind.insert(GroupId::ROOT, vec![NodeId::new(2)]);
+    let problems = Status::of(&view).problems;
     let beginnings: Vec<&str> = problems.iter().map(|problem| &problem[..23]).collect();
     assert_eq!(beginnings, ["broker 2 no longer foll", "broker 1 may have newer", "broker 3 may have newer"]);
 }
@@ -270,17 +272,17 @@ fn a_broker_that_has_not_confirmed_a_recovery_is_named_once() {
 /// was half of the majority.
 #[test]
 fn the_old_broker_of_a_move_may_not_stop_while_the_new_ones_are_no_majority() {
-    let mut facts = facts();
+    let mut view = cluster_view();
     let moved = Command::SetReplicas { group: GroupId::new(1, 1), epoch: 0, replicas: replicas(&[1, 2, 4]) };
     let brokers = (1..=4).map(register);
     let commands: Vec<Command> = brokers.chain([create("lines", 7, &[&[1, 2, 3]]), moved]).collect();
-    facts.metadata = apply_all(&commands).into();
-    assert!(Status::of(&facts).brokers[2].may_stop);
-    facts.live = [1, 3, 102, 103].map(NodeId::new).into();
-    assert!(!Status::of(&facts).brokers[2].may_stop);
-    facts.live.remove(&NodeId::new(1));
+    view.metadata = apply_all(&commands).into();
+    assert!(Status::of(&view).brokers[2].may_stop);
+    view.live = [1, 3, 102, 103].map(NodeId::new).into();
+    assert!(!Status::of(&view).brokers[2].may_stop);
+    view.live.remove(&NodeId::new(1));
     assert!(
-        Status::of(&facts).brokers[2].may_stop,
+        Status::of(&view).brokers[2].may_stop,
         "a partition that has stopped does not hold up all brokers"
     );
 }
@@ -288,10 +290,10 @@ fn the_old_broker_of_a_move_may_not_stop_while_the_new_ones_are_no_majority() {
 /// Its disk hung, and it called the cluster healthy. An operator stopped another manager, and the rest had no majority.
 #[test]
 fn a_manager_reports_its_own_trouble() {
-    let problems = Status::of(&Facts { disk_hangs: true, ..facts() }).problems;
+    let problems = Status::of(&ClusterView { disk_hangs: true, ..cluster_view() }).problems;
     assert!(matches!(&problems[..], [only] if only.starts_with("the disk of manager 101")), "{problems:?}");
     let behind = [(GroupId::ROOT, vec![NodeId::new(101)])].into();
-    let problems = Status::of(&Facts { behind, ..facts() }).problems;
+    let problems = Status::of(&ClusterView { behind, ..cluster_view() }).problems;
     assert!(
         matches!(&problems[..], [only] if only.starts_with("manager 101 lacks metadata")),
         "{problems:?}"
@@ -302,7 +304,7 @@ fn a_manager_reports_its_own_trouble() {
 #[test]
 fn a_full_disk_is_no_part_of_the_majority_that_remains() {
     let status = |full: &[u64]| {
-        Status::of(&Facts { full: full.iter().copied().map(NodeId::new).collect(), ..facts() })
+        Status::of(&ClusterView { full: full.iter().copied().map(NodeId::new).collect(), ..cluster_view() })
     };
     let may_stop = |full| status(full).brokers.iter().map(|broker| broker.may_stop).collect::<Vec<_>>();
     assert_eq!(may_stop(&[3]), [false, false, true]);
@@ -313,24 +315,24 @@ fn a_full_disk_is_no_part_of_the_majority_that_remains() {
 /// One broker was away, and one was full and behind. No record was taken, and the status said to wait.
 #[test]
 fn partitions_without_a_majority_with_room_are_counted() {
-    let mut facts = facts();
-    facts.live.remove(&NodeId::new(2));
-    facts.full.insert(NodeId::new(3));
-    facts.behind.insert(GroupId::new(1, 1), vec![NodeId::new(3)]);
-    assert!(Status::of(&facts).problems[0].starts_with("2 partitions have no majority with room"));
+    let mut view = cluster_view();
+    view.live.remove(&NodeId::new(2));
+    view.full.insert(NodeId::new(3));
+    view.behind.insert(GroupId::new(1, 1), vec![NodeId::new(3)]);
+    assert!(Status::of(&view).problems[0].starts_with("2 partitions have no majority with room"));
 }
 
 #[test]
 fn a_replica_that_has_stopped_is_named_and_no_one_is_told_to_wait_for_it() {
-    let (mut facts, broker) = (facts(), NodeId::new(3));
-    facts.behind.insert(GroupId::new(2, 1), vec![broker]);
+    let (mut view, broker) = (cluster_view(), NodeId::new(3));
+    view.behind.insert(GroupId::new(2, 1), vec![broker]);
     let alerts = [(broker, Alerts::new(Vec::new(), vec![GroupId::new(2, 1)]))].into();
-    let problems = Status::with_alerts(&facts, &alerts).problems;
+    let problems = Status::with_alerts(&view, &alerts).problems;
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(problems[0].starts_with("broker 3 has stopped its replica of lines/1, which"), "{problems:?}");
 
-    facts.behind.insert(GroupId::new(1, 1), vec![broker]);
-    let problems = Status::with_alerts(&facts, &alerts).problems;
+    view.behind.insert(GroupId::new(1, 1), vec![broker]);
+    let problems = Status::with_alerts(&view, &alerts).problems;
     assert!(problems[1].starts_with("1 partition has not all copies yet: wait."), "{problems:?}");
 }
 
@@ -341,7 +343,7 @@ fn clients_that_have_used_up_a_share_are_named_while_their_broker_is_there() {
         Offender::new("10.0.0.7".to_owned(), Offender::CONNECTIONS, 2048),
     ];
     let alerts = [2, 9].map(|broker| (NodeId::new(broker), Alerts::new(offenders.clone(), Vec::new())));
-    let problems = Status::with_alerts(&facts(), &alerts.into()).problems;
+    let problems = Status::with_alerts(&cluster_view(), &alerts.into()).problems;
     let causes: Vec<&str> = problems.iter().map(|problem| problem.split(", so").next().unwrap()).collect();
     assert_eq!(
         causes,
@@ -356,20 +358,24 @@ fn clients_that_have_used_up_a_share_are_named_while_their_broker_is_there() {
 fn a_drain_that_waits_for_a_rack_says_so() {
     let in_rack = |id: u64| {
         let rack = Some(format!("r{}", id.div_ceil(2)).parse().unwrap());
-        Command::RegisterBroker(Introduction { rack, knows: FeatureLevel::NEWEST, ..introduction(id) })
+        Command::RegisterBroker(BrokerRegistration { rack, knows: FeatureLevel::NEWEST, ..registration(id) })
     };
     let mut commands: Vec<Command> = (1..=6).map(in_rack).collect();
     commands.push(create("lines", 7, &[&[1, 3, 5]]));
     commands.push(Command::SetBrokerState { broker: NodeId::new(5), state: BrokerState::Draining });
     let waits = |away: u64, seconds: u64| {
         let away_for = [(away, seconds)].into();
-        let facts = Facts {
+        let view = ClusterView {
             metadata: apply_all(&commands).into(),
             live: (1..=6).chain([102, 103]).filter(|id| *id != away).map(NodeId::new).collect(),
-            restore: Some(RestoreReport { away: away_for, after_seconds: 300, ..RestoreReport::default() }),
-            ..facts()
+            restore: Some(ReassignmentReport {
+                away: away_for,
+                after_seconds: 300,
+                ..ReassignmentReport::default()
+            }),
+            ..cluster_view()
         };
-        Status::of(&facts).problems.into_iter().find(|problem| problem.starts_with("the drain"))
+        Status::of(&view).problems.into_iter().find(|problem| problem.starts_with("the drain"))
     };
     let problem = waits(6, 4).unwrap();
     assert!(problem.starts_with("the drain of broker 5 waits for broker 6 in rack r3, which"), "{problem}");

@@ -1,6 +1,6 @@
 //! The health of a manager, and the JSON of `GET /cluster`.
 //!
-//! [`Facts`] copies the node's status and the local metadata, and the reports are made from that copy. They may be out
+//! [`ClusterView`] copies the node's status and the local metadata, and the reports are made from that copy. They may be out
 //! of date, so no decision may depend on them. The names of the JSON fields are a contract: add fields, but never
 //! rename one.
 
@@ -13,11 +13,11 @@ use raft_core::{Fault, GroupId, LogIndex, NodeId, ReplicaId, Term};
 use raft_net::{Founders, GroupStatus, HostPort, NodeStatus};
 use serde::Serialize;
 
-use super::reassignments::RestoreReport;
+use super::reassignments::ReassignmentReport;
 
 /// The cluster as one manager sees it at one moment.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub struct ClusterView {
     /// The manager that reports.
     pub manager: NodeId,
     /// All managers.
@@ -49,7 +49,7 @@ pub struct Facts {
     /// The entry at which this manager stopped, because a newer version wrote it.
     pub unreadable: Option<LogIndex>,
     /// What this manager sees of lost brokers. `None` if it knows no leader.
-    pub restore: Option<RestoreReport>,
+    pub restore: Option<ReassignmentReport>,
 }
 
 /// Why a manager is not healthy.
@@ -144,7 +144,7 @@ pub struct ClusterReport {
     /// The topics, by name.
     pub topics: Vec<TopicReport>,
     /// Lost and draining brokers, and what the leading manager does about them. `null` if no leader is known.
-    pub restore: Option<RestoreReport>,
+    pub restore: Option<ReassignmentReport>,
 }
 
 /// One manager.
@@ -210,7 +210,7 @@ pub struct PartitionReport {
     pub term: Option<u64>,
 }
 
-impl Facts {
+impl ClusterView {
     /// Copies the facts for a report. The node waits during the copy, so nothing is computed here.
     pub fn gather(
         manager: ReplicaId,
@@ -351,7 +351,7 @@ fn list(nodes: &[NodeId]) -> String {
 }
 
 /// Returns the present state of the cluster.
-pub type FactsSource = Arc<dyn Fn() -> Facts + Send + Sync>;
+pub type ViewSource = Arc<dyn Fn() -> ClusterView + Send + Sync>;
 
 #[cfg(test)]
 pub(crate) mod tests {
@@ -369,7 +369,7 @@ pub(crate) mod tests {
     }
 
     /// A small cluster that manager 102 leads, as manager 101 sees it.
-    pub(crate) fn facts() -> Facts {
+    pub(crate) fn cluster_view() -> ClusterView {
         let mut node_status = NodeStatus::default();
         let status = GroupStatus {
             term: Term::new(4),
@@ -394,8 +394,8 @@ pub(crate) mod tests {
             },
         ]);
         let (_, view) = MetadataMachine::new();
-        let facts = Facts::gather(manager(1), &managers, &node_status, &view);
-        Facts { metadata: Arc::new(metadata), ..facts }
+        let cluster_view = ClusterView::gather(manager(1), &managers, &node_status, &view);
+        ClusterView { metadata: Arc::new(metadata), ..cluster_view }
     }
 
     #[test]
@@ -421,66 +421,67 @@ pub(crate) mod tests {
             ]}],
             "restore": null,
         });
-        assert_eq!(serde_json::to_value(facts().cluster()).unwrap(), expected);
+        assert_eq!(serde_json::to_value(cluster_view().cluster()).unwrap(), expected);
     }
 
     #[test]
     fn a_manager_whose_disk_has_no_vote_says_what_to_do() {
-        let Facts { managers, .. } = facts();
+        let ClusterView { managers, .. } = cluster_view();
         let mut status = NodeStatus::default();
         let (_, view) = MetadataMachine::new();
         status.memberships.insert(GroupId::ROOT, Configuration::new([manager(1)]).unwrap().into());
-        let only = Facts::gather(manager(1), &managers, &status, &view);
+        let only = ClusterView::gather(manager(1), &managers, &status, &view);
         assert!(!only.has_new_disk);
         assert_eq!(only.without_vote, [102, 103].map(NodeId::new));
         // After most managers have lost their disks, the others go on without this one.
         let alone = ReplicaId::new(NodeId::new(102), DiskId::new(1));
         let mut without = NodeStatus::default();
         without.memberships.insert(GroupId::ROOT, Configuration::new([alone]).unwrap().into());
-        assert!(Facts::gather(manager(2), &managers, &without, &view).has_new_disk);
-        let problem = Facts::gather(manager(2), &managers, &status, &view).health().unwrap_err().to_string();
+        assert!(ClusterView::gather(manager(2), &managers, &without, &view).has_new_disk);
+        let problem =
+            ClusterView::gather(manager(2), &managers, &status, &view).health().unwrap_err().to_string();
         assert!(problem.contains("manager replace 101 --http HOST:PORT"), "{problem}");
     }
 
     #[test]
     fn a_leader_that_is_not_connected_is_not_shown() {
-        let mut facts = facts();
-        assert_eq!(facts.cluster().topics[0].partitions[0].leader, Some(2));
-        facts.live.remove(&NodeId::new(2));
-        let partition = facts.cluster().topics[0].partitions[0].clone();
+        let mut cluster_view = cluster_view();
+        assert_eq!(cluster_view.cluster().topics[0].partitions[0].leader, Some(2));
+        cluster_view.live.remove(&NodeId::new(2));
+        let partition = cluster_view.cluster().topics[0].partitions[0].clone();
         assert_eq!((partition.leader, partition.term), (None, None));
     }
 
     #[test]
     fn a_manager_is_healthy_exactly_while_it_knows_a_leader() {
-        let mut facts = facts();
-        assert_eq!(facts.health(), Ok(()));
+        let mut cluster_view = cluster_view();
+        assert_eq!(cluster_view.health(), Ok(()));
         // An announcement outlives its leader, so it does not count.
-        facts.leaders.insert(GroupId::ROOT, (Term::new(4), NodeId::new(102)));
-        facts.root.as_mut().unwrap().leader = None;
-        let error = facts.health().unwrap_err();
+        cluster_view.leaders.insert(GroupId::ROOT, (Term::new(4), NodeId::new(102)));
+        cluster_view.root.as_mut().unwrap().leader = None;
+        let error = cluster_view.health().unwrap_err();
         assert_eq!(error.to_string(), "no leader is known: 1 of 2 other managers are connected");
-        facts.root = None;
-        facts.waiting_for = vec![NodeId::new(102), NodeId::new(103)];
-        let error = facts.health().unwrap_err();
+        cluster_view.root = None;
+        cluster_view.waiting_for = vec![NodeId::new(102), NodeId::new(103)];
+        let error = cluster_view.health().unwrap_err();
         assert_eq!(error.to_string(), "the cluster is not formed yet: waiting for manager 102, 103");
-        assert_eq!(facts.cluster().leader, None);
+        assert_eq!(cluster_view.cluster().leader, None);
     }
 
     #[test]
     fn a_manager_that_stopped_applying_or_was_removed_is_not_healthy_though_it_knows_a_leader() {
-        let mut facts = facts();
-        facts.root.as_mut().unwrap().fenced = Some(Fault::UnreadableLog);
+        let mut cluster_view = cluster_view();
+        cluster_view.root.as_mut().unwrap().fenced = Some(Fault::UnreadableLog);
         let problem = format!(
             "this manager no longer takes part in the cluster: {}. Its log says more",
             Fault::UnreadableLog
         );
-        assert_eq!(facts.health().unwrap_err().to_string(), problem);
-        facts.root.as_mut().unwrap().fenced = None;
-        facts.root.as_mut().unwrap().removed = true;
-        assert_eq!(facts.health(), Err(Unhealthy::Removed));
-        facts.unreadable = Some(LogIndex::new(17));
+        assert_eq!(cluster_view.health().unwrap_err().to_string(), problem);
+        cluster_view.root.as_mut().unwrap().fenced = None;
+        cluster_view.root.as_mut().unwrap().removed = true;
+        assert_eq!(cluster_view.health(), Err(Unhealthy::Removed));
+        cluster_view.unreadable = Some(LogIndex::new(17));
         let problem = "this manager stopped at entry 17 of the metadata, which a newer version wrote: upgrade this manager";
-        assert_eq!(facts.cluster().problem.as_deref(), Some(problem));
+        assert_eq!(cluster_view.cluster().problem.as_deref(), Some(problem));
     }
 }

@@ -12,7 +12,7 @@
 
 use std::collections::HashMap;
 
-use super::producers::{Numbered, ProducerId, is_after};
+use super::producers::{ProducerId, ProducerSequence, is_after};
 
 /// How often a client must send a batch until the partition accepts that none comes before it.
 pub(super) const INSISTS: u32 = 5;
@@ -39,8 +39,8 @@ struct Early {
 impl EarlyBatches {
     /// Counts a batch that is not the producer's next one. `true` if the client insists that no batch comes before it,
     /// by sending it `times` times.
-    pub(super) fn insists(&mut self, batch: &Numbered, times: u32) -> bool {
-        let Numbered { producer, epoch, base_sequence: sequence, .. } = *batch;
+    pub(super) fn insists(&mut self, batch: &ProducerSequence, times: u32) -> bool {
+        let ProducerSequence { producer, epoch, base_sequence: sequence, .. } = *batch;
         if self.first.len() >= PRODUCERS_MAX && !self.first.contains_key(&producer) {
             self.first.clear();
         }

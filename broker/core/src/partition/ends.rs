@@ -5,7 +5,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::index::Place;
+use super::index::BatchPosition;
 use crate::record::Offset;
 
 /// How many places a partition remembers. With more consumers at different places, some reads begin too early.
@@ -16,17 +16,17 @@ const PLACES: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct ReadEnds {
     /// Oldest first.
-    places: Mutex<Vec<Place>>,
+    places: Mutex<Vec<BatchPosition>>,
 }
 
 impl ReadEnds {
     /// The place where a read has ended, if the batch at `offset` is the next one.
-    pub(super) fn at(&self, offset: Offset) -> Option<Place> {
+    pub(super) fn at(&self, offset: Offset) -> Option<BatchPosition> {
         self.lock().iter().find(|place| place.base_offset == offset).copied()
     }
 
     /// Remembers that a read from the offset `from` has ended before `end`.
-    pub(super) fn note(&self, from: Offset, end: Place) {
+    pub(super) fn note(&self, from: Offset, end: BatchPosition) {
         let mut places = self.lock();
         if let Some(nth) =
             places.iter().position(|place| [from, end.base_offset].contains(&place.base_offset))
@@ -43,7 +43,7 @@ impl ReadEnds {
         self.lock().clear();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Place>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<BatchPosition>> {
         // No code panics while it holds the lock.
         self.places.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -82,14 +82,14 @@ impl ProducerHistory {
 mod tests {
     use raft_core::LogIndex;
 
-    use super::super::producers::Numbered;
+    use super::super::producers::ProducerSequence;
     use super::*;
     use crate::record::Offset;
 
     fn written(history: &ProducerHistory, last_sequence: i32) -> PartitionState {
         let (state, producer) = (PartitionState::default(), ProducerId::new(7).expect("not negative"));
         history.track("lines 0", &state);
-        let batch = Numbered { producer, epoch: 0, base_sequence: 0, last_sequence };
+        let batch = ProducerSequence { producer, epoch: 0, base_sequence: 0, last_sequence };
         state.producers.lock().table.note(&batch, Offset::ZERO, LogIndex::new(1));
         state
     }

@@ -23,7 +23,7 @@ const RECENT: usize = 1024;
 
 /// The position of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Place {
+pub(super) struct BatchPosition {
     /// Offset of its first record.
     pub(super) base_offset: Offset,
     /// Index of its log entry.
@@ -33,7 +33,7 @@ pub(super) struct Place {
 /// The position of a batch, and the size of all committed batches before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Counted {
-    place: Place,
+    place: BatchPosition,
     bytes_before: u64,
 }
 
@@ -73,7 +73,7 @@ pub(super) struct BatchIndex {
     recent: VecDeque<Counted>,
     /// Size of all batches that were ever committed.
     bytes: u64,
-    newest: Option<Place>,
+    newest: Option<BatchPosition>,
 }
 
 /// An index as it is in a snapshot.
@@ -82,7 +82,7 @@ pub(super) struct StoredIndex {
     marks: Vec<Mark>,
     recent: VecDeque<Counted>,
     bytes: u64,
-    newest: Option<Place>,
+    newest: Option<BatchPosition>,
 }
 
 impl StoredIndex {
@@ -108,7 +108,7 @@ impl StoredIndex {
 
 impl BatchIndex {
     /// Adds the next committed batch, which has `bytes` bytes. After a seal, it gets a mark.
-    pub(super) fn note(&mut self, place: Place, bytes: u64, max_timestamp: i64, follows_seal: bool) {
+    pub(super) fn note(&mut self, place: BatchPosition, bytes: u64, max_timestamp: i64, follows_seal: bool) {
         let at = Counted { place, bytes_before: self.bytes };
         let latest = Latest { timestamp: max_timestamp, base_offset: place.base_offset };
         let last = self.pages.back().and_then(|page| page.marks.last());
@@ -160,7 +160,7 @@ impl BatchIndex {
     }
 
     /// The first batch that it knows. No lookup finds an earlier one.
-    pub(super) fn first(&self) -> Option<Place> {
+    pub(super) fn first(&self) -> Option<BatchPosition> {
         self.marks().next().map(|mark| mark.at.place)
     }
 
@@ -209,7 +209,7 @@ impl BatchIndex {
     }
 
     /// The newest committed batch.
-    pub(super) fn newest(&self) -> Option<Place> {
+    pub(super) fn newest(&self) -> Option<BatchPosition> {
         self.newest
     }
 
@@ -220,7 +220,7 @@ impl BatchIndex {
 
     /// Where to start reading to find the batch that contains `offset`: at this batch or a little before it. `None` if
     /// no batch is committed.
-    pub(super) fn before_offset(&self, offset: Offset) -> Option<Place> {
+    pub(super) fn before_offset(&self, offset: Offset) -> Option<BatchPosition> {
         self.counted_before(offset).map(|at| at.place)
     }
 
@@ -249,7 +249,7 @@ impl BatchIndex {
 
     /// Where to start reading to find the first batch with a timestamp of `timestamp` (in milliseconds) or later.
     /// `None` if there is no such batch.
-    pub(super) fn before_timestamp(&self, timestamp: i64) -> Option<Place> {
+    pub(super) fn before_timestamp(&self, timestamp: i64) -> Option<BatchPosition> {
         let page = self.pages.iter().find(|page| page.latest.timestamp >= timestamp)?;
         page.marks.iter().find(|mark| mark.latest.timestamp >= timestamp).map(|mark| mark.at.place)
     }
@@ -281,7 +281,7 @@ mod tests {
         let mut index = BatchIndex::default();
         for at in 1..4 {
             index.note(
-                Place { base_offset: Offset::new(at * 10), index: LogIndex::new(at as u64) },
+                BatchPosition { base_offset: Offset::new(at * 10), index: LogIndex::new(at as u64) },
                 100,
                 0,
                 false,
@@ -307,7 +307,7 @@ mod tests {
             let mut all = Vec::new();
             let mut next = Offset::ZERO;
             for (at, (records, bytes, time)) in (1..).zip(&batches) {
-                let place = Place { base_offset: next, index: LogIndex::new(at * 2) };
+                let place = BatchPosition { base_offset: next, index: LogIndex::new(at * 2) };
                 index.note(place, *bytes, *time, at % 7 == 0);
                 all.push((place, next.plus(*records), *time, *bytes));
                 next = next.plus(*records);

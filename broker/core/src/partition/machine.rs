@@ -27,10 +27,12 @@ use super::answer::{Answer, BatchRefusal};
 use super::command::AnyCommand;
 use super::early::{EarlyBatches, INSISTS, UNKNOWN_INSISTS};
 use super::index::BatchIndex;
-use super::producers::{NO_EPOCH, Numbered, ProducerId, ProducerTable, Remembered, Verdict, WINDOW, Window};
+use super::producers::{
+    NO_EPOCH, ProducerId, ProducerSequence, ProducerTable, Remembered, Verdict, WINDOW, Window,
+};
 use super::snapshot::Stored;
 use super::state::{Inner, PartitionState};
-use super::summary::{BatchFacts, Placed};
+use super::summary::{BatchSummary, Placed};
 use crate::record::{LeaderEpoch, Offset, patch};
 use crate::service::{ActiveProducer, Leadership, PartitionView};
 
@@ -89,7 +91,7 @@ impl PartitionMachine {
 
     /// The offset of the next batch.
     pub fn appended_end(&self) -> Offset {
-        self.uncommitted.back().map_or(self.committed_end, |last| last.facts.end())
+        self.uncommitted.back().map_or(self.committed_end, |last| last.summary.end())
     }
 
     /// The last batches of a producer, including those that are not committed yet.
@@ -114,7 +116,7 @@ impl PartitionMachine {
     /// Judges a batch against the appended state. An unknown producer has either sent nothing yet, or was forgotten, or
     /// has written to a deleted topic of the same name. So it may start with any sequence, if it was admitted with
     /// that, or insists.
-    fn judge(&mut self, numbered: &Numbered) -> Verdict {
+    fn judge(&mut self, numbered: &ProducerSequence) -> Verdict {
         let window = self.appended_window(numbered.producer);
         let verdict = match &window {
             Some(window) => window.judge(numbered),
@@ -135,7 +137,7 @@ impl PartitionMachine {
         }
     }
 
-    fn may_begin_with(&self, batch: &Numbered) -> bool {
+    fn may_begin_with(&self, batch: &ProducerSequence) -> bool {
         let first = (batch.epoch, batch.base_sequence);
         batch.base_sequence == 0
             || batch.epoch == NO_EPOCH
@@ -143,15 +145,15 @@ impl PartitionMachine {
     }
 
     /// Summarises a batch, if the entry is one and has the offset `end`.
-    fn facts_at(end: Offset, id: LogId, body: &Body) -> Option<BatchFacts> {
+    fn facts_at(end: Offset, id: LogId, body: &Body) -> Option<BatchSummary> {
         let Body::Batch(bytes) = body else { return None };
-        let facts = BatchFacts::of(bytes);
-        if facts.is_none_or(|facts| facts.base_offset != end) {
-            let found = facts.map(|facts| facts.base_offset.as_i64());
+        let summary = BatchSummary::of(bytes);
+        if summary.is_none_or(|summary| summary.base_offset != end) {
+            let found = summary.map(|summary| summary.base_offset.as_i64());
             tracing::error!(%id, expected = %end, ?found, "skip: the log entry is not the next batch");
             return None;
         }
-        facts
+        summary
     }
 
     fn drop_last_in_flight(&mut self, producer: ProducerId) {
@@ -175,14 +177,14 @@ impl PartitionMachine {
     fn commit(&mut self, batch: &Placed) {
         self.state.note_batch(batch);
         self.first_needed.get_or_insert(batch.index);
-        if let Some(numbered) = &batch.facts.numbered {
+        if let Some(numbered) = &batch.summary.numbered {
             let mut producers = self.state.producers.lock();
-            producers.table.note(numbered, batch.facts.base_offset, batch.index);
+            producers.table.note(numbered, batch.summary.base_offset, batch.index);
             if !producers.expected.is_empty() {
                 producers.expected.remove(&numbered.producer);
             }
         }
-        self.committed_end = batch.facts.end();
+        self.committed_end = batch.summary.end();
     }
 
     /// Forgets the records before `offset`. Returns the offset at which the partition starts now.
@@ -214,9 +216,9 @@ impl PartitionMachine {
         let mut end = self.committed_end;
         let mut numbered = 0;
         for batch in &self.uncommitted {
-            assert_eq!(batch.facts.base_offset, end, "offsets of uncommitted batches have no gaps");
-            end = batch.facts.end();
-            numbered += usize::from(batch.facts.numbered.is_some());
+            assert_eq!(batch.summary.base_offset, end, "offsets of uncommitted batches have no gaps");
+            end = batch.summary.end();
+            numbered += usize::from(batch.summary.numbered.is_some());
         }
         let in_flight: usize = self.in_flight.values().map(VecDeque::len).sum();
         assert_eq!(in_flight, numbered, "both lists have the same batches");
@@ -239,8 +241,8 @@ fn newer() -> CannotApply {
 impl LogMachine for PartitionMachine {
     fn prepare(&mut self, at: LogId, batch: Bytes) -> Prepared {
         let refused = |why| Prepared::Answer(Answer::Refused(why).to_bytes());
-        let Some(facts) = BatchFacts::of(&batch) else { return refused(BatchRefusal::NoBatch) };
-        if let Some(numbered) = &facts.numbered {
+        let Some(summary) = BatchSummary::of(&batch) else { return refused(BatchRefusal::NoBatch) };
+        if let Some(numbered) = &summary.numbered {
             let producer = numbered.producer.as_i64();
             match self.judge(numbered) {
                 Verdict::Next => {}
@@ -273,18 +275,18 @@ impl LogMachine for PartitionMachine {
     }
 
     fn appended(&mut self, id: LogId, body: &Body) {
-        let Some(facts) = Self::facts_at(self.appended_end(), id, body) else { return };
-        if let Some(numbered) = &facts.numbered {
-            let batch = Remembered::of(numbered, facts.base_offset, id.index);
+        let Some(summary) = Self::facts_at(self.appended_end(), id, body) else { return };
+        if let Some(numbered) = &summary.numbered {
+            let batch = Remembered::of(numbered, summary.base_offset, id.index);
             self.in_flight.entry(numbered.producer).or_default().push_back((numbered.epoch, batch));
         }
-        self.uncommitted.push_back(Placed { index: id.index, facts });
+        self.uncommitted.push_back(Placed { index: id.index, summary });
     }
 
     fn truncated(&mut self, after: LogIndex) {
         let keep = self.uncommitted.partition_point(|batch| batch.index <= after);
         for lost in self.uncommitted.split_off(keep) {
-            if let Some(numbered) = &lost.facts.numbered {
+            if let Some(numbered) = &lost.summary.numbered {
                 self.drop_last_in_flight(numbered.producer);
             }
         }
@@ -305,11 +307,11 @@ impl LogMachine for PartitionMachine {
         let answer = match (&batch, body) {
             (Some(batch), _) => {
                 self.uncommitted.pop_front();
-                if let Some(numbered) = &batch.facts.numbered {
+                if let Some(numbered) = &batch.summary.numbered {
                     self.drop_first_in_flight(numbered.producer);
                 }
                 self.commit(batch);
-                Answer::appended(batch.facts.base_offset).to_bytes()
+                Answer::appended(batch.summary.base_offset).to_bytes()
             }
             (None, Body::Batch(_)) => Answer::Refused(BatchRefusal::NoBatch).to_bytes(),
             (None, Body::Noop | Body::Command(_)) => Bytes::new(),

@@ -47,7 +47,7 @@ impl ProducerId {
 
 /// The producer and the sequences of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Numbered {
+pub(super) struct ProducerSequence {
     /// The producer's id.
     pub(super) producer: ProducerId,
     /// The producer's epoch. A batch with a lower epoch than the last one is refused.
@@ -84,8 +84,8 @@ pub(super) struct Remembered {
 
 impl Remembered {
     /// What the partition remembers of a batch at this offset and log index.
-    pub(super) const fn of(numbered: &Numbered, base_offset: Offset, index: LogIndex) -> Self {
-        let Numbered { base_sequence, last_sequence, .. } = *numbered;
+    pub(super) const fn of(numbered: &ProducerSequence, base_offset: Offset, index: LogIndex) -> Self {
+        let ProducerSequence { base_sequence, last_sequence, .. } = *numbered;
         Self { base_sequence, last_sequence, base_offset, index }
     }
 }
@@ -143,7 +143,7 @@ impl Window {
     }
 
     /// Judges a batch of this producer.
-    pub(super) fn judge(&self, batch: &Numbered) -> Verdict {
+    pub(super) fn judge(&self, batch: &ProducerSequence) -> Verdict {
         if batch.epoch < self.epoch {
             return Verdict::StaleEpoch { current: self.epoch };
         }
@@ -164,7 +164,7 @@ impl Window {
     }
 }
 
-fn next_is(expected: i32, batch: &Numbered) -> Verdict {
+fn next_is(expected: i32, batch: &ProducerSequence) -> Verdict {
     if batch.base_sequence == expected {
         Verdict::Next
     } else if is_after(batch.base_sequence, expected) {
@@ -280,7 +280,7 @@ impl ProducerTable {
     }
 
     /// Adds the next committed batch. If there are now too many producers, forgets the one whose last batch is oldest.
-    pub(super) fn note(&mut self, batch: &Numbered, base_offset: Offset, index: LogIndex) {
+    pub(super) fn note(&mut self, batch: &ProducerSequence, base_offset: Offset, index: LogIndex) {
         let remembered = Remembered::of(batch, base_offset, index);
         match self.windows.get_mut(&batch.producer) {
             Some(window) => {
@@ -305,12 +305,12 @@ impl ProducerTable {
 mod tests {
     use super::*;
 
-    fn batch(producer: i64, epoch: i16, base_sequence: i32, records: u32) -> Numbered {
+    fn batch(producer: i64, epoch: i16, base_sequence: i32, records: u32) -> ProducerSequence {
         let last_sequence = sequence_plus(base_sequence, records - 1);
-        Numbered { producer: ProducerId(producer), epoch, base_sequence, last_sequence }
+        ProducerSequence { producer: ProducerId(producer), epoch, base_sequence, last_sequence }
     }
 
-    fn noted(batches: &[Numbered]) -> ProducerTable {
+    fn noted(batches: &[ProducerSequence]) -> ProducerTable {
         let mut table = ProducerTable::new(2);
         for (at, batch) in (1..).zip(batches) {
             let offset = Offset::new(i64::from(at) * 100);
@@ -319,13 +319,13 @@ mod tests {
         table
     }
 
-    fn judged(table: &ProducerTable, batch: Numbered) -> Verdict {
+    fn judged(table: &ProducerTable, batch: ProducerSequence) -> Verdict {
         table.window(batch.producer).map_or(Verdict::Next, |window| window.judge(&batch))
     }
 
     #[test]
     fn the_last_five_batches_are_duplicates_and_the_one_before_is_too_old() {
-        let sent: Vec<Numbered> = (0..6).map(|n| batch(1, 0, n * 10, 10)).collect();
+        let sent: Vec<ProducerSequence> = (0..6).map(|n| batch(1, 0, n * 10, 10)).collect();
         let table = noted(&sent);
         assert_eq!(judged(&table, sent[0]), Verdict::OutOfOrder { expected: 60 });
         for (at, again) in sent.iter().enumerate().skip(1) {

@@ -12,9 +12,9 @@ use raft_core::LogIndex;
 use raft_wal::{Entry, EntryKind, LogReader, ReadError};
 use tokio::sync::watch;
 
-use super::index::Place;
+use super::index::BatchPosition;
 use super::state::{LogRange, PartitionState};
-use super::summary::BatchFacts;
+use super::summary::BatchSummary;
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::{Leadership, PartitionError, PartitionRead, PartitionView, ReadLimit};
 
@@ -177,7 +177,7 @@ struct Collector {
     batches: Vec<Bytes>,
     bytes: usize,
     /// The place after the last batch.
-    end: Option<Place>,
+    end: Option<BatchPosition>,
     full: bool,
 }
 
@@ -200,20 +200,21 @@ impl Collector {
         if self.full || entry.kind != EntryKind::Batch {
             return;
         }
-        let Some(facts) = BatchFacts::of(&entry.payload).filter(|facts| facts.base_offset == self.next)
+        let Some(summary) =
+            BatchSummary::of(&entry.payload).filter(|summary| summary.base_offset == self.next)
         else {
             return;
         };
-        self.next = facts.end();
-        if facts.end() <= self.from {
+        self.next = summary.end();
+        if summary.end() <= self.from {
             return;
         }
-        if facts.end() > self.until || !self.fits(entry.payload.len()) {
+        if summary.end() > self.until || !self.fits(entry.payload.len()) {
             self.full = true;
             return;
         }
         self.bytes += entry.payload.len();
-        self.end = Some(Place { base_offset: facts.end(), index: entry.id.index.next() });
+        self.end = Some(BatchPosition { base_offset: summary.end(), index: entry.id.index.next() });
         self.batches.push(entry.payload.clone().into_bytes());
     }
 }

@@ -11,7 +11,7 @@ use raft_core::LogIndex;
 use super::ends::ReadEnds;
 use super::epochs::EpochTable;
 use super::expiry::Expired;
-use super::index::{BatchIndex, Place};
+use super::index::{BatchIndex, BatchPosition};
 use super::producers::{NO_EPOCH, ProducerId, SharedProducers};
 use super::retention::{Block, Retention};
 use super::seals::Seals;
@@ -55,7 +55,7 @@ impl Inner {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LogRange {
     /// The first batch to read. It may lie a little before the requested one.
-    pub(super) from: Place,
+    pub(super) from: BatchPosition,
     /// Log index of the newest committed batch.
     pub(super) last: LogIndex,
 }
@@ -86,10 +86,10 @@ impl PartitionState {
 
     pub(super) fn note_batch(&self, batch: &Placed) {
         let mut inner = self.lock();
-        let place = Place { base_offset: batch.facts.base_offset, index: batch.index };
+        let place = BatchPosition { base_offset: batch.summary.base_offset, index: batch.index };
         let follows_seal = inner.seals.as_ref().is_some_and(|seals| seals.last == place.base_offset);
-        inner.index.note(place, batch.facts.bytes, batch.facts.max_timestamp, follows_seal);
-        inner.end = batch.facts.end();
+        inner.index.note(place, batch.summary.bytes, batch.summary.max_timestamp, follows_seal);
+        inner.end = batch.summary.end();
     }
 
     /// Applies a [`Seal`](super::Seal).
@@ -239,7 +239,7 @@ impl PartitionState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::partition::summary::BatchFacts;
+    use crate::partition::summary::BatchSummary;
 
     /// A consumer had read up to the end, and then all records were deleted. The next ones were at the same offset, but the log
     /// no longer had the remembered entry. So every read of them failed.
@@ -247,12 +247,13 @@ mod tests {
     fn a_consumer_continues_after_a_partition_was_emptied() {
         let batch = |offset: i64, index| {
             let base_offset = Offset::new(offset);
-            let facts = BatchFacts { base_offset, records: 1, bytes: 100, max_timestamp: 5, numbered: None };
-            Placed { index: LogIndex::new(index), facts }
+            let summary =
+                BatchSummary { base_offset, records: 1, bytes: 100, max_timestamp: 5, numbered: None };
+            Placed { index: LogIndex::new(index), summary }
         };
         let (state, end) = (PartitionState::default(), Offset::new(1));
         state.note_batch(&batch(0, 5));
-        state.read_ends.note(Offset::ZERO, Place { base_offset: end, index: LogIndex::new(6) });
+        state.read_ends.note(Offset::ZERO, BatchPosition { base_offset: end, index: LogIndex::new(6) });
         assert_eq!(state.start_at(end), None);
         state.note_batch(&batch(1, 9));
         assert_eq!(state.range(end).map(|range| range.from.index), Some(LogIndex::new(9)));

@@ -1,13 +1,13 @@
-//! The facts about a record batch that a partition needs. They are all in its header.
+//! What a partition needs to know of a record batch. It is all in the header.
 
 use raft_core::LogIndex;
 
-use super::producers::{NO_EPOCH, Numbered, ProducerId, sequence_plus};
+use super::producers::{NO_EPOCH, ProducerId, ProducerSequence, sequence_plus};
 use crate::record::{BatchHeader, Offset};
 
 /// A summary of a batch in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BatchFacts {
+pub(super) struct BatchSummary {
     /// Offset of its first record.
     pub(super) base_offset: Offset,
     /// Number of offsets that it takes; at least 1.
@@ -17,10 +17,10 @@ pub(super) struct BatchFacts {
     /// The largest timestamp of its records, in milliseconds.
     pub(super) max_timestamp: i64,
     /// Producer and sequences; `None` if the producer is not idempotent.
-    pub(super) numbered: Option<Numbered>,
+    pub(super) numbered: Option<ProducerSequence>,
 }
 
-impl BatchFacts {
+impl BatchSummary {
     /// Reads the header of a batch. `None` if the bytes are not exactly one batch with valid numbers.
     pub(super) fn of(bytes: &[u8]) -> Option<Self> {
         let header = BatchHeader::parse(bytes).ok()?;
@@ -28,7 +28,7 @@ impl BatchFacts {
             return None;
         }
         let last_delta = u32::try_from(header.last_offset_delta).ok()?;
-        let numbered = ProducerId::new(header.producer_id).map(|producer| Numbered {
+        let numbered = ProducerId::new(header.producer_id).map(|producer| ProducerSequence {
             producer,
             epoch: header.producer_epoch,
             base_sequence: header.base_sequence,
@@ -54,8 +54,8 @@ impl BatchFacts {
 
 /// The offsets of the first and the last record of a batch; `None` if the bytes are not a batch.
 pub fn offsets_of(batch: &[u8]) -> Option<(Offset, Offset)> {
-    let facts = BatchFacts::of(batch)?;
-    Some((facts.base_offset, facts.base_offset.plus(facts.records.saturating_sub(1))))
+    let summary = BatchSummary::of(batch)?;
+    Some((summary.base_offset, summary.base_offset.plus(summary.records.saturating_sub(1))))
 }
 
 /// A batch, and its place in the log.
@@ -64,5 +64,5 @@ pub(super) struct Placed {
     /// Index of its entry.
     pub(super) index: LogIndex,
     /// The summary of the batch.
-    pub(super) facts: BatchFacts,
+    pub(super) summary: BatchSummary,
 }

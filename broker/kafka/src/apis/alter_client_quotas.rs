@@ -16,7 +16,7 @@ use super::call::{ADMIN_TIMEOUT, Call, CallError};
 use crate::authorizer::Need;
 use crate::client_quota::{self, ClientQuotaError};
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -38,7 +38,7 @@ const ENTRY: &[Field] = &[
 ];
 const ENTITY: &[Field] = &[Field::new("entity type", Shape::Text), Field::new("entity name", Shape::Text)];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: AlterClientQuotasRequest = call.decode().await?;
     let allowed = call.may_change_quotas().await;
     let changes: Vec<Result<Vec<QuotaChange>, ClientQuotaError>> =

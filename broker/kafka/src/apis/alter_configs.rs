@@ -15,7 +15,7 @@ use super::call::{CHANGED_AT_ONCE, Call, CallError};
 use super::configs::{self, Alteration};
 use super::repeated::repeated;
 use crate::authorizer::Need;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};
 
@@ -37,16 +37,16 @@ const RESOURCE: &[Field] = &[
     ),
 ];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: AlterConfigsRequest = call.decode().await?;
     let repeated =
         &repeated(request.resources.iter().map(|it| (it.resource_type, it.resource_name.as_str())));
-    let (backend, rights, validate_only) = (call.backend(), call.rights(), request.validate_only);
+    let (backend, authorizer, validate_only) = (call.backend(), call.authorizer(), request.validate_only);
     let results = gather::each(&request.resources, CHANGED_AT_ONCE, |resource| async move {
         let (kind, name) = (resource.resource_type, resource.resource_name.as_str());
         let changes = replacement(resource);
         let alteration = Alteration { kind, name, is_repeated: repeated.contains(&(kind, name)), changes };
-        result(resource, alteration.run(backend, rights, validate_only).await)
+        result(resource, alteration.run(backend, authorizer, validate_only).await)
     });
     let results = results.await;
     call.answer(&AlterConfigsResponse::default().with_responses(results))

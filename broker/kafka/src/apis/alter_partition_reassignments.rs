@@ -13,10 +13,10 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
 };
 use manager_metadata::access::Operation;
 
-use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
+use super::call::{CHANGED_AT_ONCE, Call, CallError, RequestDeadline};
 use crate::authorizer::Need;
 use crate::broker_id::assigned_brokers;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};
 
@@ -38,9 +38,9 @@ const PARTITION: &[Field] =
 /// More than the longest name of a topic.
 const NAME_BYTES: usize = 256;
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: AlterPartitionReassignmentsRequest = call.decode().await?;
-    if let Err(denied) = call.rights().cluster(Operation::Alter) {
+    if let Err(denied) = call.authorizer().cluster(Operation::Alter) {
         let code = error_code::of_denied(denied).code();
         let topics = request.topics.into_iter().map(|topic| {
             let refused =
@@ -55,7 +55,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
             .with_error_message(Some(text(denied)));
         return call.answer(&response);
     }
-    let (backend, patience) = (call.backend(), Patience::new(request.timeout_ms));
+    let (backend, deadline) = (call.backend(), RequestDeadline::new(request.timeout_ms));
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         // The error of each partition repeats the name.
@@ -65,7 +65,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         let fixed = fixed.as_deref();
         let results = gather::each(&topic.partitions, CHANGED_AT_ONCE, |partition| async move {
             let moved = async {
-                let (index, timeout) = (partition.partition_index, patience.for_next()?);
+                let (index, timeout) = (partition.partition_index, deadline.for_next()?);
                 let Some(replicas) = &partition.replicas else {
                     return backend.cancel_move(name, index, timeout).await;
                 };

@@ -22,7 +22,7 @@ use manager_metadata::auth::scram::{SaltedPassword, mechanism_in_kafka};
 
 use super::call::{ADMIN_TIMEOUT, CHANGED_AT_ONCE, Call, CallError};
 use crate::authorizer::Need;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::session::Session;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};
@@ -65,10 +65,10 @@ enum Refused {
 /// The passwords that a user gets or, with `None`, loses.
 type Changes = BTreeMap<Mechanism, Option<ScramCredential>>;
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: AlterUserScramCredentialsRequest = call.decode().await?;
     let allowed = &call.may_change_access().await;
-    let (backend, session, audit) = (call.backend(), call.session, &call.edge.audit);
+    let (backend, session, audit) = (call.backend(), call.session, &call.context.audit);
     let mut users: BTreeMap<&str, Result<Changes, Refused>> = BTreeMap::new();
     let deletions = request.deletions.iter().map(|it| (it.name.as_str(), deletion(it)));
     let upsertions = request.upsertions.iter().map(|it| (it.name.as_str(), upsertion(it)));

@@ -14,7 +14,7 @@ use kafka_protocol::messages::api_versions_response::{
 use manager_metadata::FeatureLevel;
 
 use super::call::{Call, CallError};
-use crate::response_budget::{Answer, Reserved};
+use crate::response_budget::{Reserved, Response};
 use crate::wire::{Api, Field, Layout, Shape, encode_as, text};
 
 pub(super) const API: Api = Api {
@@ -30,7 +30,7 @@ pub(super) const API: Api = Api {
 /// Kafka's `metadata.version` 3.7-IV4, from which consoles learn the release whose requests they can use.
 const KAFKA_3_7: i16 = 19;
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     if !API.versions.contains(&call.request.version) {
         let response = ApiVersionsResponse::default()
             .with_error_code(ResponseError::UnsupportedVersion.code())
@@ -43,7 +43,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
     if !name.is_empty() {
         call.session.set_software(name, version);
     }
-    let served = call.edge.served.iter().map(|api| versions(api));
+    let served = call.context.served.iter().map(|api| versions(api));
     let response = ApiVersionsResponse::default().with_api_keys(served.collect());
     let level = call.backend().feature_level();
     call.answer(&with_features(response, level))
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
     use crate::Limits;
     use crate::apis::SERVED;
-    use crate::context::Edge;
+    use crate::context::ServerContext;
     use crate::session::Session;
     use crate::testing::broker::{Commits, FakeBroker};
     use crate::wire::Request;
@@ -111,10 +111,10 @@ mod tests {
     /// The answer to a request, and the session after it.
     async fn answered(frame: &'static [u8]) -> (Bytes, Session) {
         let mut request = Request::parse(Bytes::from_static(frame), SERVED).expect("a header");
-        let edge = Edge::new(FakeBroker::with_lines(Commits::AtOnce), SERVED, Limits::default());
+        let context = ServerContext::new(FakeBroker::with_lines(Commits::AtOnce), SERVED, Limits::default());
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
         let session = Session::new(address, address);
-        let mut reply = answer(Call::new(&edge, &session, &mut request)).await.expect("an answer").reply;
+        let mut reply = answer(Call::new(&context, &session, &mut request)).await.expect("an answer").reply;
         (reply.copy_to_bytes(reply.remaining()), session)
     }
 

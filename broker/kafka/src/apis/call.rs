@@ -9,22 +9,22 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use manager_metadata::access::{Access, Operation, QuotaKind};
 use tokio::time::Instant;
 
-use crate::authorizer::Rights;
-use crate::context::Edge;
-use crate::response_budget::{Answer, Reserved};
+use crate::authorizer::Authorizer;
+use crate::context::ServerContext;
+use crate::response_budget::{Reserved, Response};
 use crate::session::Session;
 use crate::throttle::ClientQuota;
-use crate::wire::{CheckedBody, EncodeError, Malformed, Reply, Request, Response, encode};
+use crate::wire::{CheckedBody, EncodeError, Malformed, Reply, Request, ResponseBody, encode};
 
 /// A request to answer.
 pub(crate) struct Call<'a> {
     /// The broker, and the limits of its clients.
-    pub(crate) edge: &'a Edge,
+    pub(crate) context: &'a ServerContext,
     /// The client.
     pub(crate) session: &'a Session,
     /// The request, with its body still encoded.
     pub(crate) request: &'a mut Request,
-    rights: Rights<'a>,
+    authorizer: Authorizer<'a>,
     /// `None` if there are no quotas.
     quotas: Option<Arc<Access>>,
     elements: Reserved,
@@ -58,66 +58,67 @@ impl CallError {
 }
 
 impl<'a> Call<'a> {
-    pub(crate) fn new(edge: &'a Edge, session: &'a Session, request: &'a mut Request) -> Self {
-        let access = edge.backend.access();
+    pub(crate) fn new(context: &'a ServerContext, session: &'a Session, request: &'a mut Request) -> Self {
+        let access = context.backend.access();
         let quotas = access.has_quotas().then(|| access.clone());
-        let rights = Rights::new(access, request.api, session, &edge.audit);
-        Self { edge, session, request, rights, quotas, elements: Reserved::default() }
+        let authorizer = Authorizer::new(access, request.api, session, &context.audit);
+        Self { context, session, request, authorizer, quotas, elements: Reserved::default() }
     }
 
     /// Checks whether the client may change users or ACLs.
     pub(super) async fn may_change_access(&mut self) -> Result<(), SecurityError> {
-        self.may_change(|rights| rights.cluster(Operation::Alter)).await
+        self.may_change(|authorizer| authorizer.cluster(Operation::Alter)).await
     }
 
     /// Checks whether the client may change quotas. Kafka requires AlterConfigs. Alter is enough too, since a principal
     /// with Alter can grant itself any operation.
     pub(super) async fn may_change_quotas(&mut self) -> Result<(), SecurityError> {
-        self.may_change(|rights| rights.cluster_or(Operation::AlterConfigs, Operation::Alter)).await
+        self.may_change(|authorizer| authorizer.cluster_or(Operation::AlterConfigs, Operation::Alter)).await
     }
 
     /// Such a change lasts, so this broker catches up and checks again.
     async fn may_change(
         &mut self,
-        check: fn(&Rights<'_>) -> Result<(), Denied>,
+        check: fn(&Authorizer<'_>) -> Result<(), Denied>,
     ) -> Result<(), SecurityError> {
-        check(&self.rights)?;
-        let Edge { backend, audit, .. } = self.edge;
+        check(&self.authorizer)?;
+        let ServerContext { backend, audit, .. } = self.context;
         backend.catch_up(ADMIN_TIMEOUT).await?;
-        self.rights = Rights::new(backend.access(), self.request.api, self.session, audit);
-        Ok(check(&self.rights)?)
+        self.authorizer = Authorizer::new(backend.access(), self.request.api, self.session, audit);
+        Ok(check(&self.authorizer)?)
     }
 
     /// Checks whether the client may see users or ACLs.
     pub(super) async fn may_see_access(&mut self) -> Result<(), Denied> {
-        self.may_see(|rights| rights.cluster(Operation::Describe)).await
+        self.may_see(|authorizer| authorizer.cluster(Operation::Describe)).await
     }
 
     /// Checks whether the client may see quotas: with DescribeConfigs, as in Kafka, or with Describe.
     pub(super) async fn may_see_quotas(&mut self) -> Result<(), Denied> {
-        self.may_see(|rights| rights.cluster_or(Operation::DescribeConfigs, Operation::Describe)).await
+        self.may_see(|authorizer| authorizer.cluster_or(Operation::DescribeConfigs, Operation::Describe))
+            .await
     }
 
     /// This broker catches up if the managers answer soon.
-    async fn may_see(&mut self, check: fn(&Rights<'_>) -> Result<(), Denied>) -> Result<(), Denied> {
-        check(&self.rights)?;
-        let _ = self.edge.backend.catch_up(Duration::from_secs(1)).await;
+    async fn may_see(&mut self, check: fn(&Authorizer<'_>) -> Result<(), Denied>) -> Result<(), Denied> {
+        check(&self.authorizer)?;
+        let _ = self.context.backend.catch_up(Duration::from_secs(1)).await;
         Ok(())
     }
 
     /// What the client may do.
-    pub(super) fn rights(&self) -> &Rights<'a> {
-        &self.rights
+    pub(super) fn authorizer(&self) -> &Authorizer<'a> {
+        &self.authorizer
     }
 
     /// How much the client may write or read, if there is a limit.
     pub(super) fn quota(&self, kind: QuotaKind) -> Option<ClientQuota<'a>> {
-        self.edge.throttle.quota(self.quotas.as_ref()?, kind, self.session, self.request.client_id())
+        self.context.throttle.quota(self.quotas.as_ref()?, kind, self.session, self.request.client_id())
     }
 
     /// The broker behind the edge.
     pub(super) fn backend(&self) -> &'a dyn Backend {
-        &*self.edge.backend
+        &*self.context.backend
     }
 
     /// Decodes the body. Checks its counts first, and waits until there is memory for its elements.
@@ -128,7 +129,7 @@ impl<'a> Call<'a> {
         let request = &*self.request;
         let malformed = |why| CallError::malformed(request, why);
         let body = CheckedBody::of(request).map_err(malformed)?;
-        self.elements = self.edge.answers.elements(body.elements()).await;
+        self.elements = self.context.responses.elements(body.elements()).await;
         body.decode().map_err(malformed)
     }
 
@@ -142,7 +143,7 @@ impl<'a> Call<'a> {
     ///
     /// # Errors
     /// [`CallError::Encode`]
-    pub(super) fn answer<T: Encodable + Response>(self, response: &T) -> Result<Answer, CallError> {
+    pub(super) fn answer<T: Encodable + ResponseBody>(self, response: &T) -> Result<Response, CallError> {
         let reply = encode(self.request, response)?;
         Ok(self.answer_encoded(reply, Reserved::default()))
     }
@@ -152,19 +153,19 @@ impl<'a> Call<'a> {
     ///
     /// # Errors
     /// [`CallError::Encode`], [`CallError::NoMemory`].
-    pub(super) async fn answer_of_any_size<T: Encodable + Response>(
+    pub(super) async fn answer_of_any_size<T: Encodable + ResponseBody>(
         self,
         response: &T,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<Response, CallError> {
         let bytes = response.compute_size(self.request.version).unwrap_or(0);
-        let memory = self.edge.answers.groups(bytes).await.ok_or(CallError::NoMemory)?;
+        let memory = self.context.responses.groups(bytes).await.ok_or(CallError::NoMemory)?;
         let reply = encode(self.request, response)?;
         Ok(self.answer_encoded(reply, memory))
     }
 
     /// Answers with a response that is encoded already. `memory` is reserved for its bytes.
-    pub(super) fn answer_encoded(self, reply: Reply, memory: Reserved) -> Answer {
-        Answer { reply, memory, _elements: self.elements, _request: self.request.memory.take() }
+    pub(super) fn answer_encoded(self, reply: Reply, memory: Reserved) -> Response {
+        Response { reply, memory, _elements: self.elements, _request: self.request.memory.take() }
     }
 }
 
@@ -181,12 +182,12 @@ pub(super) fn client_timeout(timeout_ms: i32) -> Duration {
 
 /// The time for a request with many changes, of which [`CHANGED_AT_ONCE`] run at a time.
 #[derive(Clone, Copy)]
-pub(super) struct Patience {
+pub(super) struct RequestDeadline {
     begun: Instant,
     timeout: Duration,
 }
 
-impl Patience {
+impl RequestDeadline {
     /// A client that does not want to wait still gets all changes that can begin within this time.
     const AT_LEAST: Duration = Duration::from_secs(5);
 
@@ -211,7 +212,7 @@ mod tests {
     /// A request with thousands of topics went on creating or deleting them for minutes after its timeout.
     #[tokio::test(start_paused = true)]
     async fn no_change_begins_after_the_client_has_given_up() {
-        let (hasty, patient) = (Patience::new(0), Patience::new(30_000));
+        let (hasty, patient) = (RequestDeadline::new(0), RequestDeadline::new(30_000));
         tokio::time::advance(Duration::from_secs(4)).await;
         assert!(hasty.for_next().is_ok());
         tokio::time::advance(Duration::from_secs(1)).await;

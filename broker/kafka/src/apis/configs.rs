@@ -9,7 +9,7 @@ use raft_core::NodeId;
 
 use super::call::ADMIN_TIMEOUT;
 use super::repeated::repeated;
-use crate::authorizer::Rights;
+use crate::authorizer::Authorizer;
 
 /// Kafka's resource type of a topic.
 pub(super) const TOPIC: i8 = 2;
@@ -80,12 +80,12 @@ impl Alteration<'_> {
     pub(super) async fn run(
         self,
         backend: &dyn Backend,
-        rights: &Rights<'_>,
+        authorizer: &Authorizer<'_>,
         validate_only: bool,
     ) -> Result<(), TopicError> {
         match self.kind {
-            TOPIC => rights.topic(Operation::AlterConfigs, self.name)?,
-            _ => rights.cluster(Operation::AlterConfigs)?,
+            TOPIC => authorizer.topic(Operation::AlterConfigs, self.name)?,
+            _ => authorizer.cluster(Operation::AlterConfigs)?,
         }
         if self.is_repeated {
             return Err(TopicError::Unsupported { feature: "the same resource twice in one request" });

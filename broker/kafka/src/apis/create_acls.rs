@@ -8,13 +8,13 @@ use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use kafka_protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
 use manager_metadata::AccessRefused;
-use manager_metadata::access::{AccessChange, MAX_RULES, Operation, Rule};
+use manager_metadata::access::{AccessChange, AclBinding, MAX_RULES, Operation};
 
 use super::call::{ADMIN_TIMEOUT, Call, CallError};
 use crate::acl::{Acl, AclError};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -33,11 +33,11 @@ const CREATION: &[Field] = &[
     Field::new("permission type", Shape::Fixed(1)),
 ];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: CreateAclsRequest = call.decode().await?;
     let allowed = call.may_change_access().await;
-    let rules: Vec<Result<Rule, AclError>> = request.creations.iter().map(rule).collect();
-    let valid: Vec<Rule> = rules.iter().flatten().cloned().collect();
+    let rules: Vec<Result<AclBinding, AclError>> = request.creations.iter().map(rule).collect();
+    let valid: Vec<AclBinding> = rules.iter().flatten().cloned().collect();
     let added = match &allowed {
         Err(why) => Err((error_code::of_security(why), why.to_string())),
         Ok(()) => {
@@ -58,8 +58,8 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
     call.answer(&CreateAclsResponse::default().with_results(results.collect()))
 }
 
-fn rule(creation: &AclCreation) -> Result<Rule, AclError> {
-    Rule::try_from(&Acl {
+fn rule(creation: &AclCreation) -> Result<AclBinding, AclError> {
+    AclBinding::try_from(&Acl {
         resource_type: creation.resource_type,
         resource_name: creation.resource_name.to_string(),
         pattern_type: creation.resource_pattern_type,
@@ -70,7 +70,7 @@ fn rule(creation: &AclCreation) -> Result<Rule, AclError> {
     })
 }
 
-async fn add(backend: &dyn Backend, add: Vec<Rule>) -> Result<(), SecurityError> {
+async fn add(backend: &dyn Backend, add: Vec<AclBinding>) -> Result<(), SecurityError> {
     match add.len() {
         0 => Ok(()),
         // A command has a bound.

@@ -9,11 +9,11 @@ use kafka_protocol::messages::create_partitions_response::{
 use manager_metadata::TopicName;
 use manager_metadata::access::Operation;
 
-use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
+use super::call::{CHANGED_AT_ONCE, Call, CallError, RequestDeadline};
 use super::repeated::distinct;
 use crate::authorizer::Need;
 use crate::broker_id::assigned_brokers;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};
 
@@ -33,14 +33,14 @@ const TOPIC: &[Field] = &[
     Field::new("assignments", Shape::Structs(&[Field::new("broker ids", Shape::Numbers(4))])),
 ];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: CreatePartitionsRequest = call.decode().await?;
     let topics = distinct(&request.topics, |topic| topic.name.as_str());
-    let (backend, rights, request) = (call.backend(), call.rights(), &request);
-    let patience = Patience::new(request.timeout_ms);
+    let (backend, authorizer, request) = (call.backend(), call.authorizer(), &request);
+    let deadline = RequestDeadline::new(request.timeout_ms);
     let results = gather::each(&topics, CHANGED_AT_ONCE, |&(topic, is_repeated)| async move {
-        let grown = match rights.topic(Operation::Alter, &topic.name) {
-            Ok(()) => grow(backend, request, topic, is_repeated, patience).await,
+        let grown = match authorizer.topic(Operation::Alter, &topic.name) {
+            Ok(()) => grow(backend, request, topic, is_repeated, deadline).await,
             Err(denied) => Err(denied.into()),
         };
         result(topic, grown)
@@ -54,7 +54,7 @@ async fn grow(
     request: &CreatePartitionsRequest,
     topic: &CreatePartitionsTopic,
     is_repeated: bool,
-    patience: Patience,
+    deadline: RequestDeadline,
 ) -> Result<(), TopicError> {
     if is_repeated {
         return Err(TopicError::Unsupported { feature: "the same topic twice in one request" });
@@ -65,11 +65,11 @@ async fn grow(
     let partitions = u32::try_from(topic.count).unwrap_or(0);
     let intent = if request.validate_only { Intent::Validate } else { Intent::Do };
     let Some(assignments) = &topic.assignments else {
-        return backend.grow_topic(name, partitions, intent, patience.for_next()?).await;
+        return backend.grow_topic(name, partitions, intent, deadline.for_next()?).await;
     };
     let assignment =
         assignments.iter().map(|it| assigned_brokers(&it.broker_ids)).collect::<Result<_, _>>()?;
-    backend.grow_assigned_topic(name, partitions, assignment, intent, patience.for_next()?).await
+    backend.grow_assigned_topic(name, partitions, assignment, intent, deadline.for_next()?).await
 }
 
 fn result(topic: &CreatePartitionsTopic, outcome: Result<(), TopicError>) -> CreatePartitionsTopicResult {

@@ -17,12 +17,12 @@ use manager_metadata::{TopicId, TopicName, TopicSettings};
 use raft_core::NodeId;
 use uuid::Uuid;
 
-use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
+use super::call::{CHANGED_AT_ONCE, Call, CallError, RequestDeadline};
 use super::repeated::distinct;
 use super::{config_entries, configs};
 use crate::authorizer::Need;
 use crate::broker_id::assigned_brokers;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, encode, text};
 use crate::{error_code, gather};
 
@@ -65,14 +65,14 @@ impl From<TopicError> for Refused {
     }
 }
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: CreateTopicsRequest = call.decode().await?;
     let topics = distinct(&request.topics, |topic| topic.name.as_str());
-    let (backend, rights, request) = (call.backend(), call.rights(), &request);
-    let patience = Patience::new(request.timeout_ms);
+    let (backend, authorizer, request) = (call.backend(), call.authorizer(), &request);
+    let deadline = RequestDeadline::new(request.timeout_ms);
     let results = gather::each(&topics, CHANGED_AT_ONCE, |&(topic, is_repeated)| async move {
-        let created = match rights.create_topic(&topic.name) {
-            Ok(()) => create(backend, request, topic, is_repeated, patience).await,
+        let created = match authorizer.create_topic(&topic.name) {
+            Ok(()) => create(backend, request, topic, is_repeated, deadline).await,
             Err(denied) => Err(TopicError::from(denied).into()),
         };
         result(topic, created)
@@ -83,9 +83,9 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         .zip(topics.iter().map(|(topic, _)| *topic))
         .filter(|(result, _)| result.error_code == 0);
     let described: Vec<_> = created.take(if call.request.version >= 5 { DESCRIBED_MAX } else { 0 }).collect();
-    let mut memory = call.edge.answers.topics(described.len() * config_entries::ENTRIES_MAX).await;
+    let mut memory = call.context.responses.topics(described.len() * config_entries::ENTRIES_MAX).await;
     for (result, topic) in described {
-        if rights.may(Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
+        if authorizer.may(Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
             result.configs = configs_in_force(topic, result.replication_factor);
         } else {
             result.topic_config_error_code = ResponseError::TopicAuthorizationFailed.code();
@@ -118,7 +118,7 @@ async fn create(
     request: &CreateTopicsRequest,
     topic: &CreatableTopic,
     is_repeated: bool,
-    patience: Patience,
+    deadline: RequestDeadline,
 ) -> Result<CreatedTopic, Refused> {
     if is_repeated {
         return Err(TopicError::Unsupported { feature: "the same topic twice in one request" }.into());
@@ -133,7 +133,7 @@ async fn create(
     if backend.topic_id(&topic.name).is_some() {
         return Err(TopicError::Exists { name: topic.name.to_string() }.into());
     }
-    let (new, timeout) = (checked(topic)?, patience.for_next()?);
+    let (new, timeout) = (checked(topic)?, deadline.for_next()?);
     let intent = if request.validate_only { Intent::Validate } else { Intent::Do };
     if topic.assignments.is_empty() {
         Ok(backend.create_topic(new, intent, timeout).await?)

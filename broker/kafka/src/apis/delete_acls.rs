@@ -9,14 +9,14 @@ use kafka_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAcls
 use kafka_protocol::messages::delete_acls_response::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsResponse,
 };
-use manager_metadata::access::{AccessChange, Operation, Rule};
+use manager_metadata::access::{AccessChange, AclBinding, Operation};
 
 use super::call::{ADMIN_TIMEOUT, Call, CallError};
 use super::describe_acls::FILTER;
 use crate::acl::{Acl, AclFilter};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -29,7 +29,7 @@ pub(super) const API: Api = Api {
 /// How many filters a request may have. Each is compared with all rules.
 const MAX_FILTERS: usize = 1000;
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DeleteAclsRequest = call.decode().await?;
     let mut refused = match call.may_change_access().await {
         Err(why) => Some((error_code::of_security(&why), why.to_string())),
@@ -41,7 +41,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
     let mut chosen: Vec<Vec<Acl>> = vec![Vec::new(); request.filters.len()];
     if refused.is_none() {
         let filters: Vec<AclFilter> = request.filters.iter().map(filter).collect();
-        let mut remove: Vec<Rule> = Vec::new();
+        let mut remove: Vec<AclBinding> = Vec::new();
         for rule in call.backend().access().rules() {
             let acl = Acl::from(rule);
             if let Some(first) = filters.iter().position(|filter| filter.matches(&acl)) {

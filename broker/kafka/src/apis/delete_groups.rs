@@ -10,7 +10,7 @@ use manager_metadata::access::Operation;
 use super::call::{Call, CallError};
 use super::group_names::{GROUPS_AT_ONCE, group};
 use crate::authorizer::Need;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 use crate::{error_code, gather};
 
@@ -21,13 +21,13 @@ pub(super) const API: Api = Api {
     fields: &[Field::new("groups names", Shape::Texts)],
 };
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let mut request: DeleteGroupsRequest = call.decode().await?;
     let mut seen = HashSet::new();
     request.groups_names.retain(|name| seen.insert(name.clone()));
-    let (backend, rights) = (call.backend(), call.rights());
+    let (backend, authorizer) = (call.backend(), call.authorizer());
     let results = gather::each(&request.groups_names, GROUPS_AT_ONCE, |name| async move {
-        let deleted = match rights.group(Operation::Delete, name) {
+        let deleted = match authorizer.group(Operation::Delete, name) {
             Ok(()) => backend.delete_group(group(name)).await,
             Err(denied) => Err(denied.into()),
         };

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::call::{Call, CallError, client_timeout};
 use crate::authorizer::Need;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 use crate::{error_code, gather};
 
@@ -34,13 +34,13 @@ const AT_ONCE: usize = 16;
 /// The least time for a request. Some clients send the timeout 0, with which Kafka still deletes the records.
 const LEAST_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DeleteRecordsRequest = call.decode().await?;
     let deadline = Instant::now() + client_timeout(request.timeout_ms).max(LEAST_TIMEOUT);
     let backend = call.backend();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
-        let allowed = call.rights().topic(Operation::Delete, &topic.name);
+        let allowed = call.authorizer().topic(Operation::Delete, &topic.name);
         let delete = |partition| delete(backend, &topic.name, allowed, partition, deadline);
         let partitions = gather::each(&topic.partitions, AT_ONCE, delete).await;
         topics.push(
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
     use crate::Limits;
     use crate::apis::SERVED;
-    use crate::context::Edge;
+    use crate::context::ServerContext;
     use crate::session::Session;
     use crate::testing::broker::{Commits, FakeBroker};
     use crate::wire::{Request, text};
@@ -105,7 +105,8 @@ mod tests {
     /// Each 16 partitions once had the whole timeout, so a request could hold its connection for hours.
     #[tokio::test(start_paused = true)]
     async fn the_timeout_covers_the_whole_request() {
-        let edge = Edge::new(FakeBroker::with_lines(Commits::Overloaded), SERVED, Limits::default());
+        let context =
+            ServerContext::new(FakeBroker::with_lines(Commits::Overloaded), SERVED, Limits::default());
         let partitions = (0..100).map(|index| DeleteRecordsPartition::default().with_partition_index(index));
         let topic = DeleteRecordsTopic::default()
             .with_name(text("lines").into())
@@ -116,7 +117,7 @@ mod tests {
         let mut request = Request::parse(frame.freeze(), SERVED).expect("a request");
         let (begun, address) = (Instant::now(), SocketAddr::from(([127, 0, 0, 1], 1)));
         let session = Session::new(address, address);
-        answer(Call::new(&edge, &session, &mut request)).await.expect("well formed");
+        answer(Call::new(&context, &session, &mut request)).await.expect("well formed");
         assert_eq!(begun.elapsed(), Duration::from_secs(5));
     }
 }

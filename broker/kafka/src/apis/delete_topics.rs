@@ -12,10 +12,10 @@ use manager_metadata::access::{Operation, Resource};
 use manager_metadata::{TopicId, TopicName, TopicRef};
 use uuid::Uuid;
 
-use super::call::{CHANGED_AT_ONCE, Call, CallError, Patience};
+use super::call::{CHANGED_AT_ONCE, Call, CallError, RequestDeadline};
 use super::repeated::distinct;
-use crate::authorizer::{Need, Rights};
-use crate::response_budget::Answer;
+use crate::authorizer::{Authorizer, Need};
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};
 
@@ -31,7 +31,7 @@ pub(super) const API: Api = Api {
 };
 const TOPIC: &[Field] = &[Field::new("name", Shape::Text), Field::new("topic id", Shape::Fixed(16))];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DeleteTopicsRequest = call.decode().await?;
     let by_name = request.topic_names.into_iter().map(|name| Requested::Name(name.0));
     let by_either = request.topics.into_iter().map(|topic| match topic.name {
@@ -40,18 +40,19 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         None => Requested::Id(topic.topic_id),
     });
     let requested: Vec<Requested> = by_name.chain(by_either).collect();
-    let (backend, rights, patience) = (call.backend(), call.rights(), Patience::new(request.timeout_ms));
+    let (backend, authorizer, deadline) =
+        (call.backend(), call.authorizer(), RequestDeadline::new(request.timeout_ms));
     let version = call.request.version;
     let topics = distinct(&requested, |topic| topic).into_iter();
     let mut topics: Vec<_> = topics.map(|(topic, is_repeated)| (topic.clone(), is_repeated)).collect();
-    merge_names_into_ids(backend, rights, &mut topics);
+    merge_names_into_ids(backend, authorizer, &mut topics);
     let results = gather::each(&topics, CHANGED_AT_ONCE, |(topic, is_repeated)| async move {
         let deleted = async {
-            topic.check(backend, rights)?;
+            topic.check(backend, authorizer)?;
             if *is_repeated {
                 return Err(TopicError::Unsupported { feature: "the same topic twice in one request" });
             }
-            backend.delete_topic(topic.reference()?, patience.for_next()?).await
+            backend.delete_topic(topic.reference()?, deadline.for_next()?).await
         };
         result(version, topic, deleted.await)
     });
@@ -60,13 +61,17 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
 }
 
 /// A topic that is requested both by name and by id counts as repeated. As in Kafka, its one result has the name and the id.
-fn merge_names_into_ids(backend: &dyn Backend, rights: &Rights<'_>, topics: &mut Vec<(Requested, bool)>) {
+fn merge_names_into_ids(
+    backend: &dyn Backend,
+    authorizer: &Authorizer<'_>,
+    topics: &mut Vec<(Requested, bool)>,
+) {
     let by_id = |(topic, _): &(Requested, bool)| if let Requested::Id(id) = topic { Some(*id) } else { None };
     let (ids, mut merged): (HashSet<Uuid>, _) = (topics.iter().filter_map(by_id).collect(), HashSet::new());
     for (topic, _) in topics.iter_mut() {
         if let Requested::Name(name) = topic
             && let Some(id) = backend.topic_id(name).map(|(id, _)| id.as_uuid()).filter(|id| ids.contains(id))
-            && rights.may(Operation::Delete, Resource::Topic(name))
+            && authorizer.may(Operation::Delete, Resource::Topic(name))
         {
             merged.insert(id);
             *topic = Requested::Both(name.clone(), id);
@@ -87,9 +92,9 @@ enum Requested {
 impl Requested {
     /// Checks whether the client may delete the topic. As in Kafka, it hears whether there is a topic with this id: no one
     /// can guess an id. One that this broker does not know yet is refused here, because the managers may know it.
-    fn check(&self, backend: &dyn Backend, rights: &Rights<'_>) -> Result<(), TopicError> {
+    fn check(&self, backend: &dyn Backend, authorizer: &Authorizer<'_>) -> Result<(), TopicError> {
         let name = match self {
-            _ if rights.are_unlimited() => return Ok(()),
+            _ if authorizer.are_unlimited() => return Ok(()),
             Self::Id(id) if id.is_nil() => return Ok(()),
             Self::Name(name) | Self::Both(name, _) => name.as_str().into(),
             Self::Id(id) => {
@@ -97,7 +102,7 @@ impl Requested {
                 backend.topic_name(id).ok_or(TopicError::AbsentId { id })?
             }
         };
-        Ok(rights.topic(Operation::Delete, &name)?)
+        Ok(authorizer.topic(Operation::Delete, &name)?)
     }
 
     fn reference(&self) -> Result<TopicRef, TopicError> {

@@ -13,7 +13,7 @@ use super::call::{Call, CallError};
 use crate::acl::{Acl, AclFilter};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -33,7 +33,7 @@ pub(super) const FILTER: &[Field] = &[
     Field::new("permission type", Shape::Fixed(1)),
 ];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DescribeAclsRequest = call.decode().await?;
     if let Err(denied) = call.may_see_access().await {
         let response = DescribeAclsResponse::default()

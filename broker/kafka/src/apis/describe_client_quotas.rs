@@ -12,7 +12,7 @@ use super::call::{Call, CallError};
 use crate::authorizer::Need;
 use crate::client_quota::{CLIENT, EntityFilter, NameFilter, USER, parts, to_wire};
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -29,7 +29,7 @@ const COMPONENT: &[Field] = &[
 
 const TWO_TYPES: &str = "invalid filter: name at most a user and a client id";
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DescribeClientQuotasRequest = call.decode().await?;
     let refused = |code: ResponseError, why: String| {
         DescribeClientQuotasResponse::default()

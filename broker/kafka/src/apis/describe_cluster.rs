@@ -7,7 +7,7 @@ use kafka_protocol::messages::describe_cluster_response::{DescribeClusterBroker,
 
 use super::call::{Call, CallError};
 use crate::broker_id::broker_id;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -26,7 +26,7 @@ const BROKERS: i8 = 1;
 /// Kafka's number for a request that wants to know the controllers.
 const CONTROLLERS: i8 = 2;
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DescribeClusterRequest = call.decode().await?;
     let refused = match request.endpoint_type {
         BROKERS => None,
@@ -58,7 +58,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         .with_controller_id(broker_id(cluster.controller))
         .with_brokers(brokers.collect());
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = call.rights().authorized_on_cluster();
+        response.cluster_authorized_operations = call.authorizer().authorized_on_cluster();
     }
     call.answer(&response)
 }

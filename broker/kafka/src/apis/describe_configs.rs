@@ -16,9 +16,9 @@ use manager_metadata::access::Operation;
 use super::call::{Call, CallError};
 use super::config_entries::{self, ENTRIES_MAX, Entry, Source};
 use super::configs::{BROKER, TOPIC, broker_named};
-use crate::authorizer::{Need, Rights};
+use crate::authorizer::{Authorizer, Need};
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, encode, text};
 
 pub(super) const API: Api = Api {
@@ -40,7 +40,7 @@ const RESOURCE: &[Field] = &[
 /// How long to wait for changes that other brokers have just confirmed.
 const CATCH_UP: Duration = Duration::from_millis(500);
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let mut request: DescribeConfigsRequest = call.decode().await?;
     // Each topic is described once. Otherwise a small request could cause a huge response.
     let mut seen = BTreeSet::new();
@@ -48,8 +48,8 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         .resources
         .retain(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
     let _ = call.backend().catch_up(CATCH_UP).await;
-    let mut memory = call.edge.answers.topics(request.resources.len().saturating_mul(ENTRIES_MAX)).await;
-    let describe = |resource| describe(call.backend(), call.rights(), &request, resource);
+    let mut memory = call.context.responses.topics(request.resources.len().saturating_mul(ENTRIES_MAX)).await;
+    let describe = |resource| describe(call.backend(), call.authorizer(), &request, resource);
     let results = request.resources.iter().map(describe);
     let reply = encode(call.request, &DescribeConfigsResponse::default().with_results(results.collect()))?;
     memory.shrink_to(reply.remaining());
@@ -58,14 +58,14 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
 
 fn describe(
     backend: &dyn Backend,
-    rights: &Rights<'_>,
+    authorizer: &Authorizer<'_>,
     request: &DescribeConfigsRequest,
     resource: &DescribeConfigsResource,
 ) -> DescribeConfigsResult {
     let result = DescribeConfigsResult::default()
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone());
-    match entries(backend, rights, resource.resource_type, resource.resource_name.as_str()) {
+    match entries(backend, authorizer, resource.resource_type, resource.resource_name.as_str()) {
         Ok(entries) => {
             let keys = resource.configuration_keys.as_deref().unwrap_or_default();
             let is_wanted =
@@ -81,13 +81,13 @@ fn describe(
 
 fn entries(
     backend: &dyn Backend,
-    rights: &Rights<'_>,
+    authorizer: &Authorizer<'_>,
     kind: i8,
     name: &str,
 ) -> Result<Vec<Entry>, TopicError> {
     match kind {
-        TOPIC => rights.topic(Operation::DescribeConfigs, name)?,
-        _ => rights.cluster(Operation::DescribeConfigs)?,
+        TOPIC => authorizer.topic(Operation::DescribeConfigs, name)?,
+        _ => authorizer.cluster(Operation::DescribeConfigs)?,
     }
     match kind {
         TOPIC => {

@@ -13,7 +13,7 @@ use manager_metadata::access::Operation;
 use super::call::{Call, CallError};
 use super::group_names::{GROUPS_AT_ONCE, group};
 use crate::authorizer::Need;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};
 
@@ -27,16 +27,16 @@ pub(super) const API: Api = Api {
     ],
 };
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let mut request: DescribeGroupsRequest = call.decode().await?;
     // Each group is described once. Otherwise a small request could cause a huge response.
     let mut seen = HashSet::new();
     request.groups.retain(|name| seen.insert(name.clone()));
-    let (backend, rights) = (call.backend(), call.rights());
+    let (backend, authorizer) = (call.backend(), call.authorizer());
     let wants_operations = request.include_authorized_operations;
     let groups = gather::each(&request.groups, GROUPS_AT_ONCE, |name| async move {
         let response = DescribedGroup::default().with_group_id(name.clone());
-        let found = match rights.group(Operation::Describe, name) {
+        let found = match authorizer.group(Operation::Describe, name) {
             Ok(()) => backend.describe_group(group(name)).await,
             Err(denied) => Err(denied.into()),
         };
@@ -49,7 +49,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         if !wants_operations {
             return response;
         }
-        response.with_authorized_operations(rights.authorized_on_group(name))
+        response.with_authorized_operations(authorizer.authorized_on_group(name))
     });
     let groups = groups.await;
     call.answer_of_any_size(&DescribeGroupsResponse::default().with_groups(groups)).await

@@ -16,7 +16,7 @@ use manager_metadata::access::Operation;
 use super::call::{Call, CallError};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, encode, text};
 
 pub(super) const API: Api = Api {
@@ -27,15 +27,15 @@ pub(super) const API: Api = Api {
 };
 const TOPIC: &[Field] = &[Field::new("topic", Shape::Text), Field::new("partitions", Shape::Numbers(4))];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DescribeLogDirsRequest = call.decode().await?;
-    if let Err(denied) = call.rights().cluster(Operation::Describe) {
+    if let Err(denied) = call.authorizer().cluster(Operation::Describe) {
         let code = error_code::of_denied(denied).code();
         return call.answer(&DescribeLogDirsResponse::default().with_error_code(code));
     }
     let DataDir { path, space, partitions } = call.backend().data_dir().await;
     let count = partitions.values().map(Vec::len).sum();
-    let mut memory = call.edge.answers.topics(count).await;
+    let mut memory = call.context.responses.topics(count).await;
     // Null means all partitions.
     let wanted: Option<HashMap<&str, BTreeSet<i32>>> = request.topics.as_ref().map(|topics| {
         let mut wanted: HashMap<&str, BTreeSet<i32>> = HashMap::new();

@@ -17,7 +17,7 @@ use manager_metadata::access::Operation;
 use super::call::{Call, CallError};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -32,7 +32,7 @@ const TOPIC: &[Field] =
 /// How many producers a response lists before it refuses further partitions.
 const ENOUGH: usize = 50_000;
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DescribeProducersRequest = call.decode().await?;
     let backend = call.backend();
     let history_of = request.unknown_tagged_fields.get(&HISTORY_TAG);
@@ -41,7 +41,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
-        let allowed = call.rights().topic(Operation::Read, &topic.name);
+        let allowed = call.authorizer().topic(Operation::Read, &topic.name);
         let is_invalid = TopicName::new(topic.name.as_str()).is_err();
         for &partition in &topic.partition_indexes {
             let result = PartitionResponse::default().with_partition_index(partition);

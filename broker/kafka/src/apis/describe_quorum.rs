@@ -17,7 +17,7 @@ use super::call::{Call, CallError};
 use crate::authorizer::Need;
 use crate::broker_id::broker_id;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -34,10 +34,10 @@ const TOPIC: &[Field] = &[
 /// Kafka's name for the log of its controllers, which has one partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DescribeQuorumRequest = call.decode().await?;
     let response = DescribeQuorumResponse::default();
-    if let Err(denied) = call.rights().cluster(Operation::Describe) {
+    if let Err(denied) = call.authorizer().cluster(Operation::Describe) {
         return call.answer(&response.with_error_code(error_code::of_denied(denied).code()));
     }
     let is_for_metadata = matches!(&request.topics[..], [topic]

@@ -15,7 +15,7 @@ use super::call::{Call, CallError};
 use super::repeated::repeated;
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -25,7 +25,7 @@ pub(super) const API: Api = Api {
     fields: &[Field::new("users", Shape::Structs(&[Field::new("name", Shape::Text)]))],
 };
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DescribeUserScramCredentialsRequest = call.decode().await?;
     if let Err(denied) = call.may_see_access().await {
         let refused = error_code::of_denied(denied);

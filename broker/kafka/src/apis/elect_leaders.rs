@@ -18,7 +18,7 @@ use manager_metadata::access::Operation;
 use super::call::{Call, CallError, client_timeout};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -59,9 +59,9 @@ impl Lead {
     }
 }
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: ElectLeadersRequest = call.decode().await?;
-    if let Err(denied) = call.rights().cluster(Operation::Alter) {
+    if let Err(denied) = call.authorizer().cluster(Operation::Alter) {
         let response = refused(&request, call.request.version, error_code::of_denied(denied));
         return call.answer(&response);
     }
@@ -90,8 +90,8 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
     let before = leads(backend, &asked);
     if is_preferred {
         // The client gives up after its timeout, and must have the answer by then.
-        let patience = client_timeout(request.timeout_ms) * 9 / 10;
-        backend.wait_for_preferred_leaders(&asked, patience).await;
+        let deadline = client_timeout(request.timeout_ms) * 9 / 10;
+        backend.wait_for_preferred_leaders(&asked, deadline).await;
     }
     let now = leads(backend, &asked);
     let mut topics: Vec<ReplicaElectionResult> = Vec::new();

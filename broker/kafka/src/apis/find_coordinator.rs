@@ -14,9 +14,9 @@ use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
 use super::group_names::GROUPS_AT_ONCE;
-use crate::authorizer::{Need, Rights};
+use crate::authorizer::{Authorizer, Need};
 use crate::broker_id::{NO_BROKER, broker_id};
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::session::Session;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};
@@ -42,14 +42,14 @@ struct Refused {
     message: String,
 }
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: FindCoordinatorRequest = call.decode().await?;
     let (backend, session, version) = (call.backend(), call.session, call.request.version);
-    let rights = call.rights();
+    let authorizer = call.authorizer();
     let find = |key: &'_ StrBytes| {
         let key = key.clone();
         async move {
-            let found = find(backend, rights, request.key_type, key.as_str()).await;
+            let found = find(backend, authorizer, request.key_type, key.as_str()).await;
             coordinator(key, found, session)
         }
     };
@@ -69,7 +69,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
 
 async fn find(
     backend: &dyn Backend,
-    rights: &Rights<'_>,
+    authorizer: &Authorizer<'_>,
     key_type: i8,
     key: &str,
 ) -> Result<BrokerAddress, Refused> {
@@ -85,7 +85,7 @@ async fn find(
     }
     let refused =
         |error: GroupError| Refused { code: error_code::of_group(&error), message: error.to_string() };
-    rights.group(Operation::Describe, key).map_err(|denied| refused(denied.into()))?;
+    authorizer.group(Operation::Describe, key).map_err(|denied| refused(denied.into()))?;
     let node = backend.coordinator(GroupName::new(key)).await.map_err(refused)?;
     let broker = backend.cluster().brokers.into_iter().find(|broker| broker.id == node);
     broker.ok_or_else(|| refused(GroupError::Unavailable))

@@ -7,7 +7,7 @@ use kafka_protocol::messages::GroupId;
 use kafka_protocol::protocol::StrBytes;
 use manager_metadata::access::Operation;
 
-use crate::authorizer::Rights;
+use crate::authorizer::Authorizer;
 
 /// How many groups of one request are handled at the same time.
 pub(super) const GROUPS_AT_ONCE: usize = 32;
@@ -22,11 +22,11 @@ pub(super) fn group(name: &GroupId) -> GroupName {
 /// # Errors
 /// [`GroupError::Denied`], [`GroupError::InvalidName`].
 pub(super) fn check_named(
-    rights: &Rights<'_>,
+    authorizer: &Authorizer<'_>,
     operation: Operation,
     name: &GroupId,
 ) -> Result<(), GroupError> {
-    rights.group(operation, name)?;
+    authorizer.group(operation, name)?;
     if name.is_empty() { Err(GroupError::InvalidName) } else { Ok(()) }
 }
 

@@ -10,7 +10,7 @@ use super::call::{Call, CallError};
 use super::group_names::{check_named, group, instance};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 
 pub(super) const API: Api = Api {
@@ -25,7 +25,7 @@ pub(super) const API: Api = Api {
     ],
 };
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: HeartbeatRequest = call.decode().await?;
     let heartbeat = Heartbeat {
         group: group(&request.group_id),
@@ -33,7 +33,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         member: MemberId::new(request.member_id.as_str()),
         instance: instance(request.group_instance_id.as_ref()),
     };
-    let taken = match check_named(call.rights(), Operation::Read, &request.group_id) {
+    let taken = match check_named(call.authorizer(), Operation::Read, &request.group_id) {
         Ok(()) => call.backend().heartbeat(heartbeat).await,
         Err(error) => Err(error),
     };

@@ -10,7 +10,7 @@ use manager_metadata::access::Operation;
 use super::call::{Call, CallError};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 
 pub(super) const API: Api = Api {
@@ -25,7 +25,7 @@ pub(super) const API: Api = Api {
     ],
 };
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: InitProducerIdRequest = call.decode().await?;
     // A client may send the id that it had before (KIP-360). That matters only to transactions, so it gets a new one.
     let identity = match request.transactional_id {
@@ -35,7 +35,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         Some(id) if id.is_empty() => Err(ResponseError::InvalidRequest),
         // The only error after which every client stops trying; see `find_coordinator`.
         Some(_) => Err(ResponseError::TransactionalIdAuthorizationFailed),
-        None => match call.rights().idempotent_producer() {
+        None => match call.authorizer().idempotent_producer() {
             Ok(()) => call
                 .backend()
                 .allocate_producer_id()

@@ -13,7 +13,7 @@ use super::call::{Call, CallError};
 use super::group_names::{duration, group, instance, member, reason};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -33,7 +33,7 @@ pub(super) const API: Api = Api {
 };
 const PROTOCOL: &[Field] = &[Field::new("name", Shape::Text), Field::new("metadata", Shape::Bytes)];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let version = call.request.version;
     let request: JoinGroupRequest = call.decode().await?;
     let client = ClientInfo {
@@ -43,7 +43,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
     };
     let member = text(&request.member_id);
     let has_valid_group = (1..=NAME_BYTES_MAX).contains(&request.group_id.len());
-    let allowed = call.rights().group(Operation::Read, &request.group_id);
+    let allowed = call.authorizer().group(Operation::Read, &request.group_id);
     let request = allowed.map(|()| join_group(request, client, version));
     call.release_request();
     let joined = match request {

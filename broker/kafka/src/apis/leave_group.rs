@@ -10,7 +10,7 @@ use super::call::{Call, CallError};
 use super::group_names::{check_named, group, instance, member, reason};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 
 pub(super) const API: Api = Api {
@@ -32,7 +32,7 @@ const MEMBER: &[Field] = &[
 /// From this version on, several members can leave at once.
 const BATCH_SINCE: i16 = 3;
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: LeaveGroupRequest = call.decode().await?;
     let members = if call.request.version >= BATCH_SINCE {
         request.members
@@ -45,7 +45,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         reason: reason(identity.reason.as_ref()),
     });
     let response = LeaveGroupResponse::default();
-    let left = match check_named(call.rights(), Operation::Read, &request.group_id) {
+    let left = match check_named(call.authorizer(), Operation::Read, &request.group_id) {
         Ok(()) => call.backend().leave_group(group(&request.group_id), leaving.collect()).await,
         Err(error) => Err(error),
     };

@@ -12,7 +12,7 @@ use manager_metadata::access::{Operation, Resource};
 use super::call::{Call, CallError};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -28,14 +28,14 @@ pub(super) const API: Api = Api {
 /// The type of all our groups: they use the classic protocol, not that of KIP-848.
 const CLASSIC: &str = "classic";
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: ListGroupsRequest = call.decode().await?;
     let (states, types) = (filter(&request.states_filter), filter(&request.types_filter));
     let is_wanted = |state: GroupState| states(state.as_str()) && types(CLASSIC);
-    let rights = call.rights();
-    let sees_all = rights.may(Operation::Describe, Resource::Cluster);
+    let authorizer = call.authorizer();
+    let sees_all = authorizer.may(Operation::Describe, Resource::Cluster);
     let may_see =
-        |group: &GroupName| sees_all || rights.may(Operation::Describe, Resource::Group(group.as_str()));
+        |group: &GroupName| sees_all || authorizer.may(Operation::Describe, Resource::Group(group.as_str()));
     let response = ListGroupsResponse::default();
     let response = match call.backend().list_groups().await {
         Ok(groups) => {

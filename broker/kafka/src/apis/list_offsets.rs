@@ -24,9 +24,9 @@ use self::search::{Search, first_batch};
 use super::call::{Call, CallError};
 use super::leader_epoch::check_leader_epoch;
 use crate::authorizer::Need;
-use crate::context::Edge;
+use crate::context::ServerContext;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 
 pub(super) const API: Api = Api {
@@ -91,14 +91,14 @@ struct Found {
     leader_epoch: Option<LeaderEpoch>,
 }
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: ListOffsetsRequest = call.decode().await?;
     let version = call.request.version;
     let mut searches: HashMap<_, HashMap<i32, usize>> = HashMap::new();
     let (mut admitted, mut wanted) = (Vec::new(), Vec::new());
     for topic in &request.topics {
         let searches = searches.entry(&topic.name).or_default();
-        let allowed = call.rights().topic(Operation::Describe, &topic.name);
+        let allowed = call.authorizer().topic(Operation::Describe, &topic.name);
         for partition in &topic.partitions {
             let count = searches.entry(partition.partition_index).or_default();
             *count += 1;
@@ -122,7 +122,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         for (partition, admission) in topic.partitions.iter().zip(&mut admitted) {
             let found = match admission {
                 Ok(wanted) => match confirmed.next().unwrap_or(Ok(())) {
-                    Ok(()) => find(call.edge, &topic.name, partition, wanted).await,
+                    Ok(()) => find(call.context, &topic.name, partition, wanted).await,
                     Err(error) => Err(error),
                 }
                 .map_err(|error| error_code::of_partition(&error)),
@@ -161,19 +161,19 @@ const ATTEMPTS: usize = 5;
 
 /// Finds an offset of one partition. `None` if it has no such record.
 async fn find(
-    edge: &Edge,
+    context: &ServerContext,
     topic: &str,
     requested: &ListOffsetsPartition,
     wanted: Wanted,
 ) -> Result<Option<Found>, PartitionError> {
-    let partition = edge.backend.partition(topic.into(), requested.partition_index)?;
+    let partition = context.backend.partition(topic.into(), requested.partition_index)?;
     let mut attempts = 1..=ATTEMPTS;
     loop {
         let view = *partition.watch().borrow();
         let epoch = view.serving()?;
         check_leader_epoch(epoch, requested.current_leader_epoch)?;
         let is_last = attempts.next() == Some(ATTEMPTS);
-        let search = Search { partition: &*partition, start: view.log_start, turns: &edge.decompressing };
+        let search = Search { partition: &*partition, start: view.log_start, turns: &context.decompressing };
         match look_up(search, &view, epoch, wanted).await {
             Err(PartitionError::OffsetOutOfRange { .. }) if !is_last => {}
             found => return found,

@@ -14,7 +14,7 @@ use super::call::{Call, CallError};
 use crate::authorizer::Need;
 use crate::broker_id::broker_id;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -26,9 +26,9 @@ pub(super) const API: Api = Api {
 const TOPIC: &[Field] =
     &[Field::new("name", Shape::Text), Field::new("partition indexes", Shape::Numbers(4))];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: ListPartitionReassignmentsRequest = call.decode().await?;
-    if let Err(denied) = call.rights().cluster(Operation::Describe) {
+    if let Err(denied) = call.authorizer().cluster(Operation::Describe) {
         let response = ListPartitionReassignmentsResponse::default()
             .with_error_code(error_code::of_denied(denied).code())
             .with_error_message(Some(text(denied)));

@@ -25,10 +25,10 @@ use manager_metadata::{TopicId, TopicName};
 use raft_core::NodeId;
 
 use super::call::{Call, CallError};
-use crate::authorizer::{Need, Rights};
+use crate::authorizer::{Authorizer, Need};
 use crate::broker_id::{NO_BROKER, broker_id};
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, ClosedAfter, Field, Shape, encode, text};
 
 pub(super) const API: Api = Api {
@@ -49,9 +49,9 @@ pub(super) const API: Api = Api {
 const TOPIC: &[Field] =
     &[Field::new("topic id", Shape::Fixed(16)).since(10), Field::new("name", Shape::Text)];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: MetadataRequest = call.decode().await?;
-    let (backend, rights, budget) = (call.backend(), call.rights(), &call.edge.answers);
+    let (backend, authorizer, budget) = (call.backend(), call.authorizer(), &call.context.responses);
     let mut memory;
     let mut topics: Vec<MetadataResponseTopic> = match &request.topics {
         Some(topics) if call.request.version > 0 || !topics.is_empty() => {
@@ -61,7 +61,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
             backend.wait_for_new_partitions(&is_wanted).await;
             memory = budget.topics(topics.iter().map(|topic| partition_count(backend, *topic)).sum()).await;
             let describe = |topic: &Requested<'_>| {
-                let known = lookup(backend, rights, *topic, request.allow_auto_topic_creation);
+                let known = lookup(backend, authorizer, *topic, request.allow_auto_topic_creation);
                 known.map_or_else(
                     |error| failed(*topic, &error, call.request.version),
                     |it| found(backend, &it),
@@ -74,7 +74,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
             backend.wait_for_new_partitions(&|_, _| true).await;
             memory = budget.topics(backend.partition_count(None)).await;
             let topics = backend.topics().into_values();
-            let seen = topics.filter(|it| rights.may(Operation::Describe, Resource::Topic(&it.name)));
+            let seen = topics.filter(|it| authorizer.may(Operation::Describe, Resource::Topic(&it.name)));
             seen.filter_map(|topic| backend.published(topic)).map(|topic| found(backend, &topic)).collect()
         }
     };
@@ -82,7 +82,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         let denied = ResponseError::TopicAuthorizationFailed.code();
         for topic in topics.iter_mut().filter(|topic| topic.error_code != denied) {
             if let Some(name) = topic.name.as_ref().filter(|name| !name.is_empty()) {
-                topic.topic_authorized_operations = rights.authorized_on_topic(name);
+                topic.topic_authorized_operations = authorizer.authorized_on_topic(name);
             }
         }
     }
@@ -106,7 +106,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         .with_controller_id(broker_id(cluster.controller))
         .with_topics(topics);
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = rights.authorized_on_cluster();
+        response.cluster_authorized_operations = authorizer.authorized_on_cluster();
     }
     let reply = encode(call.request, &response)?;
     memory.shrink_to(reply.remaining());
@@ -145,16 +145,16 @@ fn partition_count(backend: &dyn Backend, topic: Requested<'_>) -> usize {
 
 fn lookup(
     backend: &dyn Backend,
-    rights: &Rights<'_>,
+    authorizer: &Authorizer<'_>,
     requested: Requested<'_>,
     create: bool,
 ) -> Result<Arc<TopicInfo>, TopicError> {
     let topic = match requested {
-        Requested::Name(name) => by_name(backend, rights, name, create)?,
+        Requested::Name(name) => by_name(backend, authorizer, name, create)?,
         Requested::Id(id) => {
             // As in Kafka, clients hear whether there is a topic with this id: no one can guess an id.
             let topic = backend.topic_by_id(id).ok_or(TopicError::AbsentId { id })?;
-            rights.topic(Operation::Describe, &topic.name)?;
+            authorizer.topic(Operation::Describe, &topic.name)?;
             topic
         }
     };
@@ -164,17 +164,17 @@ fn lookup(
 
 fn by_name(
     backend: &dyn Backend,
-    rights: &Rights<'_>,
+    authorizer: &Authorizer<'_>,
     name: &str,
     create: bool,
 ) -> Result<Arc<TopicInfo>, TopicError> {
     let valid = TopicName::new(name)?;
-    rights.topic(Operation::Describe, name)?;
+    authorizer.topic(Operation::Describe, name)?;
     match backend.topic(name) {
         Some(topic) => Ok(topic),
         None if create => {
             if backend.broker_settings().create_on_first_use {
-                rights.create_topic(name)?;
+                authorizer.create_topic(name)?;
             }
             Err(backend.create_on_first_use(valid))
         }

@@ -5,7 +5,7 @@
 //! 1. Write its file, with three items. [`find_coordinator`] is a short example.
 //!    - `API` names the API, its versions, the rights that it needs, and the fields of a request. With this list of
 //!      fields, the guard checks all counts in a request before the request is decoded.
-//!    - `answer` turns a [`Call`] into an [`Answer`]. It starts with [`Call::decode`], checks `Call::rights`, and ends
+//!    - `answer` turns a [`Call`] into an [`Response`]. It starts with [`Call::decode`], checks `Call::authorizer`, and ends
 //!      with [`Call::answer`].
 //!    - `full_request` builds a request with an element in every array. Tests and fuzz targets
 //!      use it to compare the guard with the decoder.
@@ -72,7 +72,7 @@ mod sync_group;
 
 pub(crate) use call::{Call, CallError};
 
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::Api;
 
 macro_rules! served {
@@ -84,7 +84,7 @@ macro_rules! served {
         ///
         /// # Errors
         /// See [`CallError`].
-        pub(crate) async fn answer(call: Call<'_>) -> Result<Answer, CallError> {
+        pub(crate) async fn answer(call: Call<'_>) -> Result<Response, CallError> {
             match call.request.api.key {
                 $(key if key == $api::API.key => $api::answer(call).await,)*
                 key => unreachable!("{key:?} is not answered in one step"),
@@ -148,7 +148,7 @@ mod tests {
 
     use super::*;
 
-    /// Every other API checks a right: see the tests in `kafka::tests::rights`.
+    /// Every other API checks a right: see the tests in `kafka::tests::authorizer`.
     #[test]
     fn only_these_apis_need_no_right() {
         let free = SERVED.iter().filter(|api| api.needs.is_empty()).map(|api| api.key);

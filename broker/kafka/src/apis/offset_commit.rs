@@ -18,7 +18,7 @@ use super::call::{Call, CallError};
 use super::group_names::{duration, group, instance, member};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 
 pub(super) const API: Api = Api {
@@ -43,13 +43,13 @@ const PARTITION: &[Field] = &[
     Field::new("committed metadata", Shape::Text),
 ];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: OffsetCommitRequest = call.decode().await?;
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut responses = Vec::with_capacity(request.topics.len());
-    let may_commit = call.rights().group(Operation::Read, &request.group_id);
+    let may_commit = call.authorizer().group(Operation::Read, &request.group_id);
     for topic in &request.topics {
-        match may_commit.and_then(|()| call.rights().topic(Operation::Read, &topic.name)) {
+        match may_commit.and_then(|()| call.authorizer().topic(Operation::Read, &topic.name)) {
             Ok(()) => {
                 let (valid, response) = checked(call.backend(), topic);
                 topics.extend(valid);

@@ -17,7 +17,7 @@ use super::call::{Call, CallError};
 use super::group_names::{check_named, group};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 
 pub(super) const API: Api = Api {
@@ -30,16 +30,17 @@ const TOPIC: &[Field] =
     &[Field::new("name", Shape::Text), Field::new("partitions", Shape::Structs(PARTITION))];
 const PARTITION: &[Field] = &[Field::new("partition index", Shape::Fixed(4))];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: OffsetDeleteRequest = call.decode().await?;
-    if let Err(error) = check_named(call.rights(), Operation::Delete, &request.group_id) {
+    if let Err(error) = check_named(call.authorizer(), Operation::Delete, &request.group_id) {
         let code = error_code::of_group(&error).code();
         return call.answer(&OffsetDeleteResponse::default().with_error_code(code));
     }
-    let known = request.topics.iter().map(|topic| match call.rights().topic(Operation::Read, &topic.name) {
-        Ok(()) => partitions(call.backend(), topic).ok_or(ResponseError::UnknownTopicOrPartition),
-        Err(denied) => Err(error_code::of_denied(denied)),
-    });
+    let known =
+        request.topics.iter().map(|topic| match call.authorizer().topic(Operation::Read, &topic.name) {
+            Ok(()) => partitions(call.backend(), topic).ok_or(ResponseError::UnknownTopicOrPartition),
+            Err(denied) => Err(error_code::of_denied(denied)),
+        });
     let known: Vec<Result<TopicPartitions, ResponseError>> = known.collect();
     let deletion = known.iter().flatten().cloned().collect();
     let kept = match call.backend().delete_offsets(group(&request.group_id), deletion).await {

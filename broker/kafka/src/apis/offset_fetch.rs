@@ -18,8 +18,8 @@ use manager_metadata::{PartitionId, TopicId, TopicName};
 
 use super::call::{Call, CallError};
 use super::group_names::{GROUPS_AT_ONCE, group};
-use crate::authorizer::{Need, Rights};
-use crate::response_budget::Answer;
+use crate::authorizer::{Authorizer, Need};
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};
 
@@ -46,16 +46,16 @@ const TOPIC: &[Field] =
 /// From this version on, a request can ask for several groups.
 const GROUPS_SINCE: i16 = 8;
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let mut request: OffsetFetchRequest = call.decode().await?;
-    let (backend, rights) = (call.backend(), call.rights());
+    let (backend, authorizer) = (call.backend(), call.authorizer());
     if call.request.version >= GROUPS_SINCE {
         let mut seen = HashSet::new();
         request.groups.retain(|wanted| seen.insert(wanted.group_id.clone()));
         request.groups.iter_mut().filter_map(|wanted| wanted.topics.as_mut()).for_each(ask_once);
-        let (budget, is_alone) = (&call.edge.answers, request.groups.len() == 1);
+        let (budget, is_alone) = (&call.context.responses, request.groups.len() == 1);
         let groups = gather::each(&request.groups, GROUPS_AT_ONCE, |wanted| async move {
-            let found = fetch(backend, rights, &wanted.group_id, wanted.topics.as_deref()).await;
+            let found = fetch(backend, authorizer, &wanted.group_id, wanted.topics.as_deref()).await;
             let response = OffsetFetchResponseGroup::default().with_group_id(wanted.group_id.clone());
             // These offsets wait for those of the other groups. Without room, the client asks again.
             let held = found.and_then(|topics| {
@@ -83,7 +83,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
     });
     wanted.iter_mut().for_each(ask_once);
     let response = OffsetFetchResponse::default();
-    let response = match fetch(backend, rights, &request.group_id, wanted.as_deref()).await {
+    let response = match fetch(backend, authorizer, &request.group_id, wanted.as_deref()).await {
         Ok(topics) => response.with_topics(topics.into_iter().map(flat).collect()),
         Err(error) => {
             // Version 1 has no place for the error but the partitions.
@@ -116,39 +116,40 @@ fn ask_once(topics: &mut Vec<OffsetFetchRequestTopics>) {
 /// Reads the committed offsets of a group, for all partitions or for those that the client names.
 async fn fetch(
     backend: &dyn Backend,
-    rights: &Rights<'_>,
+    authorizer: &Authorizer<'_>,
     name: &GroupId,
     wanted: Option<&[OffsetFetchRequestTopics]>,
 ) -> Result<Vec<OffsetFetchResponseTopics>, GroupError> {
-    rights.group(Operation::Describe, name)?;
+    authorizer.group(Operation::Describe, name)?;
     match wanted {
-        None => fetch_all(backend, rights, name).await,
-        Some(wanted) => fetch_named(backend, rights, name, wanted).await,
+        None => fetch_all(backend, authorizer, name).await,
+        Some(wanted) => fetch_named(backend, authorizer, name, wanted).await,
     }
 }
 
 async fn fetch_all(
     backend: &dyn Backend,
-    rights: &Rights<'_>,
+    authorizer: &Authorizer<'_>,
     name: &GroupId,
 ) -> Result<Vec<OffsetFetchResponseTopics>, GroupError> {
     let found = backend.committed_offsets(group(name), None).await?;
     // A deleted topic may have left its offsets behind.
     let is_current =
         |topic: &GroupTopic| backend.topic_id(topic.name.as_str()).is_some_and(|(id, _)| id == topic.id);
-    let may_see = |topic: &GroupTopic| rights.may(Operation::Describe, Resource::Topic(topic.name.as_str()));
+    let may_see =
+        |topic: &GroupTopic| authorizer.may(Operation::Describe, Resource::Topic(topic.name.as_str()));
     let current = found.into_iter().filter(|offsets| is_current(&offsets.topic) && may_see(&offsets.topic));
     Ok(current.map(all_of).collect())
 }
 
 async fn fetch_named(
     backend: &dyn Backend,
-    rights: &Rights<'_>,
+    authorizer: &Authorizer<'_>,
     name: &GroupId,
     wanted: &[OffsetFetchRequestTopics],
 ) -> Result<Vec<OffsetFetchResponseTopics>, GroupError> {
     let known = wanted.iter().map(|topic| {
-        rights.topic(Operation::Describe, &topic.name)?;
+        authorizer.topic(Operation::Describe, &topic.name)?;
         Ok(backend.topic_id(topic.name.as_str()).map(|(id, _)| id))
     });
     let known: Vec<Result<Option<TopicId>, Denied>> = known.collect();

@@ -20,7 +20,7 @@ use super::leader_epoch::check_leader_epoch;
 use super::list_offsets::confirm_leaders;
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 
 pub(super) const API: Api = Api {
@@ -40,11 +40,14 @@ const PARTITION: &[Field] = &[
     Field::new("leader epoch", Shape::Fixed(4)),
 ];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: OffsetForLeaderEpochRequest = call.decode().await?;
     let backend = call.backend();
-    let allowed: Vec<_> =
-        request.topics.iter().map(|topic| call.rights().topic(Operation::Describe, &topic.topic)).collect();
+    let allowed: Vec<_> = request
+        .topics
+        .iter()
+        .map(|topic| call.authorizer().topic(Operation::Describe, &topic.topic))
+        .collect();
     let mut wanted = Vec::new();
     for (topic, _) in request.topics.iter().zip(&allowed).filter(|(_, allowed)| allowed.is_ok()) {
         wanted.extend(topic.partitions.iter().map(|it| (TopicKey::Name(&topic.topic), it.partition)));

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::call::{Call, CallError};
 use crate::authenticate;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::sasl::LoginError;
 use crate::wire::{Api, ClosedAfter, Field, Shape, text};
 
@@ -22,10 +22,10 @@ pub(super) const API: Api = Api {
     fields: &[Field::new("auth bytes", Shape::Bytes)],
 };
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let begun = Instant::now();
     let request: SaslAuthenticateRequest = call.decode().await?;
-    let error = match authenticate::step(call.edge, call.session, &request.auth_bytes).await {
+    let error = match authenticate::step(call.context, call.session, &request.auth_bytes).await {
         Ok(reply) => {
             let response = SaslAuthenticateResponse::default().with_auth_bytes(reply.into());
             let left = call.session.login_ends().map_or(0, |end| (end - Instant::now()).as_millis());
@@ -42,9 +42,9 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
     let response = SaslAuthenticateResponse::default()
         .with_error_code(code.code())
         .with_error_message(Some(text(error)));
-    sleep_until(begun + call.edge.limits.failed_login).await;
+    sleep_until(begun + call.context.limits.failed_login).await;
     let answer = call.answer(&response)?;
-    Ok(Answer { reply: answer.reply.closing(ClosedAfter::FailedLogin), ..answer })
+    Ok(Response { reply: answer.reply.closing(ClosedAfter::FailedLogin), ..answer })
 }
 
 #[cfg(any(test, feature = "testing"))]

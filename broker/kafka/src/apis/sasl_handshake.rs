@@ -11,8 +11,8 @@ use kafka_protocol::messages::sasl_handshake_request::SaslHandshakeRequest;
 use kafka_protocol::messages::sasl_handshake_response::SaslHandshakeResponse;
 
 use super::call::{Call, CallError};
-use crate::response_budget::Answer;
-use crate::sasl::{Login, Method};
+use crate::response_budget::Response;
+use crate::sasl::{Method, SaslState};
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -22,10 +22,10 @@ pub(super) const API: Api = Api {
     fields: &[Field::new("mechanism", Shape::Text)],
 };
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: SaslHandshakeRequest = call.decode().await?;
     let session = call.session;
-    let offered = || Method::offered(session.is_encrypted(), &call.edge.logins);
+    let offered = || Method::offered(session.is_encrypted(), &call.context.authenticator);
     let chosen = offered()
         .find(|method| method.name() == request.mechanism.as_str())
         .ok_or(ResponseError::UnsupportedSaslMechanism);
@@ -34,7 +34,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         _ if session.has_logged_in() => Err(ResponseError::IllegalSaslState),
         chosen => chosen,
     };
-    session.set_login(chosen.map_or(Login::NotBegun, Login::Chosen));
+    session.set_login(chosen.map_or(SaslState::NotBegun, SaslState::Chosen));
     let offered = offered().map(|method| text(method.name()));
     let response = SaslHandshakeResponse::default()
         .with_error_code(chosen.err().map_or(0, |error| error.code()))

@@ -10,7 +10,7 @@ use super::call::{Call, CallError};
 use super::group_names::{check_named, group, instance};
 use crate::authorizer::Need;
 use crate::error_code;
-use crate::response_budget::Answer;
+use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
@@ -29,9 +29,9 @@ pub(super) const API: Api = Api {
 };
 const ASSIGNMENT: &[Field] = &[Field::new("member id", Shape::Text), Field::new("assignment", Shape::Bytes)];
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: SyncGroupRequest = call.decode().await?;
-    let allowed = check_named(call.rights(), Operation::Read, &request.group_id);
+    let allowed = check_named(call.authorizer(), Operation::Read, &request.group_id);
     let request = allowed.map(|()| sync_group(request));
     call.release_request();
     let response = SyncGroupResponse::default();

@@ -4,7 +4,7 @@
 //! - [`PlainLogin`]: the client sends the password. Offered only on encrypted connections.
 //! - [`token`]: the client sends a token of an identity provider. Offered likewise, and only if the broker has its keys.
 //!
-//! The requests SaslHandshake and SaslAuthenticate carry these messages. [`Login`] is what a connection remembers
+//! The requests SaslHandshake and SaslAuthenticate carry these messages. [`SaslState`] is what a connection remembers
 //! between them.
 
 pub mod client;
@@ -26,7 +26,7 @@ pub(crate) use scram::{ClientFirst, Exchange, ServerNonce};
 
 /// Checks who a client is, by its password or its token.
 #[derive(Clone, Debug, Default)]
-pub struct Logins {
+pub struct Authenticator {
     /// Checks passwords against the credentials in the metadata.
     pub passwords: Passwords,
     /// `None` if no token is accepted.
@@ -36,7 +36,7 @@ pub struct Logins {
 /// How far a client has come with its login. Each message takes it and puts back the next one, so that no message counts
 /// twice, and a failure leaves nothing behind.
 #[derive(Debug, Default)]
-pub(crate) enum Login {
+pub(crate) enum SaslState {
     /// It has not chosen a method yet.
     #[default]
     NotBegun,
@@ -59,9 +59,9 @@ pub(crate) enum Method {
 
 impl Method {
     /// The methods for a connection, the best one first.
-    pub(crate) fn offered(is_encrypted: bool, logins: &Logins) -> impl Iterator<Item = Self> {
+    pub(crate) fn offered(is_encrypted: bool, authenticator: &Authenticator) -> impl Iterator<Item = Self> {
         let scram = Mechanism::ALL.into_iter().rev().map(Self::Scram);
-        let has_tokens = is_encrypted && logins.tokens.is_some();
+        let has_tokens = is_encrypted && authenticator.tokens.is_some();
         scram.chain(is_encrypted.then_some(Self::Plain)).chain(has_tokens.then_some(Self::Token))
     }
 

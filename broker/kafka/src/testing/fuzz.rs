@@ -1,4 +1,4 @@
-//! Requests that are almost good.
+//! Entry points for the fuzz targets: edits of valid requests.
 
 use std::sync::{Arc, LazyLock};
 
@@ -14,7 +14,7 @@ use super::broker::{Commits, FakeBroker};
 use crate::apis::produce::request;
 use crate::apis::sample::{Sample, frame};
 use crate::apis::{self, SERVED};
-use crate::context::Edge;
+use crate::context::ServerContext;
 use crate::session::Session;
 use crate::wire::{Request, text};
 use crate::{Limits, connection as served};
@@ -91,13 +91,13 @@ pub fn connection(input: &[u8]) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime without I/O").block_on(async {
         let broker = FakeBroker::with_lines(Commits::AtOnce);
-        let edge = Arc::new(Edge::new(broker, SERVED, Limits::default()));
+        let context = Arc::new(ServerContext::new(broker, SERVED, Limits::default()));
         let address = ([127, 0, 0, 1], 9092).into();
         let session = Arc::new(Session::new(address, address));
         let (mut client, server) = tokio::io::duplex(1 << 20);
         let (read, write) = tokio::io::split(server);
         let (_stop, stopping) = watch::channel(false);
-        let serve = async { drop(served::serve(edge, session, read, write, stopping).await) };
+        let serve = async { drop(served::serve(context, session, read, write, stopping).await) };
         let talk = async {
             let (mut rest, mut sent) = (input, 0);
             while let Some((which, edits)) = rest.split_first() {

@@ -21,7 +21,7 @@ use super::Client;
 use crate::Limits;
 use crate::apis::SERVED;
 use crate::connection::{Closed, serve};
-use crate::context::Edge;
+use crate::context::ServerContext;
 use crate::sasl::client::{Credentials, ScramLogin};
 use crate::sasl::token::Tokens;
 use crate::sasl::token::tests::Provider;
@@ -74,16 +74,16 @@ fn connect(broker: &Arc<FakeBroker>, wire: Wire) -> Connection {
 
 /// Connects to a broker that accepts tokens.
 fn connect_with(broker: &Arc<FakeBroker>, wire: Wire, tokens: Option<Arc<Tokens>>) -> Connection {
-    let mut edge = Edge::new(broker.clone(), SERVED, Limits::default());
-    edge.logins.tokens = tokens;
-    let edge = Arc::new(edge);
+    let mut context = ServerContext::new(broker.clone(), SERVED, Limits::default());
+    context.authenticator.tokens = tokens;
+    let context = Arc::new(context);
     let address = ([127, 0, 0, 1], 9092).into();
     let session = Session::new(address, address).with_encryption(matches!(wire, Wire::Encrypted));
     let session = Arc::new(session);
     let (client, server) = tokio::io::duplex(1 << 20);
     let (read, write) = tokio::io::split(server);
     let (stop, stopping) = watch::channel(false);
-    let served = tokio::spawn(serve(edge, session.clone(), read, write, stopping));
+    let served = tokio::spawn(serve(context, session.clone(), read, write, stopping));
     Connection { client: Client { stream: client, next_id: 1 }, session, served, _stop: stop }
 }
 

@@ -22,13 +22,15 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceReq
 use kafka_protocol::messages::{
     ApiKey, FetchRequest, InitProducerIdRequest, ListGroupsRequest, OffsetCommitRequest,
 };
-use manager_metadata::access::{AccessChange, Effect, Operation, Pattern, Resource, Rule, UserName, Who};
+use manager_metadata::access::{
+    AccessChange, AclBinding, Effect, Operation, Pattern, Resource, UserName, Who,
+};
 
 use crate::Limits;
 use crate::apis::sample::Sample;
 use crate::apis::{self, Call, SERVED, produce, samples};
-use crate::authorizer::Rights;
-use crate::context::Edge;
+use crate::authorizer::Authorizer;
+use crate::context::ServerContext;
 use crate::session::Session;
 use crate::testing::broker::{Commits, FakeBroker};
 use crate::wire::{Api, text};
@@ -113,7 +115,7 @@ async fn restrict(broker: &FakeBroker, allowed: &[(Operation, Resource<Pattern>)
     let root = UserName::new("root").expect("a name");
     change(broker, AccessChange::Superuser { user: root, is_superuser: true }).await;
     change(broker, AccessChange::Required(true)).await;
-    let rule = |(operation, resource): &(Operation, Resource<Pattern>)| Rule {
+    let rule = |(operation, resource): &(Operation, Resource<Pattern>)| AclBinding {
         who: Who::User(ann()),
         resource: resource.clone(),
         operation: *operation,
@@ -132,13 +134,13 @@ fn session(user: Option<UserName>) -> Session {
 
 /// The response to a request, as text.
 async fn response(broker: &Arc<FakeBroker>, session: &Session, sample: &Sample, version: i16) -> String {
-    let edge = Edge::new(broker.clone(), SERVED, Limits::default());
+    let context = ServerContext::new(broker.clone(), SERVED, Limits::default());
     let mut request = sample.request(version, &sample.body(version));
-    let call = Call::new(&edge, session, &mut request);
+    let call = Call::new(&context, session, &mut request);
     let answer = match call.request.api.key {
         ApiKey::Produce => {
             let started = produce::start(call).await.expect("well formed");
-            produce::finish(started).await.answer(&mut request, &*edge.backend, session)
+            produce::finish(started).await.answer(&mut request, &*context.backend, session)
         }
         _ => apis::answer(call).await.expect("an answer"),
     };
@@ -277,10 +279,15 @@ async fn who_may_write_to_a_topic_may_have_an_idempotent_producer() {
 #[tokio::test]
 async fn authorized_operations_are_those_that_the_acls_allow() {
     let broker = FakeBroker::with_lines(Commits::AtOnce);
-    let (edge, session) = (Edge::new(broker.clone(), SERVED, Limits::default()), session(Some(ann())));
+    let (context, session) =
+        (ServerContext::new(broker.clone(), SERVED, Limits::default()), session(Some(ann())));
     let authorized = || {
-        let rights = Rights::new(broker.access(), served(ApiKey::Metadata), &session, &edge.audit);
-        [rights.authorized_on_topic("lines"), rights.authorized_on_group("g"), rights.authorized_on_cluster()]
+        let authorizer = Authorizer::new(broker.access(), served(ApiKey::Metadata), &session, &context.audit);
+        [
+            authorizer.authorized_on_topic("lines"),
+            authorizer.authorized_on_group("g"),
+            authorizer.authorized_on_cluster(),
+        ]
     };
     assert_eq!(authorized(), [0b1101_1111_1000, 0b1101_0100_1000, 0b1_1111_1010_0000]);
     let acls = [
@@ -309,7 +316,7 @@ async fn quotas_need_the_operations_for_configs_or_those_for_acls() {
         restrict(&broker, &[(allowed, Resource::Cluster)]).await;
         let (who, resource) = (Who::Everyone, Resource::Cluster);
         let deny =
-            denied.map(|operation| Rule { who, resource, operation, from: None, effect: Effect::Deny });
+            denied.map(|operation| AclBinding { who, resource, operation, from: None, effect: Effect::Deny });
         change(&broker, AccessChange::Rules { add: Vec::from_iter(deny), remove: Vec::new() }).await;
         let keys = [ApiKey::DescribeClientQuotas, ApiKey::AlterClientQuotas, ApiKey::CreateAcls];
         for (key, is_allowed) in keys.into_iter().zip(expected) {
@@ -326,12 +333,12 @@ where
     R: kafka_protocol::protocol::Request + Default + PartialEq + std::fmt::Debug + 'static,
     R::Response: std::fmt::Debug,
 {
-    let edge = Edge::new(broker.clone(), SERVED, Limits::default());
+    let context = ServerContext::new(broker.clone(), SERVED, Limits::default());
     let mut body = bytes::BytesMut::new();
     request.encode(&mut body, version).expect("encodes");
     let sample = Sample::new(served(key), |_| R::default());
     let (mut request, session) = (sample.request(version, &body), session(Some(ann())));
-    let mut reply = apis::answer(Call::new(&edge, &session, &mut request)).await.expect("an answer").reply;
+    let mut reply = apis::answer(Call::new(&context, &session, &mut request)).await.expect("an answer").reply;
     sample.show(reply.copy_to_bytes(reply.remaining()), version)
 }
 
@@ -401,7 +408,7 @@ async fn a_broker_catches_up_before_it_changes_a_password() {
 #[tokio::test]
 async fn a_broker_catches_up_before_it_removes_rules() {
     let (resource, operation) = (Resource::Topic(Pattern::Any), Operation::Read);
-    let new = Rule { who: Who::User(ann()), resource, operation, from: None, effect: Effect::Allow };
+    let new = AclBinding { who: Who::User(ann()), resource, operation, from: None, effect: Effect::Allow };
     let broker = behind(AccessChange::Rules { add: vec![new], remove: Vec::new() }).await;
     let any = crate::acl::ANY;
     let all = DeleteAclsFilter::default()

@@ -109,7 +109,7 @@ async fn a_silent_connection_makes_way_for_a_new_one() {
     third.call(9, &metadata()).await;
     oldest.is_closed().await;
     second.call(9, &metadata()).await;
-    let mut page = flotilla_ops::metrics::Page::default();
+    let mut page = flotilla_ops::metrics::MetricsText::default();
     server.port.add_metrics(&mut page);
     let offender = r#"flotilla_kafka_client_share_exhausted{client="127.0.0.1",resource="connections"} 1"#;
     assert!(page.as_str().contains(offender), "{}", page.as_str());

@@ -24,8 +24,8 @@ use uuid::Uuid;
 
 use super::{Client, DEADLINE, Server};
 use crate::apis::{self, Call, CallError, SERVED};
-use crate::context::Edge;
-use crate::response_budget::Answer;
+use crate::context::ServerContext;
+use crate::response_budget::Response;
 use crate::session::Session;
 use crate::testing::broker::{Commits, FakeBroker, broker, epoch};
 use crate::wire::Request;
@@ -233,8 +233,8 @@ fn session() -> Session {
     Session::new(address, address)
 }
 
-async fn answered(edge: &Edge, mut request: Request) -> Result<Answer, CallError> {
-    apis::answer(Call::new(edge, &session(), &mut request)).await
+async fn answered(context: &ServerContext, mut request: Request) -> Result<Response, CallError> {
+    apis::answer(Call::new(context, &session(), &mut request)).await
 }
 
 // A hundred clients requested 50 MiB each and read nothing. The broker grew from 90 MiB to 5 GB.
@@ -248,12 +248,13 @@ async fn unread_responses_take_no_more_memory_than_their_budget() {
     }
     broker.lines(0).commit();
     // One client gets half of the limit.
-    let edge = Edge::new(broker, SERVED, Limits { all_fetched_bytes: 2 * BUDGET, ..Limits::default() });
+    let context =
+        ServerContext::new(broker, SERVED, Limits { all_fetched_bytes: 2 * BUDGET, ..Limits::default() });
     let all = || parsed(&request(&Wanted { max_bytes: i32::MAX, ..Wanted::default() }));
 
     let mut unread = Vec::new();
     loop {
-        let mut next = Box::pin(answered(&edge, all()));
+        let mut next = Box::pin(answered(&context, all()));
         let Some(answer) = poll_once(&mut next).await else { break };
         unread.push(answer.expect("an answer"));
     }
@@ -265,7 +266,7 @@ async fn unread_responses_take_no_more_memory_than_their_budget() {
         "the first ones leave something for others: {sizes:?}"
     );
 
-    let waiting = answered(&edge, all());
+    let waiting = answered(&context, all());
     unread.truncate(unread.len() - 2);
     let answer = timeout(DEADLINE, waiting).await.expect("there is room again").expect("an answer");
     assert!(answer.reply.remaining() > large.len());
@@ -300,8 +301,8 @@ async fn a_client_that_reads_only_a_byte_now_and_then_is_closed_too() {
     let (mut client, server) = tokio::io::duplex(1024);
     let (read, write) = tokio::io::split(server);
     let (_stop, stopping) = tokio::sync::watch::channel(false);
-    let edge = Arc::new(Edge::new(broker, SERVED, Limits::default()));
-    let serving = tokio::spawn(connection::serve(edge, Arc::new(session()), read, write, stopping));
+    let context = Arc::new(ServerContext::new(broker, SERVED, Limits::default()));
+    let serving = tokio::spawn(connection::serve(context, Arc::new(session()), read, write, stopping));
     let frame = parsed(&request(&Wanted { max_bytes: i32::MAX, ..Wanted::default() })).frame;
     client.write_all(&(frame.len() as i32).to_be_bytes()).await.expect("sent");
     client.write_all(&frame).await.expect("sent");

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::{Client, Server};
 use crate::Limits;
 use crate::apis::{Call, SERVED, produce as api};
-use crate::context::Edge;
+use crate::context::ServerContext;
 use crate::session::Session;
 use crate::testing::broker::{Commits, FakeBroker, broker};
 use crate::wire::Request;
@@ -316,7 +316,7 @@ async fn a_batch_that_cannot_be_decompressed_is_refused() {
 /// partitions, a client's batches were appended up to 25 minutes after it had given up and sent them again.
 #[tokio::test(start_paused = true)]
 async fn a_request_waits_for_room_no_longer_than_its_timeout_however_many_partitions_it_has() {
-    let edge = Edge::new(FakeBroker::with_lines(Commits::Overloaded), SERVED, Limits::default());
+    let context = ServerContext::new(FakeBroker::with_lines(Commits::Overloaded), SERVED, Limits::default());
     let mut frame = BytesMut::from(&b"\0\0\0\x08\0\0\0\x01\xff\xff"[..]);
     let partitions = (0..50).map(|index| (index, batch(1))).collect();
     request(-1, "lines", partitions).encode(&mut frame, 8).expect("encodes");
@@ -324,7 +324,7 @@ async fn a_request_waits_for_room_no_longer_than_its_timeout_however_many_partit
     let begun = Instant::now();
     let address = SocketAddr::from(([127, 0, 0, 1], 1));
     let session = Session::new(address, address);
-    let started = api::start(Call::new(&edge, &session, &mut request)).await.expect("well formed");
+    let started = api::start(Call::new(&context, &session, &mut request)).await.expect("well formed");
     assert!(api::finish(started).await.failure().is_some());
     assert_eq!(begun.elapsed(), Duration::from_secs(5));
 }

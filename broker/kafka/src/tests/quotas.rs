@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::testing::sample::{Sample, batch};
-use flotilla_ops::metrics::Page;
+use flotilla_ops::metrics::MetricsText;
 use kafka_protocol::messages::alter_client_quotas_request::{
     AlterClientQuotasRequest, EntityData, EntryData, OpData,
 };
@@ -21,7 +21,7 @@ use super::Client;
 use crate::Limits;
 use crate::apis::SERVED;
 use crate::connection::serve;
-use crate::context::Edge;
+use crate::context::ServerContext;
 use crate::session::Session;
 use crate::testing::broker::{Commits, FakeBroker};
 use crate::wire::text;
@@ -30,10 +30,10 @@ const PRODUCE: &str = "producer_byte_rate";
 const FETCH: &str = "consumer_byte_rate";
 const INVALID: i16 = 42;
 
-type Broker = Arc<Edge>;
+type Broker = Arc<ServerContext>;
 
 fn broker() -> Broker {
-    Arc::new(Edge::new(FakeBroker::with_lines(Commits::AtOnce), SERVED, Limits::default()))
+    Arc::new(ServerContext::new(FakeBroker::with_lines(Commits::AtOnce), SERVED, Limits::default()))
 }
 
 fn connect(broker: &Broker, is_node: bool) -> (Client<DuplexStream>, watch::Sender<bool>) {
@@ -193,8 +193,8 @@ async fn a_producer_over_its_quota_is_answered_at_once_and_its_next_request_wait
     assert_eq!(next_answer(&mut client).await, 5);
     assert_eq!(client.call(9, &produce(-1, 500_000)).await.throttle_time_ms, 30_000, "no one waits longer");
 
-    let mut page = Page::default();
-    broker.traffic.add_metrics(&mut page);
+    let mut page = MetricsText::default();
+    broker.request_metrics.add_metrics(&mut page);
     let metrics = page.as_str();
     assert!(metrics.contains("flotilla_kafka_requests_throttled_total 2\n"), "{metrics}");
 

@@ -2,7 +2,7 @@
 
 use broker_core::testing::sample::{self, Sample};
 use bytes::Bytes;
-use flotilla_ops::metrics::Page;
+use flotilla_ops::metrics::MetricsText;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
@@ -51,7 +51,7 @@ async fn requests_errors_and_records_are_counted() {
     bad.send_frame(b"\x00\x03\x00\x00\x00\x00\x00\x01\xff\xff\x7f\xff\xff\xff").await;
     bad.is_closed().await;
 
-    let mut page = Page::default();
+    let mut page = MetricsText::default();
     server.port.add_metrics(&mut page);
     let value = |name: &str| {
         let line = page.as_str().lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));

@@ -23,7 +23,7 @@ use crate::Limits;
 use crate::apis::SERVED;
 use crate::clients::Clients;
 use crate::connection::{Closed, is_deleted, serve};
-use crate::context::Edge;
+use crate::context::ServerContext;
 use crate::session::Session;
 use crate::testing::broker::{Commits, FakeBroker};
 use crate::wire::text;
@@ -32,7 +32,7 @@ use crate::wire::text;
 const SETTLED: Duration = Duration::from_secs(3);
 
 struct Port {
-    edge: Arc<Edge>,
+    context: Arc<ServerContext>,
     clients: Arc<Clients>,
     stop: watch::Sender<bool>,
 }
@@ -59,9 +59,9 @@ impl Port {
             all_listed_bytes: 16 << 20,
             ..Limits::default()
         };
-        let edge = Arc::new(Edge::new(broker, SERVED, limits));
-        let clients = Clients::new(edge.limits.connections, edge.shares());
-        Self { edge, clients, stop: watch::channel(false).0 }
+        let context = Arc::new(ServerContext::new(broker, SERVED, limits));
+        let clients = Clients::new(context.limits.connections, context.shares());
+        Self { context, clients, stop: watch::channel(false).0 }
     }
 
     /// Connects from 10.0.0.`host`, with the certificate of `user` if there is one.
@@ -72,7 +72,7 @@ impl Port {
         let session = Session::new(peer, peer).with_encryption(true).with_certificate(owner).with_slot(slot);
         let (stream, server) = tokio::io::duplex(4096);
         let (read, write) = tokio::io::split(server);
-        let served = serve(self.edge.clone(), Arc::new(session), read, write, self.stop.subscribe());
+        let served = serve(self.context.clone(), Arc::new(session), read, write, self.stop.subscribe());
         Connection { client: Client { stream, next_id: 1 }, served: tokio::spawn(served) }
     }
 
@@ -93,7 +93,7 @@ impl Port {
     }
 
     async fn change(&self, change: AccessChange) {
-        self.edge.backend.change_access(change, Duration::ZERO).await.unwrap();
+        self.context.backend.change_access(change, Duration::ZERO).await.unwrap();
     }
 
     async fn log_in(&self, user: &str) -> Connection {
@@ -150,7 +150,7 @@ async fn unread_fetches_of_one_user_from_many_addresses_do_not_delay_another() {
     drop(unread);
     sleep(SETTLED).await;
     assert_eq!(port.offenders(), [""; 0]);
-    assert!(port.edge.queues().iter().all(|queue| queue.length == 0));
+    assert!(port.context.queues().iter().all(|queue| queue.length == 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -238,10 +238,10 @@ async fn a_user_that_is_deleted_and_created_again_loses_its_earlier_connections(
     port.require_logins().await;
     let earlier = port.log_in("ann").await;
     port.set_password("ann", None).await;
-    port.clients.revoke(|user| is_deleted(&port.edge.backend.access(), user));
+    port.clients.revoke(|user| is_deleted(&port.context.backend.access(), user));
     port.set_password("ann", Some("secret")).await;
     let mut later = port.log_in("ann").await;
     assert!(matches!(earlier.served.await.unwrap(), Closed::DeletedUser));
-    sleep(2 * port.edge.limits.login).await;
+    sleep(2 * port.context.limits.login).await;
     later.client.call(9, &metadata(1, 1)).await;
 }

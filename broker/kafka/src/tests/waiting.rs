@@ -15,7 +15,7 @@ use super::Server;
 use super::fetching::poll_once;
 use super::groups::join_request;
 use crate::apis::{self, Call, SERVED};
-use crate::context::Edge;
+use crate::context::ServerContext;
 use crate::session::Session;
 use crate::testing::broker::{Commits, FakeBroker};
 use crate::wire::Request;
@@ -33,15 +33,15 @@ fn session() -> Session {
 }
 
 /// Sends a request that waits, and checks that it keeps neither its frame nor its share of the memory.
-async fn waits_without_memory(edge: &Edge, frame: Bytes) {
+async fn waits_without_memory(context: &ServerContext, frame: Bytes) {
     let in_flight = Arc::new(Semaphore::new(1));
     let permit = in_flight.clone().try_acquire_owned().expect("it is free");
     let request = Request::parse(frame.clone(), SERVED).expect("a header");
-    let mut request = Request { memory: Some((permit, edge.requests.reserve(1).await.into())), ..request };
+    let mut request = Request { memory: Some((permit, context.requests.reserve(1).await.into())), ..request };
     let session = session();
-    let mut waiting = Box::pin(apis::answer(Call::new(edge, &session, &mut request)));
+    let mut waiting = Box::pin(apis::answer(Call::new(context, &session, &mut request)));
     assert!(poll_once(&mut waiting).await.is_none(), "it waits");
-    assert_eq!((in_flight.available_permits(), edge.queues()[0].length, frame.is_unique()), (1, 0, true));
+    assert_eq!((in_flight.available_permits(), context.queues()[0].length, frame.is_unique()), (1, 0, true));
 }
 
 /// Eleven members sent requests of 100 MiB, and waited for one that did not join. Meanwhile the broker read no other
@@ -51,27 +51,28 @@ async fn a_request_that_waits_for_its_group_gives_its_memory_back() {
     let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
     let new = join_request("g", StrBytes::default());
     let leader = server.client().await.call(3, &new).await;
-    let edge = Edge::new(server.broker.clone(), SERVED, Limits::default());
+    let context = ServerContext::new(server.broker.clone(), SERVED, Limits::default());
     let sync = SyncGroupRequest::default()
         .with_group_id(new.group_id.clone())
         .with_generation_id(leader.generation_id)
         .with_member_id(leader.member_id);
-    waits_without_memory(&edge, frame(3, &sync)).await;
-    waits_without_memory(&edge, frame(3, &new)).await;
+    waits_without_memory(&context, frame(3, &sync)).await;
+    waits_without_memory(&context, frame(3, &new)).await;
 }
 
 /// They would fill the memory in its place.
 #[tokio::test(start_paused = true)]
 async fn requests_behind_one_that_waits_for_its_group_stay_with_the_client() {
-    let edge = Arc::new(Edge::new(FakeBroker::with_lines(Commits::AtOnce), SERVED, Limits::default()));
+    let context =
+        Arc::new(ServerContext::new(FakeBroker::with_lines(Commits::AtOnce), SERVED, Limits::default()));
     let new = frame(3, &join_request("g", StrBytes::default()));
     let mut request = Request::parse(new.clone(), SERVED).expect("a header");
-    apis::answer(Call::new(&edge, &session(), &mut request)).await.expect("the first member joins");
+    apis::answer(Call::new(&context, &session(), &mut request)).await.expect("the first member joins");
 
     let (mut client, server) = tokio::io::duplex(1024);
     let (read, write) = tokio::io::split(server);
     let (_stop, stopping) = tokio::sync::watch::channel(false);
-    let serving = tokio::spawn(connection::serve(edge, Arc::new(session()), read, write, stopping));
+    let serving = tokio::spawn(connection::serve(context, Arc::new(session()), read, write, stopping));
     client
         .write_all(&[&(new.len() as i32).to_be_bytes(), &new[..]].concat())
         .await
@@ -89,7 +90,7 @@ async fn requests_behind_one_that_waits_for_its_group_stay_with_the_client() {
 #[tokio::test]
 async fn responses_that_wait_for_memory_have_a_bound_too() {
     let limits = Limits { all_listed_bytes: 1 << 20, ..Limits::default() };
-    let budget = Edge::new(FakeBroker::with_lines(Commits::AtOnce), SERVED, limits).answers;
+    let budget = ServerContext::new(FakeBroker::with_lines(Commits::AtOnce), SERVED, limits).responses;
     let unread = budget.groups(1 << 20).await.expect("there is room");
     let mut second = Box::pin(budget.groups(1 << 20));
     assert!(poll_once(&mut second).await.is_none(), "it waits");

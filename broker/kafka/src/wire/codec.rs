@@ -3,7 +3,7 @@
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::cursor::{Layout, Malformed};
-use super::errors::Response;
+use super::errors::ResponseBody;
 use super::guard;
 use super::header::Request;
 use super::reply::{Reply, ReplyWriter};
@@ -51,7 +51,10 @@ pub(crate) struct EncodeError(String);
 ///
 /// # Errors
 /// If the response has a field that the version lacks.
-pub(crate) fn encode<T: Encodable + Response>(request: &Request, response: &T) -> Result<Reply, EncodeError> {
+pub(crate) fn encode<T: Encodable + ResponseBody>(
+    request: &Request,
+    response: &T,
+) -> Result<Reply, EncodeError> {
     let (api, version) = (request.api, request.version);
     encode_as(request.correlation_id, api.response_header_layout(version), version, response)
 }
@@ -60,7 +63,7 @@ pub(crate) fn encode<T: Encodable + Response>(request: &Request, response: &T) -
 ///
 /// # Errors
 /// If the response has a field that the version lacks.
-pub(crate) fn encode_as<T: Encodable + Response>(
+pub(crate) fn encode_as<T: Encodable + ResponseBody>(
     correlation_id: i32,
     header: Layout,
     version: i16,

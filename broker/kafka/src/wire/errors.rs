@@ -4,7 +4,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::*;
 
 /// A response of Kafka's protocol.
-pub(crate) trait Response {
+pub(crate) trait ResponseBody {
     /// Whether a part of it has an error, apart from those that every member of a group meets.
     fn has_error(&self) -> bool;
 }
@@ -32,7 +32,7 @@ macro_rules! any_error {
 
 macro_rules! responses {
     ($($response:ident: $($place:ident $(.$next:ident)*),+;)*) => {
-        $(impl Response for $response {
+        $(impl ResponseBody for $response {
             fn has_error(&self) -> bool {
                 $(any_error!(self, $place $(.$next)*))||+
             }

@@ -24,7 +24,7 @@ mod shape;
 pub(crate) use api::Api;
 pub(crate) use codec::{CheckedBody, EncodeError, encode, encode_as, text};
 pub(crate) use cursor::{Cursor, Layout, Malformed};
-pub(crate) use errors::Response;
+pub(crate) use errors::ResponseBody;
 pub(crate) use frame::{FrameError, FrameMemory, FrameReader};
 pub(crate) use guard::ELEMENTS_MAX;
 pub(crate) use header::{HeaderError, Request, RequestMemory};

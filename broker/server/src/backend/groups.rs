@@ -34,7 +34,8 @@ impl Groups for ClusterBackend {
         let partition = partition_of(topic, &group).ok_or(GroupError::Unavailable)?;
         let live = leaders::live(self.handle());
         let leader = leaders::leader(self.handle(), partition, &live);
-        let heard = || self.hearsay().of(partition.group, self.handle(), &live).map(|heard| heard.leader);
+        let heard =
+            || self.remote_leaders().of(partition.group, self.handle(), &live).map(|heard| heard.leader);
         leader.map(|(node, _)| node).or_else(heard).ok_or(GroupError::Unavailable)
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A leader announces itself to all nodes when it wins an election. Replicas on this node know more: they also notice
 //! when they stop leading. This broker names itself as the leader only while its replica leads, and another broker only
-//! while it is connected to it. For the others, see `hearsay`.
+//! while it is connected to it. For the others, see `remote_leaders`.
 
 use broker_core::record::LeaderEpoch;
 use manager_metadata::Partition;

@@ -40,7 +40,7 @@ use tokio::time::{Instant, sleep};
 use self::history::History;
 use self::produce::Producing;
 use self::producer_ids::ProducerIdPool;
-use self::remote_leaders::Hearsay;
+use self::remote_leaders::RemoteLeaders;
 use self::topic_changes::TopicChanges;
 use self::topic_defaults::TopicDefaults;
 use crate::replicas::coordinator::CoordinatorPartition;
@@ -55,7 +55,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub struct ClusterBackend {
     client: ManagerClient,
     registry: Arc<Registry>,
-    hearsay: Hearsay,
+    remote_leaders: RemoteLeaders,
     history: Mutex<History>,
     producing: Producing,
     producer_ids: ProducerIdPool,
@@ -81,7 +81,7 @@ impl ClusterBackend {
         Self {
             client,
             registry,
-            hearsay: Hearsay::default(),
+            remote_leaders: RemoteLeaders::default(),
             history: Mutex::default(),
             producing,
             producer_ids: ProducerIdPool::default(),
@@ -167,8 +167,8 @@ impl ClusterBackend {
         self.client.view().current()
     }
 
-    pub(crate) fn hearsay(&self) -> &Hearsay {
-        &self.hearsay
+    pub(crate) fn remote_leaders(&self) -> &RemoteLeaders {
+        &self.remote_leaders
     }
 
     /// A topic as clients see it, also with the leaders that only other brokers reach.
@@ -176,7 +176,7 @@ impl ClusterBackend {
         let mut info = catalog::topic(&self.metadata(), self.handle(), topic, live);
         for (shown, partition) in info.partitions.iter_mut().zip(&topic.partitions) {
             if shown.leader.is_none()
-                && let Some(heard) = self.hearsay.of(partition.group, self.handle(), live)
+                && let Some(heard) = self.remote_leaders.of(partition.group, self.handle(), live)
             {
                 (shown.leader, shown.in_sync) = (Some((heard.leader, heard.epoch)), heard.in_sync);
             }
@@ -201,7 +201,7 @@ impl Catalog for ClusterBackend {
         let live = leaders::live(self.handle());
         let is_down = broker != self.handle().id() && self.history().is_long_down(broker, &live);
         is_down
-            && !self.hearsay.names(broker)
+            && !self.remote_leaders.names(broker)
             && catalog::is_connected(&self.metadata(), self.handle(), &live)
     }
 

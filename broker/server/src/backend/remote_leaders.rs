@@ -1,10 +1,10 @@
 //! Leaders that this broker cannot reach, but another broker can.
 //!
 //! If only the link between two brokers is broken, both go on leading with the third. They do not hear each other's
-//! announcements, but their clients still need the leaders. So a broker that lacks a leader asks witnesses: the replicas of that
+//! announcements, but their clients still need the leaders. So a broker that lacks a leader asks peers: the replicas of that
 //! partition that it does reach (decision 43).
 //!
-//! It believes only a witness that is connected to the leader itself. Otherwise two brokers could keep a dead leader alive by
+//! It believes only a peer that is connected to the leader itself. Otherwise two brokers could keep a dead leader alive by
 //! quoting each other.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +30,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The version of Metadata requests. Its answers have the ids of topics.
 const METADATA: i16 = 12;
 
-/// What a witness says of one partition.
+/// What a peer says of one partition.
 #[derive(Clone)]
 pub(crate) struct Heard {
     pub(crate) leader: NodeId,
@@ -38,11 +38,11 @@ pub(crate) struct Heard {
     pub(crate) in_sync: Vec<NodeId>,
 }
 
-/// What the witnesses said last.
+/// What the peers said last.
 #[derive(Default)]
-pub(crate) struct Hearsay(RwLock<BTreeMap<GroupId, Heard>>);
+pub(crate) struct RemoteLeaders(RwLock<BTreeMap<GroupId, Heard>>);
 
-impl Hearsay {
+impl RemoteLeaders {
     /// `None` if this broker knows better: it is connected to that leader, or its own replica is in a later term. `live` are the
     /// nodes from [`leaders::live`].
     pub(crate) fn of(&self, group: GroupId, handle: &NodeHandle, live: &[NodeId]) -> Option<Heard> {
@@ -52,35 +52,36 @@ impl Hearsay {
         (!is_old && !live.contains(&heard.leader)).then_some(heard)
     }
 
-    /// Whether a witness has seen this broker lead a partition.
+    /// Whether a peer has seen this broker lead a partition.
     pub(crate) fn names(&self, broker: NodeId) -> bool {
         self.0.read().unwrap_or_else(PoisonError::into_inner).values().any(|heard| heard.leader == broker)
     }
 }
 
-/// Asks the witnesses until the node stops.
+/// Asks the peers until the node stops.
 pub(crate) async fn run(backend: Arc<ClusterBackend>, peers: Peers) {
     let (mut ticks, peers) = (rounds::every(INTERVAL), Arc::new(peers));
     loop {
         ticks.tick().await;
         let (metadata, mut calls) = (backend.metadata(), JoinSet::new());
-        for (witness, topics) in questions(&metadata, backend.handle()) {
+        for (peer, topics) in questions(&metadata, backend.handle()) {
             let (backend, peers, request) = (backend.clone(), peers.clone(), request_for(topics));
             calls.spawn(async move {
-                let answer = peers.call(&*backend, witness, &request, METADATA, INTERVAL).await;
-                answer.inspect_err(|why| tracing::debug!(%witness, ?why, "cannot ask for leaders")).ok()
+                let answer = peers.call(&*backend, peer, &request, METADATA, INTERVAL).await;
+                answer.inspect_err(|why| tracing::debug!(%peer, ?why, "cannot ask for leaders")).ok()
             });
         }
         let answers = calls.join_all().await;
         let mut heard: Vec<_> =
-            answers.iter().flatten().flat_map(|answer| witnessed(answer, &metadata)).collect();
+            answers.iter().flatten().flat_map(|answer| leaders_in(answer, &metadata)).collect();
         // The map keeps the last of each group, which is the newest.
         heard.sort_by_key(|(_, heard)| heard.epoch);
-        *backend.hearsay().0.write().unwrap_or_else(PoisonError::into_inner) = heard.into_iter().collect();
+        *backend.remote_leaders().0.write().unwrap_or_else(PoisonError::into_inner) =
+            heard.into_iter().collect();
     }
 }
 
-/// The witnesses, each with the topics to ask it about.
+/// The peers, each with the topics to ask it about.
 fn questions<'a>(metadata: &'a Metadata, handle: &NodeHandle) -> BTreeMap<NodeId, BTreeSet<&'a str>> {
     let (live, mut questions) = (leaders::live(handle), BTreeMap::<_, BTreeSet<_>>::new());
     if metadata.brokers().all(|broker| live.contains(&broker.id())) {
@@ -91,8 +92,8 @@ fn questions<'a>(metadata: &'a Metadata, handle: &NodeHandle) -> BTreeMap<NodeId
             let replicas = partition.replicas.as_slice();
             let misses_one = replicas.iter().any(|replica| !live.contains(replica));
             if misses_one && leaders::leader(handle, partition, &live).is_none() {
-                for witness in replicas.iter().filter(|it| **it != handle.id() && live.contains(it)) {
-                    questions.entry(*witness).or_default().insert(topic.name.as_str());
+                for peer in replicas.iter().filter(|it| **it != handle.id() && live.contains(it)) {
+                    questions.entry(*peer).or_default().insert(topic.name.as_str());
                 }
             }
         }
@@ -106,8 +107,8 @@ fn request_for(topics: BTreeSet<&str>) -> MetadataRequest {
     MetadataRequest::default().with_topics(Some(topics.collect())).with_allow_auto_topic_creation(false)
 }
 
-/// The partitions in an answer whose leaders the witness knows at first hand.
-fn witnessed(answer: &MetadataResponse, metadata: &Metadata) -> Vec<(GroupId, Heard)> {
+/// The partitions in an answer whose leaders the peer knows at first hand.
+fn leaders_in(answer: &MetadataResponse, metadata: &Metadata) -> Vec<(GroupId, Heard)> {
     let mut heard = Vec::new();
     for said in &answer.topics {
         let Some(topic) = metadata.topic_by_id(TopicId::new(said.topic_id)) else { continue };
@@ -137,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_witness_counts_only_if_it_is_connected_to_the_leader() {
+    fn a_peer_counts_only_if_it_is_connected_to_the_leader() {
         let leader_by = |leader, offline: &[i32]| {
             let said = MetadataResponsePartition::default()
                 .with_leader_id(BrokerId(leader))

@@ -1,4 +1,4 @@
-//! Who sends a request, and what it may do. The users and their rights are those of Kafka clients.
+//! Authentication and authorization of HTTP requests. Principals and ACLs are those of Kafka clients.
 //!
 //! The queue asks the brokers as a node, which may do everything. So each page must check here what its user may do.
 
@@ -11,7 +11,7 @@ use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use broker_kafka::sasl::Logins;
+use broker_kafka::sasl::Authenticator;
 use broker_kafka::session::Session;
 use flotilla_ops::http::Peer;
 use manager_metadata::access::{Operation, Resource};
@@ -20,32 +20,32 @@ use raft_net::Owner;
 use tokio::time::{Instant, sleep_until};
 
 use super::error::HttpError;
-use super::gateway::Queue;
+use super::gateway::Gateway;
 use super::shares::ClientKey;
 
 /// Checks logins, and logs denials.
 #[derive(Debug)]
-pub(super) struct Door {
-    logins: Logins,
+pub(super) struct HttpAuth {
+    authenticator: Authenticator,
     audit: Audit,
 }
 
-impl Door {
-    pub(super) fn new(logins: Logins) -> Self {
-        Self { logins, audit: Audit::default() }
+impl HttpAuth {
+    pub(super) fn new(authenticator: Authenticator) -> Self {
+        Self { authenticator, audit: Audit::default() }
     }
 }
 
 /// Who sends a request. It holds no rules, because they can change while the request arrives or waits.
 #[derive(Clone, Debug)]
-pub(super) enum Asker {
+pub(super) enum Principal {
     /// Another node, which may do everything.
     Node,
     /// A client. It has no user if it did not have to log in.
     Client(Arc<Session>),
 }
 
-impl Asker {
+impl Principal {
     /// Whose share of the limits the request uses.
     pub(super) fn client(&self) -> ClientKey {
         let Self::Client(session) = self else { return ClientKey::Node };
@@ -53,10 +53,10 @@ impl Asker {
     }
 }
 
-impl Queue {
+impl Gateway {
     /// Whether the user may do this now. Leaves no trace, so it suits lists that show only what the user may see.
-    pub(super) fn may(&self, asker: &Asker, operation: Operation, resource: &Resource<&str>) -> bool {
-        let Asker::Client(session) = asker else { return true };
+    pub(super) fn may(&self, principal: &Principal, operation: Operation, resource: &Resource<&str>) -> bool {
+        let Principal::Client(session) = principal else { return true };
         let access = self.backend.access();
         !access.is_on()
             || session.user().is_some_and(|user| access.allows(user, session.peer.ip(), operation, resource))
@@ -68,15 +68,15 @@ impl Queue {
     /// With status 403. The audit log has a line about it.
     pub(super) fn check(
         &self,
-        asker: &Asker,
+        principal: &Principal,
         operation: Operation,
         resource: Resource<&str>,
     ) -> Result<(), HttpError> {
-        if self.may(asker, operation, &resource) {
+        if self.may(principal, operation, &resource) {
             return Ok(());
         }
-        if let Asker::Client(session) = asker {
-            self.door.audit.denied(session.user(), session.peer, operation, &resource);
+        if let Principal::Client(session) = principal {
+            self.auth.audit.denied(session.user(), session.peer, operation, &resource);
         }
         Err(HttpError::new(StatusCode::FORBIDDEN, "you lack the right to do this"))
     }
@@ -84,34 +84,39 @@ impl Queue {
     /// Checks the right to a producer id, as InitProducerId does: the right to write to some topic is enough.
     ///
     /// # Errors
-    /// As in [`Queue::check`].
-    pub(super) fn check_producer(&self, asker: &Asker) -> Result<(), HttpError> {
-        let Asker::Client(session) = asker else { return Ok(()) };
+    /// As in [`Gateway::check`].
+    pub(super) fn check_producer(&self, principal: &Principal) -> Result<(), HttpError> {
+        let Principal::Client(session) = principal else { return Ok(()) };
         let access = self.backend.access();
         let writes =
             session.user().is_some_and(|user| access.allows_any(user, session.peer.ip(), Operation::Write));
-        if writes { Ok(()) } else { self.check(asker, Operation::IdempotentWrite, Resource::Cluster) }
+        if writes { Ok(()) } else { self.check(principal, Operation::IdempotentWrite, Resource::Cluster) }
     }
 
-    async fn asker(&self, headers: &HeaderMap, from: SocketAddr, peer: Peer) -> Result<Asker, HttpError> {
+    async fn principal(
+        &self,
+        headers: &HeaderMap,
+        from: SocketAddr,
+        peer: Peer,
+    ) -> Result<Principal, HttpError> {
         // Before that, this broker does not know whether clients must log in.
         self.ready().await?;
         let access = self.backend.access();
         if peer.owner == Some(Owner::Node) {
-            return Ok(Asker::Node);
+            return Ok(Principal::Node);
         }
         let session = Session::new(from, from).with_certificate(peer.owner);
         if !access.is_on() {
-            return Ok(Asker::Client(Arc::new(session)));
+            return Ok(Principal::Client(Arc::new(session)));
         }
         if !self.peers.are_encrypted() {
             let why = "clients must log in, which needs encryption: start the brokers with --certs, and without --plain-kafka";
             return Err(HttpError::new(StatusCode::FORBIDDEN, why));
         }
         if session.user().is_some() {
-            return Ok(Asker::Client(Arc::new(session)));
+            return Ok(Principal::Client(Arc::new(session)));
         }
-        let (begun, Logins { passwords, tokens }) = (Instant::now(), &self.door.logins);
+        let (begun, Authenticator { passwords, tokens }) = (Instant::now(), &self.auth.authenticator);
         let value = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let checked = match (tokens, value.strip_prefix("Bearer "), PlainLogin::of_header(value)) {
             (Some(tokens), Some(token), _) => tokens.check_token(token).await.map(|(user, _)| user),
@@ -125,7 +130,7 @@ impl Queue {
             }
         };
         if let Err(why) = checked {
-            self.door.audit.no_login(from, why);
+            self.auth.audit.no_login(from, why);
             sleep_until(begun + FAILED_LOGIN).await;
         }
         let user = checked.map_err(|why| {
@@ -137,29 +142,29 @@ impl Queue {
             HttpError::new(status, why)
         })?;
         session.log_in(user);
-        Ok(Asker::Client(Arc::new(session)))
+        Ok(Principal::Client(Arc::new(session)))
     }
 }
 
 /// Finds out who sends a request, before any page sees it.
 pub(super) async fn identify(
-    State(queue): State<Arc<Queue>>,
+    State(gateway): State<Arc<Gateway>>,
     Extension(from): Extension<SocketAddr>,
     Extension(peer): Extension<Peer>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    let accepts_tokens = queue.door.logins.tokens.is_some();
-    match queue.asker(request.headers(), from, peer).await {
-        Ok(asker) => {
+    let accepts_tokens = gateway.auth.authenticator.tokens.is_some();
+    match gateway.principal(request.headers(), from, peer).await {
+        Ok(principal) => {
             // The server limits the connections of each address, but a principal can use many addresses.
-            let client = asker.client();
-            let lease = queue.requests.try_acquire(&client, 1);
+            let client = principal.client();
+            let lease = gateway.requests.try_acquire(&client, 1);
             if lease.is_none() && matches!(client, ClientKey::Principal(_)) {
                 let why = "this user has too many open requests on this broker: use another one, or try again later";
                 return HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why).into_response();
             }
-            request.extensions_mut().insert(asker);
+            request.extensions_mut().insert(principal);
             next.run(request).await
         }
         Err(error) => {

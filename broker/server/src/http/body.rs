@@ -10,9 +10,9 @@ use axum::http::header::EXPECT;
 use broker_core::record::DEFAULT_MAX_BATCH_BYTES;
 use serde::de::DeserializeOwned;
 
-use super::auth::Asker;
+use super::auth::Principal;
 use super::error::HttpError;
-use super::gateway::{Queue, SMALL_BYTES};
+use super::gateway::{Gateway, SMALL_BYTES};
 use super::shares::Lease;
 
 /// How much of a refused body is read and thrown away.
@@ -47,11 +47,11 @@ impl Upload {
     }
 }
 
-impl Queue {
+impl Gateway {
     /// Reads a body, or returns `None` if it has more than `limit` bytes. Keep the lease while the bytes are in memory.
     pub(super) async fn receive(
         &self,
-        asker: &Asker,
+        principal: &Principal,
         mut upload: Upload,
         limit: usize,
     ) -> Result<Option<(Bytes, Option<Lease>)>, HttpError> {
@@ -62,8 +62,11 @@ impl Queue {
             upload.discard().await;
             return Ok(None);
         }
-        let lease =
-            if most > SMALL_BYTES { Some(self.bodies.acquire(&asker.client(), most).await) } else { None };
+        let lease = if most > SMALL_BYTES {
+            Some(self.bodies.acquire(&principal.client(), most).await)
+        } else {
+            None
+        };
         let mut bytes = Vec::with_capacity(declared.unwrap_or(0));
         while let Some(chunk) = upload.next().await {
             let chunk = chunk.map_err(|why| HttpError::invalid(format!("cannot read the body: {why}")))?;
@@ -80,12 +83,12 @@ impl Queue {
     /// Reads a JSON body, which may start with a byte order mark. `example` shows a valid one.
     pub(super) async fn receive_json<T: DeserializeOwned>(
         &self,
-        asker: &Asker,
+        principal: &Principal,
         request: Request,
         example: &str,
     ) -> Result<T, HttpError> {
         const LIMIT: usize = DEFAULT_MAX_BATCH_BYTES;
-        let Some((bytes, _lease)) = self.receive(asker, Upload::of(request), LIMIT).await? else {
+        let Some((bytes, _lease)) = self.receive(principal, Upload::of(request), LIMIT).await? else {
             let message =
                 format!("the body exceeds the length limit of {LIMIT} bytes. Send JSON such as {example}");
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));

@@ -26,10 +26,10 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::ack;
-use super::auth::Asker;
+use super::auth::Principal;
 use super::error::{HttpError, json};
 use super::gateway::{
-    Failed, PATIENCE, PAUSE, Queue, SMALL_BYTES, UNSENT_BYTES, persist, repeatable, unavailable,
+    Failed, Gateway, PATIENCE, PAUSE, SMALL_BYTES, UNSENT_BYTES, persist, repeatable, unavailable,
 };
 use super::message::Message;
 use super::offsets::{Positions, consumer};
@@ -55,8 +55,8 @@ const RESPONSE_BYTES: usize = UNSENT_BYTES as usize / 2;
 const FETCH: i16 = 11;
 
 pub(super) async fn register(
-    State(queue): State<Arc<Queue>>,
-    Extension(asker): Extension<Asker>,
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
     uri: Uri,
     request: Request,
 ) -> Result<Response, HttpError> {
@@ -73,23 +73,23 @@ pub(super) async fn register(
     }
     Query::parse(&uri, &[])?;
     let wanted: Wanted =
-        queue.receive_json(&asker, request, r#"{"topic": "lines", "consumer": "reader"}"#).await?;
+        gateway.receive_json(&principal, request, r#"{"topic": "lines", "consumer": "reader"}"#).await?;
     let name = wanted.consumer.unwrap_or_else(|| Uuid::new_v4().to_string());
     let name = consumer(Some(&name))?;
-    queue.check_reader(&asker, &wanted.topic, name)?;
-    let topic = queue.topic(&wanted.topic).await?;
+    gateway.check_reader(&principal, &wanted.topic, name)?;
+    let topic = gateway.topic(&wanted.topic).await?;
     let count = topic.partitions.len();
-    let committed = persist(|| queue.committed(&topic.name, name)).await?;
+    let committed = persist(|| gateway.committed(&topic.name, name)).await?;
     if committed.is_empty() {
         let positions = (0..count as i32).map(|partition| (partition, 0)).collect();
-        queue.commit(&topic, name, &positions).await?;
+        gateway.commit(&topic, name, &positions).await?;
     }
     Ok(json(StatusCode::CREATED, &Registered { consumer: name, topic: &topic.name }))
 }
 
 pub(super) async fn size(
-    State(queue): State<Arc<Queue>>,
-    Extension(asker): Extension<Asker>,
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
@@ -99,10 +99,10 @@ pub(super) async fn size(
     }
     let query = Query::parse(&uri, &["consumer"])?;
     let consumer = consumer(query.text("consumer"))?;
-    queue.check_reader(&asker, &name, consumer)?;
-    let count = queue.topic(&name).await?.partitions.len();
-    let positions = queue.positions(&name, count, consumer).await?;
-    let bounds = persist(|| queue.bounds(&name, positions.keys().copied())).await?;
+    gateway.check_reader(&principal, &name, consumer)?;
+    let count = gateway.topic(&name).await?.partitions.len();
+    let positions = gateway.positions(&name, count, consumer).await?;
+    let bounds = persist(|| gateway.bounds(&name, positions.keys().copied())).await?;
     let left = positions.iter().filter_map(|(partition, position)| {
         let bounds = bounds.get(partition)?;
         Some((bounds.end - bounds.start.max(*position)).max(0))
@@ -111,8 +111,8 @@ pub(super) async fn size(
 }
 
 pub(super) async fn messages(
-    State(queue): State<Arc<Queue>>,
-    Extension(asker): Extension<Asker>,
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
@@ -121,43 +121,43 @@ pub(super) async fn messages(
     let wait = query.number("wait_ms", 0..=LONGEST_WAIT.as_millis() as u64)?.unwrap_or(0);
     let most = query.number("max", 1..=MESSAGES_MAX)?.unwrap_or(MESSAGES);
     let deadline = Instant::now() + Duration::from_millis(wait);
-    queue.check_reader(&asker, &name, consumer)?;
-    let topic = queue.topic(&name).await?;
+    gateway.check_reader(&principal, &name, consumer)?;
+    let topic = gateway.topic(&name).await?;
     let count = topic.partitions.len();
     let acknowledged = ack::parse(query.text("ack").unwrap_or_default(), topic.id)?;
     let partition = query.number("partition", 0..=count as i32 - 1)?;
-    let mut positions = queue.positions(&name, count, consumer).await?;
-    queue.acknowledge(&topic, consumer, &mut positions, acknowledged).await?;
+    let mut positions = gateway.positions(&name, count, consumer).await?;
+    gateway.acknowledge(&topic, consumer, &mut positions, acknowledged).await?;
     positions.retain(|number, _| partition.is_none_or(|partition| partition == *number));
-    let client = asker.client();
+    let client = principal.client();
     let mut reserved: Option<(usize, Lease)> = None;
     loop {
-        let (messages, turn) = queue.read(&client, &topic, positions.clone(), most, deadline).await?;
+        let (messages, turn) = gateway.read(&client, &topic, positions.clone(), most, deadline).await?;
         // The rules or the topic may have changed during the wait.
-        queue.check_reader(&asker, &name, consumer)?;
-        queue.check_same(&topic)?;
+        gateway.check_reader(&principal, &name, consumer)?;
+        gateway.check_same(&topic)?;
         let limit = reserved.as_ref().map_or(RESPONSE_BYTES, |(bytes, _)| *bytes);
         let (page, bytes) = Page::within(messages, topic.id, limit)?;
         if let Some(first) = page.first().filter(|_| bytes > RESPONSE_BYTES) {
             return Err(too_large(topic.id, first.partition, first.content.offset.as_i64()));
         }
         let lease = reserved.take().filter(|(reserved, _)| bytes <= *reserved).map(|(_, lease)| lease);
-        let lease = lease.or_else(|| queue.unsent.try_acquire(&client, bytes));
+        let lease = lease.or_else(|| gateway.unsent.try_acquire(&client, bytes));
         if lease.is_some() || bytes <= SMALL_BYTES {
             let body = response::body(&page, bytes, lease)?;
             return Ok(([(CONTENT_TYPE, "application/json")], body).into_response());
         }
         // A request that waits for memory holds none, and keeps no one from reading. It reads again afterwards.
         drop((page, turn));
-        reserved = Some((bytes, queue.unsent.acquire(&client, bytes).await));
+        reserved = Some((bytes, gateway.unsent.acquire(&client, bytes).await));
     }
 }
 
-impl Queue {
+impl Gateway {
     /// Checks the rights of a consumer: it reads the topic, and belongs to its group.
-    fn check_reader(&self, asker: &Asker, topic: &str, consumer: &str) -> Result<(), HttpError> {
-        self.check(asker, Operation::Read, Resource::Topic(topic))?;
-        self.check(asker, Operation::Read, Resource::Group(consumer))
+    fn check_reader(&self, principal: &Principal, topic: &str, consumer: &str) -> Result<(), HttpError> {
+        self.check(principal, Operation::Read, Resource::Topic(topic))?;
+        self.check(principal, Operation::Read, Resource::Group(consumer))
     }
 
     /// Moves a consumer forward and commits its position. Never moves it back: a late request may repeat an old `ack`.

@@ -1,4 +1,4 @@
-//! What all pages use: topics, leaders, and attempts that are repeated while the cluster elects a leader.
+//! What all endpoints use: topics, leaders, and retries while the cluster changes.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use broker_core::service::{Backend, TopicError, TopicInfo};
 use broker_kafka::peer_client::{PeerError, Peers};
-use broker_kafka::sasl::Logins;
+use broker_kafka::sasl::Authenticator;
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 use manager_metadata::TopicName;
@@ -19,7 +19,7 @@ use raft_net::Certificates;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::auth::Door;
+use super::auth::HttpAuth;
 use super::error::HttpError;
 use super::shares::Pool;
 
@@ -43,14 +43,14 @@ const BODY_BYTES: u32 = 128 << 20;
 pub(super) const SMALL_BYTES: usize = 64 << 10;
 
 /// The queue, as the HTTP pages see it.
-pub(crate) struct Queue {
+pub(crate) struct Gateway {
     pub(super) backend: Arc<dyn Backend>,
     pub(super) peers: Peers,
     /// Holds true once the backend knows the cluster.
     is_serving: watch::Receiver<bool>,
     /// Chooses the partition of the next message whose producer does not care.
     pub(super) turn: AtomicUsize,
-    pub(super) door: Door,
+    pub(super) auth: HttpAuth,
     /// Requests of authenticated clients.
     pub(super) requests: Pool,
     /// Requests that wait for messages.
@@ -153,7 +153,7 @@ pub(super) fn repeatable<T>(outcome: Result<T, Failed>) -> Result<T, Failed> {
     })
 }
 
-impl Queue {
+impl Gateway {
     /// The queue behind the broker `me`, which listens for Kafka clients on `kafka`, with TLS if
     /// there are `certificates`.
     pub(crate) fn new(
@@ -161,13 +161,13 @@ impl Queue {
         me: NodeId,
         kafka: SocketAddr,
         certificates: Option<Arc<Certificates>>,
-        logins: Logins,
+        authenticator: Authenticator,
         is_serving: watch::Receiver<bool>,
     ) -> Self {
         Self {
             backend,
             peers: Peers::new(me, kafka, certificates),
-            door: Door::new(logins),
+            auth: HttpAuth::new(authenticator),
             is_serving,
             turn: AtomicUsize::default(),
             requests: Pool::new(super::LIMITS.connections as u32, REQUESTS_OF_PRINCIPAL),

@@ -18,9 +18,9 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use super::auth::Asker;
+use super::auth::Principal;
 use super::error::{HttpError, json};
-use super::gateway::{Failed, Queue};
+use super::gateway::{Failed, Gateway};
 use super::offsets::Bounds;
 use super::query::Query;
 
@@ -51,8 +51,8 @@ struct Group {
 }
 
 pub(super) async fn list(
-    State(queue): State<Arc<Queue>>,
-    Extension(asker): Extension<Asker>,
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
     #[derive(Serialize)]
@@ -62,14 +62,14 @@ pub(super) async fn list(
         complete: bool,
     }
     Query::parse(&uri, &[])?;
-    queue.ready().await?;
+    gateway.ready().await?;
     // The offsets of many groups can take as much memory as messages.
-    let _turn = queue.reading.acquire(&asker.client(), 1).await;
-    let coordinators = queue.coordinators();
+    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+    let coordinators = gateway.coordinators();
     let mut asked = JoinSet::new();
-    for broker in queue.backend.cluster().brokers {
-        let queue = queue.clone();
-        asked.spawn(async move { (broker.id, queue.coordinated_by(broker.id).await) });
+    for broker in gateway.backend.cluster().brokers {
+        let gateway = gateway.clone();
+        asked.spawn(async move { (broker.id, gateway.coordinated_by(broker.id).await) });
     }
     let (mut groups, mut whole) = (Vec::new(), BTreeSet::new());
     for (broker, listed) in asked.join_all().await {
@@ -78,19 +78,19 @@ pub(super) async fn list(
         whole.extend(is_whole.then_some(broker));
     }
     let has_listed = |coordinator: &Option<NodeId>| coordinator.is_some_and(|id| whole.contains(&id));
-    let complete = coordinators.iter().all(has_listed) && coordinators == queue.coordinators();
-    groups.retain(|group| queue.may(&asker, Operation::Describe, &Resource::Group(&group.group)));
+    let complete = coordinators.iter().all(has_listed) && coordinators == gateway.coordinators();
+    groups.retain(|group| gateway.may(&principal, Operation::Describe, &Resource::Group(&group.group)));
     for group in &mut groups {
         group
             .committed
-            .retain(|(topic, _), _| queue.may(&asker, Operation::Describe, &Resource::Topic(topic)));
+            .retain(|(topic, _), _| gateway.may(&principal, Operation::Describe, &Resource::Topic(topic)));
     }
     groups.sort_by(|one, other| one.group.cmp(&other.group));
-    queue.measure(&mut groups).await;
+    gateway.measure(&mut groups).await;
     Ok(json(StatusCode::OK, &Groups { groups, complete }))
 }
 
-impl Queue {
+impl Gateway {
     /// The leader of each partition of the topic of consumer groups.
     fn coordinators(&self) -> Vec<Option<NodeId>> {
         let topic = self.backend.topic(CONSUMER_OFFSETS);

@@ -8,8 +8,8 @@
 //! not move it. The consumer confirms messages with the `ack` of their answer, so a lost answer loses no message.
 //!
 //! - `topics`, `producing`, `consuming`, `groups`: the pages.
-//! - `asker`: who sends a request, and what it may do.
-//! - `queue`: finds topics and leaders, and repeats what is safe to repeat.
+//! - `principal`: who sends a request, and what it may do.
+//! - `gateway`: finds topics and leaders, and repeats what is safe to repeat.
 //! - `shares`, `body`, `response`: keep one client from taking the memory of all.
 //! - `peers`: sends one request to one broker.
 
@@ -46,7 +46,7 @@ use flotilla_ops::http::{ConnectionLimits, HttpServer};
 use raft_net::Certificates;
 
 use self::error::HttpError;
-pub(crate) use self::gateway::Queue;
+pub(crate) use self::gateway::Gateway;
 
 /// Clients have this long for a request and its response. It is longer than [`consuming::LONGEST_WAIT`] and all retries.
 const LIMITS: ConnectionLimits = ConnectionLimits { time: Duration::from_secs(60), connections: 256 };
@@ -71,18 +71,18 @@ GET    /readyz                       whether it has also caught up in all its pa
 GET    /metrics                      for Prometheus
 ";
 
-/// Serves the queue on `address` until the server is stopped, and `pages` that are harmless to read.
+/// Serves the queue on `address` until the server is stopped, and `probes` that are harmless to read.
 ///
 /// # Errors
 /// If it cannot listen on the address.
 pub(crate) async fn serve(
     address: SocketAddr,
-    queue: Queue,
-    pages: Router,
+    gateway: Gateway,
+    probes: Router,
     certificates: Option<Arc<Certificates>>,
     hosts: Vec<AllowedHost>,
 ) -> io::Result<HttpServer> {
-    let routes = guard::with_hosts(routes(Arc::new(queue)).merge(pages), hosts, certificates.clone());
+    let routes = guard::with_hosts(routes(Arc::new(gateway)).merge(probes), hosts, certificates.clone());
     HttpServer::serve(address, routes, LIMITS, certificates).await
 }
 
@@ -94,7 +94,7 @@ async fn refuse_foreign(request: Request, next: Next) -> Response {
     }
 }
 
-fn routes(queue: Arc<Queue>) -> Router {
+fn routes(gateway: Arc<Gateway>) -> Router {
     Router::new()
         .route("/topics", get(topics::list).post(topics::create))
         .route("/topics/{topic}", delete(topics::delete))
@@ -103,9 +103,9 @@ fn routes(queue: Arc<Queue>) -> Router {
         .route("/groups", get(groups::list))
         .route("/producers", post(producing::register))
         .route("/consumers", post(consuming::register))
-        .layer(from_fn_with_state(queue.clone(), auth::identify))
+        .layer(from_fn_with_state(gateway.clone(), auth::identify))
         .route("/", get(async || INDEX))
-        .with_state(queue)
+        .with_state(gateway)
         .method_not_allowed_fallback(async || {
             HttpError::new(StatusCode::METHOD_NOT_ALLOWED, "this page has other methods: GET / lists them")
         })

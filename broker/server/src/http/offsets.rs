@@ -17,7 +17,7 @@ use kafka_protocol::protocol::StrBytes;
 use raft_core::NodeId;
 
 use super::error::HttpError;
-use super::gateway::{Failed, Queue, persist, persist_change, repeatable, unavailable};
+use super::gateway::{Failed, Gateway, persist, persist_change, repeatable, unavailable};
 
 /// How long a broker may take to look up or commit offsets.
 const WITHIN: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ pub(super) fn consumer(name: Option<&str>) -> Result<&str, HttpError> {
     }
 }
 
-impl Queue {
+impl Gateway {
     /// The positions of a consumer in partitions 0 to `count - 1`. Partitions that it has not read yet are at 0.
     ///
     /// # Errors

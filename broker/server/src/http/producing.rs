@@ -21,10 +21,10 @@ use kafka_protocol::protocol::StrBytes;
 use manager_metadata::access::{Operation, Resource};
 use serde::Serialize;
 
-use super::auth::Asker;
+use super::auth::Principal;
 use super::body::Upload;
 use super::error::{HttpError, json};
-use super::gateway::{Failed, PATIENCE, Queue, persist, persist_change};
+use super::gateway::{Failed, Gateway, PATIENCE, persist, persist_change};
 use super::query::Query;
 
 /// The version of Produce requests. It has error messages, and zstd.
@@ -91,8 +91,8 @@ fn from_base64(encoded: &[u8]) -> Result<Vec<u8>, HttpError> {
 }
 
 pub(super) async fn register(
-    State(queue): State<Arc<Queue>>,
-    Extension(asker): Extension<Asker>,
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
     #[derive(Serialize)]
@@ -100,15 +100,15 @@ pub(super) async fn register(
         producer: i64,
     }
     Query::parse(&uri, &[])?;
-    queue.check_producer(&asker)?;
-    let identity = queue.backend.allocate_producer_id().await;
+    gateway.check_producer(&principal)?;
+    let identity = gateway.backend.allocate_producer_id().await;
     let identity = identity.map_err(|why| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why))?;
     Ok(json(StatusCode::CREATED, &Registered { producer: identity.id }))
 }
 
 pub(super) async fn produce(
-    State(queue): State<Arc<Queue>>,
-    Extension(asker): Extension<Asker>,
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,
     request: Request,
@@ -119,7 +119,7 @@ pub(super) async fn produce(
         offset: i64,
     }
     let upload = Upload::of(request);
-    let authorize = || queue.check(&asker, Operation::Write, Resource::Topic(&name));
+    let authorize = || gateway.check(&principal, Operation::Write, Resource::Topic(&name));
     let Options { query, numbered, key, headers } =
         match Options::parse(&uri).and_then(|options| authorize().map(|()| options)) {
             Ok(options) => options,
@@ -128,14 +128,15 @@ pub(super) async fn produce(
                 return Err(error);
             }
         };
-    let limit = queue.backend.batch_rules(name.as_str().into()).max_bytes;
+    let limit = gateway.backend.batch_rules(name.as_str().into()).max_bytes;
     let (value, _lease) =
-        queue.receive(&asker, upload, limit).await?.ok_or_else(|| too_large(&name, limit))?;
+        gateway.receive(&principal, upload, limit).await?.ok_or_else(|| too_large(&name, limit))?;
     // The ACLs may have changed while the body arrived.
     authorize()?;
-    let may_create = queue.may(&asker, Operation::Create, &Resource::Cluster)
-        || queue.may(&asker, Operation::Create, &Resource::Topic(&name));
-    let topic = if may_create { queue.topic_for_messages(&name).await? } else { queue.topic(&name).await? };
+    let may_create = gateway.may(&principal, Operation::Create, &Resource::Cluster)
+        || gateway.may(&principal, Operation::Create, &Resource::Topic(&name));
+    let topic =
+        if may_create { gateway.topic_for_messages(&name).await? } else { gateway.topic(&name).await? };
     let count = topic.partitions.len().max(1);
     let is_reached =
         |found: &PartitionInfo| found.leader.is_some_and(|(leader, _)| !found.offline.contains(&leader));
@@ -151,7 +152,7 @@ pub(super) async fn produce(
         (None, None) => match &key {
             Some(key) => partition_of(key, count as u32) as usize,
             None => {
-                let turn = queue.turn.fetch_add(1, Ordering::Relaxed);
+                let turn = gateway.turn.fetch_add(1, Ordering::Relaxed);
                 led.get(turn % led.len().max(1)).copied().unwrap_or(0)
             }
         },
@@ -160,7 +161,7 @@ pub(super) async fn produce(
     if batch.len() > limit {
         return Err(too_large(&name, limit));
     }
-    let append = || queue.append(&name, partition, batch.clone());
+    let append = || gateway.append(&name, partition, batch.clone());
     let written = if numbered.is_some() { persist_change(append).await } else { persist(append).await };
     let offset = written.map_err(|error| explained(error, numbered))?;
     Ok(json(StatusCode::CREATED, &Written { partition, offset }))
@@ -196,7 +197,7 @@ fn explained(error: HttpError, numbered: Option<Numbered>) -> HttpError {
     }
 }
 
-impl Queue {
+impl Gateway {
     /// Appends a batch to a partition. Returns its offset once it is committed.
     async fn append(&self, topic: &str, partition: i32, batch: Bytes) -> Result<i64, Failed> {
         let leaders = self.leaders(topic, [partition])?;

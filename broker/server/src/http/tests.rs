@@ -16,7 +16,7 @@ use broker_kafka::testing::{Commits, FakeBroker, broker};
 use broker_kafka::{Limits, Listeners, Port};
 use flotilla_ops::http::HttpServer;
 use manager_metadata::access::{
-    AccessChange, Effect, Mechanism, Operation, Pattern, Resource, Rule, UserName, Who,
+    AccessChange, AclBinding, Effect, Mechanism, Operation, Pattern, Resource, UserName, Who,
 };
 use manager_metadata::auth::scram::{DEFAULT_ITERATIONS, SaltedPassword};
 use raft_net::{Authority, Certificates};
@@ -26,7 +26,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::{Queue, serve};
+use super::{Gateway, serve};
 
 /// The longest time that a test waits for an answer.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -52,13 +52,14 @@ impl Server {
         let listeners = Listeners { inside: listener, outside: None, certificates: certificates.clone() };
         let (stop, stopping) = watch::channel(false);
         let port = Port::new(Limits::default(), broker_in_memory.clone(), None);
-        let logins = port.logins();
+        let authenticator = port.authenticator();
         tokio::spawn(port.serve(listeners, stopping));
         let (serving, is_serving) = watch::channel(true);
-        let queue = Queue::new(broker_in_memory.clone(), broker(1), kafka, certificates, logins, is_serving);
+        let gateway =
+            Gateway::new(broker_in_memory.clone(), broker(1), kafka, certificates, authenticator, is_serving);
         let http = serve(
             SocketAddr::from(([127, 0, 0, 1], 0)),
-            queue,
+            gateway,
             Router::new(),
             None,
             vec!["*.allowed.example".parse().expect("a domain")],
@@ -429,7 +430,7 @@ async fn once_clients_must_log_in_a_user_does_only_what_it_may() {
         mechanism: Mechanism::ScramSha256,
         credential: Some(credential.clone()),
     };
-    let rule = |operation, resource| Rule {
+    let rule = |operation, resource| AclBinding {
         who: Who::User(user("ann")),
         resource,
         operation,
@@ -440,7 +441,7 @@ async fn once_clients_must_log_in_a_user_does_only_what_it_may() {
     let add = vec![
         rule(Operation::Read, Resource::Topic(lines.clone())),
         rule(Operation::Write, Resource::Topic(lines)),
-        Rule {
+        AclBinding {
             who: Who::User(user("bob")),
             ..rule(Operation::Read, Resource::Group(Pattern::exactly("of-bob").expect("a name")))
         },

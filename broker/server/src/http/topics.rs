@@ -12,9 +12,9 @@ use manager_metadata::access::{Operation, Resource};
 use manager_metadata::{TopicName, TopicRef, TopicSettings};
 use serde::{Deserialize, Serialize};
 
-use super::auth::Asker;
+use super::auth::Principal;
 use super::error::{HttpError, json};
-use super::gateway::Queue;
+use super::gateway::Gateway;
 use super::query::Query;
 
 /// How long the managers may take for a change.
@@ -43,8 +43,8 @@ impl Topic {
 }
 
 pub(super) async fn list(
-    State(queue): State<Arc<Queue>>,
-    Extension(asker): Extension<Asker>,
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
     #[derive(Serialize)]
@@ -52,50 +52,50 @@ pub(super) async fn list(
         topics: Vec<Topic>,
     }
     Query::parse(&uri, &[])?;
-    queue.ready().await?;
-    let topics = queue.backend.topics();
+    gateway.ready().await?;
+    let topics = gateway.backend.topics();
     let is_shown = |topic: &&Arc<TopicInfo>| {
-        !topic.is_internal() && queue.may(&asker, Operation::Describe, &Resource::Topic(&topic.name))
+        !topic.is_internal() && gateway.may(&principal, Operation::Describe, &Resource::Topic(&topic.name))
     };
     let topics = topics.values().filter(is_shown).map(|topic| Topic::of(topic)).collect();
     Ok(json(StatusCode::OK, &Topics { topics }))
 }
 
 pub(super) async fn create(
-    State(queue): State<Arc<Queue>>,
-    Extension(asker): Extension<Asker>,
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
     uri: Uri,
     request: Request,
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
     let Wanted { name, partitions, replicas } =
-        queue.receive_json(&asker, request, r#"{"name": "lines", "partitions": 6}"#).await?;
-    if !queue.may(&asker, Operation::Create, &Resource::Cluster) {
-        queue.check(&asker, Operation::Create, Resource::Topic(&name))?;
+        gateway.receive_json(&principal, request, r#"{"name": "lines", "partitions": 6}"#).await?;
+    if !gateway.may(&principal, Operation::Create, &Resource::Cluster) {
+        gateway.check(&principal, Operation::Create, Resource::Topic(&name))?;
     }
-    queue.ready().await?;
+    gateway.ready().await?;
     let topic = NewTopic {
         name: TopicName::new(name.as_str()).map_err(HttpError::invalid)?,
         partitions,
         replicas,
         settings: TopicSettings::default(),
     };
-    let created = queue.backend.create_topic(topic, Intent::Do, CHANGE_WITHIN).await?;
+    let created = gateway.backend.create_topic(topic, Intent::Do, CHANGE_WITHIN).await?;
     let created =
         Topic { name, partitions: created.partitions as usize, replicas: usize::from(created.replicas) };
     Ok(json(StatusCode::CREATED, &created))
 }
 
 pub(super) async fn delete(
-    State(queue): State<Arc<Queue>>,
-    Extension(asker): Extension<Asker>,
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
-    queue.check(&asker, Operation::Delete, Resource::Topic(&name))?;
-    queue.topic(&name).await?;
+    gateway.check(&principal, Operation::Delete, Resource::Topic(&name))?;
+    gateway.topic(&name).await?;
     let name = TopicName::new(name.as_str()).map_err(HttpError::invalid)?;
-    let deleted = queue.backend.delete_topic(TopicRef::Name(name), CHANGE_WITHIN).await?;
+    let deleted = gateway.backend.delete_topic(TopicRef::Name(name), CHANGE_WITHIN).await?;
     Ok(json(StatusCode::OK, &Topic::of(&deleted)))
 }

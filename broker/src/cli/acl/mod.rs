@@ -12,7 +12,7 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use kafka_protocol::protocol::StrBytes;
-use manager_metadata::access::{Effect, Operation, Pattern, Resource, Rule, Who};
+use manager_metadata::access::{AclBinding, Effect, Operation, Pattern, Resource, Who};
 use serde::Serialize;
 use serde_json::json;
 
@@ -51,8 +51,8 @@ fn meant(typed: &Resource<Pattern>, rights: &RightArgs) -> Vec<Resource<Pattern>
 }
 
 /// A rule for each operation on each resource.
-fn rules(who: &Who, resources: &[Resource<Pattern>], rights: &RightArgs, effect: Effect) -> Vec<Rule> {
-    let rule = |resource: &Resource<Pattern>, operation| Rule {
+fn rules(who: &Who, resources: &[Resource<Pattern>], rights: &RightArgs, effect: Effect) -> Vec<AclBinding> {
+    let rule = |resource: &Resource<Pattern>, operation| AclBinding {
         who: who.clone(),
         resource: resource.clone(),
         operation,
@@ -67,13 +67,13 @@ fn text(text: String) -> StrBytes {
 }
 
 /// A rule of a response.
-fn understood(acl: &Acl) -> Result<Rule, Failure> {
+fn understood(acl: &Acl) -> Result<AclBinding, Failure> {
     let unknown = |why: AclError| Failure::new(format!("cannot read a rule of the broker: {why}"));
-    Rule::try_from(acl).map_err(|why| unknown(why).hint("use a newer version of this program"))
+    AclBinding::try_from(acl).map_err(|why| unknown(why).hint("use a newer version of this program"))
 }
 
 /// The ACLs of one principal, or all, sorted.
-pub(super) fn describe(who: Option<&Who>, client: &mut Client) -> Result<Vec<Rule>, Failure> {
+pub(super) fn describe(who: Option<&Who>, client: &mut Client) -> Result<Vec<AclBinding>, Failure> {
     let all = DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
         .with_resource_name_filter(None)
@@ -182,8 +182,8 @@ fn remove(rights: &RightArgs, at: &Bootstrap, out: &mut impl Write) -> Result<()
     let mut client = connect(at)?;
     let (mut removed, mut absent) = (Vec::new(), Vec::new());
     for typed in rules(&rights.who, &resources(rights), rights, Effect::Allow) {
-        let with = |resource| Rule { who: who.clone(), resource, ..typed.clone() };
-        let mut meant: Vec<Rule> = meant(&typed.resource, rights).into_iter().map(with).collect();
+        let with = |resource| AclBinding { who: who.clone(), resource, ..typed.clone() };
+        let mut meant: Vec<AclBinding> = meant(&typed.resource, rights).into_iter().map(with).collect();
         if meant != [typed.clone()] {
             let found = delete(&typed, &mut client)?;
             if !found.is_empty() {
@@ -215,7 +215,7 @@ fn remove(rights: &RightArgs, at: &Bootstrap, out: &mut impl Write) -> Result<()
 }
 
 /// Deletes an ACL, whether it allows or denies. Returns those that existed.
-fn delete(rule: &Rule, client: &mut Client) -> Result<Vec<Rule>, Failure> {
+fn delete(rule: &AclBinding, client: &mut Client) -> Result<Vec<AclBinding>, Failure> {
     let acl = Acl::from(rule);
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(acl.resource_type)
@@ -261,7 +261,7 @@ struct Shown {
 }
 
 impl Shown {
-    fn of(rule: &Rule) -> Self {
+    fn of(rule: &AclBinding) -> Self {
         let (resource, name) = match &rule.resource {
             Resource::Cluster => ("cluster", None),
             Resource::Topic(pattern) => ("topic", Some(names::typed(pattern))),
@@ -285,7 +285,12 @@ impl Shown {
 }
 
 /// Prints rules that were added or removed.
-fn print_changed(how: &str, rules: &[Rule], at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+fn print_changed(
+    how: &str,
+    rules: &[AclBinding],
+    at: &Bootstrap,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
     if at.json {
         return print_json(rules, out);
     }
@@ -294,13 +299,13 @@ fn print_changed(how: &str, rules: &[Rule], at: &Bootstrap, out: &mut impl Write
     Ok(())
 }
 
-fn print_json(rules: &[Rule], out: &mut impl Write) -> Result<(), Failure> {
+fn print_json(rules: &[AclBinding], out: &mut impl Write) -> Result<(), Failure> {
     let shown: Vec<Shown> = rules.iter().map(Shown::of).collect();
     writeln!(out, "{}", json!(shown))?;
     Ok(())
 }
 
-fn table(rules: &[Rule]) -> Table {
+fn table(rules: &[AclBinding]) -> Table {
     let mut table = Table::new(["USER", "RULE", "OPERATION", "RESOURCE", "NAME", "FROM"]);
     for Shown { user, effect, operation, resource, name, from } in rules.iter().map(Shown::of) {
         let or = |text: Option<String>, none: &str| text.unwrap_or_else(|| none.to_owned());

@@ -1,7 +1,7 @@
 //! Turns the typed names of topics and groups into resources, and finds ACLs that can never match. No I/O.
 
 use flotilla_ops::input::{check_single, trim, user_of};
-use manager_metadata::access::{Operation, Pattern, Resource, Rule, Who};
+use manager_metadata::access::{AclBinding, Operation, Pattern, Resource, Who};
 use manager_metadata::{TopicName, TopicNameError};
 
 use crate::cli::args::pattern;
@@ -74,7 +74,7 @@ pub(super) fn applies(operation: Operation, resource: &Resource<Pattern>) -> boo
 }
 
 /// Why a stored ACL does not do what it seems to, if that is so.
-pub(super) fn flaw(rule: &Rule) -> Option<String> {
+pub(super) fn flaw(rule: &AclBinding) -> Option<String> {
     if let Resource::Topic(pattern) = &rule.resource
         && check_topic(pattern).is_err()
     {

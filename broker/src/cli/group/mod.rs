@@ -31,7 +31,7 @@ use super::connect::PATIENCE;
 use super::failure::Failure;
 use super::topic::{confirmed, topic_name};
 use crate::client::Client;
-use crate::client::retry::Patience;
+use crate::client::retry::RetryPolicy;
 
 pub(super) use self::member::{Member, Standing};
 
@@ -39,7 +39,7 @@ pub(super) use self::member::{Member, Standing};
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Long enough for a leader to hand over. After that, a description with a gap helps more than none.
-const DESCRIBE_PATIENCE: Patience = Patience::For(Duration::from_secs(2));
+const DESCRIBE_PATIENCE: RetryPolicy = RetryPolicy::For(Duration::from_secs(2));
 
 /// Kafka's numbers for the end and the beginning of a partition.
 const LATEST: i64 = -1;

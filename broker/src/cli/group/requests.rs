@@ -14,7 +14,7 @@ use super::super::args::Bootstrap;
 use super::super::connect::{TIMEOUT, connect, connect_to, reason};
 use super::super::failure::Failure;
 use super::super::topic::{metadata, name_of, topic_name};
-use crate::client::retry::Patience;
+use crate::client::retry::RetryPolicy;
 use crate::client::{Client, ClientError};
 
 /// The pause before the next attempt, while a group has no coordinator.
@@ -93,9 +93,9 @@ impl Cluster {
         &mut self,
         places: &BTreeSet<Place>,
         which: i64,
-        patience: &Patience,
+        retry: &RetryPolicy,
     ) -> Result<BTreeMap<Place, i64>, Failure> {
-        let (mut offsets, mut attempts) = (BTreeMap::new(), patience.begin());
+        let (mut offsets, mut attempts) = (BTreeMap::new(), retry.begin());
         let mut missing = places.clone();
         loop {
             for (place, answer) in self.ask_leaders(&missing, which)? {

@@ -28,8 +28,8 @@ use super::failure::Failure;
 use super::topic::{create_new, delete_quietly, new_name};
 use crate::client::consumer::{Consumer, Fetched};
 use crate::client::producer::{Outcome, Producer};
-use crate::client::retry::Patience;
-use crate::client::topic::{Edge, IfAbsent, Topic};
+use crate::client::retry::RetryPolicy;
+use crate::client::topic::{IfAbsent, OffsetSpec, Topic};
 
 pub(super) use self::beside::Beside;
 
@@ -140,8 +140,8 @@ impl Run {
         self.ledgers().get_mut(&partition).map(change)
     }
 
-    fn patience(&self) -> Patience {
-        Patience::Until(self.give_up.clone())
+    fn retry(&self) -> RetryPolicy {
+        RetryPolicy::Until(self.give_up.clone())
     }
 
     fn value(&self, partition: i32, number: u64) -> String {
@@ -157,7 +157,7 @@ impl Run {
 
     /// Sends numbered records until the run ends. Returns what went wrong.
     fn send(&self, partition: i32, topic: Topic) -> Option<String> {
-        let mut producer = Producer::new(topic, self.patience());
+        let mut producer = Producer::new(topic, self.retry());
         let mut next = 0;
         while !self.is_stopping.load(Relaxed) {
             let record = |number| NewRecord { key: None, value: self.value(partition, number).into() };
@@ -184,7 +184,7 @@ impl Run {
         let mut ends = None;
         loop {
             if ends.is_none() && have_senders_ended.load(Relaxed) {
-                ends = Some(consumer.topic().offsets(Edge::End, &self.patience())?);
+                ends = Some(consumer.topic().offsets(OffsetSpec::End, &self.retry())?);
             }
             if let Some(ends) = &ends {
                 let is_read = |(partition, position): (&i32, &i64)| {
@@ -219,7 +219,7 @@ impl Threads {
             create_new(name, PARTITIONS, at)?;
         }
         let mut topic = find_topic(name, IfAbsent::Create, at)?;
-        let mut positions = topic.offsets(Edge::End, &PATIENCE)?;
+        let mut positions = topic.offsets(OffsetSpec::End, &PATIENCE)?;
         positions.retain(|partition, _| (*partition as usize) < PARTITIONS_MAX);
         let run = Arc::new(Run {
             id: uuid::Uuid::new_v4().simple().to_string(),
@@ -236,7 +236,7 @@ impl Threads {
         let have_senders_ended = Arc::new(AtomicBool::new(false));
         let reader = std::thread::spawn({
             let (run, have_senders_ended) = (run.clone(), have_senders_ended.clone());
-            let consumer = Consumer::new(topic, positions, run.patience());
+            let consumer = Consumer::new(topic, positions, run.retry());
             move || run.read(consumer, &have_senders_ended)
         });
         Ok(Self { run, senders, reader, have_senders_ended })

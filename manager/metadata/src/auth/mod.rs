@@ -1,4 +1,4 @@
-//! Checks who a user is. The managers and brokers do so with the passwords in the metadata.
+//! Authentication. Managers and brokers check users against the credentials in the metadata.
 //!
 //! - `plain`: the user sends the password. Only over encrypted connections.
 //! - `passwords`: checks it on another thread.

@@ -38,7 +38,7 @@ pub struct Situation<'a> {
     pub postponed: &'a BTreeSet<GroupId>,
     /// Partitions that get no other preferred leader in this round.
     pub keep_leader: &'a BTreeSet<GroupId>,
-    /// Partitions that are led, although the metadata does not tell why. See [`super::tracker::Memory::has_leaders`].
+    /// Partitions that are led, although the metadata does not tell why. See [`super::tracker::MoveTracker::has_leaders`].
     pub led: &'a BTreeSet<GroupId>,
     /// A broker is lost once it is away for this long.
     pub restore_after: Duration,

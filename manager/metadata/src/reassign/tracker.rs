@@ -63,7 +63,7 @@ impl Copying {
 /// See the module's documentation. Each round calls [`Self::look`], [`Self::hear`] and [`Self::plan`]. The leading manager
 /// then begins the moves for which [`Self::may_begin`].
 #[derive(Clone, Debug)]
-pub struct Memory {
+pub struct MoveTracker {
     restore_after: Duration,
     /// Whether this manager led in the last round.
     leads: bool,
@@ -77,7 +77,7 @@ pub struct Memory {
     led: BTreeSet<GroupId>,
 }
 
-impl Memory {
+impl MoveTracker {
     /// Remembers nothing yet. A broker is lost once it is away for `restore_after`.
     pub fn new(restore_after: Duration) -> Self {
         Self {
@@ -277,7 +277,7 @@ fn goes_on(rest: &mut Duration, step: Duration) -> bool {
     !rest.is_zero()
 }
 
-/// The replicas that must answer before [`Memory::may_begin`] can tell. All brokers follow the root group.
+/// The replicas that must answer before [`MoveTracker::may_begin`] can tell. All brokers follow the root group.
 pub fn replicas_of(metadata: &Metadata, moves: &[Move]) -> Vec<(GroupId, BrokerId)> {
     let new = moves.iter().map(|next| (GroupId::ROOT, next.to));
     let replicas = moves.iter().filter_map(|next| Some((next.group, metadata.partition(next.group)?)));
@@ -314,10 +314,10 @@ mod tests {
     fn a_broker_is_away_for_the_time_in_which_this_process_could_see_that() {
         let metadata = apply_all(&[register(1), register(2)]);
         let [one, two] = [1, 2].map(NodeId::new);
-        let mut memory = Memory::new(seconds(300));
+        let mut tracker = MoveTracker::new(seconds(300));
         let mut look = |live: &[NodeId], elapsed| {
-            memory.look(Leader::Other, &metadata, &live.iter().copied().collect(), elapsed);
-            memory.away().clone()
+            tracker.look(Leader::Other, &metadata, &live.iter().copied().collect(), elapsed);
+            tracker.away().clone()
         };
         assert_eq!(look(&[one], seconds(1)), BTreeMap::from([(two, seconds(0))]));
         look(&[one], seconds(1));
@@ -330,10 +330,10 @@ mod tests {
     #[test]
     fn a_new_leading_manager_looks_for_a_while_before_a_broker_counts_as_lost() {
         let metadata = apply_all(&[register(1)]);
-        let (mut memory, live) = (Memory::new(seconds(300)), BTreeSet::new());
+        let (mut tracker, live) = (MoveTracker::new(seconds(300)), BTreeSet::new());
         let mut look = |leader| {
-            memory.look(leader, &metadata, &live, seconds(1));
-            memory.away().get(&NodeId::new(1)).copied()
+            tracker.look(leader, &metadata, &live, seconds(1));
+            tracker.away().get(&NodeId::new(1)).copied()
         };
         let seen: Vec<_> = (0..=400).map(|_| look(Leader::Other)).collect();
         assert_eq!(seen.last(), Some(&Some(seconds(400))));

@@ -33,7 +33,7 @@ pub enum Command {
         knows: FeatureLevel,
     },
     /// Registers a broker. A broker sends this at every start.
-    RegisterBroker(Introduction),
+    RegisterBroker(BrokerRegistration),
     /// Gives a broker an empty disk in place of the one that it is registered with. The old disk can never return.
     ReplaceDisk {
         /// The broker.
@@ -131,7 +131,7 @@ pub enum Command {
 
 /// What a broker says about itself at each start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Introduction {
+pub struct BrokerRegistration {
     /// Its node and its disk.
     pub replica: ReplicaId,
     /// The address for Kafka clients.

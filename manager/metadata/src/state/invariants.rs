@@ -1,4 +1,4 @@
-//! The rules that every state of the metadata obeys.
+//! The invariants of the metadata.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

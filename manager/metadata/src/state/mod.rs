@@ -32,7 +32,7 @@ mod settings;
 pub use apply::Unreadable;
 pub use assignments::{AssignmentChange, Reassignment};
 pub use command::{
-    Command, CommandError, Introduction, NewGroups, Registration, Response, TopicCreated, TopicDeleted,
+    BrokerRegistration, Command, CommandError, NewGroups, Registration, Response, TopicCreated, TopicDeleted,
     TopicRef,
 };
 pub use configs::TopicSettings;

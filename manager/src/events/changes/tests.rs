@@ -4,23 +4,23 @@ use manager_metadata::Command;
 use manager_metadata::testing::{apply_all, create, delete, disk, register, replicas};
 
 use super::*;
-use crate::status::reassignments::RestoreReport;
-use crate::status::view::tests::facts;
+use crate::status::reassignments::ReassignmentReport;
+use crate::status::view::tests::cluster_view;
 
 fn node(id: u64) -> NodeId {
     NodeId::new(id)
 }
 
 /// Brokers 1 to 4 and one topic, with `more` commands. All nodes are there.
-fn cluster(more: &[Command]) -> Facts {
+fn cluster(more: &[Command]) -> ClusterView {
     let mut commands: Vec<Command> = (1..=4).map(register).collect();
     commands.push(create("lines", 7, &[&[1, 2, 3], &[2, 3, 1]]));
     commands.extend_from_slice(more);
-    Facts {
+    ClusterView {
         metadata: Arc::new(apply_all(&commands)),
         live: [1, 2, 3, 4, 102, 103].map(node).into(),
         leaders: [(group(1), (Term::new(2), node(1))), (group(2), (Term::new(2), node(2)))].into(),
-        ..facts()
+        ..cluster_view()
     }
 }
 
@@ -28,7 +28,7 @@ fn group(number: u32) -> GroupId {
     GroupId::new(number, 1)
 }
 
-fn said(before: &Facts, after: &Facts) -> Vec<String> {
+fn said(before: &ClusterView, after: &ClusterView) -> Vec<String> {
     let before = Seen::first(before);
     let changes = Changes::between(&before, &before.next(after));
     changes.events.into_iter().map(|(_, text)| text).collect()
@@ -103,7 +103,7 @@ fn replicas_move_for_a_reason() {
     let (before, mut after) = (cluster(&[]), cluster(&[moves]));
     let text = "lines/0 moves from broker 3 to broker 4, because broker 3 has more than others";
     assert_eq!(said(&before, &after), [text]);
-    after.restore = Some(RestoreReport { away: [(3, 300)].into(), ..RestoreReport::default() });
+    after.restore = Some(ReassignmentReport { away: [(3, 300)].into(), ..ReassignmentReport::default() });
     assert!(said(&before, &after)[0].ends_with("because broker 3 is lost"));
 }
 
@@ -151,8 +151,8 @@ fn a_lost_rack_is_a_few_events() {
         groups.zip(&sets).map(|(group, set)| (group, (Term::new(term), node(set[place])))).collect()
     };
     let live = brokers.chain([102, 103]).map(node).collect();
-    let before = Facts { metadata: metadata.clone(), live, leaders: led_by(0, 1), ..facts() };
-    let mut after = Facts { leaders: led_by(1, 2), ..before.clone() };
+    let before = ClusterView { metadata: metadata.clone(), live, leaders: led_by(0, 1), ..cluster_view() };
+    let mut after = ClusterView { leaders: led_by(1, 2), ..before.clone() };
     after.live.retain(|id| !lost.contains(&id.as_u64()));
     assert_eq!(
         said(&before, &after),
@@ -160,14 +160,14 @@ fn a_lost_rack_is_a_few_events() {
     );
 }
 
-fn group_of(topic: &str, facts: &Facts, partition: usize) -> GroupId {
-    facts.metadata.topic(topic).unwrap().partitions[partition].group
+fn group_of(topic: &str, view: &ClusterView, partition: usize) -> GroupId {
+    view.metadata.topic(topic).unwrap().partitions[partition].group
 }
 
 #[test]
 fn the_first_event_says_who_leads_and_who_is_away() {
-    let mut facts = cluster(&[]);
-    facts.live.remove(&node(3));
+    let mut view = cluster(&[]);
+    view.live.remove(&node(3));
     let text = "manager 101 watches the cluster from now on: manager 102 leads. Away: 3";
-    assert_eq!(Seen::first(&facts).opening(), (Kind::Start, text.to_owned()));
+    assert_eq!(Seen::first(&view).opening(), (Kind::Start, text.to_owned()));
 }

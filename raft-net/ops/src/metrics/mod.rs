@@ -15,7 +15,7 @@ use std::time::Duration;
 use raft_net::{Load, NodeHandle};
 
 pub use node::add_node;
-pub use text::Page;
+pub use text::MetricsText;
 
 /// How long a page waits for the node. A node that does not answer in time is not healthy.
 const NODE_TIME: Duration = Duration::from_secs(1);

@@ -2,10 +2,10 @@
 
 use raft_net::{Counts, Load, NodeHandle, Queue, QueueUnit};
 
-use super::Page;
+use super::MetricsText;
 
 /// Adds what a node has counted, and its load if the node answered in time.
-pub fn add_node(page: &mut Page, handle: &NodeHandle, load: Option<&Load>) {
+pub fn add_node(page: &mut MetricsText, handle: &NodeHandle, load: Option<&Load>) {
     page.gauges(
         ("flotilla_build_info", "version"),
         "Always 1. The label has the version of the program.",
@@ -19,7 +19,7 @@ pub fn add_node(page: &mut Page, handle: &NodeHandle, load: Option<&Load>) {
     add_peers(page, handle, &counts);
 }
 
-fn add_replicas(page: &mut Page, counts: &Counts) {
+fn add_replicas(page: &mut MetricsText, counts: &Counts) {
     page.counter(
         "flotilla_elections_total",
         "Elections in which a replica here asked for votes.",
@@ -57,7 +57,7 @@ fn add_replicas(page: &mut Page, counts: &Counts) {
     );
 }
 
-fn add_peers(page: &mut Page, handle: &NodeHandle, counts: &Counts) {
+fn add_peers(page: &mut MetricsText, handle: &NodeHandle, counts: &Counts) {
     page.gauge(
         "flotilla_peers",
         "Other nodes that are connected to this one.",
@@ -85,7 +85,7 @@ fn add_peers(page: &mut Page, handle: &NodeHandle, counts: &Counts) {
     );
 }
 
-fn add_load(page: &mut Page, load: &Load) {
+fn add_load(page: &mut MetricsText, load: &Load) {
     page.gauge("flotilla_groups", "Raft groups with a replica on this node.", load.groups as u64);
     page.gauge("flotilla_groups_led", "Raft groups that this node leads.", load.led as u64);
     if let Some(space) = load.space {
@@ -101,7 +101,7 @@ fn add_load(page: &mut Page, load: &Load) {
 }
 
 /// Adds the lengths and the limits of queues.
-fn add_queues(page: &mut Page, queues: &[Queue]) {
+fn add_queues(page: &mut MetricsText, queues: &[Queue]) {
     let of = |unit| queues.iter().filter(move |queue| queue.unit == unit);
     let (items, bytes) = (of(QueueUnit::Items), of(QueueUnit::Bytes));
     page.gauges(

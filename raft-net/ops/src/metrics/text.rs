@@ -6,9 +6,9 @@ use raft_net::Times;
 
 /// The metrics of one node. Names are constants. Label values are escaped, since clients choose some of them.
 #[derive(Debug, Default)]
-pub struct Page(String);
+pub struct MetricsText(String);
 
-impl Page {
+impl MetricsText {
     /// Adds whether `GET /healthz` answers with 200.
     pub fn healthy(&mut self, is_healthy: bool) {
         self.gauge(
@@ -115,7 +115,7 @@ impl Page {
 }
 
 #[cfg(feature = "http")]
-impl axum::response::IntoResponse for Page {
+impl axum::response::IntoResponse for MetricsText {
     fn into_response(self) -> axum::response::Response {
         ([(axum::http::header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], self.0)
             .into_response()
@@ -132,14 +132,14 @@ mod tests {
 
     #[test]
     fn label_values_are_escaped() {
-        let mut page = Page::default();
+        let mut page = MetricsText::default();
         page.labelled_gauges("x", "What x is.", [([("client", "a\"b\\c\n"), ("resource", "r")], 1)]);
         assert_eq!(page.as_str().lines().last(), Some(r#"x{client="a\"b\\c\n",resource="r"} 1"#));
     }
 
     #[test]
     fn each_family_has_its_help_and_type_and_buckets_add_up() {
-        let mut page = Page::default();
+        let mut page = MetricsText::default();
         page.counter("x_total", "What x is.", 7);
         page.gauges(("y", "queue"), "What y is.", [("disk", 1), ("journal", 2)]);
         assert_eq!(
@@ -149,7 +149,7 @@ mod tests {
         );
         let histogram = Histogram::default();
         [150, 20_000_000].map(Duration::from_micros).iter().for_each(|time| histogram.record(*time));
-        let mut page = Page::default();
+        let mut page = MetricsText::default();
         page.histograms(("z_seconds", "api"), "What z is.", [("Fetch", histogram.read())]);
         let lines: Vec<&str> = page.as_str().lines().skip(1).collect();
         assert_eq!(

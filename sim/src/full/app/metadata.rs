@@ -8,8 +8,8 @@ use bytes::Bytes;
 use manager_metadata::configs::{ConfigChange, ConfigOperation, ConfigResource};
 use manager_metadata::machine::{MetadataMachine, Query};
 use manager_metadata::{
-    AssignmentChange, BrokerId, Command, FeatureLevel, Introduction, Metadata, Replicas, Response, Setting,
-    SettingChange, TopicId, TopicKind, TopicName, TopicRef, TopicSettings,
+    AssignmentChange, BrokerId, BrokerRegistration, Command, FeatureLevel, Metadata, Replicas, Response,
+    Setting, SettingChange, TopicId, TopicKind, TopicName, TopicRef, TopicSettings,
 };
 use raft_core::{DiskId, NodeId, ReplicaId};
 use raft_net::HostPort;
@@ -64,7 +64,7 @@ fn replicas() -> Replicas {
 
 fn introduce(id: u64) -> Command {
     let address = HostPort::new("broker", 9000 + id as u16).expect("a valid address");
-    Command::RegisterBroker(Introduction {
+    Command::RegisterBroker(BrokerRegistration {
         replica: ReplicaId::new(NodeId::new(id), DiskId::new(id.into())),
         kafka: address.clone(),
         peer: address,
@@ -139,8 +139,8 @@ impl Admins {
     /// Does what a command says. Returns whether that is possible.
     fn execute(&mut self, command: &Command) -> bool {
         match command.clone() {
-            Command::RegisterBroker(introduction) => {
-                self.brokers.insert(introduction.replica.node);
+            Command::RegisterBroker(registration) => {
+                self.brokers.insert(registration.replica.node);
                 true
             }
             Command::RegisterManager { .. } => {

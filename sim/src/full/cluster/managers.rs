@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use manager_metadata::reassign::plan::Move;
-use manager_metadata::reassign::tracker::{Answers, Leader, Memory, replicas_of};
+use manager_metadata::reassign::tracker::{Answers, Leader, MoveTracker, replicas_of};
 use manager_metadata::{
-    Broker, BrokerId, BrokerState, Command, FeatureLevel, Introduction, Metadata, Replicas, Response,
+    Broker, BrokerId, BrokerRegistration, BrokerState, Command, FeatureLevel, Metadata, Replicas, Response,
     TopicId, TopicKind, TopicName, TopicSettings,
 };
 use raft_core::{Configuration, GroupId, ReplicaId};
@@ -44,7 +44,7 @@ pub(super) const MOVED_AFTER: Micros = 400 * ROUND;
 struct Seat {
     life: u64,
     leads: bool,
-    memory: Memory,
+    tracker: MoveTracker,
     looked_at: Micros,
     /// The moves that begin when their replicas have answered.
     next: Vec<Move>,
@@ -83,7 +83,7 @@ impl Managers {
         };
         for host in &hosts[MANAGERS..] {
             let address = HostPort::new("broker", 9092).expect("a valid address");
-            managers.apply(Command::RegisterBroker(Introduction {
+            managers.apply(Command::RegisterBroker(BrokerRegistration {
                 replica: host.replica,
                 kafka: address.clone(),
                 peer: address,
@@ -166,7 +166,7 @@ impl Cluster {
         let mut seat = seat.unwrap_or_else(|| Seat {
             life,
             leads: false,
-            memory: Memory::new(RESTORE_AFTER),
+            tracker: MoveTracker::new(RESTORE_AFTER),
             looked_at: now,
             next: Vec::new(),
             question: None,
@@ -174,9 +174,9 @@ impl Cluster {
         let said: Answers =
             seat.question.take().map_or_else(Answers::new, |question| process.node.take_answers(question));
         for next in std::mem::take(&mut seat.next) {
-            if leads && seat.memory.may_begin(&next, &said) {
+            if leads && seat.tracker.may_begin(&next, &said) {
                 let is_taken = can_commit && self.set_replicas(host, &next);
-                seat.memory.ended(&next, is_taken);
+                seat.tracker.ended(&next, is_taken);
             }
         }
         let (Some(process), Some(managers)) = (&self.hosts[host].process, &mut self.managers) else {
@@ -189,25 +189,25 @@ impl Cluster {
             managers.seen.extend(live.iter().map(|broker| (*broker, now)));
         }
         if self.mutant == Some(Mutant::M108) {
-            live.retain(|broker| !seat.memory.away().contains_key(broker));
+            live.retain(|broker| !seat.tracker.away().contains_key(broker));
         }
         let elapsed = Duration::from_micros((now - seat.looked_at) * SPEED);
         seat.looked_at = now;
-        seat.memory.look(leader, &managers.metadata, &live, elapsed);
+        seat.tracker.look(leader, &managers.metadata, &live, elapsed);
         if self.mutant == Some(Mutant::M104) && leads && !seat.leads {
             let ages = RESTORE_AFTER.as_secs();
             (0..ages).for_each(|_| {
-                seat.memory.look(leader, &managers.metadata, &live, Duration::from_secs(1));
+                seat.tracker.look(leader, &managers.metadata, &live, Duration::from_secs(1));
             });
         }
         seat.leads = leads;
         let is_led = |group| leaders.get(&group).is_some_and(|leader| live.contains(leader));
-        seat.memory.hear(&said, elapsed, is_led);
-        seat.memory.has_leaders(&managers.metadata, is_led);
-        let plan = seat.memory.plan(&managers.metadata);
+        seat.tracker.hear(&said, elapsed, is_led);
+        seat.tracker.has_leaders(&managers.metadata, is_led);
+        let plan = seat.tracker.plan(&managers.metadata);
         let is_missed = |next: &&Move| {
             let seen = managers.seen.get(&next.from).copied().unwrap_or(0);
-            seat.memory.away().contains_key(&next.from) && now - seen < MISSED_AFTER
+            seat.tracker.away().contains_key(&next.from) && now - seen < MISSED_AFTER
         };
         let is_draining = |next: &&Move| {
             managers.metadata.broker(next.from).is_some_and(|broker| broker.state == BrokerState::Draining)
@@ -217,7 +217,7 @@ impl Cluster {
             let seen = format!("takes a partition from n{}, which was there a moment ago", next.from);
             return Err(Violation::by(replica.node, Invariant::V11, seen).within(next.group));
         }
-        let mut asked: Vec<(GroupId, BrokerId)> = seat.memory.moving().into_iter().collect();
+        let mut asked: Vec<(GroupId, BrokerId)> = seat.tracker.moving().into_iter().collect();
         if leads && !plan.moves.is_empty() {
             let node = replica.node.as_u64();
             self.trace

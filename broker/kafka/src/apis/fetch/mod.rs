@@ -34,9 +34,9 @@ use super::call::{Call, CallError};
 use super::leader_epoch::check_leader_epoch;
 use super::leader_hint::LeaderHint;
 use super::list_offsets::confirm_leaders;
-use crate::authorizer::{Need, Rights};
+use crate::authorizer::{Authorizer, Need};
 use crate::request_metrics::Volume;
-use crate::response_budget::{Answer, Reserved};
+use crate::response_budget::{Reserved, Response};
 use crate::throttle::ClientQuota;
 use crate::wire::{Api, Field, Shape};
 use crate::{error_code, gather};
@@ -85,7 +85,7 @@ const TOPIC_IDS_FROM: i16 = 13;
 /// The first version with hints for clients that ask the wrong broker (KIP-951).
 const HINTS_FROM: i16 = 16;
 
-pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let mut request: FetchRequest = call.decode().await?;
     ask_once(&mut request.topics);
     let isolation = if request.isolation_level == 0 { Isolation::Uncommitted } else { Isolation::Committed };
@@ -97,13 +97,14 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
         return Ok(call.answer_encoded(reply, Reserved::default()));
     }
     let begun = Instant::now();
-    let (edge, backend) = (call.edge, call.backend());
+    let (context, backend) = (call.context, call.backend());
     let quota = call.quota(QuotaKind::Fetch);
-    let limit = edge.limits.max_fetch_bytes.min(quota.as_ref().map_or(usize::MAX, ClientQuota::fetch_limit));
+    let limit =
+        context.limits.max_fetch_bytes.min(quota.as_ref().map_or(usize::MAX, ClientQuota::fetch_limit));
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(limit);
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes.max(1));
     let version = call.request.version;
-    let mut fetching = Fetching::open(backend, call.rights(), &request, version);
+    let mut fetching = Fetching::open(backend, call.authorizer(), &request, version);
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let deadline = begun + wait.min(LONGEST_WAIT);
     loop {
@@ -118,7 +119,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
     }
     let mut memory = Reserved::default();
     if let Some(least) = fetching.least_bytes() {
-        memory = edge.answers.batches(least, fetching.bytes().min(max_bytes).max(least)).await;
+        memory = context.responses.batches(least, fetching.bytes().min(max_bytes).max(least)).await;
         let read = fetching.read(memory.bytes().min(max_bytes)).await;
         memory.shrink_to(read);
     }
@@ -126,7 +127,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Answer, CallError> {
     let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
     let mut fetched = Volume::default();
     partitions().for_each(|partition| fetched += partition.volume());
-    edge.traffic.fetched(fetched);
+    context.request_metrics.fetched(fetched);
     let throttled = quota.map_or(Duration::ZERO, |quota| quota.take(fetched.bytes));
     let has_error = partitions().any(|partition| partition.error.is_some());
     let brokers = if version >= HINTS_FROM { add_hints(backend, &mut topics) } else { Vec::new() };
@@ -169,13 +170,17 @@ fn requested_topic(topic: &FetchTopic, version: i16) -> RequestedTopic {
 
 /// Checks whether the client may read a topic. As in Kafka, it hears whether there is a topic with this id: no one can guess
 /// an id. One that this broker does not know yet is refused here, because it may know it a moment later.
-fn check(backend: &dyn Backend, rights: &Rights<'_>, topic: TopicKey<'_>) -> Result<(), PartitionError> {
+fn check(
+    backend: &dyn Backend,
+    authorizer: &Authorizer<'_>,
+    topic: TopicKey<'_>,
+) -> Result<(), PartitionError> {
     match topic {
-        _ if rights.are_unlimited() => Ok(()),
-        TopicKey::Name(name) => Ok(rights.topic(Operation::Read, name)?),
+        _ if authorizer.are_unlimited() => Ok(()),
+        TopicKey::Name(name) => Ok(authorizer.topic(Operation::Read, name)?),
         TopicKey::Id(id) => {
             let name = backend.topic_name(id).ok_or(PartitionError::AbsentId)?;
-            Ok(rights.topic(Operation::Read, &name)?)
+            Ok(authorizer.topic(Operation::Read, &name)?)
         }
     }
 }
@@ -238,12 +243,17 @@ struct Fetching {
 }
 
 impl Fetching {
-    fn open(backend: &dyn Backend, rights: &Rights<'_>, request: &FetchRequest, version: i16) -> Self {
+    fn open(
+        backend: &dyn Backend,
+        authorizer: &Authorizer<'_>,
+        request: &FetchRequest,
+        version: i16,
+    ) -> Self {
         let partitions = request.topics.iter().flat_map(|topic| {
             let name = requested_topic(topic, version);
             // Older batches can be larger than the topic accepts now.
             let largest = backend.batch_rules(name.key()).max_bytes.max(DEFAULT_MAX_BATCH_BYTES);
-            let allowed = check(backend, rights, name.key());
+            let allowed = check(backend, authorizer, name.key());
             topic.partitions.iter().map(move |partition| (name.clone(), allowed.clone(), largest, partition))
         });
         let slots = partitions.map(|(topic, allowed, largest_batch, partition)| {

@@ -23,10 +23,10 @@ use self::response::{Acknowledged, ProduceResponse, Refused};
 use super::call::{Call, CallError, client_timeout};
 use super::leader_hint::LeaderHint;
 use crate::authorizer::Need;
-use crate::context::Edge;
+use crate::context::ServerContext;
 use crate::error_code;
 use crate::request_metrics::Volume;
-use crate::response_budget::{Answer, Reserved};
+use crate::response_budget::{Reserved, Response};
 use crate::session::Session;
 use crate::wire::{Api, Request};
 
@@ -101,7 +101,7 @@ impl Finished {
         request: &mut Request,
         backend: &dyn Backend,
         session: &Session,
-    ) -> Answer {
+    ) -> Response {
         let mut has_hints = false;
         for ProduceTopic { name, partitions } in &mut self.response {
             for (partition, outcome) in partitions {
@@ -115,7 +115,7 @@ impl Finished {
         let reply = response::write(request, &self.response, &brokers, self.throttled);
         let reply = reply.with_error(self.failure().is_some());
         let memory = Reserved::default();
-        Answer { reply, memory, _elements: self.elements, _request: request.memory.take() }
+        Response { reply, memory, _elements: self.elements, _request: request.memory.take() }
     }
 }
 
@@ -124,28 +124,29 @@ impl Finished {
 /// # Errors
 /// [`CallError::Malformed`]. An error of a single batch becomes a part of the response.
 pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
-    let (edge, request) = (call.edge, &*call.request);
-    let rights = call.rights();
+    let (context, request) = (call.context, &*call.request);
+    let authorizer = call.authorizer();
     let ProduceRequest { acks, timeout_ms, topics } =
         ProduceRequest::parse(request).map_err(|why| CallError::malformed(request, why))?;
     let throttled =
         call.quota(QuotaKind::Produce).map_or(Duration::ZERO, |quota| quota.take(request.frame.len() as u64));
-    let elements = edge.answers.elements(topics.iter().map(|topic| 1 + topic.partitions.len()).sum()).await;
+    let elements =
+        context.responses.elements(topics.iter().map(|topic| 1 + topic.partitions.len()).sum()).await;
     let refused = refusal(request.version, acks);
     let least = if acks == Acks::ALL { Duration::ZERO } else { UNREPLICATED_TIMEOUT };
     let deadline = Instant::now() + client_timeout(timeout_ms).max(least);
     let mut started = Vec::with_capacity(topics.len());
     for ProduceTopic { name, partitions } in topics {
-        let denied = || rights.topic(Operation::Write, &name).err();
+        let denied = || authorizer.topic(Operation::Write, &name).err();
         let refused =
             refused.clone().or_else(|| denied().map(|it| Refused::new(error_code::of_denied(it), &it)));
         let mut outcomes = Vec::with_capacity(partitions.len());
         for (index, records) in partitions {
             let outcome = match &refused {
                 Some(refused) => Err(refused.clone()),
-                None => match check(edge, request, &name, records.unwrap_or_default()).await {
-                    Ok(batch) => append(edge, &name, index, batch, deadline).await,
-                    Err(error) => Err(invalid(&*edge.backend, &name, index, error)),
+                None => match check(context, request, &name, records.unwrap_or_default()).await {
+                    Ok(batch) => append(context, &name, index, batch, deadline).await,
+                    Err(error) => Err(invalid(&*context.backend, &name, index, error)),
                 },
             };
             outcomes.push((index, outcome));
@@ -210,7 +211,7 @@ fn invalid(backend: &dyn Backend, topic: &str, partition: i32, error: BatchError
 }
 
 async fn check(
-    edge: &Edge,
+    context: &ServerContext,
     request: &Request,
     topic: &str,
     records: Bytes,
@@ -219,13 +220,13 @@ async fn check(
     // request there, so it is copied.
     let is_small = records.len() < request.frame.len() / 2;
     let records = if is_small { Bytes::copy_from_slice(&records) } else { records };
-    let rules = edge.backend.batch_rules(topic.into());
+    let rules = context.backend.batch_rules(topic.into());
     let batch = CheckedBatch::parse(records, rules.max_bytes)?;
     if request.version < ZSTD_FROM && batch.header().compression() == Ok(Compression::Zstd) {
         return Err(BatchError::ZstdTooEarly);
     }
     let stamps = rules.timestamps == TimestampType::LogAppendTime;
-    let batch = validate(edge, topic, batch, stamps).await?;
+    let batch = validate(context, topic, batch, stamps).await?;
     // To correct its offset deltas can enlarge a batch.
     match batch.bytes().len() {
         size if size > rules.max_bytes => Err(BatchError::TooLarge { size, limit: rules.max_bytes }),
@@ -235,16 +236,16 @@ async fn check(
 
 /// Checks the records of a batch. If that takes milliseconds, another thread does it.
 async fn validate(
-    edge: &Edge,
+    context: &ServerContext,
     topic: &str,
     mut batch: CheckedBatch,
     stamps: bool,
 ) -> Result<CheckedBatch, BatchError> {
-    let (rules, compression) = (edge.backend.record_rules(topic.into()), batch.header().compression()?);
+    let (rules, compression) = (context.backend.record_rules(topic.into()), batch.header().compression()?);
     let turn = match compression {
         Compression::None => None,
         // No one closes this semaphore.
-        _ => edge.decompressing.clone().acquire_owned().await.ok(),
+        _ => context.decompressing.clone().acquire_owned().await.ok(),
     };
     if compression == Compression::None || batch.bytes().len() <= CHECKED_AT_ONCE {
         batch = match batch.validate(rules, stamps, now_ms(), 32 * CHECKED_AT_ONCE as u64)? {
@@ -265,7 +266,7 @@ async fn validate(
 }
 
 async fn append(
-    edge: &Edge,
+    context: &ServerContext,
     topic: &str,
     partition: i32,
     batch: CheckedBatch,
@@ -278,7 +279,7 @@ async fn append(
     let started = match timeout {
         // The client may already have sent the batch again.
         Duration::ZERO => Err(PartitionError::Overloaded),
-        _ => edge.backend.start_produce(topic, partition, batch, timeout).await,
+        _ => context.backend.start_produce(topic, partition, batch, timeout).await,
     };
     let appending = started.map(|pending| Appending { pending, append_time, volume });
     appending.map_err(|error| Refused::new(error_code::of_partition(&error), &error))

@@ -5,10 +5,10 @@ use raft_core::{DiskId, LogIndex, ReplicaId, RoleKind, Term};
 use raft_net::{HostPort, Progress};
 
 use super::*;
-use crate::reassign::tracker::{Leader, Memory};
+use crate::reassign::tracker::{Leader, MoveTracker};
 use crate::state::{
-    AssignmentChange, CONSUMER_OFFSETS, Command, FeatureLevel, Introduction, TopicId, TopicKind, TopicName,
-    TopicSettings,
+    AssignmentChange, BrokerRegistration, CONSUMER_OFFSETS, Command, FeatureLevel, TopicId, TopicKind,
+    TopicName, TopicSettings,
 };
 use crate::testing::create_with;
 
@@ -37,8 +37,8 @@ fn in_racks(racks: &[Option<u64>], partitions: &[&[u64]]) -> Metadata {
         let replica = ReplicaId::new(node(id), DiskId::new(id.into()));
         let knows = FeatureLevel::NEWEST;
         let rack = rack.map(|rack| rack.to_string().parse().unwrap());
-        let introduction = Introduction { replica, kafka: at.clone(), peer: at, rack, knows };
-        apply(&mut metadata, Command::RegisterBroker(introduction));
+        let registration = BrokerRegistration { replica, kafka: at.clone(), peer: at, rack, knows };
+        apply(&mut metadata, Command::RegisterBroker(registration));
     }
     let replicas = |ids: &&[u64]| Replicas::new(ids.iter().copied().map(node).collect()).unwrap();
     apply(
@@ -121,17 +121,17 @@ fn a_partition_without_a_majority_stays_as_it_is() {
 #[test]
 fn a_partition_moves_again_if_its_new_broker_is_lost_before_it_has_the_records() {
     let metadata = cluster(3, &[&[2], &[2]]);
-    let mut memory = Memory::new(AFTER);
+    let mut tracker = MoveTracker::new(AFTER);
     let live = [1, 3].map(node).into();
     for _ in 0..=AFTER.as_secs() {
-        memory.look(Leader::Me, &metadata, &live, Duration::from_secs(1));
+        tracker.look(Leader::Me, &metadata, &live, Duration::from_secs(1));
     }
     let first = metadata.topics().next().unwrap().partitions[0].group;
-    memory.has_leaders(&metadata, |group| group == first);
-    let plan = memory.plan(&metadata);
+    tracker.has_leaders(&metadata, |group| group == first);
+    let plan = tracker.plan(&metadata);
     assert_eq!((plan.moves.len(), plan.stopped.get(&node(2))), (1, Some(&1)));
     assert_eq!(plan.moves[0].group, first);
-    assert!(memory.may_begin(&plan.moves[0], &BTreeMap::new()));
+    assert!(tracker.may_begin(&plan.moves[0], &BTreeMap::new()));
 }
 
 /// What a replica says whose log ends at `last`.
@@ -141,11 +141,11 @@ fn says(last: u64, votes: bool) -> Progress {
 }
 
 /// The metadata takes these moves.
-fn begin(memory: &mut Memory, metadata: &mut Metadata, moves: &[Move]) {
+fn begin(tracker: &mut MoveTracker, metadata: &mut Metadata, moves: &[Move]) {
     for next in moves {
         let Move { group, epoch, ref replicas, .. } = *next;
         apply(metadata, Command::SetReplicas { group, epoch, replicas: replicas.clone() });
-        memory.ended(next, true);
+        tracker.ended(next, true);
     }
 }
 
@@ -153,12 +153,12 @@ fn begin(memory: &mut Memory, metadata: &mut Metadata, moves: &[Move]) {
 #[test]
 fn a_partition_moves_on_if_its_new_broker_cannot_take_the_copy() {
     let mut metadata = cluster(5, &[&[1, 2, 3], &[5], &[5]]);
-    let (mut memory, live) = (Memory::new(AFTER), [1, 2, 4, 5].map(node).into());
+    let (mut tracker, live) = (MoveTracker::new(AFTER), [1, 2, 4, 5].map(node).into());
     let second = Duration::from_secs(1);
-    (0..=AFTER.as_secs()).for_each(|_| memory.look(Leader::Me, &metadata, &live, second));
-    let moves = memory.plan(&metadata).moves;
+    (0..=AFTER.as_secs()).for_each(|_| tracker.look(Leader::Me, &metadata, &live, second));
+    let moves = tracker.plan(&metadata).moves;
     assert_eq!((moves.len(), moves[0].to), (1, node(4)));
-    begin(&mut memory, &mut metadata, &moves);
+    begin(&mut tracker, &mut metadata, &moves);
     let group = moves[0].group;
     let said = BTreeMap::from([
         ((group, node(1)), says(9, true)),
@@ -167,27 +167,27 @@ fn a_partition_moves_on_if_its_new_broker_cannot_take_the_copy() {
     ]);
     let mut stuck = Vec::new();
     for _ in 0..=AFTER.as_secs() {
-        assert!(memory.plan(&metadata).moves.is_empty());
-        memory.look(Leader::Me, &metadata, &live, second);
-        stuck.extend(memory.hear(&said, second, |_| true));
+        assert!(tracker.plan(&metadata).moves.is_empty());
+        tracker.look(Leader::Me, &metadata, &live, second);
+        stuck.extend(tracker.hear(&said, second, |_| true));
     }
     assert_eq!(stuck, [(group, node(4))]);
-    let moves = memory.plan(&metadata).moves;
+    let moves = tracker.plan(&metadata).moves;
     assert_eq!((moves.len(), ids(&moves[0].replicas)), (1, vec![1, 2, 5]));
-    assert!(memory.may_begin(&moves[0], &said));
+    assert!(tracker.may_begin(&moves[0], &said));
     // Without another broker, the operator has to make room.
-    memory.look(Leader::Me, &metadata, &[1, 2, 4].map(node).into(), second);
-    let plan = memory.plan(&metadata);
+    tracker.look(Leader::Me, &metadata, &[1, 2, 4].map(node).into(), second);
+    let plan = tracker.plan(&metadata);
     assert_eq!((plan.moves.len(), plan.stuck.get(&node(4))), (0, Some(&1)));
-    assert!(plan.advice(memory.away()).iter().any(|advice| advice.contains("make room on its disk")));
+    assert!(plan.advice(tracker.away()).iter().any(|advice| advice.contains("make room on its disk")));
 }
 
 /// A copy on broker `to` does not grow until it is stuck.
-fn wait_until_stuck(memory: &mut Memory, metadata: &Metadata, live: &BTreeSet<BrokerId>) {
+fn wait_until_stuck(tracker: &mut MoveTracker, metadata: &Metadata, live: &BTreeSet<BrokerId>) {
     let second = Duration::from_secs(1);
     let rounds = (0..=AFTER.as_secs()).map(|_| {
-        memory.look(Leader::Me, metadata, live, second);
-        memory.hear(&BTreeMap::new(), second, |_| true).len()
+        tracker.look(Leader::Me, metadata, live, second);
+        tracker.hear(&BTreeMap::new(), second, |_| true).len()
     });
     assert_eq!(rounds.sum::<usize>(), 1);
 }
@@ -196,15 +196,15 @@ fn wait_until_stuck(memory: &mut Memory, metadata: &Metadata, live: &BTreeSet<Br
 #[test]
 fn a_partition_tries_two_brokers_at_most() {
     let mut metadata = cluster(6, &[&[1, 2, 3]]);
-    let (mut memory, live) = (Memory::new(AFTER), [1, 2, 4, 5, 6].map(node).into());
-    (0..=AFTER.as_secs()).for_each(|_| memory.look(Leader::Me, &metadata, &live, Duration::from_secs(1)));
+    let (mut tracker, live) = (MoveTracker::new(AFTER), [1, 2, 4, 5, 6].map(node).into());
+    (0..=AFTER.as_secs()).for_each(|_| tracker.look(Leader::Me, &metadata, &live, Duration::from_secs(1)));
     for to in [4, 5] {
-        let moves = memory.plan(&metadata).moves;
+        let moves = tracker.plan(&metadata).moves;
         assert_eq!((moves.len(), moves[0].to), (1, node(to)));
-        begin(&mut memory, &mut metadata, &moves);
-        wait_until_stuck(&mut memory, &metadata, &live);
+        begin(&mut tracker, &mut metadata, &moves);
+        wait_until_stuck(&mut tracker, &metadata, &live);
     }
-    let plan = memory.plan(&metadata);
+    let plan = tracker.plan(&metadata);
     assert_eq!((plan.moves.len(), plan.stuck.get(&node(5))), (0, Some(&1)));
 }
 
@@ -212,61 +212,61 @@ fn a_partition_tries_two_brokers_at_most() {
 #[test]
 fn a_partition_that_need_not_move_goes_back() {
     let mut metadata = cluster(4, &[&[1, 2, 3][..]; 2]);
-    let (mut memory, live) = (Memory::new(AFTER), (1..=4).map(node).collect());
-    memory.look(Leader::Me, &metadata, &live, Duration::from_secs(1));
-    let moves = memory.plan(&metadata).moves;
+    let (mut tracker, live) = (MoveTracker::new(AFTER), (1..=4).map(node).collect());
+    tracker.look(Leader::Me, &metadata, &live, Duration::from_secs(1));
+    let moves = tracker.plan(&metadata).moves;
     assert_eq!((moves.len(), moves[0].to), (1, node(4)));
     let before = moves[0].from;
-    begin(&mut memory, &mut metadata, &moves);
-    wait_until_stuck(&mut memory, &metadata, &live);
-    let back = memory.plan(&metadata).moves;
+    begin(&mut tracker, &mut metadata, &moves);
+    wait_until_stuck(&mut tracker, &metadata, &live);
+    let back = tracker.plan(&metadata).moves;
     assert_eq!((back.len(), back[0].from, back[0].to), (1, node(4), before));
 }
 
 #[test]
 fn a_broker_without_room_gets_no_copy() {
     let metadata = cluster(5, &[&[1, 2, 3]]);
-    let (mut memory, live) = (Memory::new(AFTER), [1, 2, 4, 5].map(node).into());
-    (0..=AFTER.as_secs()).for_each(|_| memory.look(Leader::Me, &metadata, &live, Duration::from_secs(1)));
-    let full = memory.plan(&metadata).moves;
+    let (mut tracker, live) = (MoveTracker::new(AFTER), [1, 2, 4, 5].map(node).into());
+    (0..=AFTER.as_secs()).for_each(|_| tracker.look(Leader::Me, &metadata, &live, Duration::from_secs(1)));
+    let full = tracker.plan(&metadata).moves;
     let said = [((GroupId::ROOT, node(4)), Progress { has_room: false, ..says(9, false) })].into();
-    assert!(full[0].to == node(4) && !memory.may_begin(&full[0], &said));
-    assert_eq!(memory.plan(&metadata).moves[0].to, node(5));
+    assert!(full[0].to == node(4) && !tracker.may_begin(&full[0], &said));
+    assert_eq!(tracker.plan(&metadata).moves[0].to, node(5));
 }
 
 /// Each time when all brokers were busy, the partitions that could not move got the next turns again.
 #[test]
 fn partitions_that_cannot_move_let_all_others_go_first() {
     let mut metadata = cluster(4, &[&[1, 2, 3][..]; 2 * COPIES_AT_ONCE + 1]);
-    let (mut memory, live) = (Memory::new(AFTER), [1, 2, 4].map(node).into());
+    let (mut tracker, live) = (MoveTracker::new(AFTER), [1, 2, 4].map(node).into());
     let second = Duration::from_secs(1);
-    (0..=AFTER.as_secs()).for_each(|_| memory.look(Leader::Me, &metadata, &live, second));
-    let stopped = memory.plan(&metadata).moves;
-    assert!(stopped.iter().all(|next| !memory.may_begin(next, &BTreeMap::new())));
-    let moves = memory.plan(&metadata).moves;
-    begin(&mut memory, &mut metadata, &moves);
-    assert!(memory.plan(&metadata).moves.is_empty(), "broker 4 is busy");
-    memory.hear(&[((moves[0].group, node(4)), says(9, true))].into(), second, |_| true);
-    let last = memory.plan(&metadata).moves;
+    (0..=AFTER.as_secs()).for_each(|_| tracker.look(Leader::Me, &metadata, &live, second));
+    let stopped = tracker.plan(&metadata).moves;
+    assert!(stopped.iter().all(|next| !tracker.may_begin(next, &BTreeMap::new())));
+    let moves = tracker.plan(&metadata).moves;
+    begin(&mut tracker, &mut metadata, &moves);
+    assert!(tracker.plan(&metadata).moves.is_empty(), "broker 4 is busy");
+    tracker.hear(&[((moves[0].group, node(4)), says(9, true))].into(), second, |_| true);
+    let last = tracker.plan(&metadata).moves;
     assert_eq!(last.len(), 1);
     assert!(stopped.iter().all(|next| next.group != last[0].group));
-    begin(&mut memory, &mut metadata, &last);
+    begin(&mut tracker, &mut metadata, &last);
     let all = moves.iter().chain(&last).map(|next| ((next.group, node(4)), says(9, true)));
-    memory.hear(&all.collect(), second, |_| true);
-    assert!(memory.plan(&metadata).moves.is_empty());
-    assert_eq!(memory.plan(&metadata).moves.len(), COPIES_AT_ONCE, "they try again");
+    tracker.hear(&all.collect(), second, |_| true);
+    assert!(tracker.plan(&metadata).moves.is_empty());
+    assert_eq!(tracker.plan(&metadata).moves.len(), COPIES_AT_ONCE, "they try again");
 }
 
 /// The same eight partitions were tried again and again.
 #[test]
 fn partitions_that_keep_their_leader_let_all_others_go_first() {
     let metadata = cluster(3, &[&[1, 2, 3][..]; 60]);
-    let (mut memory, live) = (Memory::new(AFTER), [1, 2, 3].map(node).into());
-    memory.look(Leader::Me, &metadata, &live, Duration::from_secs(1));
-    let first = memory.plan(&metadata).orders;
+    let (mut tracker, live) = (MoveTracker::new(AFTER), [1, 2, 3].map(node).into());
+    tracker.look(Leader::Me, &metadata, &live, Duration::from_secs(1));
+    let first = tracker.plan(&metadata).orders;
     assert_eq!(first.len(), ORDERS_AT_ONCE);
-    first.iter().for_each(|order| memory.keeps_leader(order.group));
-    let next = memory.plan(&metadata).orders;
+    first.iter().for_each(|order| tracker.keeps_leader(order.group));
+    let next = tracker.plan(&metadata).orders;
     assert!(
         !next.is_empty() && next.iter().all(|order| first.iter().all(|other| other.group != order.group))
     );

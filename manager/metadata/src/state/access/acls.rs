@@ -1,4 +1,4 @@
-//! Rules, as in Kafka's access control lists.
+//! ACLs: which principal may do which operation on which resource.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ pub const MAX_RESOURCE_BYTES: usize = 255;
 
 /// Allows or denies something. The order of the fields keeps the rules of a user together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Rule {
+pub struct AclBinding {
     /// For whom it counts.
     pub who: Who,
     /// What it is about.
@@ -102,7 +102,7 @@ pub enum Effect {
     Deny,
 }
 
-impl Rule {
+impl AclBinding {
     /// The lowest rule for someone about a resource. The lowest resource is the cluster.
     pub(super) fn first_of(who: Who, resource: Resource<Pattern>) -> Self {
         Self { who, resource, operation: Operation::All, from: None, effect: Effect::Allow }

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-pub use acls::{Effect, MAX_RESOURCE_BYTES, Operation, Pattern, PatternError, Resource, Rule, Who};
+pub use acls::{AclBinding, Effect, MAX_RESOURCE_BYTES, Operation, Pattern, PatternError, Resource, Who};
 pub use quotas::{
     ByteRate, ClientId, ClientIdError, EntityName, MAX_CLIENT_ID_BYTES, QuotaChange, QuotaEntity, QuotaKind,
 };
@@ -32,7 +32,7 @@ pub struct Access {
     pub(super) credentials: BTreeMap<(UserName, Mechanism), ScramCredential>,
     /// The users that may do everything.
     pub(super) superusers: BTreeSet<UserName>,
-    pub(super) rules: BTreeSet<Rule>,
+    pub(super) rules: BTreeSet<AclBinding>,
     pub(super) quotas: BTreeMap<(QuotaEntity, QuotaKind), ByteRate>,
 }
 
@@ -58,9 +58,9 @@ pub enum AccessChange {
     /// Adds and removes rules. One that exists already, or no longer, is no error.
     Rules {
         /// The new rules.
-        add: Vec<Rule>,
+        add: Vec<AclBinding>,
         /// The rules that go.
-        remove: Vec<Rule>,
+        remove: Vec<AclBinding>,
     },
     /// Says whether clients must log in, and may do only what rules allow.
     Required(bool),
@@ -109,7 +109,7 @@ impl Access {
     }
 
     /// All rules, sorted.
-    pub fn rules(&self) -> impl ExactSizeIterator<Item = &Rule> {
+    pub fn rules(&self) -> impl ExactSizeIterator<Item = &AclBinding> {
         self.rules.iter()
     }
 
@@ -162,17 +162,17 @@ impl Access {
 
     /// Whether a user may do this with any topic or group at all. Then it may also do what needs no particular one.
     pub fn allows_any(&self, user: &UserName, from: IpAddr, operation: Operation) -> bool {
-        let is_allowed = |rule: &Rule| {
+        let is_allowed = |rule: &AclBinding| {
             rule.effect == Effect::Allow && rule.is_from(from) && rule.operation.implies(operation)
         };
         self.superusers.contains(user) || self.rules_for(user).any(is_allowed)
     }
 
     /// The rules that name this user, and those for everyone.
-    fn rules_for(&self, user: &UserName) -> impl Iterator<Item = &Rule> {
+    fn rules_for(&self, user: &UserName) -> impl Iterator<Item = &AclBinding> {
         let of = |who: Who| {
             self.rules
-                .range(Rule::first_of(who.clone(), Resource::Cluster)..)
+                .range(AclBinding::first_of(who.clone(), Resource::Cluster)..)
                 .take_while(move |rule| rule.who == who)
         };
         of(Who::Everyone).chain(of(Who::User(user.clone())))
@@ -189,12 +189,12 @@ mod tests {
         UserName::new(name).unwrap()
     }
 
-    fn rule(who: &str, effect: Effect, operation: Operation, resource: Resource<Pattern>) -> Rule {
+    fn rule(who: &str, effect: Effect, operation: Operation, resource: Resource<Pattern>) -> AclBinding {
         let who = if who == "*" { Who::Everyone } else { Who::User(user(who)) };
-        Rule { who, resource, operation, from: None, effect }
+        AclBinding { who, resource, operation, from: None, effect }
     }
 
-    fn access(rules: impl IntoIterator<Item = Rule>) -> Access {
+    fn access(rules: impl IntoIterator<Item = AclBinding>) -> Access {
         Access { rules: rules.into_iter().collect(), ..Access::default() }
     }
 

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use super::acls::{MAX_RESOURCE_BYTES, Pattern, Resource, Rule, Who};
+use super::acls::{AclBinding, MAX_RESOURCE_BYTES, Pattern, Resource, Who};
 
 /// The rules that name `who`, and whose pattern matches the resource.
 pub(super) fn rules_about<'a>(
-    rules: &'a BTreeSet<Rule>,
+    rules: &'a BTreeSet<AclBinding>,
     who: Who,
     resource: &Resource<&str>,
-) -> Vec<&'a Rule> {
-    let mut search = Search { rules, first: Rule::first_of(who, Resource::Cluster), found: Vec::new() };
+) -> Vec<&'a AclBinding> {
+    let mut search = Search { rules, first: AclBinding::first_of(who, Resource::Cluster), found: Vec::new() };
     match resource {
         Resource::Cluster => search.take(Resource::Cluster),
         Resource::Topic(name) => search.take_matching(Resource::Topic, name),
@@ -20,10 +20,10 @@ pub(super) fn rules_about<'a>(
 }
 
 struct Search<'a> {
-    rules: &'a BTreeSet<Rule>,
+    rules: &'a BTreeSet<AclBinding>,
     /// The lowest rule about the resource that was looked up last.
-    first: Rule,
-    found: Vec<&'a Rule>,
+    first: AclBinding,
+    found: Vec<&'a AclBinding>,
 }
 
 impl<'a> Search<'a> {
@@ -31,7 +31,7 @@ impl<'a> Search<'a> {
     fn take(&mut self, resource: Resource<Pattern>) {
         self.first.resource = resource;
         let Self { rules, first, found } = self;
-        let is_same = |rule: &&Rule| rule.who == first.who && rule.resource == first.resource;
+        let is_same = |rule: &&AclBinding| rule.who == first.who && rule.resource == first.resource;
         found.extend(rules.range(&*first..).take_while(is_same));
     }
 
@@ -75,7 +75,7 @@ mod tests {
         prop_oneof![Just(Who::Everyone), "[ab]".prop_map(|name| Who::User(UserName::new(&name).unwrap()))]
     }
 
-    fn rule() -> impl Strategy<Value = Rule> {
+    fn rule() -> impl Strategy<Value = AclBinding> {
         let pattern = || {
             prop_oneof![
                 1 => Just(Pattern::Any),
@@ -90,7 +90,7 @@ mod tests {
         ];
         let effect = prop_oneof![Just(Effect::Allow), Just(Effect::Deny)];
         (who(), resource, effect)
-            .prop_map(|(who, resource, effect)| Rule { effect, ..Rule::first_of(who, resource) })
+            .prop_map(|(who, resource, effect)| AclBinding { effect, ..AclBinding::first_of(who, resource) })
     }
 
     fn matches(pattern: &Pattern, name: &str) -> bool {
@@ -110,13 +110,13 @@ mod tests {
             name in "[aéè]{0,5}|[aéè]{200,300}",
         ) {
             for resource in [Resource::Cluster, Resource::Topic(&*name), Resource::Group(&*name)] {
-                let is_about = |rule: &&Rule| match (&rule.resource, &resource) {
+                let is_about = |rule: &&AclBinding| match (&rule.resource, &resource) {
                     (Resource::Cluster, Resource::Cluster) => true,
                     (Resource::Topic(pattern), Resource::Topic(name))
                     | (Resource::Group(pattern), Resource::Group(name)) => matches(pattern, name),
                     _ => false,
                 };
-                let expected: Vec<&Rule> = rules.iter().filter(|rule| rule.who == who).filter(is_about).collect();
+                let expected: Vec<&AclBinding> = rules.iter().filter(|rule| rule.who == who).filter(is_about).collect();
                 let mut found = rules_about(&rules, who.clone(), &resource);
                 found.sort();
                 prop_assert_eq!(found, expected);

@@ -51,8 +51,8 @@ impl Metadata {
             Command::RegisterManager { manager, knows } => {
                 Response::RegisterManager(self.register_manager(at, manager, knows))
             }
-            Command::RegisterBroker(introduction) => {
-                Response::RegisterBroker(self.register_broker(at, introduction))
+            Command::RegisterBroker(registration) => {
+                Response::RegisterBroker(self.register_broker(at, registration))
             }
             Command::ReplaceDisk { broker, old, new } => {
                 Response::ReplaceDisk(self.replace_disk(at, broker, old, new))

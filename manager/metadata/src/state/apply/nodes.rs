@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft_core::{DiskId, LogIndex, NodeId, ReplicaId};
 
 use crate::state::MAX_BROKER_ID;
-use crate::state::command::{Introduction, Registration};
+use crate::state::command::{BrokerRegistration, Registration};
 use crate::state::level::FeatureLevel;
 use crate::state::metadata::Metadata;
 use crate::state::model::{Broker, BrokerState};
@@ -37,9 +37,9 @@ impl Metadata {
     pub(super) fn register_broker(
         &mut self,
         at: LogIndex,
-        introduction: Introduction,
+        registration: BrokerRegistration,
     ) -> Result<Registration, RegisterBrokerRefused> {
-        let Introduction { replica, kafka, peer, rack, knows } = introduction;
+        let BrokerRegistration { replica, kafka, peer, rack, knows } = registration;
         let ReplicaId { node: broker, disk } = replica;
         if broker.as_u64() > MAX_BROKER_ID {
             return Err(RegisterBrokerRefused::IdTooHigh { broker });

@@ -5,8 +5,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::state::access::{
-    AccessChange, ByteRate, ClientId, Effect, EntityName, MAX_QUOTAS, MAX_RULES, Mechanism, Operation,
-    Pattern, QuotaChange, QuotaEntity, QuotaKind, Resource, Rule, ScramCredential, UserName, Who,
+    AccessChange, AclBinding, ByteRate, ClientId, Effect, EntityName, MAX_QUOTAS, MAX_RULES, Mechanism,
+    Operation, Pattern, QuotaChange, QuotaEntity, QuotaKind, Resource, ScramCredential, UserName, Who,
 };
 
 fn user(name: &str) -> UserName {
@@ -29,8 +29,8 @@ fn set_superuser(name: &str, is_superuser: bool) -> Command {
     Command::ChangeAccess(AccessChange::Superuser { user: user(name), is_superuser })
 }
 
-fn rule(name: &str) -> Rule {
-    Rule {
+fn rule(name: &str) -> AclBinding {
+    AclBinding {
         who: Who::User(user(name)),
         resource: Resource::Topic(Pattern::prefix("team-").unwrap()),
         operation: Operation::Write,
@@ -43,7 +43,7 @@ fn required(is_on: bool) -> Command {
     Command::ChangeAccess(AccessChange::Required(is_on))
 }
 
-fn add(rules: Vec<Rule>) -> Command {
+fn add(rules: Vec<AclBinding>) -> Command {
     Command::ChangeAccess(AccessChange::Rules { add: rules, remove: Vec::new() })
 }
 
@@ -87,7 +87,7 @@ fn the_commands_and_the_state_of_level_2_are_read_and_written_alike() {
         set_superuser("root", true),
         add(vec![
             rule("ann"),
-            Rule { who: Who::Everyone, resource: Resource::Cluster, from: None, ..rule("ann") },
+            AclBinding { who: Who::Everyone, resource: Resource::Cluster, from: None, ..rule("ann") },
         ]),
         required(true),
         quotas(vec![

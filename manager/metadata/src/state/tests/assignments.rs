@@ -10,7 +10,7 @@ const GROUP: GroupId = GroupId::new(1, 1);
 fn cluster() -> Metadata {
     let (manager, knows) = (NodeId::new(101), FeatureLevel::KAFKA_PARITY);
     let mut commands: Vec<_> =
-        (1..=4).map(|id| Command::RegisterBroker(Introduction { knows, ..introduction(id) })).collect();
+        (1..=4).map(|id| Command::RegisterBroker(BrokerRegistration { knows, ..registration(id) })).collect();
     commands.extend([
         Command::RegisterManager { manager, knows },
         Command::RaiseLevel { to: knows, managers: vec![manager] },

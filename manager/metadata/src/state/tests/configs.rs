@@ -9,7 +9,7 @@ use crate::state::configs::{ConfigChange, ConfigDef, ConfigOperation, ConfigReso
 /// Three brokers, and the topics 1 with three replicas, 2 with one, and 3 for consumer offsets.
 fn cluster(level: FeatureLevel) -> Metadata {
     let manager = NodeId::new(101);
-    let broker = |id| Command::RegisterBroker(Introduction { knows: level, ..introduction(id) });
+    let broker = |id| Command::RegisterBroker(BrokerRegistration { knows: level, ..registration(id) });
     apply_all(&[
         Command::RegisterManager { manager, knows: level },
         broker(1),

@@ -22,7 +22,7 @@ fn history() -> Vec<Command> {
         Command::RegisterManager { manager: NodeId::new(101), knows: FeatureLevel::FIRST },
         register(1),
         register(2),
-        Command::RegisterBroker(Introduction { rack, ..introduction(3) }),
+        Command::RegisterBroker(BrokerRegistration { rack, ..registration(3) }),
         create_with("lines", 7, kind, &[&[2, 1], &[1, 2]]),
         create_with(CONSUMER_OFFSETS, 8, TopicKind::ConsumerOffsets, &[&[1]]),
         create("gone", 9, &[&[3]]),

@@ -9,7 +9,7 @@ fn manager(id: u64, knows: FeatureLevel) -> Command {
 }
 
 fn newer(id: u64) -> Command {
-    Command::RegisterBroker(Introduction { knows: SECOND, ..introduction(id) })
+    Command::RegisterBroker(BrokerRegistration { knows: SECOND, ..registration(id) })
 }
 
 fn raise(to: FeatureLevel, managers: &[u64]) -> Command {

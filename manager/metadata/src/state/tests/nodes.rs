@@ -8,7 +8,8 @@ fn a_broker_is_registered_once_and_updated_when_something_has_changed() {
     assert_eq!(apply(&mut metadata, register(1)), Response::RegisterBroker(Ok(Registration::New)));
     assert_eq!(refuse(&metadata, register(1)), Response::RegisterBroker(Ok(Registration::Unchanged)));
     let kafka = HostPort::new("elsewhere", 9092).unwrap();
-    let moved = Introduction { kafka: kafka.clone(), rack: Some("b".parse().unwrap()), ..introduction(1) };
+    let moved =
+        BrokerRegistration { kafka: kafka.clone(), rack: Some("b".parse().unwrap()), ..registration(1) };
     let changed = Response::RegisterBroker(Ok(Registration::Changed));
     assert_eq!(apply(&mut metadata, Command::RegisterBroker(moved)), changed);
     let known = metadata.broker(NodeId::new(1)).unwrap();
@@ -20,7 +21,7 @@ fn a_broker_is_registered_once_and_updated_when_something_has_changed() {
 fn a_broker_with_another_disk_is_refused_and_told_why() {
     let metadata = apply_all(&[register(1)]);
     let broker = NodeId::new(1);
-    let wiped = Introduction { replica: ReplicaId::new(broker, DiskId::new(7)), ..introduction(1) };
+    let wiped = BrokerRegistration { replica: ReplicaId::new(broker, DiskId::new(7)), ..registration(1) };
     let response = refuse(&metadata, Command::RegisterBroker(wiped));
     let Response::RegisterBroker(Err(refused)) = response else { panic!("{response:?}") };
     let expected = RegisterBrokerRefused::OtherDisk { broker, registered: disk(1), offered: DiskId::new(7) };
@@ -31,7 +32,7 @@ fn a_broker_with_another_disk_is_refused_and_told_why() {
 #[test]
 fn a_broker_id_that_kafka_cannot_carry_is_refused() {
     let replica = ReplicaId::new(NodeId::new(1 << 31), DiskId::new(1));
-    let command = Command::RegisterBroker(Introduction { replica, ..introduction(1) });
+    let command = Command::RegisterBroker(BrokerRegistration { replica, ..registration(1) });
     let response = refuse(&Metadata::default(), command);
     assert!(matches!(response, Response::RegisterBroker(Err(RegisterBrokerRefused::IdTooHigh { .. }))));
 }
@@ -112,7 +113,7 @@ fn a_draining_broker_gets_no_partitions_and_can_leave_when_it_holds_none() {
 
     let response = refuse(&metadata, register(1));
     assert!(matches!(response, Response::RegisterBroker(Err(RegisterBrokerRefused::Retired { .. }))));
-    let empty = Introduction { replica: ReplicaId::new(broker, DiskId::new(7)), ..introduction(1) };
+    let empty = BrokerRegistration { replica: ReplicaId::new(broker, DiskId::new(7)), ..registration(1) };
     let new = Response::RegisterBroker(Ok(Registration::New));
     assert_eq!(apply(&mut metadata, Command::RegisterBroker(empty)), new, "the id can be used again");
 }
@@ -137,7 +138,7 @@ fn producer_ids_are_given_out_in_blocks_that_never_overlap() {
 fn a_broker_finds_the_partitions_it_must_hold_and_candidates_carry_their_loads() {
     let metadata = apply_all(&[register(1), register(2), register(3), create("a", 1, &[&[1, 2], &[2, 3]])]);
     let on =
-        |id| metadata.partitions_on(introduction(id).replica).map(|(_, p, _)| p.as_u32()).collect::<Vec<_>>();
+        |id| metadata.partitions_on(registration(id).replica).map(|(_, p, _)| p.as_u32()).collect::<Vec<_>>();
     assert_eq!((on(1), on(2), on(3)), (vec![0], vec![0, 1], vec![1]));
     let live: Vec<NodeId> = [101, 2, 3, 2].map(NodeId::new).to_vec();
     let candidates = metadata.candidates(&live);

@@ -25,10 +25,10 @@ fn any_command() -> impl Strategy<Value = Command> {
     let disk = || (0u128..3).prop_map(DiskId::new);
     let name = || prop_oneof![Just("a"), Just("b"), Just("c"), Just(CONSUMER_OFFSETS)].prop_map(super::name);
     let id = || (0u128..12).prop_map(topic_id);
-    let introduction = (broker(), disk(), 1u16..4).prop_map(|(broker, disk, port)| Introduction {
+    let registration = (broker(), disk(), 1u16..4).prop_map(|(broker, disk, port)| BrokerRegistration {
         replica: ReplicaId::new(broker, disk),
         kafka: HostPort::new("k", port).unwrap(),
-        ..introduction(1)
+        ..registration(1)
     });
     let kind = prop_oneof![
         9 => Just(TopicKind::Records(TopicSettings::default())),
@@ -38,7 +38,7 @@ fn any_command() -> impl Strategy<Value = Command> {
     let state = prop_oneof![Just(BrokerState::InService), Just(BrokerState::Draining)];
     let knows = (1u16..4).prop_map(FeatureLevel::new);
     let nodes = prop_oneof![
-        6 => introduction.prop_map(Command::RegisterBroker),
+        6 => registration.prop_map(Command::RegisterBroker),
         1 => (broker(), knows).prop_map(|(manager, knows)| Command::RegisterManager { manager, knows }),
         2 => (broker(), disk(), disk()).prop_map(|(broker, old, new)| Command::ReplaceDisk { broker, old, new }),
         1 => (broker(), state).prop_map(|(broker, state)| Command::SetBrokerState { broker, state }),

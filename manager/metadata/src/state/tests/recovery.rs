@@ -5,7 +5,7 @@ use raft_core::{GroupId, Term};
 use super::*;
 
 fn confirm(id: u64, term: Term) -> Command {
-    Command::ConfirmRecovery { broker: introduction(id).replica, term }
+    Command::ConfirmRecovery { broker: registration(id).replica, term }
 }
 
 fn unconfirmed(metadata: &Metadata) -> Vec<u64> {
