@@ -24,7 +24,7 @@ report = Report()
 
 def commands(section):
     """The blocks of commands in a section of the page."""
-    text = (DOCS / "kubernetes.md").read_text().partition(f"## {section}\n")[2].partition("\n## ")[0]
+    text = (DOCS / "operate/kubernetes.md").read_text().partition(f"## {section}\n")[2].partition("\n## ")[0]
     return re.findall(r"```sh\n(.*?)```", text, re.DOTALL)
 
 

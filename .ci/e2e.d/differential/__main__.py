@@ -24,7 +24,7 @@ def main() -> int:
     diff.add_argument(
         "--all", action="store_true", help="print the listed differences too"
     )
-    commands.add_parser("page", help="generate docs/kafka-differences.md")
+    commands.add_parser("page", help="generate docs/reference/kafka-differences.md")
     arguments = parser.parse_args()
     if arguments.command == "record":
         recording.write(recording.run_cases(Kafka))

@@ -1,10 +1,10 @@
-"""Generates docs/kafka-differences.md from the list of known differences."""
+"""Generates docs/reference/kafka-differences.md from the list of known differences."""
 
 from stage import repository
 
 from .compare import known
 
-FILE = repository() / "docs/kafka-differences.md"
+FILE = repository() / "docs/reference/kafka-differences.md"
 _INTRODUCTION = """\
 <!-- Do not edit: `.ci/differential page` generates this page from .ci/e2e.d/differential/differences.toml. -->
 
@@ -16,7 +16,7 @@ difference in the responses. The test fails if it finds another one, or if one o
 
 Both clusters have one broker. The test does not compare the wording of error messages, the order of named elements, or
 the exact value of ids, leader epochs and free disk space. What differs only in large or failing clusters is in
-[limits](limits.md) and [consumer groups](consumer-groups.md#where-we-differ-from-kafka).
+[limits](limits.md), [known limitations](../operate/limitations.md) and [consumer groups](../consumer-groups.md#where-we-differ-from-kafka).
 """
 _HEADINGS = {
     "missing": "Features that Flotilla does not have",

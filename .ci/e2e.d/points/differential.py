@@ -31,6 +31,6 @@ def play(_stage: Stage, report: Report) -> None:
     )
     is_current = page.FILE.read_text(encoding="utf-8") == page.text()
     report.check(
-        "docs/kafka-differences.md is current; else run `.ci/differential page`",
+        "docs/reference/kafka-differences.md is current; else run `.ci/differential page`",
         is_current,
     )
