@@ -2,10 +2,13 @@
 
 A `console` block shows a terminal: "$ " begins a command, "atm 1 ...> " a line typed at ATM 1, the rest is output. In
 the output "..." stands for any text. An `sh` block is pasted as a whole, and its output is not compared. `text` and
-`rust` blocks are not run.
+`rust` blocks, and those without a language, are not run.
 
 A server keeps its terminal, so the next command goes to a new one. At the end of a guide, and of each section of the
 README, Ctrl-C stops the servers.
+
+Only --cold compiles. Otherwise `cargo run` starts the programs that these commands have built:
+cargo build --workspace --release; cargo build --workspace --examples
 """
 
 import argparse
@@ -24,10 +27,17 @@ from report import Failed, Report  # noqa: E402
 from stage import Stage, repository, target_directory  # noqa: E402
 from until import TimedOut, until  # noqa: E402
 
-GUIDES = ("docs/start.md", "docs/http.md", "docs/embedding.md")
-NOT_RUN = ("text", "rust")
+GUIDES = (
+    "docs/start.md",
+    "docs/operate/local.md",
+    "docs/reference/http.md",
+    "docs/embedding.md",
+    "docs/atm.md",
+    "docs/testing.md",
+)
+NOT_RUN = ("text", "rust", "")
 SERVERS = ("--bin broker -- dev", "--bin atm -- 1", "--bin atm -- 2", "--bin atm -- 3")
-# These take minutes, and a step of .ci/run runs each of them.
+# These take minutes, and a step of .ci/run or .ci/long runs each of them.
 STEPS = {
     "cargo test --workspace": "cargo test --workspace",
     "cargo run --release --bin sim -- swarm --seeds 0..1000": "sim: seeds 0..1000, ",
@@ -63,7 +73,7 @@ def main():
         guides = [(guide, pages.blocks(pages.read(guide))) for guide in GUIDES]
         for title, blocks in [*sections(pages.read("README.md")), *guides]:
             report.point = title
-            Section(stage, report, clone).play(blocks)
+            Section(stage, report, clone, is_cold).play(blocks)
         if report.failed:
             print("\n".join(stage.logs()), flush=True)
     report.summary()
@@ -76,7 +86,6 @@ def make_clone(clone):
     tracked = subprocess.run(["git", "ls-files", "-z"], cwd=repository(), check=True, capture_output=True, text=True)
     for name in filter(None, tracked.stdout.split("\0")):
         (clone / name).parent.mkdir(parents=True, exist_ok=True)
-        # Copies the time of the last change too: by it, cargo knows that `target` is up to date.
         shutil.copy2(repository() / name, clone / name)
 
 
@@ -109,6 +118,20 @@ def transcript(block):
     return [(atm, command, "\n".join(output)) for atm, command, output in commands]
 
 
+def prebuilt(command: str) -> str:
+    """Replaces each call of cargo by the program that it would run, or by a check that its programs exist."""
+
+    def exist(build: re.Match[str]) -> str:
+        return "; ".join(f"ls target/release/{name} > /dev/null" for name in build[1].split()[1::2])
+
+    command = re.sub(r"cargo build --release((?: --bin \w+)+)", exist, command)
+    command = re.sub(r"cargo run --release --bin (\w+) --", r"target/release/\1", command)
+    command = re.sub(r"cargo run -p [\w-]+ --example (\w+)", r"target/debug/examples/\1", command)
+    if re.search(r"\bcargo ", command):
+        raise ValueError(f"`{command}` would compile: add it to STEPS, or to prebuilt()")
+    return command
+
+
 def matches(shown, printed):
     pattern = ".*".join(re.escape(part) for part in shown.split("..."))
     return re.fullmatch(pattern, printed.strip("\n"), re.DOTALL)
@@ -117,7 +140,8 @@ def matches(shown, printed):
 class Section:
     """The terminals that the commands of one section need."""
 
-    def __init__(self, stage, report, clone):
+    def __init__(self, stage, report, clone, is_cold):
+        self.is_cold = is_cold
         self.stage = stage
         self.report = report
         self.clone = clone
@@ -143,16 +167,17 @@ class Section:
         """Types one command and checks its output."""
         name = command.partition("\n")[0].partition("  #")[0].strip()
         if name in STEPS:
-            steps = "".join((repository() / ".ci" / script).read_text(encoding="utf-8") for script in ("run", "sim"))
-            return self.report.check(f"{name}: .ci/run has a step for it", f' "{STEPS[name]}' in steps, STEPS[name])
+            steps = "".join(pages.read(f".ci/{script}") for script in ("run", "sim", "long"))
+            return self.report.check(f"{name}: CI has a step for it", f' "{STEPS[name]}' in steps, STEPS[name])
+        typed = command if self.is_cold else prebuilt(command)
         begin = time.monotonic()
         try:
             if atm:
                 printed = self.terminals[int(atm) - 1].converse(command, shown)
             elif command.endswith(SERVERS):
-                printed = self.free_terminal().serve(command, shown)
+                printed = self.free_terminal().serve(typed, shown)
             else:
-                printed = self.free_terminal().run(command)
+                printed = self.free_terminal().run(typed)
         except TimedOut as error:
             printed = str(error)
         detail = f"{time.monotonic() - begin:.1f} s"
