@@ -1,4 +1,4 @@
-"""Runs the commands of docs/kubernetes.md in a real Kubernetes, and then lets updates go wrong.
+"""Runs the commands of docs/operate/kubernetes.md in a real Kubernetes, and then lets updates go wrong.
 
 .ci/package starts it in an empty directory. The arguments are image archives.
 """

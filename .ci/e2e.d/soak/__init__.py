@@ -1,1 +1,1 @@
-"""A cluster under load, through a random mix of faults. docs/soak.md describes it."""
+"""A cluster under load, through a random mix of faults. docs/testing.md describes it."""

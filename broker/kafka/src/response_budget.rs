@@ -12,7 +12,7 @@
 //! budget, for which no request waits.
 //!
 //! Not counted are the kernel's socket buffers, and memory that a read of the log needs besides the returned batches.
-//! See the table in `docs/operations.md`.
+//! See the table in `docs/reference/limits.md`.
 
 use std::sync::Arc;
 

@@ -52,7 +52,7 @@ enum Unhealthy {
     FewManagers { connected: usize, all: usize },
     #[error(
         "this broker does not follow the managers any more: {0}. If `manager log recover` was used, keep its disk, and \
-         see \"A majority is lost\" in docs/operations.md. Otherwise restart this broker. If that does not help, replace its \
+         see \"A majority is lost\" in docs/operate/recover.md. Otherwise restart this broker. If that does not help, replace its \
          disk"
     )]
     Fenced(Fault),

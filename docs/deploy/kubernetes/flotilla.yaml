@@ -1,4 +1,4 @@
-# Three managers and three brokers, with TLS. docs/kubernetes.md creates the two secrets, and explains the choices.
+# Three managers and three brokers, with TLS. docs/operate/kubernetes.md creates the two secrets, and explains the choices.
 apiVersion: v1
 kind: Service
 metadata:

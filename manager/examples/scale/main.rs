@@ -1,5 +1,5 @@
 //! What the metadata of a large cluster costs, and how long it takes to replace a lost rack. Prints Markdown tables for
-//! `docs/scale.md`.
+//! `docs/performance.md`.
 //!
 //! ```text
 //! cargo run --release -p manager --example scale

@@ -4,7 +4,7 @@
 //! operator knows that the old one is gone for good. This command says so. From then on the old disk can never return.
 //!
 //! A broker's partitions belong on the new disk then, and their leaders do the rest. A manager gets the metadata, and the
-//! vote of its old disk. See `docs/operations.md`.
+//! vote of its old disk. See `docs/operate/recover.md`.
 //!
 //! The command sends `PUT /v1/nodes/ID/disk` to a manager, which calls [`replace`].
 

@@ -81,7 +81,7 @@ pub enum CatchUpError {
     /// That copy has followed a recovery which a later one has undone.
     #[error(
         "{} has followed a recovery that a later one has undone, so its metadata is outdated. See \
-         \"A majority is lost\" in docs/operations.md",
+         \"A majority is lost\" in docs/operate/recover.md",
         .0.display()
     )]
     Undone(PathBuf),

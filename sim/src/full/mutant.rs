@@ -14,7 +14,7 @@ use raft_wal::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN, Seed};
 
 use crate::full::journal;
 
-/// A known bug. The numbers are those of `docs/mutants.md`.
+/// A known bug. The numbers are those of `sim/mutants.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// A vote is sent before its fsync: the host reports rounds with a term and a vote as durable at once.
@@ -505,12 +505,12 @@ mod tests {
 
     #[test]
     fn the_docs_list_all_bugs_of_this_tier() {
-        let docs = include_str!("../../../docs/mutants.md");
+        let docs = include_str!("../../mutants.md");
         for m in FULL_TIER_MUTANTS {
             assert!(Mutant::of_full_tier(m.number).is_some());
             let row =
                 format!("| m{} | {} | {} | {} | {} |", m.number, m.name, m.story, m.origin, m.invariant);
-            assert!(docs.lines().any(|line| line == row), "docs/mutants.md lacks the row\n{row}");
+            assert!(docs.lines().any(|line| line == row), "sim/mutants.md lacks the row\n{row}");
         }
         assert_eq!(FULL_TIER_MUTANTS.len() + 2, Mutant::ALL.len());
     }

@@ -2,7 +2,7 @@
 //!
 //! If only the link between two brokers is broken, both go on leading with the third. They do not hear each other's
 //! announcements, but their clients still need the leaders. So a broker that lacks a leader asks peers: the replicas of that
-//! partition that it does reach (decision 43).
+//! partition that it does reach (decision 10).
 //!
 //! It believes only a peer that is connected to the leader itself. Otherwise two brokers could keep a dead leader alive by
 //! quoting each other.

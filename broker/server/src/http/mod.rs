@@ -1,4 +1,4 @@
-//! The queue over HTTP, for curl and for programs without a Kafka client. `docs/http.md` describes the pages.
+//! The queue over HTTP, for curl and for programs without a Kafka client. `docs/reference/http.md` describes the pages.
 //!
 //! Any broker answers for any partition. It sends Kafka requests to the partition's leader and to the consumer's
 //! coordinator, as a client would, also if that is this broker itself. So there is one way to each partition, and

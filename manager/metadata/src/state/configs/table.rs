@@ -1,6 +1,6 @@
 //! The table of configs: every topic config of Kafka 4.4, and the broker configs that clients can change.
 //!
-//! A test generates `docs/topic-configs.md` from it.
+//! A test generates `docs/reference/topic-configs.md` from it.
 
 use super::{ConfigDef, Syntax};
 

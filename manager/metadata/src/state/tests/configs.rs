@@ -214,7 +214,7 @@ fn the_reference_lists_every_config() {
     let page = include_str!("topic-configs.in")
         .replace("{topics}\n", &table(TOPIC_CONFIGS))
         .replace("{brokers}\n", &table(BROKER_CONFIGS));
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/topic-configs.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/topic-configs.md");
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(path, &page).unwrap();
     }
