@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use manager::controller::reassign::DEFAULT_RESTORE_AFTER;
 use manager::status::Status;
-use manager::status::view::Facts;
+use manager::status::view::ClusterView;
 use manager_metadata::reassign::tracker::{Leader, MoveTracker};
 use manager_metadata::{Command, Metadata, Replicas};
 use raft_core::{NodeId, Term};
@@ -143,12 +143,12 @@ fn rounds(cluster: &Cluster) {
 }
 
 /// What a manager knows while everybody is there.
-fn facts(metadata: &Metadata) -> Facts {
+fn facts(metadata: &Metadata) -> ClusterView {
     let partitions = metadata.topics().flat_map(|topic| &topic.partitions);
     let leader = |replicas: &Replicas| (Term::new(1), replicas.preferred_leader());
     let manager = NodeId::new(1_000_001);
     let root = GroupStatus { leader: Some(manager), serving: true, ..GroupStatus::default() };
-    Facts {
+    ClusterView {
         manager,
         managers: format!("{manager}=manager:7000").parse().expect("a valid list"),
         cluster: None,
