@@ -1,19 +1,17 @@
 //! The client of the admin API, for the command line.
 
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use flotilla_ops::http::CONNECTION_TIME;
+use axum::http::StatusCode;
+use flotilla_ops::http::client::{HttpClient, Response, SendError, Tls};
 use raft_net::{CertificateError, HostPort, client_config};
-use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use super::token::{self, NAMES_FILE, TOKEN_FILE};
 
 /// The most bytes of an answer that a command reads.
-const MAX_ANSWER_BYTES: u64 = 64 << 20;
+const MAX_ANSWER_BYTES: usize = 64 << 20;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -45,8 +43,7 @@ pub enum AskError {
 #[derive(Clone, Debug)]
 pub struct Managers {
     addresses: Vec<HostPort>,
-    /// How to encrypt, if the managers have certificates.
-    tls: Option<Arc<ClientConfig>>,
+    client: HttpClient,
     /// Their token, if it is known.
     token: Option<Arc<str>>,
 }
@@ -58,7 +55,8 @@ impl Managers {
     /// # Errors
     /// See [`CertificateError`].
     pub fn new(addresses: Vec<HostPort>, certs: Option<&Path>) -> Result<Self, CertificateError> {
-        Ok(Self { addresses, tls: certs.map(client_config).transpose()?, token: None })
+        let tls = certs.map(client_config).transpose()?.map_or(Tls::Off, Tls::Client);
+        Ok(Self { addresses, client: HttpClient::new(tls, MAX_ANSWER_BYTES), token: None })
     }
 
     /// The same managers, and their token.
@@ -84,96 +82,49 @@ impl Managers {
     pub fn ask(&self, request: &str) -> Result<String, AskError> {
         let mut last = AskError::Refused("name a manager: --http HOST:PORT".to_owned());
         for manager in &self.addresses {
-            // The token travels only to a manager that asks for it. One that wants encryption would not understand this request.
-            let mut answered = self.exchange(manager, None, request);
-            if let Ok((from, answer)) = &answered
-                && is_refused(answer)
-                && let Some(token) =
-                    self.token.as_deref().map(str::to_owned).or_else(|| token_near(*from, answer))
-            {
-                answered = self.exchange(manager, Some(&token), request);
-            }
-            let answer = match answered {
-                Ok((_, answer)) => answer,
-                Err(why) => {
-                    last = AskError::NoAnswer { manager: manager.clone(), why };
-                    continue;
-                }
-            };
-            let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
-            let body = body.trim_end().to_owned();
-            last = match head.split(' ').nth(1) {
-                Some("200") => return Ok(body),
-                // Managers refuse in plain text.
-                Some(_) if body.starts_with(r#"{"error":"#) => AskError::Broker(manager.clone()),
-                Some("421" | "503") if !body.is_empty() => AskError::Refused(body),
-                Some(_) if !body.is_empty() => return Err(AskError::Refused(body)),
-                _ => AskError::Stranger(manager.clone()),
+            last = match self.send(manager, request) {
+                Ok(response) => match (response.status.as_u16(), response.body.trim_end()) {
+                    (200, body) => return Ok(body.to_owned()),
+                    (_, "") => AskError::Stranger(manager.clone()),
+                    // Managers refuse in plain text.
+                    (_, body) if body.starts_with(r#"{"error":"#) => AskError::Broker(manager.clone()),
+                    (421 | 503, body) => AskError::Refused(body.to_owned()),
+                    (_, body) => return Err(AskError::Refused(body.to_owned())),
+                },
+                Err(SendError::NotHttp) => AskError::Stranger(manager.clone()),
+                Err(SendError::Io(why)) => AskError::NoAnswer { manager: manager.clone(), why },
             };
         }
         Err(last)
     }
 
-    /// Sends a request to one manager. Returns the answer, and where it came from.
-    fn exchange(
-        &self,
-        manager: &HostPort,
-        token: Option<&str>,
-        request: &str,
-    ) -> io::Result<(SocketAddr, String)> {
-        let mut error = io::Error::from(io::ErrorKind::NotFound);
-        for address in manager.to_string().to_socket_addrs()? {
-            match TcpStream::connect_timeout(&address, CONNECTION_TIME) {
-                Ok(stream) => {
-                    stream.set_read_timeout(Some(CONNECTION_TIME))?;
-                    let token =
-                        token.map_or(String::new(), |token| format!("Authorization: Bearer {token}\r\n"));
-                    let head =
-                        format!("{request} HTTP/1.1\r\nHost: {address}\r\n{token}Content-Length: 0\r\n\r\n");
-                    let answer = match &self.tls {
-                        None => converse(stream, &head)?,
-                        Some(tls) => {
-                            let name =
-                                ServerName::try_from(manager.host().to_owned()).map_err(io::Error::other)?;
-                            let tls = ClientConnection::new(tls.clone(), name).map_err(io::Error::other)?;
-                            converse(StreamOwned::new(tls, stream), &head)?
-                        }
-                    };
-                    return Ok((address, answer));
-                }
-                Err(why) => error = why,
-            }
+    /// Sends a request to one manager.
+    fn send(&self, manager: &HostPort, request: &str) -> Result<Response, SendError> {
+        let (method, target) = request.split_once(' ').unwrap_or((request, ""));
+        // The token travels only to a manager that asks for it. One that wants encryption would not understand this
+        // request.
+        let response = self.client.send_blocking(manager, method, target, None)?;
+        if response.status == StatusCode::UNAUTHORIZED
+            && let Some(token) = self.token.as_deref().map(str::to_owned).or_else(|| token_near(&response))
+        {
+            return self.client.send_blocking(manager, method, target, Some(&token));
         }
-        Err(error)
+        Ok(response)
     }
 }
 
 impl From<HostPort> for Managers {
     /// A manager without certificates.
     fn from(address: HostPort) -> Self {
-        Self { addresses: vec![address], tls: None, token: None }
+        Self { addresses: vec![address], client: HttpClient::new(Tls::Off, MAX_ANSWER_BYTES), token: None }
     }
-}
-
-fn converse(mut stream: impl Read + Write, request: &str) -> io::Result<String> {
-    stream.write_all(request.as_bytes())?;
-    let mut answer = Vec::new();
-    stream.take(MAX_ANSWER_BYTES).read_to_end(&mut answer)?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
-}
-
-/// Whether the manager asks for its token.
-fn is_refused(answer: &str) -> bool {
-    answer.split(' ').nth(1) == Some("401")
 }
 
 /// The token of a manager on this machine that asks for it. Another program could listen there, and name any file of the
 /// user's. So only a file with the right name counts.
-fn token_near(from: SocketAddr, answer: &str) -> Option<String> {
-    let (head, _) = answer.split_once("\r\n\r\n")?;
-    let header = head.lines().filter_map(|line| line.split_once(": "));
-    let (_, file) =
-        header.filter(|_| from.ip().is_loopback()).find(|(name, _)| name.eq_ignore_ascii_case(NAMES_FILE))?;
+fn token_near(response: &Response) -> Option<String> {
+    let header = response.headers.get(NAMES_FILE).filter(|_| response.from.ip().is_loopback())?;
+    let file = std::str::from_utf8(header.as_bytes()).ok()?;
     let file =
         Some(Path::new(file)).filter(|file| file.file_name().is_some_and(|name| name == TOKEN_FILE))?;
     token::read(file).ok()

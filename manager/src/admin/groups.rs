@@ -1,7 +1,5 @@
 //! `GET /v1/groups`: the consumer groups. Managers hold no records and know no groups, so a broker answers.
 
-use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -10,9 +8,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use flotilla_ops::http::client::{HttpClient, Tls};
 use raft_net::{Certificates, HostPort};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// How long one broker may take. It asks others itself.
@@ -20,20 +17,21 @@ const ONE_WITHIN: Duration = Duration::from_secs(4);
 /// How long all brokers may take. The answer must be on its way before the connection is closed.
 const ALL_WITHIN: Duration = Duration::from_secs(8);
 /// The longest answer that is passed on.
-const MAX_ANSWER_BYTES: u64 = 1 << 20;
+const MAX_ANSWER_BYTES: usize = 1 << 20;
 
 /// The HTTP addresses of brokers.
 #[derive(Clone)]
 pub(crate) struct Brokers {
     addresses: Arc<[HostPort]>,
-    certificates: Option<Arc<Certificates>>,
+    client: HttpClient,
     /// The one that has answered last.
     first: Arc<AtomicUsize>,
 }
 
 impl Brokers {
     pub(crate) fn new(addresses: Vec<HostPort>, certificates: Option<Arc<Certificates>>) -> Self {
-        Self { addresses: addresses.into(), certificates, first: Arc::default() }
+        let client = HttpClient::new(certificates.map_or(Tls::Off, Tls::Node), MAX_ANSWER_BYTES);
+        Self { addresses: addresses.into(), client, first: Arc::default() }
     }
 
     /// What the first broker that answers says.
@@ -41,38 +39,16 @@ impl Brokers {
         let deadline = Instant::now() + ALL_WITHIN;
         let (count, first) = (self.addresses.len(), self.first.load(Ordering::Relaxed));
         for place in (first..first + count).map(|place| place % count) {
-            let asked = timeout(ONE_WITHIN, get(&self.addresses[place], page, self.certificates.as_deref()));
-            if let Ok(Ok(Ok(body))) = timeout_at(deadline, asked).await {
+            let asked = timeout(ONE_WITHIN, self.client.send(&self.addresses[place], "GET", page, None));
+            if let Ok(Ok(Ok(response))) = timeout_at(deadline, asked).await
+                && response.status == StatusCode::OK
+            {
                 self.first.store(place, Ordering::Relaxed);
-                return Some(body);
+                return Some(response.body);
             }
         }
         None
     }
-}
-
-async fn get(broker: &HostPort, page: &str, certificates: Option<&Certificates>) -> io::Result<String> {
-    let stream = TcpStream::connect(broker.to_string()).await?;
-    // Brokers may refuse a name with a dot, but never an IP address.
-    let host = stream.peer_addr()?;
-    match certificates {
-        None => exchange(stream, host, page).await,
-        Some(certificates) => {
-            exchange(certificates.call_host(broker.host(), stream).await?, host, page).await
-        }
-    }
-}
-
-async fn exchange(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    host: SocketAddr,
-    page: &str,
-) -> io::Result<String> {
-    stream.write_all(format!("GET {page} HTTP/1.1\r\nHost: {host}\r\n\r\n").as_bytes()).await?;
-    let mut answer = String::new();
-    stream.take(MAX_ANSWER_BYTES).read_to_string(&mut answer).await?;
-    let body = answer.strip_prefix("HTTP/1.1 200 ").and_then(|rest| rest.split_once("\r\n\r\n"));
-    body.map(|(_, body)| body.to_owned()).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
 pub(super) async fn list(State(brokers): State<Brokers>) -> Response {

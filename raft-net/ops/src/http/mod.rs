@@ -1,5 +1,6 @@
 //! HTTP for the admin API of managers and the gateway of brokers.
 
+pub mod client;
 pub mod guard;
 mod server;
 
