@@ -1,42 +1,40 @@
-//! Counts latencies in 3,776 buckets, so that any number of them takes the same memory.
-//!
-//! Below 128 µs each microsecond has a bucket. Above, a bucket is less than 1.6 % wide.
+//! Counts latencies in a histogram, so that any number of them takes the same memory.
 
 use std::time::Duration;
 
-/// The buckets for each doubling of the latency.
-const PER_DOUBLING: usize = 64;
-const BUCKETS: usize = 59 * PER_DOUBLING;
+use hdrhistogram::Histogram;
+
+/// A percentile is less than 1 % too high.
+const SIGNIFICANT_DIGITS: u8 = 2;
 
 /// Latencies of records.
 #[derive(Clone, Debug)]
 pub(super) struct Latencies {
-    buckets: Vec<u64>,
-    count: u64,
+    micros: Histogram<u64>,
+    /// Exact, whereas the histogram rounds its maximum up.
     longest: Duration,
 }
 
 impl Latencies {
     pub(super) fn new() -> Self {
-        Self { buckets: vec![0; BUCKETS], count: 0, longest: Duration::ZERO }
+        let micros = Histogram::new_with_max(u64::MAX, SIGNIFICANT_DIGITS).expect("the bounds are valid");
+        Self { micros, longest: Duration::ZERO }
     }
 
     /// Counts as many records with the same latency.
     pub(super) fn record(&mut self, latency: Duration, records: u64) {
-        self.buckets[bucket(latency)] += records;
-        self.count += records;
+        self.micros.saturating_record_n(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX), records);
         self.longest = self.longest.max(latency);
     }
 
     pub(super) fn add(&mut self, other: &Self) {
-        self.buckets.iter_mut().zip(&other.buckets).for_each(|(mine, others)| *mine += others);
-        self.count += other.count;
+        self.micros += &other.micros;
         self.longest = self.longest.max(other.longest);
     }
 
     /// The number of records.
     pub(super) fn count(&self) -> u64 {
-        self.count
+        self.micros.len()
     }
 
     pub(super) fn longest(&self) -> Duration {
@@ -45,28 +43,8 @@ impl Latencies {
 
     /// The latency that this share of the records did not exceed, from 0 to 1.
     pub(super) fn within(&self, share: f64) -> Duration {
-        let wanted = (self.count as f64 * share).ceil() as u64;
-        let mut seen = 0;
-        let reaches = |records: &u64| {
-            seen += records;
-            seen >= wanted
-        };
-        let bucket = self.buckets.iter().position(reaches).unwrap_or(BUCKETS - 1);
-        upper_end(bucket).min(self.longest)
+        Duration::from_micros(self.micros.value_at_quantile(share)).min(self.longest)
     }
-}
-
-fn bucket(latency: Duration) -> usize {
-    let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
-    let doublings = (u64::BITS - micros.leading_zeros()).saturating_sub(7) as usize;
-    doublings * PER_DOUBLING + (micros >> doublings) as usize
-}
-
-/// The longest latency in a bucket.
-fn upper_end(bucket: usize) -> Duration {
-    let doublings = (bucket / PER_DOUBLING).saturating_sub(1);
-    let next = (bucket - doublings * PER_DOUBLING + 1) as u128;
-    Duration::from_micros(u64::try_from((next << doublings) - 1).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]
@@ -77,11 +55,14 @@ mod tests {
     fn every_latency_has_a_bucket_that_ends_shortly_after_it() {
         for exponent in 0..64 {
             for micros in [1u64 << exponent, (1 << exponent) + (1 << exponent) / 3, (1 << exponent) - 1] {
-                let end = upper_end(bucket(Duration::from_micros(micros))).as_micros() as f64;
-                assert!((micros as f64..=micros as f64 * 1.016).contains(&end), "{micros}: {end}");
+                let mut latencies = Latencies::new();
+                latencies.record(Duration::from_micros(micros), 1);
+                latencies.record(Duration::MAX, 1);
+                assert_eq!(latencies.count(), 2);
+                let end = latencies.within(0.5).as_micros() as f64;
+                assert!((micros as f64..=micros as f64 * 1.01).contains(&end), "{micros}: {end}");
             }
         }
-        assert!(bucket(Duration::MAX) < BUCKETS);
     }
 
     #[test]
