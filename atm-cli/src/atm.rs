@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flotilla_ops::process::StopSignals;
 use raft_core::NodeId;
 use raft_net::{Founders, NodeConfig, NodeHandle, StartError, Trust};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::timeout;
 
 use crate::bank::Bank;
@@ -128,7 +128,7 @@ impl Config {
 /// # Errors
 /// See [`RunError`].
 pub async fn run(config: Config) -> Result<(), RunError> {
-    let signals = Signals::new()?;
+    let mut signals = StopSignals::listen().map_err(|why| RunError::System(why.0))?;
     let (handle, bank) = raft_net::start(config.node(), Bank::default()).await?;
     let unsettled = Unsettled::open(&config.data).map_err(RunError::Unsettled)?;
     let left_over: Vec<String> = unsettled.iter().map(left_over).collect();
@@ -146,7 +146,7 @@ pub async fn run(config: Config) -> Result<(), RunError> {
     let mut terminal = Terminal::open(&handle, &session)?;
     let ending = tokio::select! {
         () = terminal.converse(&session, &config) => Ok(()),
-        () = signals.wait() => Ok(()),
+        () = signals.next() => Ok(()),
         () = handle.ended() => Err(RunError::NodeStopped),
         () = session.crashed() => {
             let _ = timeout(STOP_TIME, terminal.close()).await;
@@ -289,24 +289,6 @@ fn joined(ids: &[NodeId]) -> String {
         Some((last, [])) => last.clone(),
         Some((last, others)) => format!("{} and {last}", others.join(", ")),
         None => String::new(),
-    }
-}
-
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl Signals {
-    fn new() -> io::Result<Self> {
-        Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
-    }
-
-    async fn wait(mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-        }
     }
 }
 

@@ -46,7 +46,6 @@ pub mod operation;
 pub mod prompt;
 pub mod reply;
 pub mod session;
-mod table;
 pub mod timeout;
 pub mod unsettled;
 pub mod view;

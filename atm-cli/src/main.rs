@@ -6,7 +6,7 @@ mod demo;
 mod migrate;
 mod output;
 
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -20,12 +20,12 @@ use atm_cli::timeout::Timeout;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
 use demo::Pace;
-use output::errln;
+use flotilla_ops::flags::manual::ManualCommand;
+use flotilla_ops::{note, process};
 use raft_core::{GroupId, NodeId};
 use raft_net::{Certificates, Founders, NodeConfig, Recovery, Trust};
 use tokio::runtime::Runtime;
-use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::prelude::*;
+use tracing::level_filters::LevelFilter;
 
 const ABOUT: &str = "\
 An ATM: a terminal, and a member of the Raft group that is the bank.
@@ -193,24 +193,13 @@ fn main() -> ExitCode {
         Some(Action::Bench(flags)) => {
             runtime().and_then(|runtime| runtime.block_on(bench::run(flags))).map(|()| ExitCode::SUCCESS)
         }
-        Some(Action::Completions { shell }) => {
-            // The generator panics if it cannot write, so it writes to memory.
-            let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Flags::command(), "atm", &mut script);
-            match std::io::stdout().write_all(&script) {
-                Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
-                written => written.context("cannot print the script").map(|()| ExitCode::SUCCESS),
-            }
-        }
-        Some(Action::Man { dir }) => std::fs::create_dir_all(&dir)
-            .and_then(|()| clap_mangen::generate_to(Flags::command(), &dir))
-            .with_context(|| format!("cannot write to {}", dir.display()))
-            .map(|()| ExitCode::SUCCESS),
+        Some(Action::Completions { shell }) => Ok(ManualCommand::Completions { shell }.run(Flags::command())),
+        Some(Action::Man { dir }) => Ok(ManualCommand::Man { dir }.run(Flags::command())),
         Some(Action::Exec { words }) => exec(&flags.config(), &words.join(" ")),
         None => run(flags.config()),
     };
     result.unwrap_or_else(|error| {
-        errln!("error: {error:#}");
+        note!("error: {error:#}");
         ExitCode::FAILURE
     })
 }
@@ -261,12 +250,7 @@ fn exec(config: &Config, line: &str) -> anyhow::Result<ExitCode> {
 fn run(config: Config) -> anyhow::Result<ExitCode> {
     // At a terminal, log only warnings, because the log shares the screen with the prompt.
     let level = if std::io::stdin().is_terminal() { LevelFilter::WARN } else { LevelFilter::INFO };
-    let lines = tracing_subscriber::fmt::layer()
-        .with_writer(|| LogLines)
-        .with_ansi(std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none());
-    let wanted = std::env::var("RUST_LOG").ok().and_then(|filter| filter.parse().ok());
-    let filter = wanted.unwrap_or_else(|| Targets::new().with_default(level));
-    tracing_subscriber::registry().with(lines.with_filter(filter)).init();
+    process::log_through(|| LogLines, level);
     let runtime = runtime()?;
     let ending = runtime.block_on(atm::run(config));
     runtime.shutdown_timeout(Duration::from_secs(1));

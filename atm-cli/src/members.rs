@@ -4,10 +4,10 @@
 
 use std::fmt;
 
+use flotilla_ops::table::Table;
 use raft_net::Heard;
 use serde::{Deserialize, Serialize};
 
-use crate::table;
 use crate::view::View;
 
 /// One ATM, as far as the ATM that is asked knows it.
@@ -75,7 +75,8 @@ pub(crate) fn ago(millis: u64) -> String {
 
 /// Writes the table. `me` is the ATM that was asked.
 pub(crate) fn write(f: &mut fmt::Formatter<'_>, me: u64, members: &[Member]) -> fmt::Result {
-    let header = ["ATM", "ROLE", "TERM", "LAST", "COMMIT", "BEHIND", "LAST HEARD"].map(str::to_owned);
+    let mut table =
+        Table::new(["ATM", "ROLE", "TERM", "LAST", "COMMIT", "BEHIND", "LAST HEARD"]).aligned_by_column();
     let number = |number: Option<u64>| number.map_or("-".to_owned(), |number| number.to_string());
     let row = |member: &Member| {
         let Member { id, role, term, last, commit, behind, silent_ms } = member;
@@ -87,8 +88,8 @@ pub(crate) fn write(f: &mut fmt::Formatter<'_>, me: u64, members: &[Member]) -> 
         };
         [id.to_string(), role.clone(), number(*term), number(*last), number(*commit), number(*behind), heard]
     };
-    let rows: Vec<_> = std::iter::once(header).chain(members.iter().map(row)).collect();
-    table::write(f, &rows)
+    members.iter().map(row).for_each(|cells| table.row(cells));
+    f.write_str(table.to_string().trim_end())
 }
 
 #[cfg(test)]

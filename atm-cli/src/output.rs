@@ -8,12 +8,4 @@ macro_rules! outln {
     }};
 }
 
-/// Like [`outln`], for standard error.
-macro_rules! errln {
-    ($($arguments:tt)*) => {{
-        use std::io::Write as _;
-        let _ = writeln!(std::io::stderr(), $($arguments)*);
-    }};
-}
-
-pub(crate) use {errln, outln};
+pub(crate) use outln;

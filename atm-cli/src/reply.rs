@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use flotilla_ops::table::Table;
 use raft_net::{Logged, LoggedEntry};
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +14,6 @@ use crate::bank::{AccountsPage, Applied, HistoryPage, Order, Receipt};
 use crate::command::HELP;
 use crate::members::{self, Member};
 use crate::operation::{OperationId, OperationNumber, Ticket};
-use crate::table;
 use crate::view::View;
 
 /// The reply to a command. Every command gets exactly one.
@@ -246,12 +246,13 @@ impl fmt::Display for Report {
             }
             Report::Log { entries } if entries.is_empty() => f.write_str("the log is empty"),
             Report::Log { entries } => {
-                let header = ["INDEX", "TERM", "", "ENTRY"].map(str::to_owned);
+                let mut table = Table::new(["INDEX", "TERM", "", "ENTRY"]).aligned_by_column();
                 let row = |line: &LogLine| {
                     let state = if line.committed { "committed" } else { "not committed" };
                     [line.index.to_string(), line.term.to_string(), state.to_owned(), line.entry.clone()]
                 };
-                table::write(f, &std::iter::once(header).chain(entries.iter().map(row)).collect::<Vec<_>>())
+                entries.iter().map(row).for_each(|cells| table.row(cells));
+                f.write_str(table.to_string().trim_end())
             }
             Report::Note { sentence } => f.write_str(sentence),
             Report::Crash => f.write_str("This ATM crashes."),

@@ -10,8 +10,9 @@ use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
 use atm_cli::reply::{RefusedBy, Reply};
+use flotilla_ops::note;
 
-use crate::output::{errln, outln};
+use crate::output::outln;
 use atms::{Atms, Deadline};
 
 /// Who decides when the next step begins.
@@ -39,7 +40,7 @@ pub(crate) async fn play(pace: Pace) -> Result<()> {
         _ = tokio::signal::ctrl_c() => return Ok(()),
     };
     if told.is_err() {
-        errln!("{}", story.atms.logs());
+        note!("{}", story.atms.logs());
     }
     told
 }

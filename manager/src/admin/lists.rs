@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use flotilla_ops::http::query;
 
 use super::json;
 use crate::events::History;
@@ -67,8 +68,7 @@ fn number(name: &str, value: Option<&str>, default: u64) -> Result<u64, String> 
 /// The values of the parameters with these names. No name of a topic contains a character that URLs must escape.
 fn parameters<'a, const N: usize>(uri: &'a Uri, names: [&str; N]) -> Result<[Option<&'a str>; N], String> {
     let mut values = [None; N];
-    for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+    for (name, value) in query::pairs(uri) {
         match names.iter().position(|known| *known == name) {
             Some(place) => values[place] = Some(value),
             None => return Err(format!("unknown parameter '{name}': use {}", names.join(", "))),

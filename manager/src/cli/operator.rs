@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::Context;
-use flotilla_ops::{note, output};
+use flotilla_ops::{note, output, progress};
 use manager::admin::client::Managers;
 use manager::events::Event;
 use manager::status::lists::{BrokerDetails, Brokers, MAX_ITEMS, PartitionPage};
@@ -19,8 +19,6 @@ use serde::de::DeserializeOwned;
 
 /// How often `drain` looks, and the pause before `events` asks again.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The width of the progress bar, in characters.
-const BAR: usize = 30;
 
 fn get<T: DeserializeOwned>(managers: &Managers, page: &str) -> anyhow::Result<T> {
     let answer = managers.ask(&format!("GET {page}"))?;
@@ -165,9 +163,8 @@ pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow:
 }
 
 fn show(moved: u64, all: u64) {
-    if stderr().is_terminal() {
-        let done = BAR * moved as usize / all.max(1) as usize;
-        let (done, left) = ("#".repeat(done), "-".repeat(BAR - done));
-        eprint!("\r[{done}{left}] {moved} of {all} partitions\x1b[K{}", if moved == all { "\n" } else { "" });
+    progress::show(moved.into(), all.into(), "-", format_args!("{moved} of {all} partitions"));
+    if moved == all {
+        progress::finish();
     }
 }

@@ -10,6 +10,7 @@ pub mod input;
 pub mod metrics;
 pub mod output;
 pub mod process;
+pub mod progress;
 pub mod ready;
 pub mod rounds;
 pub mod table;

@@ -1,4 +1,4 @@
-//! Signals and logs for the `manager` and `broker` binaries.
+//! Signals and logs of a program.
 
 use std::io::{self, IsTerminal};
 
@@ -16,7 +16,7 @@ pub struct StopSignals {
 /// The system refused to report a signal to this process.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen for signals: {0}")]
-pub struct SignalError(io::Error);
+pub struct SignalError(pub io::Error);
 
 impl StopSignals {
     /// Catches both signals. From now on they no longer end the process by themselves.
@@ -43,10 +43,18 @@ impl StopSignals {
 /// # Panics
 /// When called twice.
 pub fn log_to_stderr(level: LevelFilter) {
+    log_through(io::stderr, level);
+}
+
+/// Like [`log_to_stderr`], for a program that shares standard error with a prompt: the lines go through `writer`.
+///
+/// # Panics
+/// When called twice.
+pub fn log_through<W: io::Write + 'static>(writer: fn() -> W, level: LevelFilter) {
     let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
     let lines = tracing_subscriber::fmt::layer()
-        .with_writer(io::stderr)
+        .with_writer(writer)
         .with_ansi(io::stderr().is_terminal() && !no_color && !is_dumb);
     let wanted = std::env::var("RUST_LOG").ok().and_then(|filter| filter.parse().ok());
     let filter = wanted.unwrap_or_else(|| Targets::new().with_default(level));

@@ -6,12 +6,19 @@ use std::fmt;
 #[derive(Clone, Debug)]
 pub struct Table {
     rows: Vec<Vec<String>>,
+    aligns_columns: bool,
 }
 
 impl Table {
     /// An empty table with this heading.
     pub fn new<const N: usize>(heading: [&str; N]) -> Self {
-        Self { rows: vec![heading.map(str::to_owned).to_vec()] }
+        Self { rows: vec![heading.map(str::to_owned).to_vec()], aligns_columns: false }
+    }
+
+    /// Aligns whole columns instead of single cells. A column of numbers and dashes goes to the right, with its heading.
+    #[must_use]
+    pub fn aligned_by_column(self) -> Self {
+        Self { aligns_columns: true, ..self }
     }
 
     /// Adds a row. Clients choose some names, so each cell is made [`printable`].
@@ -28,10 +35,19 @@ impl fmt::Display for Table {
         let widths: Vec<usize> = (0..columns)
             .map(|column| self.rows.iter().map(|row| cell(row, column)).max().unwrap_or(0))
             .collect();
+        let is_numeric = |column: usize| {
+            let cells = self.rows.iter().skip(1).filter_map(|row| row.get(column));
+            cells.flat_map(|cell| cell.bytes()).all(|byte| byte.is_ascii_digit() || byte == b'-')
+        };
+        let numeric_columns: Vec<bool> = (0..columns).map(is_numeric).collect();
         for row in &self.rows {
             let mut line = String::new();
-            for (text, width) in row.iter().zip(&widths) {
-                let numeric = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+            for (column, (text, width)) in row.iter().zip(&widths).enumerate() {
+                let numeric = if self.aligns_columns {
+                    numeric_columns[column]
+                } else {
+                    text.bytes().all(|byte| byte.is_ascii_digit())
+                };
                 if numeric {
                     line.push_str(&format!("{text:>width$}  "));
                 } else {
@@ -74,6 +90,14 @@ mod tests {
             table.to_string(),
             "TOPIC         PARTITIONS\nlines                  6\na-longer-one         120\n"
         );
+    }
+
+    #[test]
+    fn a_column_of_numbers_can_be_aligned_as_a_whole() {
+        let mut table = Table::new(["N", "NAME"]).aligned_by_column();
+        table.row(["120", "7"].map(str::to_owned));
+        table.row(["-", "ann"].map(str::to_owned));
+        assert_eq!(table.to_string(), "  N  NAME\n120  7\n  -  ann\n");
     }
 
     /// The name of a consumer group cleared the operator's screen, and added a row of its own.

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use axum::http::Uri;
-use percent_encoding::percent_decode_str;
+use flotilla_ops::http::query::{decode, pairs};
 
 use super::error::HttpError;
 
@@ -23,8 +23,7 @@ impl Query {
     /// If a parameter is unknown or appears twice.
     pub(super) fn parse(uri: &Uri, known: &[&str]) -> Result<Self, HttpError> {
         let mut found = Self(Vec::new());
-        for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
-            let (name, encoded) = pair.split_once('=').unwrap_or((pair, ""));
+        for (name, encoded) in pairs(uri) {
             let (name, value) = (String::from_utf8_lossy(&decode(name)).into_owned(), decode(encoded));
             if !known.contains(&name.as_str()) {
                 let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
@@ -70,10 +69,6 @@ impl Query {
         let invalid = || HttpError::invalid(format!("invalid {name} '{text}': use {least} to {most}"));
         number.ok_or_else(invalid).map(Some)
     }
-}
-
-fn decode(text: &str) -> Vec<u8> {
-    percent_decode_str(&text.replace('+', " ")).collect()
 }
 
 #[cfg(test)]

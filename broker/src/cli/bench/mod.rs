@@ -6,7 +6,7 @@
 mod latencies;
 
 use std::collections::BTreeMap;
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Barrier};
@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use broker_core::record::builder::NewRecord;
 use bytes::Bytes;
 use flotilla_ops::process::StopSignals;
+use flotilla_ops::progress;
 use serde_json::json;
 
 use self::latencies::Latencies;
@@ -29,8 +30,6 @@ use crate::client::topic::{IfAbsent, Topic};
 /// The size of a batch, unless a single record is larger.
 const BATCH_BYTES: usize = 64 << 10;
 const SHOW_EVERY: Duration = Duration::from_millis(250);
-/// The width of the progress bar, in characters.
-const BAR: u128 = 30;
 /// The percentiles in the output.
 const PERCENTILES: [f64; 4] = [50.0, 90.0, 99.0, 99.9];
 
@@ -66,9 +65,7 @@ async fn measure(
             _ = ticks.tick() => show(senders.acknowledged.load(Relaxed), began.elapsed(), planned),
         }
     }
-    if std::io::stderr().is_terminal() {
-        eprint!("\r\x1b[K");
-    }
+    progress::clear();
     senders.is_stopping.store(true, Relaxed);
     let joined = tokio::task::spawn_blocking(move || senders.join()).await;
     let latencies = joined.unwrap_or_else(|_| Err(Failure::new("a thread of this test failed")))?;
@@ -78,13 +75,9 @@ async fn measure(
 
 /// Shows a bar on a terminal.
 fn show(acknowledged: u64, elapsed: Duration, planned: Duration) {
-    if !std::io::stderr().is_terminal() {
-        return;
-    }
-    let done = (BAR * elapsed.as_millis() / planned.as_millis().max(1)).min(BAR) as usize;
     let rate = acknowledged as f64 / elapsed.as_secs_f64().max(0.001);
-    let (done, left) = ("#".repeat(done), ".".repeat(BAR as usize - done));
-    eprint!("\r[{done}{left}] {} of {} s  {rate:.0} records/s\x1b[K", elapsed.as_secs(), planned.as_secs());
+    let caption = format!("{} of {} s  {rate:.0} records/s", elapsed.as_secs(), planned.as_secs());
+    progress::show(elapsed.as_millis(), planned.as_millis(), ".", caption);
 }
 
 struct Senders {

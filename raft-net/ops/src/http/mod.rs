@@ -2,6 +2,7 @@
 
 pub mod client;
 pub mod guard;
+pub mod query;
 mod server;
 
 pub use server::{CONNECTION_TIME, ConnectionLimits, HttpServer, MAX_CONNECTIONS, Peer};
