@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use flotilla_ops::http::guard::{self, AllowedHost};
 use flotilla_ops::http::{ConnectionLimits, HttpServer};
+use flotilla_ops::task::BackgroundTasks;
 use manager_metadata::machine::{MetadataMachine, MetadataView};
 use manager_metadata::{ManagerClient, join};
 use raft_core::NodeId;
@@ -62,7 +63,8 @@ pub struct ManagerConfig {
     pub raft: raft_core::Options,
 }
 
-/// A running manager.
+/// A running manager. Start it on a [`ServerRuntime`](flotilla_ops::task::ServerRuntime), so that it does not outlive a
+/// task that panics.
 pub struct Manager {
     /// The node, for requests and for the status of its groups.
     pub handle: NodeHandle,
@@ -73,6 +75,7 @@ pub struct Manager {
     /// The address on which it listens for HTTP.
     pub http_addr: SocketAddr,
     http: HttpServer,
+    tasks: BackgroundTasks,
 }
 
 /// Why a manager did not start.
@@ -228,13 +231,13 @@ pub async fn run_with_hosts(
             return Err(ServeError::Http { address: http, why });
         }
     };
-    let manager = Manager { handle, view, peer_addr, http_addr: http.address(), http };
-    tokio::spawn(catch_up(client.clone(), current));
-    tokio::spawn(events::watch(client, cluster_view, history));
-    tokio::spawn(join::register_manager(manager.client()));
-    tokio::spawn(join::prefer_registered_disks(manager.client()));
-    tokio::spawn(look_after(manager.client(), restore_after, restore));
-    Ok(manager)
+    let tasks = BackgroundTasks::default();
+    tasks.spawn("catch-up", catch_up(client.clone(), current));
+    tasks.spawn("events", events::watch(client.clone(), cluster_view, history));
+    tasks.spawn("registration", join::register_manager(client.clone()));
+    tasks.spawn("registered disks", join::prefer_registered_disks(client.clone()));
+    tasks.spawn("controller", look_after(client, restore_after, restore));
+    Ok(Manager { handle, view, peer_addr, http_addr: http.address(), http, tasks })
 }
 
 /// Looks after the cluster until the node stops.
@@ -278,6 +281,7 @@ impl Manager {
     pub async fn stop(self) {
         self.http.stop().await;
         self.handle.stop().await;
+        self.tasks.stop().await;
     }
 }
 

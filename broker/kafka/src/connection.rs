@@ -19,8 +19,9 @@ use bytes::{Buf, Bytes};
 use kafka_protocol::messages::ApiKey;
 use manager_metadata::access::{Access, Mechanism, QuotaKind, UserName};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use crate::apis::{self, Call, CallError, produce};
 use crate::authenticate;
@@ -120,14 +121,14 @@ struct Queued {
     _done: Option<oneshot::Sender<()>>,
 }
 
-/// Serves a client until it closes the connection, breaks a rule, or `stop` holds true. If the client closes only its
+/// Serves a client until it closes the connection, breaks a rule, or `stop` is cancelled. If the client closes only its
 /// sending half, or the broker stops, requests in flight are still answered within `limits.unfinished`.
 pub(crate) async fn serve<R, W>(
     context: Arc<ServerContext>,
     session: Arc<Session>,
     read: R,
     write: W,
-    mut stop: watch::Receiver<bool>,
+    stop: CancellationToken,
 ) -> Closed
 where
     R: AsyncRead + Unpin + Send,
@@ -139,7 +140,7 @@ where
     let mut writer = Box::pin(write_answers(work, write, &context));
     let closed = tokio::select! {
         closed = reader.run() => closed,
-        () = stopped(&mut stop) => Closed::Stopping,
+        () = stop.cancelled() => Closed::Stopping,
         closed = lacks_login(&context, &session) => closed,
         written = &mut writer => return written.err().unwrap_or(Closed::Frame(FrameError::Closed)),
     };
@@ -177,11 +178,6 @@ async fn lacks_login(context: &ServerContext, session: &Session) -> Closed {
 /// Whether a user that has logged in with a password must lose its connections.
 pub(super) fn is_deleted(access: &Access, user: &UserName) -> bool {
     access.is_on() && Mechanism::ALL.iter().all(|mechanism| access.credential(user, *mechanism).is_none())
-}
-
-/// Waits until `stop` holds true or its sender is dropped.
-pub(crate) async fn stopped(stop: &mut watch::Receiver<bool>) {
-    let _ = stop.wait_for(|stop| *stop).await;
 }
 
 /// Writes the answers in the order of the queue, until the queue is closed or an error occurs.

@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use broker_core::service::Backend;
 use flotilla_ops::metrics::MetricsText;
+use flotilla_ops::task;
 use manager_metadata::MetadataView;
 use manager_metadata::alerts::Offender;
 use raft_net::{Certificates, Owner, Queue};
 use raft_wal::open_files;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
 
 use crate::apis::SERVED;
 use crate::clients::{Clients, Evicted, Slot};
@@ -55,15 +56,15 @@ impl Port {
         }
     }
 
-    /// Serves clients on `listeners` until `stop` holds true or its sender is dropped. Then it reads no more requests, has
+    /// Serves clients on `listeners` until `stop` is cancelled. Then it reads no more requests, has
     /// `limits.unfinished` to answer those in flight, and closes all connections. Dropping the future closes them at once.
     /// Batches that the backend has accepted are still committed, but not answered.
-    pub async fn serve(self, listeners: impl Into<Listeners>, mut stop: watch::Receiver<bool>) {
+    pub async fn serve(self, listeners: impl Into<Listeners>, stop: CancellationToken) {
         let Listeners { inside, outside, certificates } = listeners.into();
         let mut server = Server { port: self, certificates, stop: stop.clone(), connections: JoinSet::new() };
         loop {
             tokio::select! {
-                () = connection::stopped(&mut stop) => break,
+                () = stop.cancelled() => break,
                 accepted = inside.accept() => server.take(accepted, None).await,
                 (accepted, addresses) = accept_outside(&outside) => server.take(accepted, Some(addresses)).await,
             }
@@ -147,7 +148,7 @@ fn within_open_files(limits: Limits, open_files: u64) -> Limits {
 struct Server {
     port: Port,
     certificates: Option<Arc<Certificates>>,
-    stop: watch::Receiver<bool>,
+    stop: CancellationToken,
     connections: JoinSet<()>,
 }
 
@@ -176,9 +177,10 @@ impl Server {
         if let Some(evicted) = evicted {
             self.close(evicted).await;
         }
-        let (id, stop, certificates) = (slot.id(), self.stop.clone(), self.certificates.clone());
-        let task =
-            self.connections.spawn(serve_one(context, stream, peer, slot, outside, certificates, stop));
+        // Each poll locks the token, so connections do not share one.
+        let (id, stop, certificates) = (slot.id(), self.stop.child_token(), self.certificates.clone());
+        let serving = serve_one(context, stream, peer, slot, outside, certificates, stop);
+        let task = self.connections.spawn(task::isolated(serving));
         clients.set_task(id, task);
     }
 
@@ -200,7 +202,7 @@ async fn serve_one(
     slot: Slot,
     outside: Option<Arc<OutsideAddresses>>,
     certificates: Option<Arc<Certificates>>,
-    mut stop: watch::Receiver<bool>,
+    stop: CancellationToken,
 ) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%peer, %error, "cannot set TCP_NODELAY");
@@ -221,7 +223,7 @@ async fn serve_one(
             let mut first = [0];
             let is_begun = tokio::select! {
                 peeked = timeout(context.limits.idle, stream.peek(&mut first)) => peeked.is_ok(),
-                () = connection::stopped(&mut stop) => false,
+                () = stop.cancelled() => false,
             };
             if !is_begun {
                 return tracing::debug!(%peer, "close: no TLS handshake");

@@ -12,6 +12,7 @@ use broker_kafka::peer_client::Peers;
 use broker_kafka::{Limits, Listeners, Port};
 use flotilla_ops::http::HttpServer;
 use flotilla_ops::http::guard::AllowedHost;
+use flotilla_ops::task::{self, BackgroundTasks};
 use manager_metadata::{
     BrokerRegistration, FeatureLevel, ManagerClient, MetadataMachine, MetadataView, RegisterBrokerRefused,
 };
@@ -19,7 +20,8 @@ use raft_core::ReplicaId;
 use raft_net::{Certificates, DiskHooks, HostPort, NodeHandle};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::backend::{ClusterBackend, reassignments, remote_leaders};
 use crate::config::{BrokerConfig, OutsideListener, StartBrokerError};
@@ -35,7 +37,9 @@ const LAST_ANSWERS: Duration = Duration::from_secs(2);
 /// How long a stopping broker may take to hand its partitions over.
 const HANDING_OVER: Duration = Duration::from_secs(5);
 
-/// A running broker. If it is dropped without [`Broker::stop`], it keeps running until the runtime stops.
+/// A running broker. If it is dropped without [`Broker::stop`], it closes its ports for clients, and the rest
+/// keeps running until the runtime stops. Start it on a [`task::ServerRuntime`], so that it does not outlive a task
+/// that panics.
 pub struct Broker {
     client: ManagerClient,
     kafka: SocketAddr,
@@ -43,10 +47,10 @@ pub struct Broker {
     refused: watch::Receiver<Option<RegisterBrokerRefused>>,
     is_serving: watch::Receiver<bool>,
     http: Option<HttpServer>,
-    stopping: watch::Sender<bool>,
-    /// The task that serves Kafka clients. Ends after `stopping` is set.
-    serving: JoinHandle<()>,
-    tasks: Vec<JoinHandle<()>>,
+    stopping: CancellationToken,
+    /// The task that serves Kafka clients. Ends after `stopping` is cancelled.
+    serving: AbortOnDropHandle<()>,
+    tasks: BackgroundTasks,
 }
 
 impl Broker {
@@ -107,7 +111,7 @@ impl Broker {
                 return Err(error);
             }
         };
-        let (stopping, stop) = watch::channel(false);
+        let stopping = CancellationToken::new();
         let reconciler = Reconciler::new(client.clone(), registry.clone(), config.groups);
         let serving = serve_once_known(
             client.view().clone(),
@@ -116,23 +120,22 @@ impl Broker {
             backend.clone(),
             port.clone(),
             serving_sender,
-            stop,
+            stopping.clone(),
         );
-        let tasks = vec![
-            tokio::spawn(reconciler.run()),
-            tokio::spawn(retention::run(client.clone(), registry)),
-            tokio::spawn(crate::replicas::throttles::run(client.clone())),
-            tokio::spawn(members::run(client.clone())),
-            tokio::spawn(reassignments::complete(client.clone())),
-            tokio::spawn(balance::run(client.clone())),
-            tokio::spawn(health::send_alerts(backend.clone(), port.clone())),
-            tokio::spawn(port.revoke_deleted_users(client.view().clone())),
-            tokio::spawn(remote_leaders::run(backend.clone(), peers)),
-            tokio::spawn(manager_metadata::join::prefer_registered_disks(client.clone())),
-            tokio::spawn(join::confirm_recoveries(client.clone())),
-            tokio::spawn(join(client.clone(), registration, refused_sender)),
-        ];
-        let serving = tokio::spawn(serving);
+        let tasks = BackgroundTasks::default();
+        tasks.spawn("reconciler", reconciler.run());
+        tasks.spawn("retention", retention::run(client.clone(), registry));
+        tasks.spawn("replication throttles", crate::replicas::throttles::run(client.clone()));
+        tasks.spawn("membership changes", members::run(client.clone()));
+        tasks.spawn("reassignments", reassignments::complete(client.clone()));
+        tasks.spawn("leader balance", balance::run(client.clone()));
+        tasks.spawn("alerts", health::send_alerts(backend.clone(), port.clone()));
+        tasks.spawn("deleted users", port.revoke_deleted_users(client.view().clone()));
+        tasks.spawn("remote leaders", remote_leaders::run(backend.clone(), peers));
+        tasks.spawn("registered disks", manager_metadata::join::prefer_registered_disks(client.clone()));
+        tasks.spawn("recoveries", join::confirm_recoveries(client.clone()));
+        tasks.spawn("registration", join(client.clone(), registration, refused_sender));
+        let serving = AbortOnDropHandle::new(task::spawn("Kafka listener", serving));
         Ok(Self { client, kafka, backend, refused, is_serving, http, stopping, serving, tasks })
     }
 
@@ -220,19 +223,11 @@ impl Broker {
         if let Some(http) = self.http {
             http.stop().await;
         }
-        self.stopping.send_replace(true);
+        self.stopping.cancel();
         self.backend.resign();
-        let mut serving = self.serving;
-        if tokio::time::timeout(LAST_ANSWERS, &mut serving).await.is_err() {
-            serving.abort();
-        }
+        let _ = tokio::time::timeout(LAST_ANSWERS, self.serving).await;
         self.client.handle().stop().await;
-        for task in &self.tasks {
-            task.abort();
-        }
-        for task in self.tasks {
-            let _ = task.await;
-        }
+        self.tasks.stop().await;
     }
 }
 
@@ -310,7 +305,7 @@ async fn serve_once_known(
     backend: Arc<ClusterBackend>,
     port: Port,
     is_serving: watch::Sender<bool>,
-    stop: watch::Receiver<bool>,
+    stop: CancellationToken,
 ) {
     let BrokerRegistration { replica, kafka, .. } = registration;
     let known = view.wait_for(|metadata| {
@@ -323,13 +318,12 @@ async fn serve_once_known(
         }
         is_known
     };
-    let mut stopped = stop.clone();
     tokio::select! {
         is_known = ready => if !is_known { return },
-        _ = stopped.wait_for(|stop| *stop) => return,
+        () = stop.cancelled() => return,
     }
     is_serving.send_replace(true);
-    let background = tokio::spawn(async move { tokio::join!(backend.keep_history(), backend.prepare()) });
+    let upkeep = async move { tokio::join!(backend.keep_history(), backend.prepare()) };
+    let _upkeep = AbortOnDropHandle::new(task::spawn("backend upkeep", upkeep));
     port.serve(listeners, stop).await;
-    background.abort();
 }

@@ -1,7 +1,7 @@
 //! The command line.
 //!
 //! Results go to standard output, everything else to standard error. Exit codes: 0 for success, 1 if the command
-//! failed, 2 for wrong usage. `log verify` has its own: see [`raft_net::verify_log`].
+//! failed, 2 for wrong usage, 70 if a task panicked. `log verify` has its own: see [`raft_net::verify_log`].
 
 mod acl;
 mod args;
@@ -26,6 +26,7 @@ mod verify;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
+use flotilla_ops::task::ServerRuntime;
 
 pub use args::{
     AclCommand, BenchArgs, BrokerCli, ClusterArgs, Command, ConsumeArgs, DevArgs, DevCommand, DevNodeArgs,
@@ -71,12 +72,5 @@ pub fn main() -> ExitCode {
 }
 
 fn on_runtime(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(|why| Failure::new(format!("cannot start threads: {why}")))?;
-    let ended = runtime.block_on(work);
-    // Unfinished reads from the disk need not delay the exit.
-    runtime.shutdown_background();
-    ended
+    ServerRuntime::new().map_err(|why| Failure::new(format!("cannot start threads: {why}")))?.run(work)
 }

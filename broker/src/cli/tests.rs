@@ -6,7 +6,7 @@ use broker_kafka::testing::{Commits, FakeBroker};
 use broker_kafka::{Limits, Listeners, Port};
 use clap::Parser;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::{BrokerCli, Command, quota, user};
 
@@ -15,8 +15,9 @@ async fn complaint(broker: &Arc<FakeBroker>, line: &str) -> String {
     let inside = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let line = format!("broker {line} --bootstrap {}", inside.local_addr().expect("bound"));
     let listeners = Listeners { inside, outside: None, certificates: None };
-    let (_stop, stopping) = watch::channel(false);
-    tokio::spawn(Port::new(Limits::default(), broker.clone(), None).serve(listeners, stopping));
+    tokio::spawn(
+        Port::new(Limits::default(), broker.clone(), None).serve(listeners, CancellationToken::new()),
+    );
     let ended = tokio::task::spawn_blocking(move || match BrokerCli::parse_from(line.split(' ')).command {
         Command::User(command) => user::run(command, &mut Vec::new()),
         Command::Quota(command) => quota::run(command, &mut Vec::new()),

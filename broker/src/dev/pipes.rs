@@ -6,6 +6,7 @@
 use std::io;
 use std::os::fd::OwnedFd;
 
+use flotilla_ops::task;
 use manager::admin::dev::{DevAnswer, DevRequest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -44,7 +45,7 @@ pub(super) enum Report {
 pub(super) fn write_to<T: Serialize + Send + 'static>(pipe: OwnedFd) -> io::Result<mpsc::Sender<T>> {
     let mut pipe = pipe::Sender::from_owned_fd(pipe)?;
     let (sender, mut messages) = mpsc::channel(MAX_WAITING);
-    tokio::spawn(async move {
+    task::spawn("pipe writer", async move {
         while let Some(message) = messages.recv().await {
             let Ok(mut line) = serde_json::to_vec(&message) else { continue };
             line.push(b'\n');
@@ -62,7 +63,7 @@ pub(super) fn read_from<T: DeserializeOwned + Send + 'static>(
 ) -> io::Result<mpsc::Receiver<T>> {
     let mut lines = lines(pipe)?;
     let (sender, messages) = mpsc::channel(MAX_WAITING);
-    tokio::spawn(async move {
+    task::spawn("pipe reader", async move {
         while let Some(line) = next_line(&mut lines).await {
             if let Ok(message) = serde_json::from_str(&line)
                 && sender.send(message).await.is_err()

@@ -12,6 +12,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::task::{Context, Poll};
 
+use flotilla_ops::task;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -47,7 +48,7 @@ impl NodeProcess {
             return Err(io::Error::other("the process has no pipes"));
         };
         let mut lines = pipes::lines(stderr.into())?;
-        let log = tokio::spawn(async move {
+        let log = task::spawn("node log", async move {
             let mut last = None;
             while let Some(line) = pipes::next_line(&mut lines).await {
                 // If this process has no standard error any more, the node should still not wait.

@@ -9,6 +9,7 @@ use std::process::Command;
 use std::task::Poll;
 use std::time::Duration;
 
+use flotilla_ops::task;
 use manager::admin::dev::{Action, DevAnswer, DevNode, DevRequest, DevStatus, DevVerify, NodeState, Role};
 use raft_core::NodeId;
 use tokio::sync::mpsc;
@@ -153,7 +154,7 @@ impl<F: Fn(NodeId) -> Command> Supervisor<F> {
         let answer = self.roster.clone().act(id, action);
         if matches!(answer, DevAnswer::Done(_)) {
             let postponed = self.postponed.clone();
-            tokio::spawn(async move {
+            task::spawn("postponed action", async move {
                 sleep(LAST_ANSWER).await;
                 let _ = postponed.send((id, action)).await;
             });

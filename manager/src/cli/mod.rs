@@ -19,6 +19,7 @@ use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::input::http_address;
 use flotilla_ops::note;
 use flotilla_ops::process::{StopSignals, log_to_stderr};
+use flotilla_ops::task::ServerRuntime;
 use manager::admin::{client, token};
 use manager::controller::reassign::DEFAULT_RESTORE_AFTER;
 use manager::serve::{Manager, ManagerConfig};
@@ -341,7 +342,7 @@ pub(crate) fn main() -> ExitCode {
 fn serve(flags: Serve) -> ExitCode {
     log_to_stderr(tracing::Level::INFO.into());
     raft_net::open_files::raise_limit();
-    match run(flags) {
+    match ServerRuntime::new().context("cannot start threads").and_then(|runtime| runtime.run(run(flags))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             note!("error: {error:#}");
@@ -351,7 +352,6 @@ fn serve(flags: Serve) -> ExitCode {
     }
 }
 
-#[tokio::main]
 async fn run(flags: Serve) -> anyhow::Result<()> {
     let mut stop = StopSignals::listen()?;
     let Serve {

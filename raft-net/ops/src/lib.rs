@@ -1,4 +1,4 @@
-//! What the programs share: signals, logging, tables, flags and metrics. It knows nothing of topics or of Kafka.
+//! What the programs share: tasks, signals, logging, tables, flags and metrics. It knows nothing of topics or of Kafka.
 //!
 //! The feature `http` adds the HTTP server and client.
 #![forbid(unsafe_code)]
@@ -14,3 +14,4 @@ pub mod progress;
 pub mod ready;
 pub mod rounds;
 pub mod table;
+pub mod task;

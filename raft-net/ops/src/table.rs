@@ -15,7 +15,7 @@ impl Table {
         Self { rows: vec![heading.map(str::to_owned).to_vec()], aligns_columns: false }
     }
 
-    /// Aligns whole columns instead of single cells. A column of numbers and dashes goes to the right, with its heading.
+    /// Aligns whole columns, not single cells. A column of numbers and dashes goes to the right, with its heading.
     #[must_use]
     pub fn aligned_by_column(self) -> Self {
         Self { aligns_columns: true, ..self }

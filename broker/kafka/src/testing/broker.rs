@@ -46,6 +46,8 @@ pub struct FakeBroker {
     pub(super) commits: Commits,
     pub(crate) creates_topics: bool,
     pub is_cut_off: bool,
+    /// Whether a look at the cluster panics.
+    pub(crate) panics: bool,
     /// Whether the first look at an id finds no topic, as if its creation arrived a moment later.
     pub(crate) is_behind: bool,
     /// How often a topic was looked up by its name.
@@ -85,6 +87,7 @@ impl FakeBroker {
             commits,
             creates_topics: false,
             is_cut_off: false,
+            panics: false,
             is_behind: false,
             unseen: Mutex::default(),
             meanwhile: Mutex::default(),
@@ -179,6 +182,7 @@ impl FakeBroker {
 
 impl Catalog for FakeBroker {
     fn cluster(&self) -> ClusterInfo {
+        assert!(!self.panics, "on purpose");
         let address = |id: u64, rack| BrokerAddress {
             id: broker(id),
             host: format!("b{id}"),

@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::broker::{Commits, FakeBroker};
 use crate::apis::produce::request;
@@ -96,8 +96,8 @@ pub fn connection(input: &[u8]) {
         let session = Arc::new(Session::new(address, address));
         let (mut client, server) = tokio::io::duplex(1 << 20);
         let (read, write) = tokio::io::split(server);
-        let (_stop, stopping) = watch::channel(false);
-        let serve = async { drop(served::serve(context, session, read, write, stopping).await) };
+        let serve =
+            async { drop(served::serve(context, session, read, write, CancellationToken::new()).await) };
         let talk = async {
             let (mut rest, mut sent) = (input, 0);
             while let Some((which, edits)) = rest.split_first() {

@@ -13,9 +13,9 @@ use kafka_protocol::messages::{
 use manager_metadata::access::{AccessChange, Mechanism, UserName};
 use manager_metadata::auth::scram::{DEFAULT_ITERATIONS, SaltedPassword};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::Client;
 use crate::Limits;
@@ -36,7 +36,6 @@ struct Connection {
     client: Client<DuplexStream>,
     session: Arc<Session>,
     served: JoinHandle<Closed>,
-    _stop: watch::Sender<bool>,
 }
 
 /// Whether others can read what the client sends.
@@ -82,9 +81,8 @@ fn connect_with(broker: &Arc<FakeBroker>, wire: Wire, tokens: Option<Arc<Tokens>
     let session = Arc::new(session);
     let (client, server) = tokio::io::duplex(1 << 20);
     let (read, write) = tokio::io::split(server);
-    let (stop, stopping) = watch::channel(false);
-    let served = tokio::spawn(serve(context, session.clone(), read, write, stopping));
-    Connection { client: Client { stream: client, next_id: 1 }, session, served, _stop: stop }
+    let served = tokio::spawn(serve(context, session.clone(), read, write, CancellationToken::new()));
+    Connection { client: Client { stream: client, next_id: 1 }, session, served }
 }
 
 impl Connection {

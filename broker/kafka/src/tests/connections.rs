@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use flotilla_ops::task::ServerRuntime;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
@@ -32,6 +33,21 @@ async fn an_invalid_length_closes_its_connection_and_no_other() {
         bad.is_closed().await;
     }
     good.call(9, &metadata()).await;
+}
+
+/// If this fails, the whole test program exits.
+#[test]
+fn a_panic_closes_its_connection_and_no_other() {
+    ServerRuntime::new().expect("a runtime").run(async {
+        let mut broker = FakeBroker::new(Commits::AtOnce);
+        broker.panics = true;
+        let server = Server::start(broker.into()).await;
+        let (mut good, mut bad) = (server.client().await, server.client().await);
+        bad.send(9, &metadata()).await;
+        bad.is_closed().await;
+        assert!(good.is_served().await);
+        assert!(server.client().await.is_served().await);
+    });
 }
 
 #[tokio::test]
@@ -155,7 +171,7 @@ async fn a_stopping_broker_closes_its_connections_and_its_port() {
     let server = server(Limits::default()).await;
     let mut client = server.client().await;
     client.call(9, &metadata()).await;
-    server.stop.send(true).expect("it runs");
+    server.stop.cancel();
     client.is_closed().await;
     timeout(DEADLINE, server.task).await.expect("it stops in time").expect("it did not panic");
     tokio::net::TcpListener::bind(server.address).await.expect("the port is free");

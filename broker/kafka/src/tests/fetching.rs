@@ -20,6 +20,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{Client, DEADLINE, Server};
@@ -300,9 +301,9 @@ async fn a_client_that_reads_only_a_byte_now_and_then_is_closed_too() {
     broker.lines(0).commit();
     let (mut client, server) = tokio::io::duplex(1024);
     let (read, write) = tokio::io::split(server);
-    let (_stop, stopping) = tokio::sync::watch::channel(false);
     let context = Arc::new(ServerContext::new(broker, SERVED, Limits::default()));
-    let serving = tokio::spawn(connection::serve(context, Arc::new(session()), read, write, stopping));
+    let serving =
+        tokio::spawn(connection::serve(context, Arc::new(session()), read, write, CancellationToken::new()));
     let frame = parsed(&request(&Wanted { max_bytes: i32::MAX, ..Wanted::default() })).frame;
     client.write_all(&(frame.len() as i32).to_be_bytes()).await.expect("sent");
     client.write_all(&frame).await.expect("sent");

@@ -31,9 +31,9 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, Str
 use raft_net::Certificates;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use crate::testing::broker::FakeBroker;
 use crate::{Limits, Listeners, Port};
@@ -46,7 +46,7 @@ struct Server {
     address: SocketAddr,
     broker: Arc<FakeBroker>,
     port: Port,
-    stop: watch::Sender<bool>,
+    stop: CancellationToken,
     task: JoinHandle<()>,
 }
 
@@ -67,9 +67,9 @@ impl Server {
         let inside = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = inside.local_addr().expect("bound");
         let listener = Listeners { inside, outside: None, certificates };
-        let (stop, stopping) = watch::channel(false);
+        let stop = CancellationToken::new();
         let port = Port::new(limits, broker.clone(), None);
-        let task = tokio::spawn(port.clone().serve(listener, stopping));
+        let task = tokio::spawn(port.clone().serve(listener, stop.clone()));
         Self { address, broker, port, stop, task }
     }
 

@@ -5,6 +5,7 @@ use broker_core::testing::sample::{self, Sample};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest};
+use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::Listeners;
@@ -49,9 +50,10 @@ async fn each_listener_answers_with_the_addresses_that_its_clients_can_reach() {
     let at = [&inside, &outside].map(|listener| listener.local_addr().expect("bound"));
     let listed = "1=one.example:19092,2=two.example:19093".parse().expect("a list");
     let listeners = Listeners { inside, outside: Some((outside, Arc::new(listed))), certificates: None };
-    let (stop, stopping) = watch::channel(false);
+    let stop = CancellationToken::new();
     let broker = FakeBroker::with_lines(Commits::AtOnce);
-    let serving = tokio::spawn(Port::new(Limits::default(), broker.clone(), None).serve(listeners, stopping));
+    let serving =
+        tokio::spawn(Port::new(Limits::default(), broker.clone(), None).serve(listeners, stop.clone()));
 
     let address = |host: &str, port| (host.to_owned(), port);
     let (one, two) = (address("b1", 9092), address("b2", 9093));
@@ -62,6 +64,6 @@ async fn each_listener_answers_with_the_addresses_that_its_clients_can_reach() {
     assert_eq!(hosts_of_a_new_leader(at[0], &broker).await, ["b2"; 3]);
     assert_eq!(hosts_of_a_new_leader(at[1], &broker).await, ["two.example"; 3]);
 
-    stop.send_replace(true);
+    stop.cancel();
     timeout(DEADLINE, serving).await.expect("it ends in time").expect("no panic");
 }

@@ -14,8 +14,8 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceReq
 use kafka_protocol::messages::{ApiVersionsRequest, FetchResponse};
 use raft_net::Owner;
 use tokio::io::DuplexStream;
-use tokio::sync::watch;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::Client;
 use crate::Limits;
@@ -36,14 +36,13 @@ fn broker() -> Broker {
     Arc::new(ServerContext::new(FakeBroker::with_lines(Commits::AtOnce), SERVED, Limits::default()))
 }
 
-fn connect(broker: &Broker, is_node: bool) -> (Client<DuplexStream>, watch::Sender<bool>) {
+fn connect(broker: &Broker, is_node: bool) -> Client<DuplexStream> {
     let address = ([127, 0, 0, 1], 9092).into();
     let session = Arc::new(Session::new(address, address).with_certificate(is_node.then_some(Owner::Node)));
     let (client, server) = tokio::io::duplex(1 << 20);
     let (read, write) = tokio::io::split(server);
-    let (stop, stopping) = watch::channel(false);
-    tokio::spawn(serve(broker.clone(), session, read, write, stopping));
-    (Client { stream: client, next_id: 1 }, stop)
+    tokio::spawn(serve(broker.clone(), session, read, write, CancellationToken::new()));
+    Client { stream: client, next_id: 1 }
 }
 
 type Part = (&'static str, Option<&'static str>);
@@ -95,7 +94,7 @@ async fn described(
 #[tokio::test(start_paused = true)]
 async fn quotas_are_changed_listed_by_entity_and_removed() {
     let broker = broker();
-    let (mut client, _stop) = connect(&broker, false);
+    let mut client = connect(&broker, false);
     let (ann, app): (Part, Part) = (("user", Some("ann")), ("client-id", Some("app")));
     let entries = vec![
         entry(&[ann], PRODUCE, Some(1048576.0)),
@@ -127,7 +126,7 @@ async fn quotas_are_changed_listed_by_entity_and_removed() {
 #[tokio::test(start_paused = true)]
 async fn an_unknown_quota_is_refused_by_name_and_the_others_are_changed() {
     let broker = broker();
-    let (mut client, _stop) = connect(&broker, false);
+    let mut client = connect(&broker, false);
     let ann: Part = ("user", Some("ann"));
     let bad = [
         (entry(&[ann], "request_percentage", Some(50.0)), "unknown quota 'request_percentage': use "),
@@ -179,7 +178,7 @@ async fn next_answer(client: &mut Client<DuplexStream>) -> u64 {
 #[tokio::test(start_paused = true)]
 async fn a_producer_over_its_quota_is_answered_at_once_and_its_next_request_waits() {
     let broker = broker();
-    let (mut client, _stop) = connect(&broker, false);
+    let mut client = connect(&broker, false);
     alter(&mut client, vec![entry(&[("client-id", Some("test"))], PRODUCE, Some(1000.0))]).await;
     // The bucket has ten seconds' worth.
     assert_eq!(client.call(9, &produce(-1, 9000)).await.throttle_time_ms, 0);
@@ -198,14 +197,14 @@ async fn a_producer_over_its_quota_is_answered_at_once_and_its_next_request_wait
     let metrics = page.as_str();
     assert!(metrics.contains("flotilla_kafka_requests_throttled_total 2\n"), "{metrics}");
 
-    let (mut node, _stop) = connect(&broker, true);
+    let mut node = connect(&broker, true);
     assert_eq!(node.call(9, &produce(-1, 500_000)).await.throttle_time_ms, 0, "nodes have no quota");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_consumer_gets_what_its_quota_has_left_and_the_requests_behind_the_fetch_wait() {
     let broker = broker();
-    let (mut client, _stop) = connect(&broker, false);
+    let mut client = connect(&broker, false);
     for _ in 0..40 {
         client.call(9, &produce(-1, 900)).await;
     }
@@ -228,19 +227,19 @@ async fn a_consumer_gets_what_its_quota_has_left_and_the_requests_behind_the_fet
 #[tokio::test(start_paused = true)]
 async fn a_new_connection_waits_for_what_its_user_owes() {
     let broker = broker();
-    let (mut first, _stop) = connect(&broker, false);
+    let mut first = connect(&broker, false);
     let quota = |key| entry(&[("user", None)], key, Some(1000.0));
     alter(&mut first, vec![quota(PRODUCE), quota(FETCH)]).await;
     first.call(9, &produce(-1, 15_000)).await;
 
-    let (mut second, _stop) = connect(&broker, false);
+    let mut second = connect(&broker, false);
     assert_eq!(next_answer(&mut second).await, 0, "other requests do not wait");
     let begun = Instant::now();
     second.call(9, &produce(-1, 10)).await;
     assert_eq!(begun.elapsed().as_secs(), 5);
 
     for wait in [0, 5] {
-        let ((mut reader, _stop), begun) = (connect(&broker, false), Instant::now());
+        let (mut reader, begun) = (connect(&broker, false), Instant::now());
         assert!(fetched(&reader.call(11, &fetch(0)).await) > 15_000);
         assert_eq!(begun.elapsed().as_secs(), wait);
     }

@@ -14,9 +14,9 @@ use manager_metadata::access::{AccessChange, Mechanism, UserName};
 use manager_metadata::auth::scram::{DEFAULT_ITERATIONS, SaltedPassword};
 use raft_net::Owner;
 use tokio::io::{AsyncWriteExt, DuplexStream};
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use super::Client;
 use crate::Limits;
@@ -34,7 +34,6 @@ const SETTLED: Duration = Duration::from_secs(3);
 struct Port {
     context: Arc<ServerContext>,
     clients: Arc<Clients>,
-    stop: watch::Sender<bool>,
 }
 
 struct Connection {
@@ -61,7 +60,7 @@ impl Port {
         };
         let context = Arc::new(ServerContext::new(broker, SERVED, limits));
         let clients = Clients::new(context.limits.connections, context.shares());
-        Self { context, clients, stop: watch::channel(false).0 }
+        Self { context, clients }
     }
 
     /// Connects from 10.0.0.`host`, with the certificate of `user` if there is one.
@@ -72,7 +71,7 @@ impl Port {
         let session = Session::new(peer, peer).with_encryption(true).with_certificate(owner).with_slot(slot);
         let (stream, server) = tokio::io::duplex(4096);
         let (read, write) = tokio::io::split(server);
-        let served = serve(self.context.clone(), Arc::new(session), read, write, self.stop.subscribe());
+        let served = serve(self.context.clone(), Arc::new(session), read, write, CancellationToken::new());
         Connection { client: Client { stream, next_id: 1 }, served: tokio::spawn(served) }
     }
 

@@ -10,6 +10,7 @@ use kafka_protocol::protocol::{Request as WireRequest, StrBytes};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::Server;
 use super::fetching::poll_once;
@@ -71,8 +72,8 @@ async fn requests_behind_one_that_waits_for_its_group_stay_with_the_client() {
 
     let (mut client, server) = tokio::io::duplex(1024);
     let (read, write) = tokio::io::split(server);
-    let (_stop, stopping) = tokio::sync::watch::channel(false);
-    let serving = tokio::spawn(connection::serve(context, Arc::new(session()), read, write, stopping));
+    let serving =
+        tokio::spawn(connection::serve(context, Arc::new(session()), read, write, CancellationToken::new()));
     client
         .write_all(&[&(new.len() as i32).to_be_bytes(), &new[..]].concat())
         .await

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use broker_core::service::TopicError;
+use flotilla_ops::task;
 use manager_metadata::reassign::offsets::OFFSETS_REPLICAS;
 use manager_metadata::{BrokerState, ManagerClient, TopicKind, TopicName, TopicSettings};
 use tokio::time::Instant;
@@ -50,7 +51,7 @@ impl FirstUse {
     /// Starts to create a topic, unless that is already in progress or there are too many others.
     pub(super) fn create(&self, name: TopicName) {
         if self.state().begin(&name) {
-            tokio::spawn(self.clone().run(name));
+            task::spawn("topic creation", self.clone().run(name));
         }
     }
 

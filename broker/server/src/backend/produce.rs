@@ -14,6 +14,7 @@ use broker_core::record::Offset;
 use broker_core::service::{PartitionError, PartitionView, Pending, Produced};
 use broker_kafka::peer_client::Peers;
 use bytes::Bytes;
+use flotilla_ops::task;
 use raft_core::GroupId;
 use raft_net::{NodeHandle, Outcome, Queue, Refusal};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, watch};
@@ -91,11 +92,11 @@ impl Producing {
     ) -> Result<Pending, PartitionError> {
         let (permits, timeout) = self.in_flight.enter(batch.len(), timeout).await?;
         let proposal = self.handle.start_propose(group, batch, timeout).await;
-        let answer = tokio::spawn(async move {
+        let answer = tokio::spawn(task::isolated(async move {
             let outcome = proposal.outcome().await;
             drop(permits);
             outcome
-        });
+        }));
         Ok(Box::pin(async move {
             match answer.await {
                 Ok(outcome) => {

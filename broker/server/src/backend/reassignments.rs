@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use broker_core::service::{AssignmentError, MovingPartition, TopicError};
 use flotilla_ops::rounds;
+use flotilla_ops::task;
 use manager_metadata::client::RequestError;
 use manager_metadata::{
     FeatureLevel, ManagerClient, Metadata, Partition, PartitionId, Replicas, SetReplicasRefused,
@@ -131,7 +132,8 @@ pub(crate) async fn complete(client: ManagerClient) {
             for ((group, _), progress) in handle.ask_replicas(asked, ANSWER_TIME).await {
                 let Some(partition) = metadata.partition(group) else { continue };
                 if is_committed(&partition.replicas, &progress) {
-                    requests.spawn(report(client.clone(), group, partition.epoch));
+                    requests
+                        .spawn(task::named("reassignments", report(client.clone(), group, partition.epoch)));
                 }
             }
             while requests.join_next().await.is_some() {}

@@ -14,6 +14,7 @@ use std::time::Duration;
 use broker_core::record::LeaderEpoch;
 use broker_kafka::peer_client::Peers;
 use flotilla_ops::rounds;
+use flotilla_ops::task;
 use kafka_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{BrokerId, MetadataResponse, TopicName};
@@ -66,10 +67,10 @@ pub(crate) async fn run(backend: Arc<ClusterBackend>, peers: Peers) {
         let (metadata, mut calls) = (backend.metadata(), JoinSet::new());
         for (peer, topics) in questions(&metadata, backend.handle()) {
             let (backend, peers, request) = (backend.clone(), peers.clone(), request_for(topics));
-            calls.spawn(async move {
+            calls.spawn(task::named("remote leaders", async move {
                 let answer = peers.call(&*backend, peer, &request, METADATA, INTERVAL).await;
                 answer.inspect_err(|why| tracing::debug!(%peer, ?why, "cannot ask for leaders")).ok()
-            });
+            }));
         }
         let answers = calls.join_all().await;
         let mut heard: Vec<_> =

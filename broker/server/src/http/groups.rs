@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_kafka::gather;
+use flotilla_ops::task;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use kafka_protocol::messages::{DescribeGroupsRequest, GroupId, ListGroupsRequest};
 use manager_metadata::CONSUMER_OFFSETS;
@@ -69,7 +70,7 @@ pub(super) async fn list(
     let mut asked = JoinSet::new();
     for broker in gateway.backend.cluster().brokers {
         let gateway = gateway.clone();
-        asked.spawn(async move { (broker.id, gateway.coordinated_by(broker.id).await) });
+        asked.spawn(task::isolated(async move { (broker.id, gateway.coordinated_by(broker.id).await) }));
     }
     let (mut groups, mut whole) = (Vec::new(), BTreeSet::new());
     for (broker, listed) in asked.join_all().await {

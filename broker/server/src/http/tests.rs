@@ -25,6 +25,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::{Gateway, serve};
 
@@ -37,7 +38,6 @@ struct Server {
     kafka: SocketAddr,
     broker: Arc<FakeBroker>,
     is_serving: watch::Sender<bool>,
-    _stop: watch::Sender<bool>,
 }
 
 impl Server {
@@ -50,10 +50,9 @@ impl Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let kafka = listener.local_addr().expect("bound");
         let listeners = Listeners { inside: listener, outside: None, certificates: certificates.clone() };
-        let (stop, stopping) = watch::channel(false);
         let port = Port::new(Limits::default(), broker_in_memory.clone(), None);
         let authenticator = port.authenticator();
-        tokio::spawn(port.serve(listeners, stopping));
+        tokio::spawn(port.serve(listeners, CancellationToken::new()));
         let (serving, is_serving) = watch::channel(true);
         let gateway =
             Gateway::new(broker_in_memory.clone(), broker(1), kafka, certificates, authenticator, is_serving);
@@ -66,7 +65,7 @@ impl Server {
         )
         .await
         .expect("a free port");
-        Self { http, kafka, broker: broker_in_memory, is_serving: serving, _stop: stop }
+        Self { http, kafka, broker: broker_in_memory, is_serving: serving }
     }
 
     async fn with_lines() -> Self {

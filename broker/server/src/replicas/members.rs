@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use broker_core::partition::next_change;
 use flotilla_ops::rounds;
+use flotilla_ops::task;
 use manager_metadata::{ManagerClient, Metadata};
 use raft_core::{GroupId, Membership, MembershipChange, NodeId};
 use raft_net::{NodeHandle, NodeStatus, Outcome};
@@ -52,12 +53,12 @@ async fn change(client: &ManagerClient) {
                 changes.join_next().await;
             }
             let handle = client.handle().clone();
-            changes.spawn(async move {
+            changes.spawn(task::named("membership changes", async move {
                 match handle.change_membership(group, change.clone(), TIMEOUT).await {
                     Outcome::Done(_) => tracing::info!(%group, ?change, "members: changed"),
                     other => tracing::debug!(%group, ?change, ?other, "members: cannot change them yet"),
                 }
-            });
+            }));
         }
         while changes.join_next().await.is_some() {}
     }

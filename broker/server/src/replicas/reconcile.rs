@@ -18,6 +18,7 @@ use broker_core::group::GroupMachine;
 use broker_core::group::classic::Settings;
 use broker_core::partition::{PRODUCERS_MAX, PartitionMachine, PartitionReader};
 use bytes::Bytes;
+use flotilla_ops::task;
 use manager_metadata::client::ReadError;
 use manager_metadata::reassign::tracker::Answers;
 use manager_metadata::{ManagerClient, Metadata, MetadataView};
@@ -175,7 +176,7 @@ impl Reconciler {
             self.forget(group);
             make_room(&mut removals).await;
             let handle = self.client.handle().clone();
-            removals.spawn(async move { handle.remove_group(group).await });
+            removals.spawn(task::named("reconciler", async move { handle.remove_group(group).await }));
         }
         while removals.join_next().await.is_some() {}
     }
@@ -206,7 +207,9 @@ impl Reconciler {
             for &group in groups {
                 let Some(committed) = moved::released(&metadata, self.me, group, said) else { continue };
                 let handle = self.client.handle().clone();
-                removals.spawn(async move { handle.remove_replica(group, committed).await.then_some(group) });
+                removals.spawn(task::named("reconciler", async move {
+                    handle.remove_replica(group, committed).await.then_some(group)
+                }));
             }
             while let Some(removed) = removals.join_next().await {
                 if let Ok(Some(group)) = removed {
@@ -232,7 +235,10 @@ impl Reconciler {
             if let Some(ended) = make_room(&mut openings).await {
                 round = round.and(ended);
             }
-            openings.spawn(open(self.client.clone(), self.registry.clone(), self.groups.clone(), partition));
+            openings.spawn(task::named(
+                "reconciler",
+                open(self.client.clone(), self.registry.clone(), self.groups.clone(), partition),
+            ));
         }
         while let Some(ended) = openings.join_next().await {
             round = round.and(ended.unwrap_or(Round::Incomplete));

@@ -14,6 +14,7 @@ use broker_core::record::now_ms;
 use broker_core::service::PartitionRead;
 use bytes::Bytes;
 use flotilla_ops::rounds;
+use flotilla_ops::task;
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata, Topic, TopicKind};
 use raft_core::GroupId;
 use raft_net::{NodeHandle, Outcome};
@@ -153,12 +154,12 @@ async fn submit(handle: &NodeHandle, commands: Vec<(GroupId, Bytes)>) {
             running.join_next().await;
         }
         let handle = handle.clone();
-        running.spawn(async move {
+        running.spawn(task::named("retention", async move {
             match handle.submit(group, command, TIMEOUT).await {
                 Outcome::Done(_) => tracing::debug!(%group, "retention: the command is applied"),
                 other => tracing::debug!(%group, ?other, "retention: the command has failed"),
             }
-        });
+        }));
     }
     while running.join_next().await.is_some() {}
 }

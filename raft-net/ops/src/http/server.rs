@@ -15,9 +15,12 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use raft_net::{Certificates, Owner, Places};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::task;
 
 /// The longest time from accepting a connection to the last byte of the response.
 pub const CONNECTION_TIME: Duration = Duration::from_secs(10);
@@ -58,7 +61,7 @@ pub struct Peer {
 /// A running HTTP server. It stops when dropped.
 pub struct HttpServer {
     address: SocketAddr,
-    stop: watch::Sender<()>,
+    stop: DropGuard,
     task: JoinHandle<()>,
 }
 
@@ -76,14 +79,10 @@ impl HttpServer {
     ) -> io::Result<Self> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
-        let (stop, stopped) = watch::channel(());
-        let task = tokio::spawn(accept(
-            listener,
-            Site { routes, time: limits.time, certificates },
-            limits.connections,
-            stopped,
-        ));
-        Ok(Self { address, stop, task })
+        let stop = CancellationToken::new();
+        let site = Site { routes, time: limits.time, certificates };
+        let task = task::spawn("HTTP listener", accept(listener, site, limits.connections, stop.clone()));
+        Ok(Self { address, stop: stop.drop_guard(), task })
     }
 
     /// The address on which it listens.
@@ -107,8 +106,8 @@ struct Site {
     certificates: Option<Arc<Certificates>>,
 }
 
-/// Accepts connections until `stopped` closes, then closes them all.
-async fn accept(listener: TcpListener, site: Site, connections: usize, mut stopped: watch::Receiver<()>) {
+/// Accepts connections until `stop` is cancelled, then closes them all.
+async fn accept(listener: TcpListener, site: Site, connections: usize, stop: CancellationToken) {
     let room = Arc::new(Semaphore::new(connections));
     let places = Arc::new(Places::new(connections, connections.div_ceil(2)));
     let mut connections: JoinSet<()> = JoinSet::new();
@@ -116,7 +115,7 @@ async fn accept(listener: TcpListener, site: Site, connections: usize, mut stopp
     let mut silent: Vec<(Weak<SocketAddr>, AbortHandle)> = Vec::new();
     loop {
         tokio::select! {
-            _ = stopped.changed() => return,
+            () = stop.cancelled() => return,
             Some(_) = connections.join_next() => {}
             accepted = next(&listener, room.clone()) => {
                 let Some((stream, from, permit)) = accepted else { continue };
@@ -135,10 +134,10 @@ async fn accept(listener: TcpListener, site: Site, connections: usize, mut stopp
                 };
                 let (site, while_silent) = (site.clone(), Arc::new(from));
                 let address = Arc::downgrade(&while_silent);
-                let task = connections.spawn(async move {
+                let task = connections.spawn(task::isolated(async move {
                     site.serve(stream, from, while_silent).await;
                     drop((permit, place));
-                });
+                }));
                 silent.push((address, task));
             }
         }
@@ -250,10 +249,9 @@ mod tests {
     async fn a_connection_that_never_finishes_its_request_is_closed_in_time() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (_stop, stopped) = watch::channel(());
         let time = Duration::from_millis(50);
         let site = Site { routes: routes(), time, certificates: None };
-        tokio::spawn(accept(listener, site, MAX_CONNECTIONS, stopped));
+        tokio::spawn(accept(listener, site, MAX_CONNECTIONS, CancellationToken::new()));
         let begun = Instant::now();
         let answer = exchange(address, b"GET /healthz HTT").await;
         assert!(!answer.starts_with("HTTP/1.1 2"), "{answer}");

@@ -1,0 +1,97 @@
+//! A runtime on which the panic of a task ends the process.
+//!
+//! A panic hook does this, so it holds for every task, however it was spawned and whether or not it is joined. The hook
+//! acts only on the runtime's worker threads. The Raft node handles the panics of its own threads, and a panic in
+//! `spawn_blocking` is an error for the task that awaits it.
+
+use std::io;
+use std::panic::{self, PanicHookInfo};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::runtime::{Builder, Runtime};
+
+use crate::note;
+
+/// The exit code after a task has panicked: `EX_SOFTWARE` of `sysexits.h`.
+pub const PANIC_EXIT_CODE: i32 = 70;
+
+const WORKER_THREAD: &str = "server-worker";
+const BLOCKING_THREAD: &str = "server-blocking";
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Named(&'static str),
+    Isolated,
+}
+
+tokio::task_local! {
+    static KIND: Kind;
+}
+
+/// Gives a task the name under which its panic is reported. Tasks that it spawns do not inherit the name.
+pub fn named<F: Future>(name: &'static str, task: F) -> impl Future<Output = F::Output> {
+    KIND.scope(Kind::Named(name), task)
+}
+
+/// Marks a task that serves one client: its panic ends only this task. Tasks that it spawns do not inherit the mark.
+pub fn isolated<F: Future>(task: F) -> impl Future<Output = F::Output> {
+    KIND.scope(Kind::Isolated, task)
+}
+
+/// The runtime of a server process. Its tasks must not use `block_in_place`, which moves a worker to another thread.
+#[derive(Debug)]
+pub struct ServerRuntime(Runtime);
+
+impl ServerRuntime {
+    /// Starts a worker thread for each core.
+    ///
+    /// # Errors
+    /// If the system refuses a resource.
+    pub fn new() -> io::Result<Self> {
+        // tokio starts all workers while it builds the runtime, and the threads for blocking work on demand.
+        let is_built = Arc::new(AtomicBool::new(false));
+        let name = {
+            let is_built = is_built.clone();
+            move || if is_built.load(Ordering::SeqCst) { BLOCKING_THREAD } else { WORKER_THREAD }.to_owned()
+        };
+        let runtime = Builder::new_multi_thread().enable_all().thread_name_fn(name).build()?;
+        is_built.store(true, Ordering::SeqCst);
+        Ok(Self(runtime))
+    }
+
+    /// Runs `server` on this thread. If a task that is not [`isolated`] panics, the process exits at once with
+    /// [`PANIC_EXIT_CODE`]. That is as safe as a crash, whereas an orderly stop could wait for the task that is gone.
+    pub fn run<T>(self, server: impl Future<Output = T>) -> T {
+        let has_ended = Arc::new(AtomicBool::new(false));
+        let print = panic::take_hook();
+        panic::set_hook(Box::new({
+            let has_ended = has_ended.clone();
+            move |panic| {
+                print(panic);
+                if std::thread::current().name() == Some(WORKER_THREAD) && !has_ended.load(Ordering::SeqCst) {
+                    exit_unless_isolated(panic);
+                }
+            }
+        }));
+        let result = self.0.block_on(server);
+        // A task may panic because the runtime cancels another one that it joins.
+        has_ended.store(true, Ordering::SeqCst);
+        // Unfinished reads from the disk need not delay the exit.
+        self.0.shutdown_background();
+        result
+    }
+}
+
+fn exit_unless_isolated(panic: &PanicHookInfo<'_>) {
+    let task = match KIND.try_with(|kind| *kind) {
+        Ok(Kind::Isolated) => return,
+        Ok(Kind::Named(name)) => format!("the background task '{name}'"),
+        Err(_) => "a background task".to_owned(),
+    };
+    let location = panic.location().map_or(String::new(), |location| format!(" at {location}"));
+    // The lock keeps this line the last one, which `broker dev` quotes.
+    let _stderr = io::stderr().lock();
+    note!("error: {task} panicked{location}, so the process ends. Start it again, and report this as a bug");
+    std::process::exit(PANIC_EXIT_CODE);
+}
