@@ -5,9 +5,11 @@
 //! - [`record`]: record batches as bytes.
 //! - [`service`]: the traits through which the protocol reaches a broker. Start here.
 //! - [`partition`]: the state machine of a partition, and its reader.
+//! - [`coordinator`]: the runtime for any coordinator.
 //! - [`group`]: consumer groups and their offsets.
 #![forbid(unsafe_code)]
 
+pub mod coordinator;
 pub mod group;
 pub mod partition;
 pub mod record;

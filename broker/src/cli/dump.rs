@@ -10,7 +10,7 @@ use std::path::Path;
 
 use broker_core::partition::offsets_of;
 use broker_core::record::BatchHeader;
-use manager_metadata::{CONSUMER_OFFSETS, Metadata, PartitionId};
+use manager_metadata::{InternalTopic, Metadata, PartitionId};
 use raft_core::{GroupId, LogId, LogIndex};
 use raft_wal::{CrcState, DumpedEntry, EntryKind, InspectError, RealFs, dump};
 
@@ -28,7 +28,7 @@ pub(super) fn run(data_dir: &Path, topic: &str, partition: u32, out: &mut impl W
         }
         other => unreadable(other),
     })?;
-    let has_records = topic != CONSUMER_OFFSETS;
+    let has_records = InternalTopic::named(topic).is_none();
     let mut out = io::BufWriter::new(out);
     let start = entries.start();
     if start.index > LogIndex::ZERO {

@@ -8,9 +8,10 @@ use manager_metadata::{PartitionId, TopicId, TopicName};
 use raft_core::{LogId, LogIndex, Term, Time};
 use raft_net::{Body, LogMachine};
 
-use super::classic::{Coordinator, Settings};
-use super::store::{Command, Entry, LogTime, Membership, StoredGeneration, StoredMember};
+use super::classic::{GroupCoordinator, Settings};
+use super::store::{Command, Entry, Membership, StoredGeneration, StoredMember};
 use super::{GroupMachine, GroupReader};
+use crate::coordinator::{Coordinator, LogTime};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::group::*;
 use crate::testing::edits::edited;
@@ -102,7 +103,7 @@ fn read(reader: &GroupReader) {
     reader.read(|store| {
         assert!(store.is_sound());
         let mut coordinator =
-            Coordinator::new(Settings::dev(), LeaderEpoch::default(), Time::ZERO, store.generations());
+            GroupCoordinator::load(Settings::dev(), LeaderEpoch::default(), Time::ZERO, store);
         let names: Vec<GroupName> = coordinator.list().into_iter().map(|listed| listed.group).collect();
         for group in names {
             let _ = (coordinator.describe(&group), store.offsets(&group));

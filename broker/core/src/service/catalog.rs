@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use manager_metadata::{CONSUMER_OFFSETS, Rack, TopicId};
+use manager_metadata::{InternalTopic, Rack, TopicId};
 use raft_core::NodeId;
 
 use super::configs::BrokerSettings;
@@ -49,7 +49,7 @@ pub struct TopicInfo {
 impl TopicInfo {
     /// Whether the topic belongs to the cluster itself. Clients can neither write to it nor read it.
     pub fn is_internal(&self) -> bool {
-        *self.name == *CONSUMER_OFFSETS
+        InternalTopic::named(&self.name).is_some()
     }
 }
 

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use broker_core::group::classic::{NotReplicated, Settings};
+use broker_core::coordinator::{Log, NotReplicated, Replicating, Store};
+use broker_core::group::classic::Settings;
 use broker_core::group::store::{Applied, Entry};
-use broker_core::group::{Coordinator, GroupHost, GroupLog, GroupStore, Replicating};
+use broker_core::group::{GroupRuntime, GroupStore};
 use broker_core::service::group::*;
 use raft_core::NodeId;
 
@@ -14,14 +15,14 @@ use super::broker::{FakeBroker, broker, epoch, lock};
 
 /// The groups of a [`FakeBroker`].
 pub(crate) struct FakeGroups {
-    host: GroupHost,
+    runtime: GroupRuntime,
     store: Arc<Mutex<GroupStore>>,
 }
 
 struct FakeLog(Arc<Mutex<GroupStore>>);
 
-impl GroupLog for FakeLog {
-    async fn replicate(&self, entry: Entry) -> Replicating {
+impl Log<GroupStore> for FakeLog {
+    async fn replicate(&self, entry: Entry) -> Replicating<Applied> {
         let applied: Result<Applied, NotReplicated> = Ok(lock(&self.0).apply(epoch(3), entry));
         Box::pin(async { applied })
     }
@@ -30,8 +31,9 @@ impl GroupLog for FakeLog {
 impl Default for FakeGroups {
     fn default() -> Self {
         let store: Arc<Mutex<GroupStore>> = Arc::default();
-        let start = |now| Coordinator::new(Settings::dev(), epoch(3), now, []);
-        Self { host: GroupHost::start(epoch(3), FakeLog(store.clone()), start), store }
+        let runtime =
+            GroupRuntime::start(Settings::dev(), epoch(3), &GroupStore::default(), FakeLog(store.clone()));
+        Self { runtime, store }
     }
 }
 
@@ -43,7 +45,7 @@ impl FakeBroker {
 
     /// Another broker becomes the coordinator of all groups.
     pub fn lose_groups(&self) {
-        self.groups().host.resign();
+        self.groups().runtime.resign();
     }
 }
 
@@ -54,15 +56,15 @@ impl Groups for FakeBroker {
     }
 
     async fn join_group(&self, request: JoinGroup) -> Result<Joined, GroupError> {
-        self.groups().host.join(request).await
+        self.groups().runtime.join(request).await
     }
 
     async fn sync_group(&self, request: SyncGroup) -> Result<Synced, GroupError> {
-        self.groups().host.sync(request).await
+        self.groups().runtime.sync(request).await
     }
 
     async fn heartbeat(&self, request: Heartbeat) -> Result<(), GroupError> {
-        self.groups().host.with(|coordinator, now| coordinator.heartbeat(now, &request))?
+        self.groups().runtime.heartbeat(&request)
     }
 
     async fn leave_group(
@@ -70,11 +72,11 @@ impl Groups for FakeBroker {
         group: GroupName,
         members: Vec<Leaving>,
     ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
-        self.groups().host.with(|coordinator, now| coordinator.leave(now, &group, &members))
+        self.groups().runtime.leave(&group, &members)
     }
 
     async fn commit_offsets(&self, request: CommitOffsets) -> Result<(), GroupError> {
-        self.groups().host.commit_offsets(request).await
+        self.groups().runtime.commit_offsets(request).await
     }
 
     async fn committed_offsets(
@@ -82,7 +84,7 @@ impl Groups for FakeBroker {
         group: GroupName,
         topics: Option<Vec<TopicPartitions>>,
     ) -> Result<Vec<TopicOffsets>, GroupError> {
-        self.groups().host.with(|_, _| ())?;
+        self.groups().runtime.with(|_, _| ())?;
         for TopicPartitions { topic, partitions } in topics.iter().flatten() {
             let distinct: BTreeSet<_> = partitions.iter().collect();
             assert_eq!(distinct.len(), partitions.len(), "{topic:?} is read once");
@@ -96,18 +98,18 @@ impl Groups for FakeBroker {
         group: GroupName,
         topics: Vec<TopicPartitions>,
     ) -> Result<StillSubscribed, GroupError> {
-        self.groups().host.delete_offsets(group, topics).await
+        self.groups().runtime.delete_offsets(group, topics).await
     }
 
     async fn list_groups(&self) -> Result<Vec<ListedGroup>, GroupError> {
-        self.groups().host.with(|coordinator, _| coordinator.list())
+        self.groups().runtime.list()
     }
 
     async fn describe_group(&self, group: GroupName) -> Result<Option<GroupDescription>, GroupError> {
-        self.groups().host.with(|coordinator, _| coordinator.describe(&group))
+        self.groups().runtime.describe(&group)
     }
 
     async fn delete_group(&self, group: GroupName) -> Result<(), GroupError> {
-        self.groups().host.delete_group(group).await
+        self.groups().runtime.delete_group(group).await
     }
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_core::service::{ConfigTarget, Configs, Intent, TopicConfigs, TopicError};
+use manager_metadata::FeatureLevel;
 use manager_metadata::configs::{BrokerConfigs, ConfigChange, ConfigResource};
-use manager_metadata::{FeatureLevel, TopicKind};
 use raft_core::NodeId;
 use tokio::time::Instant;
 
@@ -20,7 +20,7 @@ impl Configs for ClusterBackend {
         Some(TopicConfigs {
             set: metadata.topic_configs(topic).clone(),
             replicas: topic.partitions.first().map_or(1, |partition| partition.replicas.as_slice().len()),
-            is_internal: topic.kind == TopicKind::ConsumerOffsets,
+            is_internal: topic.kind.is_internal(),
         })
     }
 
@@ -50,8 +50,7 @@ impl Configs for ClusterBackend {
                     .partitions
                     .iter()
                     .try_for_each(|partition| after.check_majority(&partition.replicas))?;
-                let is_old =
-                    metadata.level() < FeatureLevel::KAFKA_PARITY && topic.kind != TopicKind::ConsumerOffsets;
+                let is_old = metadata.level() < FeatureLevel::KAFKA_PARITY && !topic.kind.is_internal();
                 let of_level_1 =
                     before.changes_to(&after).filter(|_| is_old).map(|changes| (topic.id, changes));
                 (ConfigResource::Topic(topic.id), name, after == *before, of_level_1)

@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_core::service::TopicError;
 use flotilla_ops::task;
 use manager_metadata::reassign::offsets::OFFSETS_REPLICAS;
-use manager_metadata::{BrokerState, ManagerClient, TopicKind, TopicName, TopicSettings};
+use manager_metadata::{BrokerState, InternalTopic, ManagerClient, TopicKind, TopicName, TopicSettings};
 use tokio::time::Instant;
 
 use super::leaders;
@@ -56,8 +56,8 @@ impl FirstUse {
     }
 
     async fn run(self, name: TopicName) {
-        let (partitions, replicas, kind) = if name.is_consumer_offsets() {
-            (self.defaults.coordinators, self.offsets_replicas().await, TopicKind::ConsumerOffsets)
+        let (partitions, replicas, kind) = if let Some(internal) = InternalTopic::named(name.as_str()) {
+            (self.defaults.coordinators, self.offsets_replicas().await, internal.kind())
         } else {
             (self.defaults.partitions, self.defaults.replicas, TopicKind::Records(TopicSettings::default()))
         };

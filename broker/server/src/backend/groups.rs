@@ -3,23 +3,24 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use broker_core::group::{GroupHost, GroupStore};
+use broker_core::group::{GroupPartition, GroupRuntime, GroupStore};
 use broker_core::service::group::*;
-use manager_metadata::{CONSUMER_OFFSETS, Partition, Topic};
+use manager_metadata::{CONSUMER_OFFSETS, InternalTopic, Partition, Topic};
 use raft_core::NodeId;
 
 use super::{ClusterBackend, leaders};
-use crate::replicas::coordinator::CoordinatorPartition;
 
 impl ClusterBackend {
-    fn coordinator_partition(&self, group: &GroupName) -> Result<CoordinatorPartition, GroupError> {
+    fn coordinator_partition(&self, group: &GroupName) -> Result<Arc<GroupPartition>, GroupError> {
         let metadata = self.metadata();
         let partition = metadata.topic(CONSUMER_OFFSETS).and_then(|topic| partition_of(topic, group));
-        partition.and_then(|found| self.registry().coordinator(found.group)).ok_or(GroupError::NotCoordinator)
+        partition
+            .and_then(|found| self.registry().group_partition(found.group))
+            .ok_or(GroupError::NotCoordinator)
     }
 
-    fn group_host(&self, group: &GroupName) -> Result<GroupHost, GroupError> {
-        self.coordinator_partition(group)?.host()
+    fn group_runtime(&self, group: &GroupName) -> Result<GroupRuntime, GroupError> {
+        Ok(self.coordinator_partition(group)?.runtime()?)
     }
 }
 
@@ -28,7 +29,7 @@ impl Groups for ClusterBackend {
     async fn coordinator(&self, group: GroupName) -> Result<NodeId, GroupError> {
         let metadata = self.metadata();
         let Some(topic) = metadata.topic(CONSUMER_OFFSETS) else {
-            self.create_consumer_offsets();
+            self.create_internal(InternalTopic::ConsumerOffsets);
             return Err(GroupError::Unavailable);
         };
         let partition = partition_of(topic, &group).ok_or(GroupError::Unavailable)?;
@@ -40,22 +41,22 @@ impl Groups for ClusterBackend {
     }
 
     async fn join_group(&self, request: JoinGroup) -> Result<Joined, GroupError> {
-        self.group_host(&request.group)?.join(request).await
+        self.group_runtime(&request.group)?.join(request).await
     }
 
     async fn sync_group(&self, request: SyncGroup) -> Result<Synced, GroupError> {
-        match self.group_host(&request.group) {
+        match self.group_runtime(&request.group) {
             // As Kafka does: the member joins again. Some clients give up if they hear that the coordinator is loading.
             Err(GroupError::Loading) => Err(GroupError::RebalanceInProgress),
-            host => host?.sync(request).await,
+            runtime => runtime?.sync(request).await,
         }
     }
 
     async fn heartbeat(&self, request: Heartbeat) -> Result<(), GroupError> {
-        match self.group_host(&request.group) {
+        match self.group_runtime(&request.group) {
             // The same. A new coordinator gives each member a whole session anyway.
             Err(GroupError::Loading) => Ok(()),
-            host => host?.with(|coordinator, now| coordinator.heartbeat(now, &request))?,
+            runtime => runtime?.heartbeat(&request),
         }
     }
 
@@ -64,11 +65,11 @@ impl Groups for ClusterBackend {
         group: GroupName,
         members: Vec<Leaving>,
     ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
-        self.group_host(&group)?.with(|coordinator, now| coordinator.leave(now, &group, &members))
+        self.group_runtime(&group)?.leave(&group, &members)
     }
 
     async fn commit_offsets(&self, request: CommitOffsets) -> Result<(), GroupError> {
-        self.group_host(&request.group)?.commit_offsets(request).await
+        self.group_runtime(&request.group)?.commit_offsets(request).await
     }
 
     async fn committed_offsets(
@@ -81,7 +82,7 @@ impl Groups for ClusterBackend {
             Some(topics) => store.offsets_of(&group, &topics),
             None => store.offsets(&group),
         };
-        partition.read(read).await
+        Ok(partition.read(read).await?)
     }
 
     async fn delete_offsets(
@@ -89,14 +90,14 @@ impl Groups for ClusterBackend {
         group: GroupName,
         topics: Vec<TopicPartitions>,
     ) -> Result<StillSubscribed, GroupError> {
-        self.group_host(&group)?.delete_offsets(group, topics).await
+        self.group_runtime(&group)?.delete_offsets(group, topics).await
     }
 
     async fn list_groups(&self) -> Result<Vec<ListedGroup>, GroupError> {
         let mut groups = Vec::new();
-        for partition in self.registry().coordinators() {
-            match partition.host() {
-                Ok(host) => groups.extend(host.with(|coordinator, _| coordinator.list())?),
+        for partition in self.registry().group_partitions() {
+            match partition.runtime().map_err(GroupError::from) {
+                Ok(runtime) => groups.extend(runtime.list()?),
                 Err(GroupError::NotCoordinator) => {}
                 Err(error) => return Err(error),
             }
@@ -105,11 +106,11 @@ impl Groups for ClusterBackend {
     }
 
     async fn describe_group(&self, group: GroupName) -> Result<Option<GroupDescription>, GroupError> {
-        self.group_host(&group)?.with(|coordinator, _| coordinator.describe(&group))
+        self.group_runtime(&group)?.describe(&group)
     }
 
     async fn delete_group(&self, group: GroupName) -> Result<(), GroupError> {
-        self.group_host(&group)?.delete_group(group).await
+        self.group_runtime(&group)?.delete_group(group).await
     }
 }
 

@@ -32,7 +32,7 @@ use broker_core::service::{
 use flotilla_ops::rounds;
 use manager_metadata::access::{Access, AccessChange};
 use manager_metadata::client::RequestError;
-use manager_metadata::{ManagerClient, Metadata, PartitionId, Topic, TopicId};
+use manager_metadata::{InternalTopic, ManagerClient, Metadata, PartitionId, Topic, TopicId};
 use raft_core::{GroupId, NodeId};
 use raft_net::{Founders, GroupStatus, HostPort, NodeHandle, Queue};
 use tokio::time::{Instant, sleep};
@@ -43,7 +43,6 @@ use self::producer_ids::ProducerIdPool;
 use self::remote_leaders::RemoteLeaders;
 use self::topic_changes::TopicChanges;
 use self::topic_defaults::TopicDefaults;
-use crate::replicas::coordinator::CoordinatorPartition;
 use crate::replicas::registry::Registry;
 
 /// How long clients of a broker that has just started wait for its first answers, at most.
@@ -144,14 +143,14 @@ impl ClusterBackend {
         &self.registry
     }
 
-    /// Starts to create the topic that coordinates groups. Returns at once; clients ask again.
-    pub(crate) fn create_consumer_offsets(&self) {
-        self.topic_changes.create_consumer_offsets();
+    /// Starts to create an internal topic. Returns at once; clients ask again.
+    pub(crate) fn create_internal(&self, topic: InternalTopic) {
+        self.topic_changes.create_internal(topic);
     }
 
     /// Answers the requests to join a group, which can wait for minutes.
     pub(crate) fn resign(&self) {
-        self.registry.coordinators().iter().for_each(CoordinatorPartition::resign);
+        self.registry.resign_coordinators();
     }
 
     /// The batches in flight.

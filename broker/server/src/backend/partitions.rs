@@ -54,12 +54,10 @@ impl ClusterBackend {
         };
         let topic = catalog::find(&metadata, topic).ok_or(absent)?;
         let group = topic.partition(number).ok_or(PartitionError::Absent)?.group;
-        let reader = match topic.kind {
-            TopicKind::Records(_) => self.registry.get(group),
-            TopicKind::ConsumerOffsets if usage == Usage::Write => return Err(PartitionError::Internal),
-            TopicKind::ConsumerOffsets => {
-                self.registry.coordinator(group).map(|it| PartitionReader::clone(&it.records))
-            }
+        let reader = match topic.kind.internal() {
+            None => self.registry.get(group),
+            Some(_) if usage == Usage::Write => return Err(PartitionError::Internal),
+            Some(_) => self.registry.internal(group),
         };
         Ok((group, reader.ok_or_else(|| self.not_leader(group))?))
     }
@@ -84,9 +82,9 @@ impl ClusterBackend {
     }
 
     fn is_only_compacted(&self, topic: &str) -> bool {
-        self.metadata().topic(topic).is_some_and(|topic| match &topic.kind {
-            TopicKind::Records(configs) => configs.compacts() && !configs.deletes(),
-            TopicKind::ConsumerOffsets => false,
+        self.metadata().topic(topic).is_some_and(|topic| {
+            let TopicKind::Records(configs) = &topic.kind else { return false };
+            configs.compacts() && !configs.deletes()
         })
     }
 }
@@ -190,7 +188,7 @@ impl Partitions for ClusterBackend {
 
     async fn producers(&self, topic: &str, partition: i32) -> Result<Vec<ActiveProducer>, PartitionError> {
         let (group, _) = self.hosted(topic.into(), partition, Usage::Read)?;
-        if self.registry.coordinator(group).is_some() {
+        if self.registry.internal(group).is_some() {
             return Ok(Vec::new());
         }
         // Like a fetch, this needs no round to a majority.

@@ -7,7 +7,7 @@ use broker_core::service::{CreatedTopic, Intent, NewTopic, TopicError, TopicInfo
 use manager_metadata::client::RequestError;
 use manager_metadata::placement::{check_total_room, place};
 use manager_metadata::{
-    CONSUMER_OFFSETS, DeleteTopicRefused, MAX_PARTITIONS_PER_TOPIC, ManagerClient, NewGroups, PartitionId,
+    DeleteTopicRefused, InternalTopic, MAX_PARTITIONS_PER_TOPIC, ManagerClient, NewGroups, PartitionId,
     TopicKind, TopicName, TopicRef, TopicSettings,
 };
 use raft_core::{GroupId, NodeId};
@@ -63,9 +63,9 @@ impl TopicChanges {
         error
     }
 
-    /// Starts to create the topic that coordinates groups, whether or not this broker creates others on first use.
-    pub(super) fn create_consumer_offsets(&self) {
-        if let Ok(name) = TopicName::new(CONSUMER_OFFSETS) {
+    /// Starts to create an internal topic, whether or not this broker creates others on first use.
+    pub(super) fn create_internal(&self, topic: InternalTopic) {
+        if let Ok(name) = TopicName::new(topic.name()) {
             self.first_use.create(name);
         }
     }

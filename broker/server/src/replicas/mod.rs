@@ -7,9 +7,9 @@
 //! committed that it goes on with other brokers (`moved`).
 
 pub(crate) mod balance;
-pub(crate) mod coordinator;
 pub(crate) mod members;
 mod moved;
+mod offset_cleanup;
 mod plan;
 pub(crate) mod reconcile;
 mod recovered;

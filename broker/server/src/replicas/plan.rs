@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use manager_metadata::{CONSUMER_OFFSETS, Metadata, Partition};
+use manager_metadata::{InternalTopic, Metadata, Partition};
 use raft_core::{Configuration, GroupId, ReplicaId};
 
 /// The logs to remove and to open.
@@ -43,9 +43,9 @@ pub(super) struct PartitionLog {
 }
 
 impl PartitionLog {
-    /// Whether the partition coordinates consumer groups. The name of its topic says that.
-    pub(super) fn is_coordinator(&self) -> bool {
-        self.label.split(' ').next() == Some(CONSUMER_OFFSETS)
+    /// The internal topic that the partition belongs to, if any.
+    pub(super) fn internal(&self) -> Option<InternalTopic> {
+        self.label.split(' ').next().and_then(InternalTopic::named)
     }
 }
 

@@ -14,25 +14,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::group::GroupMachine;
 use broker_core::group::classic::Settings;
+use broker_core::group::{GroupMachine, GroupPartition};
 use broker_core::partition::{PRODUCERS_MAX, PartitionMachine, PartitionReader};
 use bytes::Bytes;
 use flotilla_ops::task;
 use manager_metadata::client::ReadError;
 use manager_metadata::reassign::tracker::Answers;
-use manager_metadata::{ManagerClient, Metadata, MetadataView};
+use manager_metadata::{InternalTopic, ManagerClient, Metadata, MetadataView};
 use raft_core::{GroupId, NodeId, ReplicaId};
 use raft_net::{FoundLog, GroupSpec, HostPort, LogMachine, NodeHandle, OpenGroupError, Refusal};
 use raft_wal::LogReader;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::coordinator::CoordinatorPartition;
 use super::plan::{Disk, PartitionLog, Plan};
 use super::registry::{Hosted, Registry};
 use super::segments::SegmentSizes;
-use super::{moved, recovered};
+use super::{moved, offset_cleanup, recovered};
 
 /// The pause before the next attempt, if a group could not be opened.
 const RETRY: Duration = Duration::from_secs(5);
@@ -280,16 +279,21 @@ async fn open(
     partition: PartitionLog,
 ) -> Round {
     let (group, label) = (partition.group, partition.label.clone());
-    let opened = if partition.is_coordinator() {
-        let (machine, reader) = GroupMachine::new();
-        let opened = open_log(client.handle(), partition, Box::new(machine)).await;
-        opened.map(|_| Hosted::Coordinator(CoordinatorPartition::start(group, reader, client, settings)))
-    } else {
-        let machine = PartitionMachine::new(PRODUCERS_MAX);
-        let (view, state) = (machine.watch(), machine.state());
-        registry.producers.track(&label, &state);
-        let opened = open_log(client.handle(), partition, Box::new(machine)).await;
-        opened.map(|log| Hosted::Records(PartitionReader::new(view, state, log)))
+    let opened = match partition.internal() {
+        Some(InternalTopic::ConsumerOffsets) => {
+            let (machine, reader) = GroupMachine::new();
+            let opened = open_log(client.handle(), partition, Box::new(machine)).await;
+            let handle = client.handle().clone();
+            let cleanup = move |runtime, reader| offset_cleanup::run(runtime, reader, client.clone());
+            opened.map(|_| Hosted::Groups(GroupPartition::start(handle, group, reader, settings, cleanup)))
+        }
+        None => {
+            let machine = PartitionMachine::new(PRODUCERS_MAX);
+            let (view, state) = (machine.watch(), machine.state());
+            registry.producers.track(&label, &state);
+            let opened = open_log(client.handle(), partition, Box::new(machine)).await;
+            opened.map(|log| Hosted::Records(PartitionReader::new(view, state, log)))
+        }
     };
     match opened {
         Ok(hosted) => {

@@ -3,13 +3,12 @@
 //! Only `reconcile` changes them; every request reads them. Each one has an open Raft group on this node.
 
 use std::collections::HashMap;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
+use broker_core::group::GroupPartition;
 use broker_core::partition::{PartitionReader, ProducerHistory};
 use broker_core::service::PartitionRead;
 use raft_core::GroupId;
-
-use super::coordinator::CoordinatorPartition;
 
 /// All hosted partitions, by Raft group.
 #[derive(Default)]
@@ -26,7 +25,7 @@ pub(crate) enum Hosted {
     /// It holds records.
     Records(PartitionReader),
     /// It coordinates consumer groups.
-    Coordinator(CoordinatorPartition),
+    Groups(Arc<GroupPartition>),
 }
 
 impl Registry {
@@ -34,7 +33,7 @@ impl Registry {
     pub fn get(&self, group: GroupId) -> Option<PartitionReader> {
         match self.read().get(&group)? {
             Hosted::Records(reader) => Some(reader.clone()),
-            Hosted::Coordinator(_) => None,
+            Hosted::Groups(_) => None,
         }
     }
 
@@ -50,29 +49,47 @@ impl Registry {
         groups
     }
 
+    /// What consumers see of a partition of an internal topic. `None` if this broker hosts no such partition.
+    pub(crate) fn internal(&self, group: GroupId) -> Option<PartitionReader> {
+        match self.read().get(&group)? {
+            Hosted::Records(_) => None,
+            Hosted::Groups(partition) => Some(partition.records()),
+        }
+    }
+
+    /// Ends all coordinators, so that their clients look for another broker.
+    pub(crate) fn resign_coordinators(&self) {
+        for hosted in self.read().values() {
+            match hosted {
+                Hosted::Records(_) => {}
+                Hosted::Groups(partition) => partition.resign(),
+            }
+        }
+    }
+
     /// A partition that coordinates consumer groups. `None` if this broker does not host it.
-    pub(crate) fn coordinator(&self, group: GroupId) -> Option<CoordinatorPartition> {
-        self.read().get(&group).and_then(Hosted::coordinator)
+    pub(crate) fn group_partition(&self, group: GroupId) -> Option<Arc<GroupPartition>> {
+        self.read().get(&group).and_then(Hosted::group_partition)
     }
 
     /// All partitions on this broker that coordinate consumer groups, led by it or not.
-    pub(crate) fn coordinators(&self) -> Vec<CoordinatorPartition> {
-        self.read().values().filter_map(Hosted::coordinator).collect()
+    pub(crate) fn group_partitions(&self) -> Vec<Arc<GroupPartition>> {
+        self.read().values().filter_map(Hosted::group_partition).collect()
     }
 
     /// The size of the batches that all partitions keep.
     pub(crate) fn record_bytes(&self) -> u64 {
         let bytes = |hosted: &Hosted| match hosted {
             Hosted::Records(reader) => reader.bytes_from(reader.watch().borrow().log_start),
-            Hosted::Coordinator(_) => 0,
+            Hosted::Groups(_) => 0,
         };
         self.read().values().map(bytes).sum()
     }
 
     /// How many consumer groups this broker coordinates.
     pub(crate) fn consumer_groups(&self) -> usize {
-        let hosts = self.coordinators().into_iter().filter_map(|partition| partition.host().ok());
-        hosts.filter_map(|host| host.with(|coordinator, _| coordinator.group_count()).ok()).sum()
+        let runtimes = self.group_partitions().into_iter().filter_map(|partition| partition.runtime().ok());
+        runtimes.filter_map(|runtime| runtime.with(|coordinator, _| coordinator.group_count()).ok()).sum()
     }
 
     pub(crate) fn insert(&self, group: GroupId, partition: Hosted) {
@@ -89,9 +106,9 @@ impl Registry {
 }
 
 impl Hosted {
-    fn coordinator(&self) -> Option<CoordinatorPartition> {
+    fn group_partition(&self) -> Option<Arc<GroupPartition>> {
         match self {
-            Self::Coordinator(partition) => Some(partition.clone()),
+            Self::Groups(partition) => Some(partition.clone()),
             Self::Records(_) => None,
         }
     }

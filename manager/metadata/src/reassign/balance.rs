@@ -10,7 +10,7 @@ use raft_core::GroupId;
 use super::plan::{Move, Situation, exchange};
 use super::targets::{Aim, Targets};
 use crate::placement::{Candidate, Load};
-use crate::state::{BrokerId, CONSUMER_OFFSETS, Partition, Replicas};
+use crate::state::{BrokerId, Partition, Replicas};
 
 /// The same brokers in another order, so that another one leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Situation<'_> {
     /// The partitions of a class that may move.
     fn partitions(&self, class: Class) -> impl Iterator<Item = &Partition> {
         let coordinators = class == Class::Coordinators;
-        let topics = self.metadata.topics().filter(move |it| it.name.is_consumer_offsets() == coordinators);
+        let topics = self.metadata.topics().filter(move |it| it.kind.is_internal() == coordinators);
         topics.flat_map(|topic| &topic.partitions).filter(|Partition { group, .. }| {
             !self.moving.contains_key(group)
                 && !self.stuck.contains_key(group)
@@ -46,9 +46,8 @@ impl Situation<'_> {
 
     /// The same brokers with only the load of the coordinators.
     pub(super) fn coordinator_loads(&self, brokers: &[Candidate]) -> Vec<Candidate> {
-        let partitions = self.metadata.topic(CONSUMER_OFFSETS).map_or(&[][..], |topic| &topic.partitions);
         let count = |holds: &dyn Fn(&Replicas) -> bool| {
-            partitions.iter().filter(|it| holds(&it.replicas)).count() as u64
+            self.metadata.internal_partitions().filter(|(_, it)| holds(&it.replicas)).count() as u64
         };
         let load = |broker| Load {
             replicas: count(&|replicas| replicas.contains(broker)),

@@ -4,7 +4,7 @@
 
 use raft_core::GroupId;
 
-use crate::state::{BrokerId, BrokerState, CONSUMER_OFFSETS, Metadata, Replicas};
+use crate::state::{BrokerId, BrokerState, Metadata, Replicas};
 
 /// The replication factor that the topic grows to.
 pub const OFFSETS_REPLICAS: usize = 3;
@@ -25,11 +25,10 @@ pub struct Growth {
 /// A pinned partition keeps the replication factor that its user chose. One on a draining broker moves first: otherwise it
 /// would take the broker that the drain needs.
 pub fn grow(metadata: &Metadata, is_ready: impl Fn(BrokerId) -> bool) -> Vec<Growth> {
-    let partitions = metadata.topic(CONSUMER_OFFSETS).map_or(&[][..], |topic| &topic.partitions);
     let is_in_service =
         |id: &BrokerId| metadata.broker(*id).is_some_and(|it| it.state == BrokerState::InService);
     let mut growths = Vec::new();
-    for (number, partition) in partitions.iter().enumerate() {
+    for (number, partition) in metadata.internal_partitions() {
         let mut brokers = partition.replicas.as_slice().to_vec();
         if brokers.len() >= OFFSETS_REPLICAS
             || metadata.is_pinned(partition.group)
@@ -56,7 +55,7 @@ mod tests {
     use raft_core::NodeId;
 
     use super::*;
-    use crate::state::{AssignmentChange, Command, TopicKind};
+    use crate::state::{AssignmentChange, CONSUMER_OFFSETS, Command, TopicKind};
     use crate::testing::{apply_all, create, create_with, register, replicas};
 
     /// The new replicas of two partitions on broker 1, in a cluster of four registered brokers.

@@ -18,6 +18,7 @@ mod assignments;
 pub(crate) mod command;
 pub mod configs;
 mod encoding;
+mod internal;
 mod invariants;
 mod level;
 mod metadata;
@@ -37,12 +38,13 @@ pub use command::{
 };
 pub use configs::TopicSettings;
 pub use encoding::DecodeError;
+pub use internal::{CONSUMER_OFFSETS, InternalTopic};
 pub use level::FeatureLevel;
 pub use metadata::Metadata;
 pub use model::{Broker, BrokerState, Partition, ProducerIdBlock, Topic, TopicKind};
 pub use names::{
-    BrokerId, CONSUMER_OFFSETS, MAX_RACK_BYTES, MAX_TOPIC_NAME_BYTES, PartitionId, Rack, RackError, TopicId,
-    TopicName, TopicNameError,
+    BrokerId, MAX_RACK_BYTES, MAX_TOPIC_NAME_BYTES, PartitionId, Rack, RackError, TopicId, TopicName,
+    TopicNameError,
 };
 pub use recovery::LastRecovery;
 pub(crate) use refused::count_partitions;

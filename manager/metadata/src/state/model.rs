@@ -61,7 +61,7 @@ pub struct Topic {
 }
 
 /// What the partitions of a topic hold. Its name tells that, too: see
-/// [`TopicName::is_consumer_offsets`].
+/// [`InternalTopic::named`](super::InternalTopic::named).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TopicKind {
     /// Records of clients.

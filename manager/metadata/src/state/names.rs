@@ -50,9 +50,6 @@ impl fmt::Debug for TopicId {
 #[serde(try_from = "String", into = "String")]
 pub struct TopicName(Arc<str>);
 
-/// The name of the topic of kind [`super::TopicKind::ConsumerOffsets`]. Kafka uses the same one.
-pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
-
 /// The longest topic name.
 pub const MAX_TOPIC_NAME_BYTES: usize = 249;
 
@@ -106,11 +103,6 @@ impl TopicName {
     /// The name.
     pub fn as_str(&self) -> &str {
         &self.0
-    }
-
-    /// Whether the topic of this name holds the offsets of consumer groups, not records.
-    pub fn is_consumer_offsets(&self) -> bool {
-        *self.0 == *CONSUMER_OFFSETS
     }
 }
 

@@ -4,7 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_core::group::store::{Applied, CLOCK_SKEW_MAX, Command, Entry, LogTime, StoredGeneration};
+use broker_core::coordinator::LogTime;
+use broker_core::group::store::{Applied, CLOCK_SKEW_MAX, Command, Entry, StoredGeneration};
 use broker_core::group::{GroupMachine, GroupStore};
 use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::group::{
@@ -310,6 +311,7 @@ impl Model for Book {
 
 #[cfg(test)]
 mod tests {
+    use broker_core::coordinator::Store;
     use broker_core::group::store::{Membership, StoredMember};
     use broker_core::service::group::{ProtocolName, ProtocolType};
     use raft_core::Term;

@@ -1,14 +1,18 @@
 //! Runs the coordinators of consumer groups, each on the host that leads the group's log.
 //!
 //! The product has a task for each of them. Here the task is an event. It notices elections, takes the outcomes of
-//! entries in the order of the log, and does what is due. It keeps to the contract of [`Coordinator`].
+//! entries in the order of the log, and does what is due. Both use the same [`Driver`].
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::task::Poll;
 use std::time::Duration;
 
-use broker_core::group::classic::{self, NotReplicated, Output, ProposalId, Reply};
-use broker_core::group::store::{Applied, Command, Entry, LogTime};
-use broker_core::group::{Coordinator, GroupMachine, GroupReader};
+use broker_core::coordinator::{
+    Action, Coordinator, CoordinatorError, Driver, LogTime, NotReplicated, ProposalId,
+};
+use broker_core::group::classic::{self, Reply};
+use broker_core::group::store::{Applied, Command, Entry};
+use broker_core::group::{GroupCoordinator, GroupMachine, GroupReader};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::Leadership;
 use broker_core::service::group::{Generation, GroupError, InstanceId, MemberId};
@@ -40,7 +44,8 @@ pub(super) struct Groups {
     asked: BTreeMap<Ticket, Asked>,
     outcomes: BTreeMap<Ticket, Result<Applied, NotReplicated>>,
     pub(super) rng: Rng,
-    last_ticket: u64,
+    /// How many requests have reached a coordinator.
+    arrivals: u64,
     /// The consumers have shown that they work, and end.
     pub(super) rests: bool,
 }
@@ -64,11 +69,7 @@ struct Task {
 }
 
 struct Running {
-    epoch: LeaderEpoch,
-    coordinator: Coordinator,
-    /// In the order of the log.
-    in_flight: VecDeque<(ProposalId, Ticket)>,
-    waiting: BTreeMap<classic::Ticket, Waiting>,
+    driver: Driver<GroupCoordinator, Waiting, Ticket>,
     /// A commit that a mutant holds back until the next one, or until this time.
     held: Option<(ProposalId, Command, Micros)>,
 }
@@ -111,7 +112,7 @@ impl Groups {
             (plan.group, Coordinated { habits, consumers, instances, tasks })
         });
         let all = all.collect();
-        Self { all, asked: BTreeMap::new(), outcomes: BTreeMap::new(), rng, last_ticket: 0, rests: false }
+        Self { all, asked: BTreeMap::new(), outcomes: BTreeMap::new(), rng, arrivals: 0, rests: false }
     }
 
     fn task(&mut self, host: usize, group: GroupId) -> Option<&mut Task> {
@@ -126,11 +127,6 @@ impl Groups {
         if let Some(consumer) = self.consumer(group, consumer) {
             consumer.answers.push((connection, answer));
         }
-    }
-
-    fn next_ticket(&mut self) -> classic::Ticket {
-        self.last_ticket += 1;
-        classic::Ticket(self.last_ticket)
     }
 }
 
@@ -210,8 +206,10 @@ impl Cluster {
         task.wakes_at.take_if(|at| *at <= now);
         let leadership = *task.store.leadership().borrow();
         let mut running = task.running.take();
-        if let Some(old) = running.take_if(|running| leadership != Leadership::Serving(running.epoch)) {
-            self.note(host, "coord-", Some(group), 0, || format!("epoch {}", old.epoch));
+        if let Some(old) =
+            running.take_if(|running| leadership != Leadership::Serving(running.driver.epoch()))
+        {
+            self.note(host, "coord-", Some(group), 0, || format!("epoch {}", old.driver.epoch()));
             self.resign(host, group, old)?;
         }
         if let (None, Leadership::Serving(epoch)) = (&running, leadership) {
@@ -219,13 +217,10 @@ impl Cluster {
             running = self.start_coordinator(host, group, epoch);
         }
         let Some(mut running) = running else { return Ok(()) };
-        while let Some((proposal, ticket)) = running.in_flight.front().copied()
-            && let Some(outcome) = self.groups.outcomes.remove(&ticket)
-        {
-            running.in_flight.pop_front();
-            running.coordinator.replicated(clock, proposal, outcome);
-        }
-        running.coordinator.tick(clock);
+        let mut outcome =
+            |ticket: &mut Ticket| self.groups.outcomes.remove(ticket).map_or(Poll::Pending, Poll::Ready);
+        while running.driver.poll_oldest(clock, &mut outcome).is_ready() {}
+        running.driver.coordinator().tick(clock);
         if let Some((proposal, command, _)) = running.held.take_if(|(.., until)| *until <= now) {
             self.replicate(host, group, &mut running, proposal, command)?;
         }
@@ -236,48 +231,42 @@ impl Cluster {
         let clock = self.hosts[host].process.as_ref()?.clock(self.now);
         let coordinated = self.groups.all.get(&group)?;
         let (store, settings) = (&coordinated.tasks.get(&host)?.store, coordinated.habits.settings.clone());
-        let mut coordinator =
-            store.read(|store| Coordinator::new(settings, epoch, clock, store.generations()));
+        let mut driver =
+            store.read(|store| Driver::<GroupCoordinator, _, _>::load(settings, epoch, clock, store));
         if store.read(|store| store.needs_clock(wall_clock(epoch, self.now))) {
-            coordinator.follow_clock();
+            driver.coordinator().follow_clock();
         }
-        let (in_flight, waiting) = (VecDeque::new(), BTreeMap::new());
-        Some(Running { epoch, coordinator, in_flight, waiting, held: None })
+        Some(Running { driver, held: None })
     }
 
     fn resign(&mut self, host: usize, group: GroupId, old: Running) -> Checked {
-        let Running { coordinator, in_flight, mut waiting, .. } = old;
-        for (_, ticket) in in_flight {
-            self.groups.outcomes.remove(&ticket);
+        for ticket in old.driver.in_flight() {
+            self.groups.outcomes.remove(ticket);
         }
-        for output in coordinator.resign() {
-            if let Output::Answer { ticket, reply } = output {
-                self.reply(host, group, waiting.remove(&ticket), reply)?;
-            }
+        for (waiting, reply) in old.driver.resign() {
+            self.reply(host, group, waiting, reply)?;
         }
         Ok(())
     }
 
     /// Does what the coordinator wants, and lets it sleep until something is due.
     fn obey(&mut self, host: usize, group: GroupId, mut running: Running) -> Checked {
-        while let Some(output) = running.coordinator.next_output() {
-            match output {
-                Output::Answer { ticket, reply } => {
-                    self.reply(host, group, running.waiting.remove(&ticket), reply)?;
-                }
-                Output::Replicate { proposal, command: command @ Command::CommitOffsets { .. } }
+        while let Some(action) = running.driver.next_action() {
+            match action {
+                Action::Answer(waiting, reply) => self.reply(host, group, waiting, reply)?,
+                Action::Replicate(proposal, command @ Command::CommitOffsets { .. })
                     if self.mutant == Some(Mutant::M38) && running.held.is_none() =>
                 {
                     let until = self.now + HELD;
                     running.held = Some((proposal, command, until));
                     self.wake_coordinator_at(host, group, until);
                 }
-                Output::Replicate { proposal, command } => {
+                Action::Replicate(proposal, command) => {
                     self.replicate(host, group, &mut running, proposal, command)?;
                 }
             }
         }
-        let deadline = running.coordinator.next_deadline();
+        let deadline = running.driver.coordinator().next_deadline();
         if let Some(task) = self.groups.task(host, group) {
             task.running = Some(running);
         }
@@ -297,11 +286,11 @@ impl Cluster {
         proposal: ProposalId,
         command: Command,
     ) -> Checked {
-        let (epoch, now) = (running.epoch, self.now);
+        let (epoch, now) = (running.driver.epoch(), self.now);
         self.next_ticket += 1;
         self.next_operation += 1;
         let (ticket, operation) = (Ticket(self.next_ticket), self.next_operation);
-        running.in_flight.push_back((proposal, ticket));
+        running.driver.proposed(proposal, ticket);
         self.note(host, "entry", Some(group), ticket.0, || format!("#{} {command:?}", ticket.0));
         let entry = Entry { epoch, at: wall_clock(epoch, now), command };
         let timeout = self.groups.all.get(&group).map_or(0, |coordinated| coordinated.habits.timeout);
@@ -339,12 +328,9 @@ impl Cluster {
         self.note(host, "call", Some(group), consumer as u64, || format!("c{consumer} {request:?}"));
         let Some(task) = self.groups.task(host, group) else { return Ok(()) };
         let leadership = *task.store.leadership().borrow();
-        let is_right = |running: &mut Running| leadership == Leadership::Serving(running.epoch);
+        let is_right = |running: &mut Running| leadership == Leadership::Serving(running.driver.epoch());
         let Some(mut running) = task.running.take_if(is_right) else {
-            let error = match leadership {
-                Leadership::Elsewhere { .. } => GroupError::NotCoordinator,
-                _ => GroupError::Loading,
-            };
+            let error = CoordinatorError::not_running(leadership).into();
             self.groups.answer(group, consumer, connection, Answer::Refused(error));
             return Ok(());
         };
@@ -353,32 +339,26 @@ impl Cluster {
             let (_, stored) = store.generations().next()?;
             Some((stored.generation, stored.membership.as_ref()?.leader.clone()))
         });
-        let ticket = self.groups.next_ticket();
+        self.groups.arrivals += 1;
         let Some(coordinated) = self.groups.all.get_mut(&group) else { return Ok(()) };
         let instances = &mut coordinated.instances;
-        let client = instances.asks(&request, (running.epoch, ticket));
-        let coordinator = &mut running.coordinator;
-        let what = match request {
-            Request::Join(request) => {
-                coordinator.join(now, ticket, request);
-                What::Join(running.epoch)
-            }
+        let client = instances.asks(&request, (running.driver.epoch(), self.groups.arrivals));
+        let (request, what) = match request {
+            Request::Join(request) => (classic::Request::Join(request), What::Join(running.driver.epoch())),
             Request::Sync(request) => {
                 let (member, instance) = (request.member.clone(), request.instance.clone());
                 let generation = request.generation.unwrap_or_default();
-                coordinator.sync(now, ticket, request);
-                What::Sync { generation, member, instance }
+                (classic::Request::Sync(request), What::Sync { generation, member, instance })
             }
             Request::Commit(number, mut request) => {
                 if let Some((generation, member)) = anyone.filter(|_| self.mutant == Some(Mutant::M37)) {
                     (request.generation, request.member) = (Some(generation), Some(member));
                     request.instance = None;
                 }
-                coordinator.commit_offsets(now, ticket, request);
-                What::Commit(number)
+                (classic::Request::CommitOffsets(request), What::Commit(number))
             }
             Request::Heartbeat(request) => {
-                if let Err(error) = coordinator.heartbeat(now, &request) {
+                if let Err(error) = running.driver.coordinator().heartbeat(now, &request) {
                     let verdict = instances.refused(&client, &error);
                     verdict.map_err(|seen| wrong(self.hosts[host].id(), group, seen))?;
                     self.groups.answer(group, consumer, connection, Answer::Refused(error));
@@ -386,11 +366,11 @@ impl Cluster {
                 return self.obey(host, group, running);
             }
             Request::Leave(leaving) => {
-                coordinator.leave(now, &groups::name(), &[leaving]);
+                running.driver.coordinator().leave(now, &groups::name(), &[leaving]);
                 return self.obey(host, group, running);
             }
         };
-        running.waiting.insert(ticket, Waiting { consumer, connection, client, what });
+        running.driver.handle(now, request, Waiting { consumer, connection, client, what });
         self.obey(host, group, running)
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_core::group::classic::{Reply, Ticket};
+use broker_core::group::classic::Reply;
 use broker_core::record::LeaderEpoch;
 use broker_core::service::group::{GroupError, InstanceId, MemberId};
 
@@ -10,7 +10,7 @@ use super::consumers::Request;
 use crate::full::app::{Verdict, demand};
 
 /// When a request has reached which coordinator. Those of later coordinators are newer.
-type Since = (LeaderEpoch, Ticket);
+type Since = (LeaderEpoch, u64);
 
 /// The client behind a request.
 pub(super) struct Client {

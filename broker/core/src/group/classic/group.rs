@@ -18,10 +18,11 @@ use raft_core::Time;
 
 use super::member::Member;
 use super::members::Members;
-use super::output::{Outbox, ProposalId};
+use super::output::Outbox;
 use super::rebalance::Gathering;
 use super::settings::Settings;
 use super::static_ids::StaticIds;
+use crate::coordinator::ProposalId;
 use crate::group::store::{Membership, StoredGeneration};
 use crate::service::group::{
     Generation, GroupDescription, GroupName, GroupState, Joined, ListedGroup, MemberDescription, MemberId,

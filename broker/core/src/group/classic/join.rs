@@ -6,7 +6,8 @@
 
 use super::group::{Group, Phase, Turn};
 use super::member::{Member, requested_bytes};
-use super::output::{Purpose, Reply, Ticket};
+use super::output::{Purpose, Reply};
+use crate::coordinator::Ticket;
 use crate::group::store::Command;
 use crate::service::group::{
     GroupError, InstanceId, JoinGroup, JoinLevel, Joined, MemberId, NAME_BYTES_MAX, Subscription,

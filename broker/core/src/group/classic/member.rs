@@ -5,8 +5,9 @@ use core::time::Duration;
 use bytes::Bytes;
 use raft_core::Time;
 
-use super::output::{Outbox, Reply, Ticket};
+use super::output::{Outbox, Reply};
 use super::settings::Settings;
+use crate::coordinator::Ticket;
 use crate::group::store::StoredMember;
 use crate::service::group::{
     ClientInfo, GroupError, InstanceId, JoinGroup, Joined, MemberId, Protocol, ProtocolName, Synced,

@@ -26,34 +26,26 @@ use raft_core::Time;
 
 use self::group::{Group, Phase, Turn};
 use self::member::{Member, requested_bytes};
-use self::output::{Outbox, Purpose, outcome};
+use self::output::{Outbox, Output, Purpose, outcome};
 use self::static_ids::StaticIds;
 use self::timers::Timers;
-use super::store::{Applied, Command, StoredGeneration};
+use super::store::{Applied, Command, GroupStore};
+use crate::coordinator::{Coordinator, NotReplicated, ProposalId, Ticket};
 use crate::record::LeaderEpoch;
 use crate::service::group::{
     CommitOffsets, GroupDescription, GroupError, GroupName, Heartbeat, JoinGroup, Leaving, ListedGroup,
     NAME_BYTES_MAX, SyncGroup, TopicPartitions,
 };
 
-pub use output::{NotReplicated, Output, ProposalId, Reply, Ticket};
+pub use output::{Reply, Request};
 pub use settings::{RETENTION, Settings};
 
 /// Coordinates the groups of one partition of the internal topic, as long as this broker leads it.
 ///
-/// # Contract
-/// 1. Create it once this replica leads *and* has applied an entry of its own term, with the
-///    [generations](super::store::GroupStore::generations) at that moment.
-/// 2. After each call, take the outputs with [`next_output`](Self::next_output) until there are none, in order.
-/// 3. Replicate each command in this order, as an [`Entry`](super::store::Entry) with the epoch of this leadership.
-///    Report each outcome with [`replicated`](Self::replicated), in the same order, after a bounded time.
-/// 4. Call [`tick`](Self::tick) at [`next_deadline`](Self::next_deadline). Time never goes back.
-/// 5. When this replica does not lead any more, call [`resign`](Self::resign).
-///
-/// Then each ticket gets exactly one answer: a request to join waits no longer than the largest rebalance timeout of
-/// the group's members, or five minutes if the member is new. Clients read committed offsets from the store, not here.
+/// A request to join waits no longer than the largest rebalance timeout of the group's members, or five minutes if the
+/// member is new. Clients read committed offsets from the store, not here.
 #[derive(Debug)]
-pub struct Coordinator {
+pub struct GroupCoordinator {
     settings: Settings,
     groups: BTreeMap<GroupName, Group>,
     timers: Timers,
@@ -63,15 +55,14 @@ pub struct Coordinator {
     memory: usize,
 }
 
-impl Coordinator {
-    /// Takes over the groups that the log has, as the leader of `epoch`. Members of a stable group notice nothing, if they find
-    /// this broker within their session timeout.
-    pub fn new<'a>(
-        settings: Settings,
-        epoch: LeaderEpoch,
-        now: Time,
-        generations: impl IntoIterator<Item = (&'a GroupName, &'a StoredGeneration)>,
-    ) -> Self {
+impl Coordinator for GroupCoordinator {
+    type Store = GroupStore;
+    type Settings = Settings;
+    type Request = Request;
+    type Reply = Reply;
+
+    /// Members of a stable group notice nothing, if they find this broker within their session timeout.
+    fn load(settings: Settings, epoch: LeaderEpoch, now: Time, store: &GroupStore) -> Self {
         let mut coordinator = Self {
             settings,
             groups: BTreeMap::new(),
@@ -80,7 +71,7 @@ impl Coordinator {
             ids: StaticIds::new(epoch),
             memory: 0,
         };
-        for (name, stored) in generations {
+        for (name, stored) in store.generations() {
             coordinator.groups.insert(name.clone(), Group::loaded(now, name.clone(), stored));
             coordinator.on_group(now, name, |group, turn| {
                 if group.members.len() > turn.settings.members_max {
@@ -91,190 +82,23 @@ impl Coordinator {
         coordinator
     }
 
-    /// The next thing for the host to do.
-    pub fn next_output(&mut self) -> Option<Output> {
-        self.out.pop()
+    fn handle(&mut self, now: Time, ticket: Ticket, request: Request) {
+        match request {
+            Request::Join(request) => self.join(now, ticket, request),
+            Request::Sync(request) => self.sync(now, ticket, request),
+            Request::CommitOffsets(request) => self.commit_offsets(now, ticket, request),
+            Request::DeleteOffsets(group, topics) => self.delete_offsets(ticket, group, topics),
+            Request::DeleteGroup(group) => self.delete_group(ticket, group),
+        }
     }
 
-    /// When to call [`tick`](Self::tick), if nothing else happens before.
-    pub fn next_deadline(&self) -> Option<Time> {
-        self.timers.next()
-    }
-
-    /// Does what is due at `now`.
-    pub fn tick(&mut self, now: Time) {
+    fn tick(&mut self, now: Time) {
         while let Some(name) = self.timers.pop(now) {
             self.on_group(now, &name, |group, turn| group.remove_silent(turn));
         }
     }
 
-    /// Handles a request to join a group. The reply is [`Reply::Joined`].
-    pub fn join(&mut self, now: Time, ticket: Ticket, request: JoinGroup) {
-        if let Err(error) = self.try_join(now, ticket, request) {
-            self.out.answer(ticket, Reply::Joined(Err(error)));
-        }
-    }
-
-    fn try_join(&mut self, now: Time, ticket: Ticket, request: JoinGroup) -> Result<(), GroupError> {
-        let name = request.group.clone();
-        if name.as_str().is_empty() || !request.has_short_names() {
-            return Err(GroupError::InvalidName);
-        }
-        let (min, max) = (self.settings.session_timeout_min, self.settings.session_timeout_max);
-        if !(min..=max).contains(&request.session_timeout) {
-            return Err(GroupError::InvalidSessionTimeout { found: request.session_timeout, min, max });
-        }
-        let group = self.groups.get(&name);
-        let known = request.member.as_ref().and_then(|id| group?.members.get(id));
-        let added = requested_bytes(&request).saturating_sub(known.map_or(0, Member::bytes));
-        if added > 0 && self.memory + added > self.settings.memory_max {
-            return Err(GroupError::Unavailable);
-        }
-        if group.is_none() && request.member.is_none() {
-            if self.groups.len() >= self.settings.groups_max {
-                return Err(GroupError::Unavailable);
-            }
-            self.groups.insert(name.clone(), Group::new(name.clone()));
-        }
-        self.on_group(now, &name, |group, turn| group.join(turn, ticket, request))
-            .unwrap_or(Err(GroupError::UnknownMember))
-    }
-
-    /// Handles a request for an assignment. The reply is [`Reply::Synced`].
-    pub fn sync(&mut self, now: Time, ticket: Ticket, request: SyncGroup) {
-        let name = request.group.clone();
-        let taken = self.on_group(now, &name, |group, turn| group.sync(turn, ticket, request));
-        if let Err(error) = taken.unwrap_or(Err(GroupError::UnknownMember)) {
-            self.out.answer(ticket, Reply::Synced(Err(error)));
-        }
-    }
-
-    /// Handles a heartbeat.
-    ///
-    /// # Errors
-    /// [`GroupError::RebalanceInProgress`] if the member should join again. After other errors it has lost its place.
-    pub fn heartbeat(&mut self, now: Time, request: &Heartbeat) -> Result<(), GroupError> {
-        let Self { settings, groups, out, ids, .. } = self;
-        let group = groups.get_mut(&request.group).ok_or(GroupError::UnknownMember)?;
-        group.heartbeat(&Turn { now, settings, out, ids }, request)
-    }
-
-    /// Removes members from a group. Returns a result for each, in the same order.
-    pub fn leave(
-        &mut self,
-        now: Time,
-        group: &GroupName,
-        members: &[Leaving],
-    ) -> Vec<Result<(), GroupError>> {
-        let removed = self.on_group(now, group, |group, turn| {
-            members.iter().map(|leaving| group.leave(turn, leaving)).collect()
-        });
-        removed.unwrap_or_else(|| vec![Err(GroupError::UnknownMember); members.len()])
-    }
-
-    /// Commits offsets. The reply is [`Reply::Committed`], once they are committed in the log.
-    pub fn commit_offsets(&mut self, now: Time, ticket: Ticket, request: CommitOffsets) {
-        if let Err(error) = self.check_commit(now, &request) {
-            return self.out.answer(ticket, Reply::Committed(Err(error)));
-        }
-        let CommitOffsets { group, retention, topics, .. } = request;
-        if topics.iter().all(|topic| topic.partitions.is_empty()) {
-            return self.out.answer(ticket, Reply::Committed(Ok(())));
-        }
-        // No client may fill the store for years.
-        let retention = retention.filter(|chosen| *chosen < RETENTION);
-        let purpose = Purpose::Commit { ticket, group: group.clone() };
-        self.out.replicate(Command::CommitOffsets { group, retention, topics }, purpose);
-    }
-
-    fn check_commit(&mut self, now: Time, request: &CommitOffsets) -> Result<(), GroupError> {
-        if request.group.as_str().len() > NAME_BYTES_MAX {
-            return Err(GroupError::InvalidName);
-        }
-        let offsets = request.topics.iter().flat_map(|topic| &topic.partitions);
-        if offsets.map(|(_, offset)| offset.metadata.len()).sum::<usize>() > self.settings.commit_bytes_max {
-            return Err(GroupError::TooLarge);
-        }
-        let Self { settings, groups, out, ids, .. } = self;
-        match groups.get_mut(&request.group) {
-            Some(group) => group.check_commit(&Turn { now, settings, out, ids }, request),
-            None if request.generation.is_none() => Ok(()),
-            None => Err(GroupError::IllegalGeneration),
-        }
-    }
-
-    /// Deletes committed offsets, except those of topics that the group still reads. The reply is
-    /// [`Reply::OffsetsDeleted`].
-    pub fn delete_offsets(&mut self, ticket: Ticket, group: GroupName, mut topics: Vec<TopicPartitions>) {
-        let kept = self.groups.get(&group).map_or(Ok(Vec::new()), |group| group.keep_subscribed(&mut topics));
-        match kept {
-            Ok(still_subscribed) if topics.is_empty() && !still_subscribed.is_empty() => {
-                self.out.answer(ticket, Reply::OffsetsDeleted(Ok(still_subscribed)));
-            }
-            Ok(still_subscribed) => {
-                let purpose = Purpose::DeleteOffsets { ticket, still_subscribed };
-                self.out.replicate(Command::DeleteOffsets { group, topics }, purpose);
-            }
-            Err(error) => self.out.answer(ticket, Reply::OffsetsDeleted(Err(error))),
-        }
-    }
-
-    /// Deletes a group without members, and its offsets. The reply is [`Reply::GroupDeleted`].
-    pub fn delete_group(&mut self, ticket: Ticket, group: GroupName) {
-        // The first commit of an unknown group may be in flight. The log knows which comes first.
-        let known = self.groups.entry(group.clone()).or_insert_with_key(|name| Group::new(name.clone()));
-        let refused = match known.phase {
-            Phase::Empty => {
-                known.phase = Phase::Deleting;
-                let purpose = Purpose::DeleteGroup { ticket, group: group.clone() };
-                self.out.replicate(Command::DeleteGroup { group }, purpose);
-                return;
-            }
-            Phase::Deleting => GroupError::NotFound,
-            _ => GroupError::NotEmpty,
-        };
-        self.out.answer(ticket, Reply::GroupDeleted(Err(refused)));
-    }
-
-    /// Deletes old offsets of these groups, which [`GroupStore::expirable`](super::store::GroupStore::expirable) has
-    /// found. Leaves out those to which a member is just coming back, because it must find its offsets.
-    pub fn expire(&mut self, mut groups: Vec<GroupName>, retention: Duration) {
-        let may_expire = |group: &Group| {
-            matches!(group.phase, Phase::Empty | Phase::Stable { .. }) && group.invited.is_empty()
-        };
-        groups.retain(|name| self.groups.get(name).is_none_or(may_expire));
-        if !groups.is_empty() {
-            self.out.replicate(Command::Expire { groups, retention }, Purpose::Expire);
-        }
-    }
-
-    /// Deletes the offsets of deleted topics.
-    pub fn forget_topics(&mut self, topics: Vec<TopicId>) {
-        self.out.replicate(Command::ForgetTopics { topics }, Purpose::Record);
-    }
-
-    /// Tells the store the time of this leader: see [`Command::FollowClock`]. All replicas must know that command.
-    pub fn follow_clock(&mut self) {
-        self.out.replicate(Command::FollowClock, Purpose::Record);
-    }
-
-    /// All groups, sorted by name.
-    pub fn list(&self) -> Vec<ListedGroup> {
-        self.groups.values().map(Group::listed).collect()
-    }
-
-    /// The number of groups.
-    pub fn group_count(&self) -> usize {
-        self.groups.len()
-    }
-
-    /// Describes a group; `None` if there is none with this name.
-    pub fn describe(&self, group: &GroupName) -> Option<GroupDescription> {
-        self.groups.get(group).map(Group::describe)
-    }
-
-    /// Takes the outcome of a command: the answer of the store, or why there is none.
-    pub fn replicated(&mut self, now: Time, proposal: ProposalId, result: Result<Applied, NotReplicated>) {
+    fn replicated(&mut self, now: Time, proposal: ProposalId, result: Result<Applied, NotReplicated>) {
         let Some(purpose) = self.out.ended(proposal) else { return };
         let outcome = outcome(result.clone());
         match purpose {
@@ -317,9 +141,7 @@ impl Coordinator {
         }
     }
 
-    /// Ends this coordinator. All requests that wait are answered with [`GroupError::NotCoordinator`], so that clients
-    /// look for the new one. Returns the outputs that the host has not taken yet.
-    pub fn resign(mut self) -> impl Iterator<Item = Output> {
+    fn resign(mut self) -> impl Iterator<Item = Output> {
         for group in self.groups.values_mut() {
             for (_, member) in group.members.iter_mut() {
                 member.refuse(&GroupError::NotCoordinator, &mut self.out);
@@ -327,6 +149,181 @@ impl Coordinator {
         }
         self.out.refuse_all(&GroupError::NotCoordinator);
         std::iter::from_fn(move || self.out.pop())
+    }
+
+    fn next_output(&mut self) -> Option<Output> {
+        self.out.pop()
+    }
+
+    fn next_deadline(&self) -> Option<Time> {
+        self.timers.next()
+    }
+}
+
+impl GroupCoordinator {
+    /// Handles a request to join a group. The reply is [`Reply::Joined`].
+    fn join(&mut self, now: Time, ticket: Ticket, request: JoinGroup) {
+        if let Err(error) = self.try_join(now, ticket, request) {
+            self.out.answer(ticket, Reply::Joined(Err(error)));
+        }
+    }
+
+    fn try_join(&mut self, now: Time, ticket: Ticket, request: JoinGroup) -> Result<(), GroupError> {
+        let name = request.group.clone();
+        if name.as_str().is_empty() || !request.has_short_names() {
+            return Err(GroupError::InvalidName);
+        }
+        let (min, max) = (self.settings.session_timeout_min, self.settings.session_timeout_max);
+        if !(min..=max).contains(&request.session_timeout) {
+            return Err(GroupError::InvalidSessionTimeout { found: request.session_timeout, min, max });
+        }
+        let group = self.groups.get(&name);
+        let known = request.member.as_ref().and_then(|id| group?.members.get(id));
+        let added = requested_bytes(&request).saturating_sub(known.map_or(0, Member::bytes));
+        if added > 0 && self.memory + added > self.settings.memory_max {
+            return Err(GroupError::Unavailable);
+        }
+        if group.is_none() && request.member.is_none() {
+            if self.groups.len() >= self.settings.groups_max {
+                return Err(GroupError::Unavailable);
+            }
+            self.groups.insert(name.clone(), Group::new(name.clone()));
+        }
+        self.on_group(now, &name, |group, turn| group.join(turn, ticket, request))
+            .unwrap_or(Err(GroupError::UnknownMember))
+    }
+
+    /// Handles a request for an assignment. The reply is [`Reply::Synced`].
+    fn sync(&mut self, now: Time, ticket: Ticket, request: SyncGroup) {
+        let name = request.group.clone();
+        let taken = self.on_group(now, &name, |group, turn| group.sync(turn, ticket, request));
+        if let Err(error) = taken.unwrap_or(Err(GroupError::UnknownMember)) {
+            self.out.answer(ticket, Reply::Synced(Err(error)));
+        }
+    }
+
+    /// Handles a heartbeat.
+    ///
+    /// # Errors
+    /// [`GroupError::RebalanceInProgress`] if the member should join again. After other errors it has lost its place.
+    pub fn heartbeat(&mut self, now: Time, request: &Heartbeat) -> Result<(), GroupError> {
+        let Self { settings, groups, out, ids, .. } = self;
+        let group = groups.get_mut(&request.group).ok_or(GroupError::UnknownMember)?;
+        group.heartbeat(&Turn { now, settings, out, ids }, request)
+    }
+
+    /// Removes members from a group. Returns a result for each, in the same order.
+    pub fn leave(
+        &mut self,
+        now: Time,
+        group: &GroupName,
+        members: &[Leaving],
+    ) -> Vec<Result<(), GroupError>> {
+        let removed = self.on_group(now, group, |group, turn| {
+            members.iter().map(|leaving| group.leave(turn, leaving)).collect()
+        });
+        removed.unwrap_or_else(|| vec![Err(GroupError::UnknownMember); members.len()])
+    }
+
+    /// Commits offsets. The reply is [`Reply::Committed`], once they are committed in the log.
+    fn commit_offsets(&mut self, now: Time, ticket: Ticket, request: CommitOffsets) {
+        if let Err(error) = self.check_commit(now, &request) {
+            return self.out.answer(ticket, Reply::Committed(Err(error)));
+        }
+        let CommitOffsets { group, retention, topics, .. } = request;
+        if topics.iter().all(|topic| topic.partitions.is_empty()) {
+            return self.out.answer(ticket, Reply::Committed(Ok(())));
+        }
+        // No client may fill the store for years.
+        let retention = retention.filter(|chosen| *chosen < RETENTION);
+        let purpose = Purpose::Commit { ticket, group: group.clone() };
+        self.out.replicate(Command::CommitOffsets { group, retention, topics }, purpose);
+    }
+
+    fn check_commit(&mut self, now: Time, request: &CommitOffsets) -> Result<(), GroupError> {
+        if request.group.as_str().len() > NAME_BYTES_MAX {
+            return Err(GroupError::InvalidName);
+        }
+        let offsets = request.topics.iter().flat_map(|topic| &topic.partitions);
+        if offsets.map(|(_, offset)| offset.metadata.len()).sum::<usize>() > self.settings.commit_bytes_max {
+            return Err(GroupError::TooLarge);
+        }
+        let Self { settings, groups, out, ids, .. } = self;
+        match groups.get_mut(&request.group) {
+            Some(group) => group.check_commit(&Turn { now, settings, out, ids }, request),
+            None if request.generation.is_none() => Ok(()),
+            None => Err(GroupError::IllegalGeneration),
+        }
+    }
+
+    /// Deletes committed offsets, except those of topics that the group still reads. The reply is
+    /// [`Reply::OffsetsDeleted`].
+    fn delete_offsets(&mut self, ticket: Ticket, group: GroupName, mut topics: Vec<TopicPartitions>) {
+        let kept = self.groups.get(&group).map_or(Ok(Vec::new()), |group| group.keep_subscribed(&mut topics));
+        match kept {
+            Ok(still_subscribed) if topics.is_empty() && !still_subscribed.is_empty() => {
+                self.out.answer(ticket, Reply::OffsetsDeleted(Ok(still_subscribed)));
+            }
+            Ok(still_subscribed) => {
+                let purpose = Purpose::DeleteOffsets { ticket, still_subscribed };
+                self.out.replicate(Command::DeleteOffsets { group, topics }, purpose);
+            }
+            Err(error) => self.out.answer(ticket, Reply::OffsetsDeleted(Err(error))),
+        }
+    }
+
+    /// Deletes a group without members, and its offsets. The reply is [`Reply::GroupDeleted`].
+    fn delete_group(&mut self, ticket: Ticket, group: GroupName) {
+        // The first commit of an unknown group may be in flight. The log knows which comes first.
+        let known = self.groups.entry(group.clone()).or_insert_with_key(|name| Group::new(name.clone()));
+        let refused = match known.phase {
+            Phase::Empty => {
+                known.phase = Phase::Deleting;
+                let purpose = Purpose::DeleteGroup { ticket, group: group.clone() };
+                self.out.replicate(Command::DeleteGroup { group }, purpose);
+                return;
+            }
+            Phase::Deleting => GroupError::NotFound,
+            _ => GroupError::NotEmpty,
+        };
+        self.out.answer(ticket, Reply::GroupDeleted(Err(refused)));
+    }
+
+    /// Deletes old offsets of these groups, which [`GroupStore::expirable`] has
+    /// found. Leaves out those to which a member is just coming back, because it must find its offsets.
+    pub fn expire(&mut self, mut groups: Vec<GroupName>, retention: Duration) {
+        let may_expire = |group: &Group| {
+            matches!(group.phase, Phase::Empty | Phase::Stable { .. }) && group.invited.is_empty()
+        };
+        groups.retain(|name| self.groups.get(name).is_none_or(may_expire));
+        if !groups.is_empty() {
+            self.out.replicate(Command::Expire { groups, retention }, Purpose::Expire);
+        }
+    }
+
+    /// Deletes the offsets of deleted topics.
+    pub fn forget_topics(&mut self, topics: Vec<TopicId>) {
+        self.out.replicate(Command::ForgetTopics { topics }, Purpose::Record);
+    }
+
+    /// Tells the store the time of this leader: see [`Command::FollowClock`]. All replicas must know that command.
+    pub fn follow_clock(&mut self) {
+        self.out.replicate(Command::FollowClock, Purpose::Record);
+    }
+
+    /// All groups, sorted by name.
+    pub fn list(&self) -> Vec<ListedGroup> {
+        self.groups.values().map(Group::listed).collect()
+    }
+
+    /// The number of groups.
+    pub fn group_count(&self) -> usize {
+        self.groups.len()
+    }
+
+    /// Describes a group; `None` if there is none with this name.
+    pub fn describe(&self, group: &GroupName) -> Option<GroupDescription> {
+        self.groups.get(group).map(Group::describe)
     }
 
     /// Changes a group, and does what is due in it then. `None` if there is none with this name.

@@ -1,70 +1,46 @@
-//! What a coordinator wants from its host.
+//! What the group coordinator exchanges with its host: requests, replies and commands.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use manager_metadata::TopicName;
 
+use crate::coordinator::{self, NotReplicated, ProposalId, Ticket};
 use crate::group::store::{Applied, Command};
-use crate::service::group::{GroupError, GroupName, Joined, StillSubscribed, Synced};
+use crate::service::group::{
+    CommitOffsets, GroupError, GroupName, JoinGroup, Joined, StillSubscribed, SyncGroup, Synced,
+    TopicPartitions,
+};
 
-/// The host's number for a request that waits for its answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ticket(pub u64);
+pub(super) type Output = coordinator::Output<Reply, Command>;
 
-/// The coordinator's number for a command in flight.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ProposalId(u64);
-
-/// Something for the host to do. The order matters.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Output {
-    /// Answer the request with this ticket. Each ticket gets exactly one answer.
-    Answer {
-        /// The request.
-        ticket: Ticket,
-        /// Its answer.
-        reply: Reply,
-    },
-    /// Replicate a command, after all earlier ones, and call
-    /// [`Coordinator::replicated`](super::Coordinator::replicated) with the outcome.
-    Replicate {
-        /// Its number.
-        proposal: ProposalId,
-        /// The command.
-        command: Command,
-    },
+/// A request that may have to wait for other members, or for the log.
+#[derive(Debug)]
+pub enum Request {
+    /// Kafka's JoinGroup.
+    Join(JoinGroup),
+    /// Kafka's SyncGroup.
+    Sync(SyncGroup),
+    /// Kafka's OffsetCommit.
+    CommitOffsets(CommitOffsets),
+    /// Kafka's OffsetDelete.
+    DeleteOffsets(GroupName, Vec<TopicPartitions>),
+    /// One group of Kafka's DeleteGroups.
+    DeleteGroup(GroupName),
 }
 
 /// The answer to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// To [`Coordinator::join`](super::Coordinator::join).
+    /// To [`Request::Join`].
     Joined(Result<Joined, GroupError>),
-    /// To [`Coordinator::sync`](super::Coordinator::sync).
+    /// To [`Request::Sync`].
     Synced(Result<Synced, GroupError>),
-    /// To [`Coordinator::commit_offsets`](super::Coordinator::commit_offsets).
+    /// To [`Request::CommitOffsets`].
     Committed(Result<(), GroupError>),
-    /// To [`Coordinator::delete_offsets`](super::Coordinator::delete_offsets).
+    /// To [`Request::DeleteOffsets`].
     OffsetsDeleted(Result<StillSubscribed, GroupError>),
-    /// To [`Coordinator::delete_group`](super::Coordinator::delete_group).
+    /// To [`Request::DeleteGroup`].
     GroupDeleted(Result<(), GroupError>),
-}
-
-/// Why a command has no answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotReplicated {
-    /// This replica does not lead any more.
-    #[error("this replica does not lead any more")]
-    NotLeader,
-    /// The command is larger than an entry of the log may be.
-    #[error("the command is too large")]
-    TooLarge,
-    /// The disks of the partition are full. The command is not in the log.
-    #[error("the disks are full")]
-    DiskFull,
-    /// There was no majority or no room in time. The command may still be applied.
-    #[error("the command was not replicated in time")]
-    TimedOut,
 }
 
 /// Why a command was sent, and who waits for it.

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::group::{Group, Phase, Storing, Turn};
-use super::output::{NotReplicated, ProposalId, Purpose, Ticket, outcome};
+use super::output::{Purpose, outcome};
+use crate::coordinator::{NotReplicated, ProposalId, Ticket};
 use crate::group::store::{Applied, Command};
 use crate::service::group::{GroupError, SyncGroup};
 

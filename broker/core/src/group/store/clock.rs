@@ -10,7 +10,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::GroupStore;
-use super::log_time::LogTime;
+use crate::coordinator::LogTime;
 
 /// How far a leader's clock may be behind the time of the store before the store follows it.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3600);

@@ -7,21 +7,11 @@ use manager_metadata::TopicId;
 use serde::{Deserialize, Serialize};
 
 use super::generation::StoredGeneration;
-use super::log_time::LogTime;
-use crate::record::LeaderEpoch;
+use crate::coordinator::{self, encode};
 use crate::service::group::{GroupName, TopicOffsets, TopicPartitions};
 
-/// An entry of the log.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
-    /// The epoch of the coordinator that decided on the command. If a later leader appends the entry, it has no effect:
-    /// that leader has a coordinator of its own, which does not know of the command.
-    pub epoch: LeaderEpoch,
-    /// The clock of the leader.
-    pub at: LogTime,
-    /// What to do.
-    pub command: Command,
-}
+/// An entry in the log of the offsets topic.
+pub type Entry = coordinator::Entry<Command>;
 
 /// Changes the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,18 +79,6 @@ pub enum Applied {
     Stale,
 }
 
-impl Entry {
-    /// Encodes the entry for the log.
-    pub fn to_bytes(&self) -> Bytes {
-        encode(self)
-    }
-
-    /// Decodes an entry; `None` if a newer version has written it.
-    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes).ok()
-    }
-}
-
 impl Applied {
     /// Encodes the answer. It never leaves the cluster and is never stored for long.
     pub fn to_bytes(&self) -> Bytes {
@@ -111,9 +89,4 @@ impl Applied {
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         postcard::from_bytes(bytes).ok()
     }
-}
-
-fn encode(value: &impl Serialize) -> Bytes {
-    // The values are written into a growing vector, which cannot fail.
-    postcard::to_allocvec(value).map(Bytes::from).unwrap_or_default()
 }

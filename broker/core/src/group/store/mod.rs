@@ -8,7 +8,6 @@
 mod clock;
 mod command;
 mod generation;
-mod log_time;
 mod offset_table;
 #[cfg(test)]
 mod tests;
@@ -18,17 +17,18 @@ use std::collections::BTreeMap;
 use std::io;
 
 use manager_metadata::{PartitionId, TopicId};
+use raft_net::CannotApply;
 use serde::{Deserialize, Serialize};
 
 use self::clock::Rewind;
 use self::offset_table::{Expiry, OffsetTable};
+use crate::coordinator::{LogTime, Store, newer_version};
 use crate::record::LeaderEpoch;
 use crate::service::group::{CommittedOffset, GroupName, TopicOffsets, TopicPartitions};
 
 pub use clock::CLOCK_SKEW_MAX;
 pub use command::{Applied, Command, Entry};
 pub use generation::{Membership, StoredGeneration, StoredMember};
-pub use log_time::LogTime;
 
 /// The size at which a store refuses to grow, in bytes: room for about half a million offsets.
 pub const STORE_BYTES_MAX: u64 = 64 << 20;
@@ -93,27 +93,11 @@ impl Default for GroupStore {
     }
 }
 
-impl GroupStore {
-    /// An empty store that takes roughly `bytes_max` bytes of memory at most. All replicas must use the same number.
-    pub fn new(bytes_max: u64) -> Self {
-        Self { groups: BTreeMap::new(), now: LogTime::default(), bytes: 0, bytes_max, rewinds: None }
-    }
+impl Store for GroupStore {
+    type Command = Command;
+    type Applied = Applied;
 
-    /// Writes the whole state, for a snapshot.
-    pub(crate) fn write(&self, out: impl io::Write) -> postcard::Result<()> {
-        let out = postcard::to_io(self, out)?;
-        self.rewinds.as_ref().map_or(Ok(()), |rewinds| postcard::to_io(rewinds, out).map(drop))
-    }
-
-    /// Reads what [`write`](Self::write) has written.
-    pub(crate) fn read(bytes: &[u8]) -> postcard::Result<Self> {
-        let (store, rest) = postcard::take_from_bytes(bytes)?;
-        let rewinds = if rest.is_empty() { None } else { Some(postcard::from_bytes(rest)?) };
-        Ok(Self { rewinds, ..store })
-    }
-
-    /// Applies a committed entry that the leader of `epoch` has appended.
-    pub fn apply(&mut self, epoch: LeaderEpoch, entry: Entry) -> Applied {
+    fn apply(&mut self, epoch: LeaderEpoch, entry: Entry) -> Applied {
         if entry.epoch != epoch {
             return Applied::Stale;
         }
@@ -147,6 +131,38 @@ impl GroupStore {
             }
             Command::Expire { groups, retention } => self.expire(entry.at, groups, retention),
         }
+    }
+
+    fn snapshot(&self, out: impl io::Write) -> io::Result<()> {
+        self.write(out).map_err(io::Error::other)
+    }
+
+    fn restore(bytes: &[u8]) -> Result<Self, CannotApply> {
+        let store = Self::read(bytes).map_err(|_| newer_version())?;
+        if !store.is_sound() {
+            return Err(CannotApply("the state of the groups contradicts itself".to_owned()));
+        }
+        Ok(store)
+    }
+}
+
+impl GroupStore {
+    /// An empty store that takes roughly `bytes_max` bytes of memory at most. All replicas must use the same number.
+    pub fn new(bytes_max: u64) -> Self {
+        Self { groups: BTreeMap::new(), now: LogTime::default(), bytes: 0, bytes_max, rewinds: None }
+    }
+
+    /// Writes the whole state, for a snapshot.
+    fn write(&self, out: impl io::Write) -> postcard::Result<()> {
+        let out = postcard::to_io(self, out)?;
+        self.rewinds.as_ref().map_or(Ok(()), |rewinds| postcard::to_io(rewinds, out).map(drop))
+    }
+
+    /// Reads what [`write`](Self::write) has written.
+    fn read(bytes: &[u8]) -> postcard::Result<Self> {
+        let (store, rest) = postcard::take_from_bytes(bytes)?;
+        let rewinds = if rest.is_empty() { None } else { Some(postcard::from_bytes(rest)?) };
+        Ok(Self { rewinds, ..store })
     }
 
     /// The last generation of each group, sorted by name: what a new coordinator starts with.

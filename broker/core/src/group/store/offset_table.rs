@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use manager_metadata::{PartitionId, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 
-use super::log_time::LogTime;
 use super::{OFFSET_BYTES, TOPIC_BYTES};
+use crate::coordinator::LogTime;
 use crate::service::group::{CommittedOffset, GroupTopic, TopicOffsets, TopicPartitions};
 
 /// The committed offsets of one group, by topic and partition.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use manager_metadata::access::{Operation, QuotaKind};
-use manager_metadata::{CONSUMER_OFFSETS, TimestampType};
+use manager_metadata::{InternalTopic, TimestampType};
 use tokio::time::Instant;
 
 use self::request::{Acks, ProduceRequest, ProduceTopic};
@@ -198,7 +198,7 @@ fn refusal(version: i16, acks: Acks) -> Option<Refused> {
 fn invalid(backend: &dyn Backend, topic: &str, partition: i32, error: BatchError) -> Refused {
     let of_partition = match backend.partition(topic.into(), partition) {
         Err(PartitionError::Absent) => Some(PartitionError::Absent),
-        _ => (topic == CONSUMER_OFFSETS).then_some(PartitionError::Internal),
+        _ => InternalTopic::named(topic).map(|_| PartitionError::Internal),
     };
     if let Some(error) = of_partition {
         return Refused::new(error_code::of_partition(&error), &error);

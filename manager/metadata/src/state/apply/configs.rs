@@ -5,6 +5,7 @@ use std::sync::Arc;
 use raft_core::LogIndex;
 
 use crate::state::configs::{ConfigChange, ConfigResource, DynamicConfigs};
+use crate::state::internal::InternalTopic;
 use crate::state::{AlterSettingsRefused, Metadata, Topic, TopicKind, TopicSettings};
 
 impl Metadata {
@@ -34,11 +35,13 @@ impl Metadata {
                     self.topic_by_id(topic).cloned().ok_or(AlterSettingsRefused::Unknown { topic })?;
                 let altered =
                     self.topic_configs(&found).altered(changes).map_err(AlterSettingsRefused::Setting)?;
-                if found.kind != TopicKind::ConsumerOffsets {
+                let Some(internal) = found.kind.internal() else {
                     return self.put_settings(at, &found, altered);
-                }
+                };
                 self.check_settings(&found, &altered)?;
-                dynamic.consumer_offsets = altered;
+                match internal {
+                    InternalTopic::ConsumerOffsets => dynamic.consumer_offsets = altered,
+                }
             }
             ConfigResource::Broker(broker) => {
                 let altered =

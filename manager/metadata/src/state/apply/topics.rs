@@ -7,6 +7,7 @@ use raft_core::{GroupId, LogIndex};
 use crate::state::MAX_PARTITIONS_PER_TOPIC;
 use crate::state::command::{NewGroups, TopicCreated, TopicDeleted, TopicRef};
 use crate::state::configs::TopicSettings;
+use crate::state::internal::InternalTopic;
 use crate::state::level::FeatureLevel;
 use crate::state::metadata::Metadata;
 use crate::state::model::{BrokerState, Partition, Topic, TopicKind};
@@ -144,7 +145,7 @@ impl Metadata {
         partitions: Vec<Replicas>,
     ) -> Result<NewGroups, AddPartitionsRefused> {
         let found = self.topic_by_id(topic).ok_or(AddPartitionsRefused::Unknown { topic })?;
-        if found.kind == TopicKind::ConsumerOffsets {
+        if found.kind.is_internal() {
             return Err(AddPartitionsRefused::FixedCount);
         }
         let (had, added) = (found.partitions.len(), partitions.len());
@@ -248,7 +249,7 @@ impl Metadata {
 impl TopicKind {
     /// Whether a topic of this kind may have this name.
     pub(crate) fn may_be_named(&self, name: &TopicName) -> bool {
-        (*self == Self::ConsumerOffsets) == name.is_consumer_offsets()
+        self.internal() == InternalTopic::named(name.as_str())
     }
 
     /// Checks that a majority of the replicas is as many as the topic demands.
@@ -257,9 +258,7 @@ impl TopicKind {
         level: FeatureLevel,
         replicas: &Replicas,
     ) -> Result<(), PlacementRefused> {
-        match self {
-            Self::Records(settings) => settings.check_majority_at(level, replicas),
-            Self::ConsumerOffsets => Ok(()),
-        }
+        let Self::Records(settings) = self else { return Ok(()) };
+        settings.check_majority_at(level, replicas)
     }
 }

@@ -15,8 +15,9 @@ use bytes::Bytes;
 use raft_core::Time;
 use uuid::Uuid;
 
-use super::{Coordinator, NotReplicated, Output, ProposalId, Reply, Settings, Ticket};
-use crate::group::store::{Applied, Command, Entry, GroupStore, LogTime};
+use super::{GroupCoordinator, Reply, Settings};
+use crate::coordinator::{Coordinator, LogTime, NotReplicated, Output, ProposalId, Store, Ticket};
+use crate::group::store::{Applied, Command, Entry, GroupStore};
 use crate::record::LeaderEpoch;
 use crate::service::group::*;
 
@@ -43,7 +44,7 @@ struct Broker {
     now: Time,
     epoch: i32,
     settings: Settings,
-    coordinator: Coordinator,
+    coordinator: GroupCoordinator,
     store: GroupStore,
     replies: BTreeMap<Ticket, Reply>,
     last: u64,
@@ -62,7 +63,12 @@ impl Broker {
         Self {
             now: Time::ZERO,
             epoch: 1,
-            coordinator: Coordinator::new(settings.clone(), epoch(1), Time::ZERO, []),
+            coordinator: GroupCoordinator::load(
+                settings.clone(),
+                epoch(1),
+                Time::ZERO,
+                &GroupStore::default(),
+            ),
             settings,
             store: GroupStore::default(),
             replies: BTreeMap::new(),
@@ -157,7 +163,7 @@ impl Broker {
         }
         self.epoch += 1;
         let (settings, epoch) = (self.settings.clone(), epoch(self.epoch));
-        let next = Coordinator::new(settings, epoch, self.now, self.store.generations());
+        let next = GroupCoordinator::load(settings, epoch, self.now, &self.store);
         for output in core::mem::replace(&mut self.coordinator, next).resign() {
             match output {
                 Output::Answer { ticket, reply } => self.take_reply(ticket, reply),
