@@ -1,7 +1,5 @@
 //! What tools see of a whole cluster: brokers that are down, new topics, replica assignments and reassignments.
 
-mod support;
-
 use broker_core::service::Catalog;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -23,8 +21,9 @@ use manager_metadata::{CONSUMER_OFFSETS, Replicas};
 use raft_core::NodeId;
 use raft_net::Cut;
 
-use support::{
-    Cluster, Producer, client, create_topic, leader, led_topic, metadata, produce_to_leader, read_all, until,
+use crate::support::{
+    self, Cluster, Producer, client, create_topic, leader, led_topic, metadata, produce_to_leader, read_all,
+    until,
 };
 
 const INVALID_REPLICA_ASSIGNMENT: i16 = 39;

@@ -1,7 +1,5 @@
 //! Tests a whole cluster in this process, over TCP like any Kafka client.
 
-mod support;
-
 use std::path::Path;
 use std::sync::Arc;
 
@@ -17,8 +15,8 @@ use raft_core::{GroupId, LogId, LogIndex, NodeId};
 use raft_net::{Cut, Outcome};
 use raft_wal::{RealFs, Wal};
 
-use support::{
-    Cluster, DEADLINE, INVALID_REPLICATION_FACTOR, LEADER_NOT_AVAILABLE, OFFSET_OUT_OF_RANGE,
+use crate::support::{
+    self, Cluster, DEADLINE, INVALID_REPLICATION_FACTOR, LEADER_NOT_AVAILABLE, OFFSET_OUT_OF_RANGE,
     OUT_OF_ORDER_SEQUENCE_NUMBER, Producer, TOPIC_ALREADY_EXISTS, UNKNOWN_TOPIC_OR_PARTITION, create_topic,
     delete_records, delete_topic, fetch, first_offset, leader, led_topic, metadata, produce,
     produce_to_leader, read_all, until,

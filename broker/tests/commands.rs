@@ -1,10 +1,9 @@
 //! The commands of `broker` against a cluster in this process, typed as users of Kafka type them.
 
-mod support;
-
 use std::io::{Seek, Write};
 use std::process::{Command, Output};
 
+use crate::support::{Cluster, client, delete_records, until};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -12,7 +11,6 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::{CreateAclsRequest, OffsetCommitRequest};
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
-use support::{Cluster, client, delete_records, until};
 
 /// A cluster of one broker.
 struct Shell(Cluster);

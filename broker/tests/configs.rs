@@ -1,7 +1,6 @@
 //! Configs and the managers' quorum, as the clients of a whole cluster see them.
 
-mod support;
-
+use crate::support::{Cluster, client, until};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -9,7 +8,6 @@ use kafka_protocol::messages::describe_quorum_response::ReplicaState;
 use kafka_protocol::messages::{
     CreateTopicsRequest, DescribeConfigsRequest, DescribeQuorumRequest, TopicName,
 };
-use support::{Cluster, client, until};
 
 /// The value of one config. `None` while the resource is unknown.
 fn described(address: &str, kind: i8, name: &'static str, config: &'static str) -> Option<String> {

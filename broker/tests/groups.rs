@@ -1,7 +1,5 @@
 //! Tests consumer groups in a whole cluster in this process. `.ci/e2e groups` does that with real clients.
 
-mod support;
-
 use broker::client::Client;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -10,7 +8,8 @@ use kafka_protocol::messages::{
     FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use support::{Cluster, client, create_topic, delete_topic, metadata, produce, until};
+
+use crate::support::{self, Cluster, client, create_topic, delete_topic, metadata, produce, until};
 
 const GROUP: &str = "readers";
 const INVALID_TOPIC_EXCEPTION: i16 = 17;

@@ -1,7 +1,5 @@
 //! Retention, timestamps, large batches and producers, on a whole cluster in this process.
 
-mod support;
-
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use broker_core::record::CheckedBatch;
@@ -15,7 +13,7 @@ use kafka_protocol::records::{Compression, RecordBatchDecoder, RecordBatchEncode
 use raft_core::NodeId;
 use raft_net::Cut;
 
-use support::{
+use crate::support::{
     Cluster, DEADLINE, Producer, client, delete_records, delete_topic, fetch, first_offset, leader, metadata,
     produce, until,
 };

@@ -1,7 +1,5 @@
 //! Users of a whole cluster, over TCP like any Kafka client.
 
-mod support;
-
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
@@ -11,7 +9,7 @@ use broker_kafka::sasl::client::{Credentials, LoginError};
 use kafka_protocol::messages::MetadataRequest;
 use manager_metadata::access::{AccessChange, UserName};
 
-use support::{Cluster, TIMEOUT, until};
+use crate::support::{Cluster, TIMEOUT, until};
 
 /// Runs a command of `broker`.
 fn run(address: &str, line: &str) -> Output {

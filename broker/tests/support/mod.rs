@@ -2,7 +2,7 @@
 //!
 //! Tests wait for conditions, with a deadline. They never sleep for a fixed time.
 
-#![allow(dead_code, unreachable_pub)] // each test binary uses its own part
+#![allow(unreachable_pub)]
 
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,0 +1,11 @@
+//! The integration tests, as one program. A file in this folder runs only if it is listed here.
+
+mod support;
+
+mod administration;
+mod cluster;
+mod commands;
+mod configs;
+mod groups;
+mod records;
+mod users;
