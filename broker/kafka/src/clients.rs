@@ -10,8 +10,7 @@
 //! The table is locked when a connection opens, is established or closes, and not for each request.
 
 use std::collections::{BTreeSet, HashMap};
-use std::fmt;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use manager_metadata::access::UserName;
@@ -20,18 +19,8 @@ use tokio::task::AbortHandle;
 
 use crate::limits::Limits;
 use crate::pool::{OFFENDER_PART, Pool, Share};
+use crate::principal::Principal;
 use crate::response_budget::ResponseBudget;
-
-/// Whose share a connection uses.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Principal {
-    /// An authenticated user, from any address.
-    User(UserName),
-    /// The nodes of the cluster, by their certificates.
-    Node,
-    /// Everyone else at an IPv4 address, or in an IPv6 /64 network.
-    Address(IpAddr),
-}
 
 /// One client's shares of all memory pools.
 #[derive(Clone, Debug)]
@@ -98,27 +87,6 @@ pub(crate) struct Evicted {
     pub(crate) peer: SocketAddr,
     pub(crate) task: Option<AbortHandle>,
     pub(crate) reason: ConnectionLimit,
-}
-
-impl Principal {
-    /// The principal of an unauthenticated client. A host can choose any address of its /64 network.
-    pub(crate) fn of_address(address: IpAddr) -> Self {
-        Self::Address(match address.to_canonical() {
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
-            address => address,
-        })
-    }
-}
-
-impl fmt::Display for Principal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::User(user) => write!(f, "User:{}", user.as_str()),
-            Self::Node => f.write_str("nodes"),
-            Self::Address(IpAddr::V4(address)) => write!(f, "{address}"),
-            Self::Address(IpAddr::V6(network)) => write!(f, "{network}/64"),
-        }
-    }
 }
 
 impl Shares {

@@ -19,7 +19,7 @@ use raft_net::Queue;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::clients::Principal;
+use crate::principal::Principal;
 
 /// A client that reads its responses never waits this long for its own share.
 const OVERDUE: Duration = Duration::from_secs(2);

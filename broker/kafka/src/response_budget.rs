@@ -18,9 +18,9 @@ use std::sync::Arc;
 
 use raft_net::Queue;
 
-use crate::clients::Principal;
 use crate::limits::Limits;
 use crate::pool::{Pool, Share};
+use crate::principal::Principal;
 use crate::wire::{Reply, RequestMemory};
 
 pub(crate) use crate::pool::Reserved;

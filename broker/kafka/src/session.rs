@@ -12,8 +12,9 @@ use manager_metadata::access::UserName;
 use raft_net::Owner;
 use tokio::time::Instant;
 
-use crate::clients::{Principal, Slot};
+use crate::clients::Slot;
 use crate::outside::OutsideAddresses;
+use crate::principal::Principal;
 use crate::sasl::{LoginError, SaslState};
 
 /// Facts about the client of one connection, for its requests and for log lines.

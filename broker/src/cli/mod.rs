@@ -4,6 +4,7 @@
 //! failed, 2 for wrong usage, 70 if a task panicked. `log verify` has its own: see [`raft_net::verify_log`].
 
 mod acl;
+mod acl_names;
 mod args;
 mod bench;
 mod connect;

@@ -49,7 +49,7 @@ pub use storage::state_work::{StateWork, StateWorkDone};
 
 use group::Group;
 use host::Host;
-use peer::campaigns::Campaigns;
+use peer::campaign_queue::Campaigns;
 use storage::disk::Disk;
 
 /// The most groups that one tick, and one pump, serves. Thousands of groups may wake at once. The node must read the
@@ -299,5 +299,10 @@ impl Node {
     /// Whether all writes are durable.
     pub fn is_disk_idle(&self) -> bool {
         self.wal.is_idle()
+    }
+
+    /// Replaces the throttles of this node. See [`NodeHandle::throttle_learners`](crate::NodeHandle::throttle_learners).
+    pub fn throttle_learners(&mut self, now: Time, throttles: Vec<Throttle>) {
+        self.ready.extend(self.host.throttles.replace(now, throttles));
     }
 }

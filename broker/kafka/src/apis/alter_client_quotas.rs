@@ -13,9 +13,9 @@ use manager_metadata::AccessRefused;
 use manager_metadata::access::{AccessChange, MAX_QUOTAS, Operation, QuotaChange};
 
 use super::call::{ADMIN_TIMEOUT, Call, CallError};
-use crate::authorizer::Need;
 use crate::client_quota::{self, ClientQuotaError};
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 

@@ -14,8 +14,8 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
 use manager_metadata::access::Operation;
 
 use super::call::{CHANGED_AT_ONCE, Call, CallError, RequestDeadline};
-use crate::authorizer::Need;
 use crate::broker_id::assigned_brokers;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};

@@ -21,7 +21,7 @@ use manager_metadata::access::{
 use manager_metadata::auth::scram::{SaltedPassword, mechanism_in_kafka};
 
 use super::call::{ADMIN_TIMEOUT, CHANGED_AT_ONCE, Call, CallError};
-use crate::authorizer::Need;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::session::Session;
 use crate::wire::{Api, Field, Shape, text};

@@ -12,8 +12,8 @@ use manager_metadata::access::{AccessChange, AclBinding, MAX_RULES, Operation};
 
 use super::call::{ADMIN_TIMEOUT, Call, CallError};
 use crate::acl::{Acl, AclError};
-use crate::authorizer::Need;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 

@@ -14,8 +14,8 @@ use manager_metadata::access::{AccessChange, AclBinding, Operation};
 use super::call::{ADMIN_TIMEOUT, Call, CallError};
 use super::describe_acls::FILTER;
 use crate::acl::{Acl, AclFilter};
-use crate::authorizer::Need;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 

@@ -9,7 +9,7 @@ use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
 use super::group_names::{GROUPS_AT_ONCE, group};
-use crate::authorizer::Need;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 use crate::{error_code, gather};

@@ -13,7 +13,7 @@ use manager_metadata::access::Operation;
 use tokio::time::Instant;
 
 use super::call::{Call, CallError, client_timeout};
-use crate::authorizer::Need;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 use crate::{error_code, gather};

@@ -14,7 +14,8 @@ use uuid::Uuid;
 
 use super::call::{CHANGED_AT_ONCE, Call, CallError, RequestDeadline};
 use super::repeated::distinct;
-use crate::authorizer::{Authorizer, Need};
+use crate::authorizer::Authorizer;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};

@@ -9,9 +9,9 @@ use kafka_protocol::messages::describe_client_quotas_response::{
 use manager_metadata::access::{Access, Operation, QuotaEntity};
 
 use super::call::{Call, CallError};
-use crate::authorizer::Need;
 use crate::client_quota::{CLIENT, EntityFilter, NameFilter, USER, parts, to_wire};
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 

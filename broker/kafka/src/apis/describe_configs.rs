@@ -16,8 +16,9 @@ use manager_metadata::access::Operation;
 use super::call::{Call, CallError};
 use super::config_entries::{self, ENTRIES_MAX, Entry, Source};
 use super::configs::{BROKER, TOPIC, broker_named};
-use crate::authorizer::{Authorizer, Need};
+use crate::authorizer::Authorizer;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, encode, text};
 

@@ -14,8 +14,8 @@ use kafka_protocol::messages::{ApiKey, TopicName as WireTopicName};
 use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
-use crate::authorizer::Need;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, encode, text};
 

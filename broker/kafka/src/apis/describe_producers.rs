@@ -15,8 +15,8 @@ use manager_metadata::TopicName;
 use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
-use crate::authorizer::Need;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 

@@ -14,9 +14,9 @@ use raft_core::LogIndex;
 use uuid::Uuid;
 
 use super::call::{Call, CallError};
-use crate::authorizer::Need;
 use crate::broker_id::broker_id;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 

@@ -13,8 +13,8 @@ use manager_metadata::auth::scram::number_in_kafka;
 
 use super::call::{Call, CallError};
 use super::repeated::repeated;
-use crate::authorizer::Need;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 

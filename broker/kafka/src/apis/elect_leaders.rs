@@ -16,8 +16,8 @@ use kafka_protocol::messages::elect_leaders_response::{
 use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError, client_timeout};
-use crate::authorizer::Need;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 

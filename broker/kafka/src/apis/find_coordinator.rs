@@ -14,8 +14,9 @@ use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
 use super::group_names::GROUPS_AT_ONCE;
-use crate::authorizer::{Authorizer, Need};
+use crate::authorizer::Authorizer;
 use crate::broker_id::{NO_BROKER, broker_id};
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::session::Session;
 use crate::wire::{Api, Field, Shape, text};

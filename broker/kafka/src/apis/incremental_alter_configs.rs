@@ -14,7 +14,7 @@ use manager_metadata::configs::{ConfigChange, ConfigOperation};
 use super::call::{CHANGED_AT_ONCE, Call, CallError};
 use super::configs::{self, Alteration};
 use super::repeated::repeated;
-use crate::authorizer::Need;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};

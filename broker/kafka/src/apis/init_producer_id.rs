@@ -8,8 +8,8 @@ use kafka_protocol::messages::init_producer_id_response::InitProducerIdResponse;
 use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
-use crate::authorizer::Need;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 

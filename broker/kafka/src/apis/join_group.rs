@@ -11,8 +11,8 @@ use uuid::Uuid;
 
 use super::call::{Call, CallError};
 use super::group_names::{duration, group, instance, member, reason};
-use crate::authorizer::Need;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 

@@ -10,8 +10,8 @@ use kafka_protocol::protocol::StrBytes;
 use manager_metadata::access::{Operation, Resource};
 
 use super::call::{Call, CallError};
-use crate::authorizer::Need;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 

@@ -23,9 +23,9 @@ use tokio::time::Instant;
 use self::search::{Search, first_batch};
 use super::call::{Call, CallError};
 use super::leader_epoch::check_leader_epoch;
-use crate::authorizer::Need;
 use crate::context::ServerContext;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 

@@ -11,9 +11,9 @@ use kafka_protocol::messages::list_partition_reassignments_response::{
 use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
-use crate::authorizer::Need;
 use crate::broker_id::broker_id;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 

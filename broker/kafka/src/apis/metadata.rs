@@ -25,9 +25,10 @@ use manager_metadata::{TopicId, TopicName};
 use raft_core::NodeId;
 
 use super::call::{Call, CallError};
-use crate::authorizer::{Authorizer, Need};
+use crate::authorizer::Authorizer;
 use crate::broker_id::{NO_BROKER, broker_id};
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, ClosedAfter, Field, Shape, encode, text};
 

@@ -16,8 +16,8 @@ use manager_metadata::{PartitionId, TopicName};
 
 use super::call::{Call, CallError};
 use super::group_names::{duration, group, instance, member};
-use crate::authorizer::Need;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 

@@ -15,8 +15,8 @@ use manager_metadata::{PartitionId, TopicName};
 
 use super::call::{Call, CallError};
 use super::group_names::{check_named, group};
-use crate::authorizer::Need;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 

@@ -18,7 +18,8 @@ use manager_metadata::{PartitionId, TopicId, TopicName};
 
 use super::call::{Call, CallError};
 use super::group_names::{GROUPS_AT_ONCE, group};
-use crate::authorizer::{Authorizer, Need};
+use crate::authorizer::Authorizer;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};

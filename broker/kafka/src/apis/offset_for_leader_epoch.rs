@@ -18,8 +18,8 @@ use manager_metadata::access::Operation;
 use super::call::{Call, CallError};
 use super::leader_epoch::check_leader_epoch;
 use super::list_offsets::confirm_leaders;
-use crate::authorizer::Need;
 use crate::error_code;
+use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
 

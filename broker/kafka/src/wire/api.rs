@@ -6,7 +6,7 @@ use kafka_protocol::messages::ApiKey;
 
 use super::cursor::Layout;
 use super::shape::Field;
-use crate::authorizer::Need;
+use crate::need::Need;
 
 /// An API that this broker serves.
 #[derive(Debug)]

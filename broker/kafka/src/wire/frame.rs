@@ -230,9 +230,9 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     use super::*;
-    use crate::clients::Principal;
     use crate::pace::GRACE;
     use crate::pool::Pool;
+    use crate::principal::Principal;
 
     const LATE: Duration = Duration::from_secs(3600);
 

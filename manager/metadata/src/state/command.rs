@@ -13,7 +13,7 @@ use super::assignments::AssignmentChange;
 use super::configs::{ConfigChange, ConfigResource};
 use super::level::FeatureLevel;
 use super::model::{BrokerState, ProducerIdBlock, TopicKind};
-use super::names::{BrokerId, PartitionId, Rack, TopicId, TopicName};
+use super::names::{BrokerId, PartitionId, Rack, TopicId, TopicName, TopicRef};
 use super::refused::{
     AccessRefused, AddPartitionsRefused, AllocateProducerIdsRefused, AlterSettingsRefused, BrokerRefused,
     CreateTopicRefused, DeleteTopicRefused, RaiseLevelRefused, RegisterBrokerRefused, ReplaceDiskRefused,
@@ -142,24 +142,6 @@ pub struct BrokerRegistration {
     pub rack: Option<Rack>,
     /// The highest level that its program knows.
     pub knows: FeatureLevel,
-}
-
-/// The name or the id of a topic.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TopicRef {
-    /// The topic that has this name when the command is applied.
-    Name(TopicName),
-    /// The topic with this id.
-    Id(TopicId),
-}
-
-impl std::fmt::Display for TopicRef {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Name(name) => write!(f, "topic '{name}'"),
-            Self::Id(id) => write!(f, "topic with id {id}"),
-        }
-    }
 }
 
 /// The result of a command. A refused command changed nothing.

@@ -34,7 +34,6 @@ pub use apply::Unreadable;
 pub use assignments::{AssignmentChange, Reassignment};
 pub use command::{
     BrokerRegistration, Command, CommandError, NewGroups, Registration, Response, TopicCreated, TopicDeleted,
-    TopicRef,
 };
 pub use configs::TopicSettings;
 pub use encoding::DecodeError;
@@ -42,6 +41,7 @@ pub use internal::{CONSUMER_OFFSETS, InternalTopic};
 pub use level::FeatureLevel;
 pub use metadata::Metadata;
 pub use model::{Broker, BrokerState, Partition, ProducerIdBlock, Topic, TopicKind};
+pub use names::TopicRef;
 pub use names::{
     BrokerId, MAX_RACK_BYTES, MAX_TOPIC_NAME_BYTES, PartitionId, Rack, RackError, TopicId, TopicName,
     TopicNameError,

@@ -238,6 +238,24 @@ impl fmt::Debug for PartitionId {
     }
 }
 
+/// The name or the id of a topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TopicRef {
+    /// The topic that has this name when the command is applied.
+    Name(TopicName),
+    /// The topic with this id.
+    Id(TopicId),
+}
+
+impl std::fmt::Display for TopicRef {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Name(name) => write!(f, "topic '{name}'"),
+            Self::Id(id) => write!(f, "topic with id {id}"),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,9 +7,8 @@ use raft_core::{DiskId, GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::access::{MAX_QUOTAS, MAX_RULES, MAX_USERS, Mechanism, UserName};
-use super::command::TopicRef;
 use super::level::FeatureLevel;
-use super::names::{BrokerId, TopicId, TopicName};
+use super::names::{BrokerId, TopicId, TopicName, TopicRef};
 use super::settings::SettingError;
 use super::{MAX_BROKER_ID, MAX_PARTITIONS_PER_TOPIC};
 

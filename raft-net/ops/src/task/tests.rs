@@ -38,7 +38,7 @@ fn the_panic_of_a_background_task_ends_the_process_and_names_the_task() {
 }
 
 #[test]
-fn a_task_without_a_name_ends_the_process_whoever_has_spawned_it() {
+fn a_task_without_a_name_ends_the_process_whichever_task_has_spawned_it() {
     let (code, stderr) = in_child_process(async {
         let _ = tokio::spawn(isolated(async { tokio::spawn(async { fail() }).await })).await;
     });

@@ -2,14 +2,15 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `liveness.rs`, `neighbours.rs`, `campaigns.rs` | which nodes live, so that idle groups can sleep; who campaigns when a node dies |
+//! | `liveness.rs`, `neighbours.rs`, `campaigns.rs`, `campaign_queue.rs` | which nodes live, so that idle groups can sleep; who campaigns when a node dies |
 //! | `throttles.rs` | how fast learners receive their logs |
 //! | `delays.rs`, `stretch.rs` | how slow the peers are, and how far that stretches timeouts |
 //! | `removed.rs` | telling a replica that it was removed while it was away |
 //! | `progress.rs`, `behind.rs` | asking the other members how far they are; telling all nodes who is behind |
 
 mod behind;
-pub(super) mod campaigns;
+pub(super) mod campaign_queue;
+mod campaigns;
 pub(super) mod delays;
 mod liveness;
 pub(super) mod neighbours;

@@ -8,8 +8,6 @@ use std::time::Duration;
 
 use raft_core::{GroupId, NodeId, Time};
 
-use crate::node::Node;
-
 /// How much unused time a throttle saves up.
 const BURST: Duration = Duration::from_millis(250);
 /// How many waiting groups a throttle wakes at a time. Each may read from the log, so waking all would waste reads.
@@ -57,6 +55,19 @@ struct Bucket {
 const MILLION: i128 = 1_000_000;
 
 impl Throttles {
+    /// Starts over with these throttles. Returns the groups that waited for the former ones.
+    pub(crate) fn replace(&mut self, now: Time, throttles: Vec<Throttle>) -> Vec<GroupId> {
+        let bucket = |throttle| Bucket {
+            throttle,
+            credit: 0,
+            filled_at: now,
+            waiting: BTreeSet::new(),
+            woken: GroupId::ROOT,
+        };
+        let old = std::mem::replace(&mut self.0, throttles.into_iter().map(bucket).collect());
+        old.into_iter().flat_map(|bucket| bucket.waiting).collect()
+    }
+
     /// How many bytes a group may send to a learner now. If none, the group is woken once there is credit.
     pub(crate) fn allowance(&mut self, group: GroupId, to: NodeId) -> u64 {
         let mut allowance = u64::MAX;
@@ -94,23 +105,5 @@ impl Throttles {
                 ready.insert(group);
             }
         }
-    }
-}
-
-impl Node {
-    /// Replaces the throttles of this node. See [`NodeHandle::throttle_learners`](crate::NodeHandle::throttle_learners).
-    pub fn throttle_learners(&mut self, now: Time, throttles: Vec<Throttle>) {
-        let bucket = |throttle| Bucket {
-            throttle,
-            credit: 0,
-            filled_at: now,
-            waiting: BTreeSet::new(),
-            woken: GroupId::ROOT,
-        };
-        let old = std::mem::replace(
-            &mut self.host.throttles,
-            Throttles(throttles.into_iter().map(bucket).collect()),
-        );
-        self.ready.extend(old.0.into_iter().flat_map(|bucket| bucket.waiting));
     }
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use manager_metadata::access::UserName;
+use manager_metadata::auth::LoginError;
 use serde_json::{Map, Value};
 
 use super::keys::KeySet;
-use crate::sasl::LoginError;
 
 /// How far the clocks of the provider and this machine may be apart.
 const CLOCK_SKEW: Duration = Duration::from_secs(30);

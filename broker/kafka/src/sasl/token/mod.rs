@@ -14,9 +14,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use manager_metadata::access::UserName;
+use manager_metadata::auth::LoginError;
 use tokio::time::Instant;
 
-use super::LoginError;
 use keys::KeySet;
 
 pub use claims::TokenRules;

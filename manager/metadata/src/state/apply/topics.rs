@@ -5,13 +5,13 @@ use std::sync::Arc;
 use raft_core::{GroupId, LogIndex};
 
 use crate::state::MAX_PARTITIONS_PER_TOPIC;
-use crate::state::command::{NewGroups, TopicCreated, TopicDeleted, TopicRef};
+use crate::state::command::{NewGroups, TopicCreated, TopicDeleted};
 use crate::state::configs::TopicSettings;
 use crate::state::internal::InternalTopic;
 use crate::state::level::FeatureLevel;
 use crate::state::metadata::Metadata;
 use crate::state::model::{BrokerState, Partition, Topic, TopicKind};
-use crate::state::names::{PartitionId, TopicId, TopicName};
+use crate::state::names::{PartitionId, TopicId, TopicName, TopicRef};
 use crate::state::refused::{
     AddPartitionsRefused, AlterSettingsRefused, CreateTopicRefused, DeleteTopicRefused, PlacementRefused,
     SetReplicasRefused,

@@ -1,7 +1,5 @@
 //! `broker acl`: lists, adds and removes rules for users, through the same requests as any Kafka client.
 
-mod names;
-
 use std::collections::BTreeSet;
 use std::io::Write;
 
@@ -19,7 +17,7 @@ use serde_json::json;
 use super::args::{AclCommand, Bootstrap, RightArgs};
 use super::connect::{check, connect};
 use super::failure::Failure;
-use super::principal;
+use super::{acl_names, principal};
 use crate::client::Client;
 
 /// The version of the requests.
@@ -46,7 +44,7 @@ fn resources(rights: &RightArgs) -> Vec<Resource<Pattern>> {
 fn meant(typed: &Resource<Pattern>, rights: &RightArgs) -> Vec<Resource<Pattern>> {
     match typed {
         Resource::Group(_) if rights.literal => vec![typed.clone()],
-        _ => names::normalized(typed),
+        _ => acl_names::normalized(typed),
     }
 }
 
@@ -104,7 +102,7 @@ pub(super) fn describe(who: Option<&Who>, client: &mut Client) -> Result<Vec<Acl
 
 fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     let rules = describe(None, &mut connect(at)?)?;
-    for flaw in rules.iter().filter_map(names::flaw).collect::<BTreeSet<_>>() {
+    for flaw in rules.iter().filter_map(acl_names::flaw).collect::<BTreeSet<_>>() {
         note!("Warning: {flaw}");
     }
     if at.json {
@@ -148,13 +146,13 @@ fn add(rights: &RightArgs, effect: Effect, at: &Bootstrap, out: &mut impl Write)
 
 /// Refuses ACLs that would never match a request, and warns about an operation that applies to none of the resources.
 fn check_matches(rights: &RightArgs, resources: &[Resource<Pattern>], effect: Effect) -> Result<(), Failure> {
-    resources.iter().try_for_each(|resource| names::check(resource, rights.literal))?;
+    resources.iter().try_for_each(|resource| acl_names::check(resource, rights.literal))?;
     if let Some(from) = rights.from.filter(|from| from.to_canonical().is_unspecified()) {
         return Err(Failure::new(format!("no client has the address {from}"))
             .hint("leave out --from for all addresses"));
     }
     let is_idle =
-        |operation: &&Operation| !resources.iter().any(|resource| names::applies(**operation, resource));
+        |operation: &&Operation| !resources.iter().any(|resource| acl_names::applies(**operation, resource));
     let idle: Vec<_> =
         rights.operations.iter().filter(is_idle).map(|operation| operation_name(*operation)).collect();
     let why = format!("no request needs {} on this type of resource", idle.join(" or "));
@@ -196,7 +194,8 @@ fn remove(rights: &RightArgs, at: &Bootstrap, out: &mut impl Write) -> Result<()
         }
         for rule in meant {
             let mut found = delete(&rule, &mut client)?;
-            if let Some(resource) = names::with_literal_star(&rule.resource).filter(|_| found.is_empty()) {
+            if let Some(resource) = acl_names::with_literal_star(&rule.resource).filter(|_| found.is_empty())
+            {
                 found = delete(&with(resource), &mut client)?;
             }
             absent.extend(found.is_empty().then_some(rule));
@@ -264,8 +263,8 @@ impl Shown {
     fn of(rule: &AclBinding) -> Self {
         let (resource, name) = match &rule.resource {
             Resource::Cluster => ("cluster", None),
-            Resource::Topic(pattern) => ("topic", Some(names::typed(pattern))),
-            Resource::Group(pattern) => ("group", Some(names::typed(pattern))),
+            Resource::Topic(pattern) => ("topic", Some(acl_names::typed(pattern))),
+            Resource::Group(pattern) => ("group", Some(acl_names::typed(pattern))),
         };
         Self {
             user: match &rule.who {

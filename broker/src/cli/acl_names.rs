@@ -4,8 +4,8 @@ use flotilla_ops::input::{check_single, trim, user_of};
 use manager_metadata::access::{AclBinding, Operation, Pattern, Resource, Who};
 use manager_metadata::{TopicName, TopicNameError};
 
-use crate::cli::args::pattern;
-use crate::cli::failure::Failure;
+use super::args::pattern;
+use super::failure::Failure;
 
 /// A pattern as it is typed: `team-*` stands for all names with that prefix.
 pub(super) fn typed(pattern: &Pattern) -> String {
