@@ -55,14 +55,17 @@ impl<C: Coordinator> Runtime<C> {
         store: &C::Store,
         log: impl Log<C::Store>,
     ) -> Self {
+        let runtime = Self::load(settings, epoch, store);
+        tokio::spawn(runtime.clone().run(log));
+        runtime
+    }
+
+    pub(super) fn load(settings: C::Settings, epoch: LeaderEpoch, store: &C::Store) -> Self {
         let driver = Some(AsyncDriver::<C>::load(settings, epoch, Time::ZERO, store));
         let mut state = State { driver, commands: VecDeque::new(), started: Instant::now() };
         // Takes the outputs of loading.
         let _ = state.step(|_, _| ());
-        let runtime =
-            Self { shared: Arc::new(Shared { state: Mutex::new(state), epoch, changed: Notify::new() }) };
-        tokio::spawn(runtime.clone().run(log));
-        runtime
+        Self { shared: Arc::new(Shared { state: Mutex::new(state), epoch, changed: Notify::new() }) }
     }
 
     /// Passes a request to the coordinator, and waits for the reply.
@@ -72,13 +75,13 @@ impl<C: Coordinator> Runtime<C> {
     pub async fn handle(&self, request: C::Request) -> Result<C::Reply, CoordinatorError> {
         let (waiter, reply) = oneshot::channel();
         {
+            let _wake = WakeOnDrop(&self.shared.changed);
             let mut state = self.lock();
             if state.commands.len() >= COMMANDS_MAX {
                 return Err(CoordinatorError::Overloaded);
             }
             state.step(|driver, now| driver.handle(now, request, waiter))?;
         }
-        self.shared.changed.notify_one();
         reply.await.map_err(|_| CoordinatorError::NotCoordinator)
     }
 
@@ -87,9 +90,8 @@ impl<C: Coordinator> Runtime<C> {
     /// # Errors
     /// [`CoordinatorError::NotCoordinator`] after [`resign`](Self::resign).
     pub fn with<T>(&self, call: impl FnOnce(&mut C, Time) -> T) -> Result<T, CoordinatorError> {
-        let result = self.lock().step(|driver, now| call(driver.coordinator(), now))?;
-        self.shared.changed.notify_one();
-        Ok(result)
+        let _wake = WakeOnDrop(&self.shared.changed);
+        self.lock().step(|driver, now| call(driver.coordinator(), now))
     }
 
     /// Ends the coordinator. Requests that wait are refused, and so are all further ones.
@@ -108,7 +110,7 @@ impl<C: Coordinator> Runtime<C> {
     }
 
     /// Passes commands on, reports their outcomes and does what is due, until the coordinator has resigned.
-    async fn run(self, log: impl Log<C::Store>) {
+    pub(super) async fn run(self, log: impl Log<C::Store>) {
         loop {
             while let Some((proposal, command)) = self.next_command() {
                 let receipt = log.replicate(Entry { epoch: self.epoch(), at: LogTime::now(), command }).await;
@@ -116,7 +118,15 @@ impl<C: Coordinator> Runtime<C> {
                     driver.proposed(proposal, receipt);
                 }
             }
-            let Some(deadline) = self.next_deadline() else { return };
+            let Some(deadline) = self.next_deadline() else {
+                // The panic of a client's task only closes its connection. That of this task ends the broker, which
+                // would otherwise go on leading a partition that has no coordinator.
+                assert!(
+                    !self.shared.state.is_poisoned(),
+                    "a coordinator has panicked while it handled a request"
+                );
+                return;
+            };
             tokio::select! {
                 () = self.shared.changed.notified() => {}
                 () = poll_fn(|context| self.poll_oldest(context)) => {}
@@ -165,6 +175,15 @@ impl<C: Coordinator> State<C> {
         }
         self.driver = Some(driver);
         Ok(result)
+    }
+}
+
+/// Wakes the runtime's task after a call, also after one that panics.
+struct WakeOnDrop<'a>(&'a Notify);
+
+impl Drop for WakeOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.notify_one();
     }
 }
 

@@ -172,3 +172,13 @@ fn outcomes_reach_the_coordinator_in_the_order_of_the_log() {
     assert!(matches!(driver.next_action(), Some(Action::Answer(Some("first"), Some(1)))));
     assert!(matches!(driver.next_action(), Some(Action::Answer(Some("second"), Some(3)))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_panic_on_the_task_of_a_client_reaches_the_task_of_the_runtime() {
+    let runtime = Runtime::<Adder>::load(None, epoch(), &Sum(0));
+    let task = tokio::spawn(runtime.clone().run(Arc::new(Mutex::new(StoreMachine::<Sum>::new().0))));
+    tokio::task::yield_now().await;
+    let client = tokio::spawn(async move { runtime.with::<()>(|_, _| panic!("on purpose")) });
+    assert!(client.await.unwrap_err().is_panic());
+    assert!(tokio::time::timeout(HOUR, task).await.expect("it is woken").unwrap_err().is_panic());
+}
