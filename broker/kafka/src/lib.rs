@@ -1,6 +1,6 @@
 //! Serves Kafka's protocol on a TCP port.
 //!
-//! This module knows the protocol, and nothing of Raft or of the cluster. Whatever needs the broker goes through the
+//! This crate knows the protocol, and nothing of Raft or of the cluster. Whatever needs the broker goes through the
 //! traits of [`service`](broker_core::service). A request passes through these modules:
 //!
 //! - `server` accepts the client, `connection` reads its requests and writes the responses in the same order.

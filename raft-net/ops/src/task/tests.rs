@@ -1,3 +1,5 @@
+//! Panics and shutdown. A test that may end its process runs in a child process.
+
 use std::process::Command;
 use std::sync::Arc;
 
