@@ -9,7 +9,7 @@
 //! The seed decides between equal brokers. So the partitions of one broker have their other replicas on many brokers,
 //! not always on the same two.
 //!
-//! Not yet: brokers of different sizes. [`manager::controller::reassign`] moves existing replicas.
+//! Not yet: brokers of different sizes. [`crate::reassign`] moves existing replicas.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
