@@ -46,7 +46,9 @@ def import_graph(crate: Path) -> dict[Path, set[Path]]:
     exports = {(*at, path[-1]): path for at, (_, text) in known.items() for path in imports(at, text, r"pub\S* use")}
 
     def home(path: RustPath) -> Path:
-        return known[path][0] if path in known else home(exports[path] if exports.get(path, path) != path else path[:-1])
+        if path in known:
+            return known[path][0]
+        return home(exports[path] if exports.get(path, path) != path else path[:-1])
 
     return {file: {home(path) for path in imports(at, text, "use")} for at, (file, text) in known.items()}
 

@@ -16,7 +16,8 @@ difference in the responses. The test fails if it finds another one, or if one o
 
 Both clusters have one broker. The test does not compare the wording of error messages, the order of named elements, or
 the exact value of ids, leader epochs and free disk space. What differs only in large or failing clusters is in
-[limits](limits.md), [known limitations](../operate/limitations.md) and [consumer groups](../consumer-groups.md#where-we-differ-from-kafka).
+[limits](limits.md), [known limitations](../operate/limitations.md) and
+[consumer groups](../consumer-groups.md#where-we-differ-from-kafka).
 """
 _HEADINGS = {
     "missing": "Features that Flotilla does not have",
