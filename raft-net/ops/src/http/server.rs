@@ -172,7 +172,7 @@ impl Site {
         match tokio::time::timeout(time, answer).await {
             Ok(Ok(())) => {}
             Ok(Err(why)) => tracing::info!(%from, %why, "http: connection closed"),
-            Err(_) => tracing::info!(%from, ?time, "http: connection timed out"),
+            Err(_) => tracing::info!(%from, ?time, "http: connection closed: it has timed out"),
         }
     }
 
