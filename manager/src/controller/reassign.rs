@@ -1,6 +1,6 @@
 //! Gives partitions new replicas when a broker is lost, draining or new.
 //!
-//! This runs on every manager. Once a second it looks which brokers are connected, and plans the next moves ([`plan`]). Only
+//! This runs on every manager. Once a second it looks which brokers are connected, and plans the next moves ([`Plan`]). Only
 //! the leading manager writes them into the metadata. The leaders of the partitions then copy the logs. Nothing periodic
 //! enters the log.
 //!

@@ -1,10 +1,10 @@
 //! The server's side of a login (SASL), without I/O: it turns messages of a client into messages for it.
 //!
-//! - [`scram`]: the client proves that it knows the password, and does not send it. Takes two messages.
+//! - `scram`: the client proves that it knows the password, and does not send it. Takes two messages.
 //! - [`PlainLogin`]: the client sends the password. Offered only on encrypted connections.
-//! - [`token`]: the client sends a token of an identity provider. Offered likewise, and only if the broker has its keys.
+//! - `token`: the client sends a token of an identity provider. Offered likewise, and only if the broker has its keys.
 //!
-//! The requests SaslHandshake and SaslAuthenticate carry these messages. [`SaslState`] is what a connection remembers
+//! The requests SaslHandshake and SaslAuthenticate carry these messages. `SaslState` is what a connection remembers
 //! between them.
 
 pub mod client;

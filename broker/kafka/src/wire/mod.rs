@@ -3,7 +3,7 @@
 //! A request meets these modules in this order:
 //!
 //! - `frame` cuts the client's bytes into requests.
-//! - `header` reads which [`Api`] a request is for, and in which version.
+//! - `header` reads which `Api` a request is for, and in which version.
 //! - `guard` walks over the body and checks its counts; `shape` describes the body to it.
 //! - `codec` decodes the body, and later encodes the response. `errors` tells whether that reports an error.
 //! - `reply` holds the encoded response until it is sent.
