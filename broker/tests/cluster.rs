@@ -617,12 +617,9 @@ fn topics_are_created_on_first_use() {
 
 /// Runs the `broker` binary. Returns its exit code, standard output and standard error.
 fn broker(arguments: &[&str]) -> (Option<i32>, String, String) {
-    let run = std::process::Command::new(env!("CARGO_BIN_EXE_broker"))
-        .args(arguments)
-        .env("NO_COLOR", "1")
-        .stdin(std::process::Stdio::null())
-        .output()
-        .expect("the binary runs");
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_broker"));
+    let run =
+        support::output(command.args(arguments).env("NO_COLOR", "1").stdin(std::process::Stdio::null()));
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
     (run.status.code(), text(run.stdout), text(run.stderr))
 }
@@ -780,7 +777,6 @@ fn the_command_line_skips_a_broker_that_hangs() {
 
 #[test]
 fn without_a_broker_the_command_line_explains_what_to_do() {
-    let _turn = support::turn();
     let (code, out, err) = broker(&["topic", "list", "--bootstrap", "127.0.0.1:1"]);
     assert_eq!((code, out.as_str()), (Some(1), ""));
     assert!(err.contains("cannot reach a broker at 127.0.0.1:1") && err.contains("Hint: "), "{err}");

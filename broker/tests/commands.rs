@@ -3,6 +3,7 @@
 use std::io::{Seek, Write};
 use std::process::{Command, Output};
 
+use crate::support;
 use crate::support::{Cluster, client, delete_records, until};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::offset_commit_request::{
@@ -36,12 +37,12 @@ impl Shell {
     }
 
     fn run(&self, line: &str) -> Output {
-        self.command(line, b"").output().expect("it runs")
+        support::output(&mut self.command(line, b""))
     }
 
     /// Returns standard output and standard error of a command that must succeed.
     fn ok_with(&self, line: &str, input: &[u8]) -> (String, String) {
-        let output = self.command(line, input).output().expect("it runs");
+        let output = support::output(&mut self.command(line, input));
         assert!(output.status.success(), "{line}: {}", text(&output.stderr));
         (text(&output.stdout), text(&output.stderr))
     }
@@ -62,7 +63,7 @@ impl Shell {
 
     #[track_caller]
     fn fails_with(&self, line: &str, input: &[u8], expected: &str) {
-        let output = self.command(line, input).output().expect("it runs");
+        let output = support::output(&mut self.command(line, input));
         assert_eq!(output.status.code(), Some(1), "{line}: {output:?}");
         assert!(text(&output.stderr).contains(expected), "{line}: {}", text(&output.stderr));
     }
@@ -248,7 +249,7 @@ fn closed_pipes_do_not_change_the_exit_code() {
         ("topic describe absent", 1),
     ] {
         let closed = || std::io::pipe().expect("a pipe").1;
-        let status = shell.command(line, b"").stdout(closed()).stderr(closed()).status();
+        let status = support::spawn(shell.command(line, b"").stdout(closed()).stderr(closed())).wait();
         assert_eq!(status.expect("it runs").code(), Some(code), "{line}");
     }
     assert_eq!(shell.ok("consume lines --group g"), "a\n", "what no one has read is not committed");

@@ -100,8 +100,9 @@ fn expired_records_leave_the_segments_and_fresh_ones_stay() {
 
     for topic in ["rolled", "quiet", "old"] {
         let alter = ["topic", "alter", topic, "--config", "retention.ms=5000", "--bootstrap", &quiet];
-        let altered = std::process::Command::new(env!("CARGO_BIN_EXE_broker")).args(alter).output();
-        assert!(altered.expect("the binary runs").status.success());
+        let altered =
+            crate::support::output(std::process::Command::new(env!("CARGO_BIN_EXE_broker")).args(alter));
+        assert!(altered.status.success());
     }
     until("all replicas have taken a snapshot after the seal", || {
         let mut sealed = 0;

@@ -15,7 +15,7 @@ use crate::support::{Cluster, TIMEOUT, until};
 fn run(address: &str, line: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_broker"));
     command.args(line.split(' ')).args(["--bootstrap", address]).stdin(Stdio::null());
-    command.output().expect("it runs")
+    crate::support::output(&mut command)
 }
 
 fn printed(output: &Output) -> String {

@@ -5,7 +5,8 @@
 #![allow(unreachable_pub)]
 
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use broker::client::Client;
@@ -44,13 +45,23 @@ pub const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 pub const TOPIC_ALREADY_EXISTS: i16 = 36;
 pub const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
 
-static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+/// A new child process has its parent's open sockets and file locks for a moment. So none starts while a node does, which
+/// would find its port or its directory taken.
+static STARTS: RwLock<()> = RwLock::new(());
 
-/// Waits until no cluster of this test binary is running. A test that starts a process without a cluster needs this
-/// too. A new child process has its parent's open sockets for a moment, so a port that a cluster has just found free
-/// would be taken.
-pub fn turn() -> MutexGuard<'static, ()> {
-    ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner)
+/// Hold this while nodes start.
+fn starting() -> RwLockReadGuard<'static, ()> {
+    STARTS.read().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub fn spawn(command: &mut Command) -> Child {
+    let _no_start = STARTS.write().unwrap_or_else(PoisonError::into_inner);
+    command.spawn().expect("the program starts")
+}
+
+/// Runs a program to its end, and captures what it prints.
+pub fn output(command: &mut Command) -> Output {
+    spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped())).wait_with_output().expect("the program ends")
 }
 
 /// A running cluster, for tests that are not async.
@@ -59,8 +70,6 @@ pub struct Cluster {
     running: Option<DevCluster>,
     config: DevConfig,
     dir: tempfile::TempDir,
-    /// Only one cluster runs at a time, because six nodes are enough for a small machine.
-    _turn: MutexGuard<'static, ()>,
 }
 
 impl Cluster {
@@ -80,13 +89,13 @@ impl Cluster {
     }
 
     fn start_with(brokers: u16, start: impl AsyncFnOnce(DevConfig) -> Result<DevCluster, DevError>) -> Self {
-        let turn = turn();
+        let _starting = starting();
         let dir = tempfile::tempdir().expect("a temporary directory");
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime");
         let ports = runtime.block_on(DevPorts::free(brokers)).expect("free ports");
         let config = DevConfig { ports, data: dir.path().to_path_buf(), default_partitions: 2 };
         let running = runtime.block_on(start(config.clone())).expect("a cluster");
-        Self { runtime, running: Some(running), config, dir, _turn: turn }
+        Self { runtime, running: Some(running), config, dir }
     }
 
     fn running(&mut self) -> &mut DevCluster {
@@ -113,6 +122,7 @@ impl Cluster {
     }
 
     pub fn start_broker(&mut self, id: i32) {
+        let _starting = starting();
         let running = self.running.as_mut().expect("the cluster runs");
         self.runtime.block_on(running.start_broker(id as usize - 1)).expect("the broker starts");
     }
@@ -125,6 +135,7 @@ impl Cluster {
 
     /// Stops all nodes, and starts them again with their data and this number of brokers.
     pub fn restart_with(&mut self, brokers: u16) -> Result<(), DevError> {
+        let _starting = starting();
         if let Some(running) = self.running.take() {
             self.runtime.block_on(running.stop());
         }
@@ -164,12 +175,16 @@ impl Cluster {
     /// Runs a stopped broker, and calls `work` with it at once. [`Cluster::start_broker`] waits until it serves clients,
     /// which it does not do without managers.
     pub fn on_starting_broker(&self, id: i32, work: impl AsyncFnOnce(&Broker)) {
-        let config = self.broker_config(id);
+        let broker = self.start_with_config(self.broker_config(id));
         self.runtime.block_on(async {
-            let broker = Broker::start(config).await.expect("the broker starts");
             work(&broker).await;
             broker.stop().await;
         });
+    }
+
+    fn start_with_config(&self, config: BrokerConfig) -> Broker {
+        let _starting = starting();
+        self.runtime.block_on(Broker::start(config)).expect("the broker starts")
     }
 
     /// The configuration of the broker with this id.
