@@ -116,10 +116,10 @@ impl PartitionMachine {
     /// Judges a batch against the appended state. An unknown producer has either sent nothing yet, or was forgotten, or
     /// has written to a deleted topic of the same name. So it may start with any sequence, if it was admitted with
     /// that, or insists.
-    fn judge(&mut self, numbered: &ProducerSequence) -> Verdict {
+    fn check_sequence(&mut self, numbered: &ProducerSequence) -> Verdict {
         let window = self.appended_window(numbered.producer);
         let verdict = match &window {
-            Some(window) => window.judge(numbered),
+            Some(window) => window.check_sequence(numbered),
             None if self.may_begin_with(numbered) => Verdict::Next,
             None => Verdict::Early { expected: 0 },
         };
@@ -244,7 +244,7 @@ impl LogMachine for PartitionMachine {
         let Some(summary) = BatchSummary::of(&batch) else { return refused(BatchRefusal::NoBatch) };
         if let Some(numbered) = &summary.numbered {
             let producer = numbered.producer.as_i64();
-            match self.judge(numbered) {
+            match self.check_sequence(numbered) {
                 Verdict::Next => {}
                 Verdict::Duplicate(first) if self.is_uncommitted(first.index) => {
                     return Prepared::SameAs(first.index);

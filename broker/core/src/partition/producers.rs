@@ -143,7 +143,7 @@ impl Window {
     }
 
     /// Judges a batch of this producer.
-    pub(super) fn judge(&self, batch: &ProducerSequence) -> Verdict {
+    pub(super) fn check_sequence(&self, batch: &ProducerSequence) -> Verdict {
         if batch.epoch < self.epoch {
             return Verdict::StaleEpoch { current: self.epoch };
         }
@@ -319,24 +319,24 @@ mod tests {
         table
     }
 
-    fn judged(table: &ProducerTable, batch: ProducerSequence) -> Verdict {
-        table.window(batch.producer).map_or(Verdict::Next, |window| window.judge(&batch))
+    fn verdict_of(table: &ProducerTable, batch: ProducerSequence) -> Verdict {
+        table.window(batch.producer).map_or(Verdict::Next, |window| window.check_sequence(&batch))
     }
 
     #[test]
     fn the_last_five_batches_are_duplicates_and_the_one_before_is_too_old() {
         let sent: Vec<ProducerSequence> = (0..6).map(|n| batch(1, 0, n * 10, 10)).collect();
         let table = noted(&sent);
-        assert_eq!(judged(&table, sent[0]), Verdict::OutOfOrder { expected: 60 });
+        assert_eq!(verdict_of(&table, sent[0]), Verdict::OutOfOrder { expected: 60 });
         for (at, again) in sent.iter().enumerate().skip(1) {
-            let Verdict::Duplicate(seen) = judged(&table, *again) else {
+            let Verdict::Duplicate(seen) = verdict_of(&table, *again) else {
                 panic!("batch {at} is not recognised")
             };
             assert_eq!(seen.base_offset.as_i64(), (at as i64 + 1) * 100);
         }
-        assert_eq!(judged(&table, batch(1, 0, 60, 1)), Verdict::Next);
-        assert_eq!(judged(&table, batch(1, 0, 61, 1)), Verdict::Early { expected: 60 });
-        assert_eq!(judged(&table, batch(1, 0, 50, 9)), Verdict::OutOfOrder { expected: 60 });
+        assert_eq!(verdict_of(&table, batch(1, 0, 60, 1)), Verdict::Next);
+        assert_eq!(verdict_of(&table, batch(1, 0, 61, 1)), Verdict::Early { expected: 60 });
+        assert_eq!(verdict_of(&table, batch(1, 0, 50, 9)), Verdict::OutOfOrder { expected: 60 });
     }
 
     #[test]
@@ -344,20 +344,20 @@ mod tests {
         assert_eq!(sequence_plus(i32::MAX, 1), 0);
         assert_eq!(sequence_plus(i32::MAX - 1, 3), 1);
         let table = noted(&[batch(1, 0, i32::MAX - 1, 3)]);
-        assert_eq!(judged(&table, batch(1, 0, 1, 1)), Verdict::Next);
-        assert!(matches!(judged(&table, batch(1, 0, i32::MAX - 1, 3)), Verdict::Duplicate(_)));
+        assert_eq!(verdict_of(&table, batch(1, 0, 1, 1)), Verdict::Next);
+        assert!(matches!(verdict_of(&table, batch(1, 0, i32::MAX - 1, 3)), Verdict::Duplicate(_)));
         let table = noted(&[batch(1, 0, i32::MAX, 1)]);
-        assert_eq!(judged(&table, batch(1, 0, 0, 4)), Verdict::Next);
+        assert_eq!(verdict_of(&table, batch(1, 0, 0, 4)), Verdict::Next);
     }
 
     #[test]
     fn a_higher_epoch_starts_at_zero_and_fences_the_lower_ones() {
         let table = noted(&[batch(1, 3, 0, 5)]);
-        assert_eq!(judged(&table, batch(1, 4, 5, 1)), Verdict::Early { expected: 0 });
-        assert_eq!(judged(&table, batch(1, 4, 0, 1)), Verdict::Next);
+        assert_eq!(verdict_of(&table, batch(1, 4, 5, 1)), Verdict::Early { expected: 0 });
+        assert_eq!(verdict_of(&table, batch(1, 4, 0, 1)), Verdict::Next);
         let table = noted(&[batch(1, 3, 0, 5), batch(1, 4, 0, 1)]);
-        assert_eq!(judged(&table, batch(1, 3, 0, 5)), Verdict::StaleEpoch { current: 4 });
-        assert_eq!(judged(&table, batch(1, 4, 1, 1)), Verdict::Next);
+        assert_eq!(verdict_of(&table, batch(1, 3, 0, 5)), Verdict::StaleEpoch { current: 4 });
+        assert_eq!(verdict_of(&table, batch(1, 4, 1, 1)), Verdict::Next);
     }
 
     #[test]
