@@ -135,6 +135,7 @@ mod pending_reads;
 mod progress;
 mod raft;
 mod read_queue;
+mod renamed;
 mod replica;
 mod rng;
 mod role;
@@ -162,5 +163,7 @@ pub use raft::reconfigure::ChangeError;
 pub use raft::snapshot::OfferError;
 pub use raft::transfer::TransferError;
 pub use raft::{Raft, Restored};
+#[allow(deprecated)]
+pub use renamed::Law;
 pub use replica::{Entry, Envelope, Event, Payload, Replica};
 pub use runs::{RunsError, TermRun, TermRuns};

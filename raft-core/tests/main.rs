@@ -13,6 +13,7 @@ mod properties;
 mod range_ends;
 mod readme;
 mod regressions;
+mod renamed;
 mod robustness;
 mod roles;
 mod scenarios;
