@@ -11,6 +11,8 @@ RustPath = tuple[str, ...]
 
 CRATES = [Path(member) for member in tomllib.loads(Path("Cargo.toml").read_text())["workspace"]["members"]]
 MAX_SOURCE_LINES = 18_000
+# Its test kit must be in the crate, and cargo-semver-checks takes a public item that moves to another crate for removed.
+MAX_LINES_OF = {"raft-net": 21_000}
 FORBIDDEN = {
     "sim": {"axum", "kafka-protocol"},
     "broker-core": {"axum", "clap", "kafka-protocol"},
@@ -78,7 +80,7 @@ def cycles() -> Iterator[str]:
 def large_crates() -> Iterator[str]:
     for crate in CRATES:
         lines = sum(text.count("\n") for _, text in modules(crate).values())
-        if lines > MAX_SOURCE_LINES and crate.name != "sim":
+        if lines > MAX_LINES_OF.get(crate.name, MAX_SOURCE_LINES) and crate.name != "sim":
             yield f"{crate}: {lines} lines"
 
 
@@ -99,7 +101,7 @@ def unlisted_tests() -> Iterator[str]:
 def main() -> bool:
     rules = {
         "no import cycle crosses a folder": cycles(),
-        f"no crate but sim has more than {MAX_SOURCE_LINES} lines without its tests": large_crates(),
+        f"no crate but sim has more than {MAX_SOURCE_LINES} lines without its tests, or {MAX_LINES_OF}": large_crates(),
         "the lower crates build without the dependencies of the upper ones": forbidden_dependencies(),
         "every file of integration tests is part of a test program": unlisted_tests(),
     }

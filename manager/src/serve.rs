@@ -14,7 +14,7 @@ use flotilla_ops::task::BackgroundTasks;
 use manager_metadata::machine::{MetadataMachine, MetadataView};
 use manager_metadata::{ManagerClient, join};
 use raft_core::NodeId;
-use raft_net::{ClusterRole, DiskHooks, Founders, HostPort, NodeConfig, NodeHandle, Trust};
+use raft_net::{ClusterRole, Founders, HostPort, NodeBuilder, NodeConfig, NodeHandle, Trust};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -198,7 +198,8 @@ pub async fn run_with_hosts(
     };
     node.wal.moved = moved;
     let (machine, view) = MetadataMachine::new();
-    let handle = raft_net::start_log_machine(node, Box::new(machine), DiskHooks::default()).await?;
+    // The addresses of brokers are in the metadata.
+    let handle = NodeBuilder::new(node).address_book(false).start_log_machine(Box::new(machine)).await?;
     let token = match AdminToken::open(&token_file) {
         Ok(token) => token,
         Err(why) => {

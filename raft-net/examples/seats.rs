@@ -13,10 +13,10 @@ use raft_net::{Founders, NodeConfig, RequestError, StateMachine};
 use serde::{Deserialize, Serialize};
 
 /// The guest on each seat that is sold.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Seats(BTreeMap<u32, String>);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 enum Command {
     Book { seat: u32, guest: String },
 }
@@ -77,4 +77,32 @@ async fn main() -> Result<(), Box<dyn Error>> {
 fn free_addresses() -> io::Result<String> {
     let [a, b, c] = ["127.0.0.1:0"; 3].map(TcpListener::bind);
     Ok(format!("1={},2={},3={}", a?.local_addr()?, b?.local_addr()?, c?.local_addr()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use raft_net::testing::{Cluster, Step, steps};
+
+    use super::*;
+
+    fn commands() -> impl Strategy<Value = Command> {
+        (0..5_u32, "[a-c]").prop_map(|(seat, guest)| Command::Book { seat, guest })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(100))]
+
+        #[test]
+        fn a_guest_keeps_a_seat_through_any_faults(seed: u64, steps in steps(3, commands(), 0..40)) {
+            let mut cluster = Cluster::new(seed, 3, Seats::default);
+            let call = cluster.submit(1, Command::Book { seat: 0, guest: "ann".into() });
+            cluster.run(steps);
+            cluster.step(Step::PowerCut(1));
+            let seats = cluster.check()?;
+            if cluster.outcome(call) == Some(Ok(true)) {
+                prop_assert_eq!(&seats.0[&0], "ann");
+            }
+        }
+    }
 }

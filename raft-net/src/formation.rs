@@ -6,7 +6,7 @@
 //!
 //! A founder that comes late takes over what the others have formed. If it has lost its disk, its new one is not among the
 //! first voters, so it has no vote: it follows, until [`NodeHandle::add_voter`](crate::NodeHandle::add_voter) puts the new
-//! disk in the place of the old one. A learner takes over the cluster's id.
+//! disk in the place of the old one. A learner takes over the cluster's id from any node that has one.
 //!
 //! [`Formation`] does no I/O: handshakes and the time go in, a [`Verdict`] comes out.
 
@@ -53,7 +53,7 @@ pub enum Verdict {
     Joined {
         /// The cluster's id.
         cluster: ClusterId,
-        /// The first voters of the root group.
+        /// The first voters of the root group. Empty if the node that has answered is no founder.
         genesis: Configuration,
     },
     /// The node cannot join until an operator acts. It may go on calling the founders.
@@ -188,6 +188,9 @@ impl Formation {
     fn formed_by(&self, hello: &Hello) -> Option<Verdict> {
         let by = hello.replica.node;
         let cluster = hello.cluster?;
+        if self.part == Part::Learner && hello.genesis.is_none() {
+            return Some(Verdict::Joined { cluster, genesis: Configuration::none() });
+        }
         let genesis = Configuration::new(hello.genesis.iter().flatten().copied()).ok()?;
         if genesis.voters().is_empty() {
             return None;

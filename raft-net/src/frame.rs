@@ -151,7 +151,7 @@ pub enum FrameBody {
     },
     /// The answer to [`FrameBody::EntriesRequest`]: the first of these entries.
     ///
-    /// Without entries: the sender has dropped them, and its log starts after a state that ends with `terms.before()`.
+    /// Without entries: the sender has dropped them, and has a state in their place that ends with `terms.before()`.
     EntriesReply {
         /// Their terms.
         terms: TermRuns,

@@ -69,7 +69,7 @@
 //! - **The first start needs all founders.** From then on a majority is enough.
 //! - **Once means once for each call.** The node retries by itself. If you submit again after an unknown outcome, that is a
 //!   second command. To make that safe, put an id into the command, and let the state remember it.
-//! - **Types are formats.** Read [`StateMachine`] before you change a command or the state.
+//! - **Types are formats.** Read about [versions](StateMachine#versions) before you change a command or the state.
 //! - **A failed disk ends the process**, and only a [`tracing`] subscriber shows why. [`start_with`] can change that.
 //! - **A node listens on loopback only**, until you set [`NodeConfig::trust`].
 //!
@@ -79,16 +79,23 @@
 //! |---|---|
 //! | see three nodes on TCP, one of which fails and returns | the example `kv`: `cargo run -p raft-net --example kv` |
 //! | write a state machine | [`StateMachine`], with its rules about snapshots and versions |
+//! | replicate a database, or any state that is larger than memory | [`DiskMachine`], [`start_on_disk`], the example `database` |
+//! | test your state machine under faults | the module `testing`, behind the feature of that name |
+//! | run a task only on the leader | [`Leadership`] |
+//! | set further options | [`NodeBuilder`] |
 //! | know what an answer promises | [`Group`]: done, refused or unknown |
 //! | host many groups on each node | [`NodeHandle::open_group`] |
 //! | use the log itself as data, as a queue does | [`LogMachine`], [`NodeHandle::propose`], [`NodeHandle::open_log`] |
 //! | run nodes on a network that others use | [`Trust`], [`Authority`] |
-//! | add or replace a node, or move leadership | [`NodeConfig::learner`], [`NodeHandle::add_voter`], [`NodeHandle::transfer_leadership`] |
+//! | add, replace or move a node | [`NodeConfig::learner`], [`NodeHandle::add_voter`], [`NodeHandle::advertise`] |
+//! | move leadership | [`NodeHandle::transfer_leadership`] |
 //! | drive a node without this runtime | [`sans_io`], without promises |
 #![forbid(unsafe_code)]
 
 mod address;
+mod address_book;
 mod codec;
+mod disk_machine;
 mod formation;
 mod founders;
 mod frame;
@@ -106,12 +113,22 @@ mod recover;
 mod request;
 mod runtime;
 pub mod sans_io;
+mod schema;
+mod side_file;
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod simulation;
 mod state_machine;
+#[cfg(feature = "testing")]
+pub mod testing;
 mod tls;
+mod versions;
 
 pub use address::{AddressError, HostPort};
+pub use disk_machine::{Batch, DiskMachine};
 pub use founders::{Founders, FoundersError};
 pub use logged::{Logged, LoggedEntry};
+pub use machine::checkpoint::Checkpoint;
 pub use machine::{Body, CannotApply, LogMachine, Prepared, WriteState};
 pub use metrics::counters::Counts;
 pub use metrics::histogram::{Histogram, Times};
@@ -127,12 +144,25 @@ pub use progress::Progress;
 pub use raft_wal::{DiskRoom, Space, open_files};
 pub use recover::{Recovery, recover_log};
 pub use runtime::{
-    ClusterRole, Cut, DiskFailure, DiskHooks, FoundLog, Group, Heard, NodeConfig, NodeHandle, Proposal,
-    ResolveError, Resolver, StartError, start, start_log_machine, start_with,
+    ClusterRole, Cut, DiskFailure, DiskGroup, DiskHooks, FoundLog, Group, Heard, Leadership, NodeBuilder,
+    NodeConfig, NodeHandle, Proposal, ResolveError, Resolver, StartError, start, start_log_machine,
+    start_on_disk, start_with,
 };
+pub use schema::SchemaError;
 pub use state_machine::StateMachine;
 pub use tls::authority::{AUTHORITY_KEY_FILE, Authority, AuthorityError};
 pub use tls::certificates::{
     AUTHORITY_FILE, CertificateError, Certificates, Owner, Trust, client_config, node_files, node_name,
 };
+pub use versions::{Downgraded, Stored};
 pub use {bytes, raft_core, raft_wal};
+
+/// The former name of [`NodeStatus`].
+#[deprecated(note = "renamed to `NodeStatus`")]
+pub type Board = NodeStatus;
+/// The former name of [`UnknownReason`].
+#[deprecated(note = "renamed to `UnknownReason`")]
+pub type Doubt = UnknownReason;
+/// The former name of [`ClusterRole`].
+#[deprecated(note = "renamed to `ClusterRole`")]
+pub type Membership = ClusterRole;

@@ -4,7 +4,7 @@ use raft_core::{LogId, LogIndex};
 use raft_wal::{Entry, EntryKind, LogReader, ReadError};
 
 use crate::request::open_command;
-use crate::state_machine::{StateMachine, decode};
+use crate::state_machine::{StateMachine, commands};
 
 /// The most bytes of one read.
 const READ_BYTES: u64 = 1 << 20;
@@ -61,7 +61,7 @@ pub(crate) fn content<M: StateMachine>(entry: &Entry) -> Logged<M::Command> {
         EntryKind::Noop => Logged::Noop,
         EntryKind::Membership => Logged::Membership,
         EntryKind::Command | EntryKind::Batch => open_command(&entry.payload)
-            .and_then(|(_, command)| decode(&command))
+            .and_then(|(_, command)| commands::<M>().decode(&command).ok())
             .map_or(Logged::Unreadable, Logged::Command),
     }
 }

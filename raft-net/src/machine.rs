@@ -1,9 +1,16 @@
 //! The state machine that an application gives to a group.
 
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
 use raft_core::{LogId, LogIndex, SoftState};
+
+pub(crate) mod checkpoint;
+pub(crate) mod dedup;
+pub(crate) mod worker;
+
+use worker::Worker;
 
 /// The content of a log entry, as the state machine sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +61,8 @@ pub type WriteState = Box<dyn FnOnce(&mut dyn io::Write) -> io::Result<()> + Sen
 ///
 /// It must be deterministic, because all replicas must reach the same state from the same entries: no clock, no random
 /// numbers, no I/O. The node calls it from one thread at a time. That thread sends the heartbeats too, so no method may
-/// block.
+/// block. It applies entries for 10 ms at a time, but cannot interrupt one of them. For a machine that is slow or does I/O, write
+/// a [`StateMachine`](crate::StateMachine) or a [`DiskMachine`](crate::DiskMachine): those run on other threads.
 ///
 /// The node calls [`appended`](Self::appended) for each entry in log order, and later [`apply`](Self::apply). Normally
 /// `appended` is called when the entry is appended. After a restart it is called just before `apply`, so that a state
@@ -161,4 +169,25 @@ pub trait LogMachine: Send + 'static {
     fn role_changed(&mut self, state: SoftState) {
         let _ = state;
     }
+
+    /// The part of the machine that runs on other threads, if it has one. The node asks once, when it opens the group. Like
+    /// all of [`sans_io`](crate::sans_io), this comes without promises.
+    ///
+    /// The worker then applies the entries and handles the snapshots, and the group takes no record batches. Of this trait the
+    /// node calls only [`knows`](Self::knows), [`query`](Self::query), [`needs_from`](Self::needs_from),
+    /// [`needs_prompt_commits`](Self::needs_prompt_commits) and [`role_changed`](Self::role_changed), perhaps while the worker
+    /// runs.
+    fn worker(&mut self) -> Option<Box<dyn Worker>> {
+        None
+    }
+}
+
+/// Calls a state machine, and turns its panic into an error. Otherwise one bad command would end the process with all its
+/// groups, again after each restart.
+pub(crate) fn catch_panic<T>(call: impl FnOnce() -> Result<T, CannotApply>) -> Result<T, CannotApply> {
+    catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
+        let message = panic.downcast_ref::<String>().map(String::as_str);
+        let message = message.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
+        Err(CannotApply(format!("the state machine panicked: {message}; report this as a bug")))
+    })
 }

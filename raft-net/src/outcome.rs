@@ -125,8 +125,11 @@ pub enum Refusal {
     /// The command cannot be encoded. This is a mistake in its type.
     #[error("the command cannot be encoded: {0}")]
     NotEncodable(String),
-    /// The leader runs an older version that does not know the command.
-    #[error("the leader runs an older version, which does not know this command: upgrade it")]
+    /// The leader runs an older version that does not know the command, or a member does not read its
+    /// [version](crate::StateMachine::VERSION) yet.
+    #[error(
+        "the leader or another member runs an older version, which does not know this command: upgrade it"
+    )]
     UnknownCommand,
     /// This replica is fenced: it found a violation of Raft's rules, or an entry that it could not read or apply.
     #[error(
@@ -136,6 +139,9 @@ pub enum Refusal {
     /// The node is stopping.
     #[error("this node is stopping")]
     Stopping,
+    /// The node was started without an [address book](crate::NodeBuilder::address_book).
+    #[error("this node has no address book: use add_peer on the other nodes")]
+    NoAddressBook,
 }
 
 /// Why the outcome of a request is unknown.

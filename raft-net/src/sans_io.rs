@@ -8,6 +8,7 @@
 //! - [`Formation`] decides when the founders form a cluster.
 //! - [`Typed`] makes a [`LogMachine`](crate::LogMachine) of a [`StateMachine`](crate::StateMachine), whose state
 //!   [`Local`] reads.
+//! - [`Worker`] is the part of a machine that runs on other threads.
 //! - [`recover`] gives groups a majority again after most of their disks are lost.
 //! - [`open_command`] reads a command and its [`RequestId`] from a log entry.
 
@@ -21,6 +22,7 @@ pub use crate::handshake::{
     Admitted, Greeting, GreetingError, HandshakeRefusal, Hello, PREAMBLE_BYTES, Policy, Purpose, RefusalCode,
     RefusalReason, admit, founders_digest,
 };
+pub use crate::machine::worker::{Run, Worker};
 pub use crate::node::{
     Limits, LogRead, LogReadDone, Node, NodeOptions, Output, Question, StateWork, StateWorkDone, Ticket,
 };

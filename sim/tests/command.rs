@@ -53,6 +53,8 @@ fn mistakes_of_applications_are_found() {
         ("m95", "X7"),
         ("m96", "X6"),
         ("m98", "X6"),
+        ("m109", "R5"),
+        ("m110", "S1"),
     ] {
         let (code, out) = sim(&["swarm", "--seeds", "0..100", "--mutant", mutant]);
         assert!(code == Some(1) && out.contains(invariant), "{out}");

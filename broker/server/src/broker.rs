@@ -17,7 +17,7 @@ use manager_metadata::{
     BrokerRegistration, FeatureLevel, ManagerClient, MetadataMachine, MetadataView, RegisterBrokerRefused,
 };
 use raft_core::ReplicaId;
-use raft_net::{Certificates, DiskHooks, HostPort, NodeHandle};
+use raft_net::{Certificates, HostPort, NodeBuilder, NodeHandle};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -253,7 +253,9 @@ async fn start_node(
     let peer = |address| config.advertise_peer.clone().map_or_else(|| reachable(address), Ok);
     peer(config.listen)?; // Fails while nothing runs yet.
     let (machine, view) = MetadataMachine::new();
-    let handle = raft_net::start_log_machine(config.node(), Box::new(machine), DiskHooks::default()).await?;
+    // The addresses of brokers are in the metadata.
+    let handle =
+        NodeBuilder::new(config.node()).address_book(false).start_log_machine(Box::new(machine)).await?;
     let (replica, peer, rack) = (handle.replica(), peer(handle.address())?, config.rack.clone());
     let registration = BrokerRegistration { replica, kafka, peer, rack, knows: FeatureLevel::NEWEST };
     Ok((ManagerClient::new(handle, view), registration))

@@ -79,16 +79,15 @@ pub fn admit(mine: &Hello, theirs: &Hello, policy: &Policy) -> Result<Admitted, 
             if let Some(connected) = connected.filter(|disk| *disk != peer.disk && !is_right) {
                 return Err(RefusalReason::OtherDisk { node, connected, theirs: peer.disk });
             }
-            if let Some(hello) = [mine, theirs].into_iter().find(|hello| !is_formed(hello, policy)) {
-                return Err(RefusalReason::NotFormed { node: hello.replica.node });
+            // A founder needs the first configuration of the root group, too. Only it knows whether it runs as one.
+            let is_founding = policy.founders.contains(&mine.replica.node) && mine.genesis.is_none();
+            if mine.cluster.is_none() || is_founding {
+                return Err(RefusalReason::NotFormed { node: mine.replica.node });
+            }
+            if theirs.cluster.is_none() {
+                return Err(RefusalReason::NotFormed { node });
             }
         }
     }
     Ok(Admitted { peer, purpose: theirs.purpose })
-}
-
-/// A founder is ready once it has the first configuration of the root group. Any other node is ready once it has a
-/// cluster.
-fn is_formed(hello: &Hello, policy: &Policy) -> bool {
-    hello.cluster.is_some() && (hello.genesis.is_some() || !policy.founders.contains(&hello.replica.node))
 }

@@ -260,7 +260,10 @@ fn only_members_of_the_cluster_exchange_frames() {
     assert_eq!(admit(&formed(1), &empty(2, Purpose::Connect), &policy()), not_formed(2));
     assert_eq!(admit(&empty(1, Purpose::Connect), &formed(2), &policy()), not_formed(1));
     // This founder has written the cluster's id, and crashed before it wrote the first configuration.
-    assert_eq!(admit(&formed(1), &Hello { genesis: None, ..formed(2) }, &policy()), not_formed(2));
+    let without_genesis = Hello { genesis: None, ..formed(2) };
+    assert_eq!(admit(&without_genesis, &formed(1), &policy()), not_formed(2));
+    // The replacement of a founder that runs as a learner says the same.
+    assert!(admit(&formed(1), &without_genesis, &policy()).is_ok());
     let open = Policy { admit_learners: true, ..policy() };
     assert_eq!(admit(&formed(1), &empty(9, Purpose::Connect), &open), not_formed(9));
 }

@@ -1,15 +1,16 @@
 //! The state machine of a group, fed with the entries of the log.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
 use bytes::Bytes;
 use raft_core::{LogId, LogIndex, SoftState};
-use raft_wal::{Entry, EntryKind};
+use raft_wal::Entry;
 
-use crate::machine::{Body, CannotApply, LogMachine, Prepared, WriteState};
-use crate::node::request::dedup::Dedup;
+use crate::machine::checkpoint::Owner;
+use crate::machine::dedup::{Applied, Dedup, body_of};
+use crate::machine::worker::Runner;
+use crate::machine::{CannotApply, LogMachine, Prepared, WriteState, catch_panic};
 use crate::node::request::unapplied::Unapplied;
-use crate::request::{self, RequestId};
+use crate::node::storage::load::Loadable;
+use crate::request::RequestId;
 
 /// Why the machine must be there.
 const READY: &str = "entries wait until the machine has its state";
@@ -23,28 +24,77 @@ enum Machine {
     Loading,
 }
 
+/// Where entries are applied.
+enum Mode {
+    /// On the node's thread.
+    Inline {
+        dedup: Dedup,
+        /// The last entry of which the state machine knows that it was appended. Normally it hears of an entry when that
+        /// is appended. After a restart older entries come first, and it hears of each just before it applies it.
+        shown: LogIndex,
+    },
+    /// On other threads. `runner` is `None` while one of them has it.
+    Worker { runner: Option<Box<Runner>>, is_on_disk: bool, version: u32 },
+}
+
 /// Feeds a state machine with the entries of a log: in order, each once.
 pub(crate) struct Applier {
     machine: Machine,
-    dedup: Dedup,
+    mode: Mode,
     unapplied: Unapplied,
     applied: LogIndex,
-    /// The last entry of which the state machine knows that it was appended. Normally it hears of an entry when that is
-    /// appended. After a restart older entries come first, and it hears of each just before it applies it.
-    shown: LogIndex,
 }
 
 impl Applier {
     /// `has_state` says whether the log has a state, with which the machine begins.
-    pub(crate) fn new(machine: Box<dyn LogMachine>, has_state: bool) -> Self {
-        let (applied, shown) = (LogIndex::ZERO, LogIndex::ZERO);
-        let machine = if has_state { Machine::Behind(machine) } else { Machine::Ready(machine) };
-        Self { machine, dedup: Dedup::default(), unapplied: Unapplied::default(), applied, shown }
+    pub(crate) fn new(mut machine: Box<dyn LogMachine>, owner: Owner, has_state: bool) -> Self {
+        let mode = match machine.worker() {
+            None => Mode::Inline { dedup: Dedup::default(), shown: LogIndex::ZERO },
+            Some(worker) => Mode::Worker {
+                is_on_disk: worker.is_on_disk(),
+                version: worker.version(),
+                runner: Some(Box::new(Runner::new(worker, owner))),
+            },
+        };
+        let must_load = has_state || matches!(mode, Mode::Worker { is_on_disk: true, .. });
+        let machine = if must_load { Machine::Behind(machine) } else { Machine::Ready(machine) };
+        Self { machine, mode, unapplied: Unapplied::default(), applied: LogIndex::ZERO }
     }
 
     /// Whether the machine has the state after the last applied entry. If not, nothing is applied or read.
     pub(crate) fn is_ready(&self) -> bool {
         matches!(self.machine, Machine::Ready(_))
+    }
+
+    /// Whether the machine is ready, and no other thread works with it.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.is_ready() && !matches!(self.mode, Mode::Worker { runner: None, .. })
+    }
+
+    /// Whether the machine stores its state itself.
+    pub(crate) fn is_on_disk(&self) -> bool {
+        matches!(self.mode, Mode::Worker { is_on_disk: true, .. })
+    }
+
+    /// The newest version of commands that the machine reads.
+    pub(crate) fn version(&self) -> u32 {
+        if let Mode::Worker { version, .. } = self.mode { version } else { 0 }
+    }
+
+    /// Whether the worker is here, and its last run has left entries.
+    pub(crate) fn has_entries(&self) -> bool {
+        matches!(&self.mode, Mode::Worker { runner: Some(runner), .. } if runner.has_entries())
+    }
+
+    /// Takes the worker, if there is one and it is here. [`Applier::take_back`] returns it.
+    pub(crate) fn lend(&mut self) -> Option<Box<Runner>> {
+        if let Mode::Worker { runner, .. } = &mut self.mode { runner.take() } else { None }
+    }
+
+    pub(crate) fn take_back(&mut self, lent: Box<Runner>) {
+        if let Mode::Worker { runner, .. } = &mut self.mode {
+            *runner = Some(lent);
+        }
     }
 
     /// The log was replaced by a state, so the machine needs that.
@@ -56,10 +106,13 @@ impl Applier {
         self.unapplied = Unapplied::default();
     }
 
-    /// Takes the machine, if it needs a state. [`Applier::loaded`] gives it back.
-    pub(crate) fn take_to_load(&mut self) -> Option<Box<dyn LogMachine>> {
+    /// Takes the machine, if it needs a state and its worker is here. [`Applier::loaded`] gives it back.
+    pub(crate) fn take_to_load(&mut self) -> Option<Loadable> {
+        let is_lent = matches!(self.mode, Mode::Worker { runner: None, .. });
         match std::mem::replace(&mut self.machine, Machine::Loading) {
-            Machine::Behind(machine) => Some(machine),
+            Machine::Behind(machine) if !is_lent => {
+                Some(Loadable { machine, runner: self.lend(), dedup: Dedup::default() })
+            }
             other => {
                 self.machine = other;
                 None
@@ -68,26 +121,26 @@ impl Applier {
     }
 
     /// Takes the machine back, because it needs a later state than the one that it has now.
-    pub(crate) fn give_back(&mut self, machine: Box<dyn LogMachine>) {
+    pub(crate) fn give_back(&mut self, Loadable { machine, runner, .. }: Loadable) {
         self.machine = Machine::Behind(machine);
+        runner.into_iter().for_each(|runner| self.take_back(runner));
     }
 
     /// The machine has the state after `last`.
-    pub(crate) fn loaded(
-        &mut self,
-        mut machine: Box<dyn LogMachine>,
-        last: LogIndex,
-        dedup: Dedup,
-        role: SoftState,
-    ) {
+    pub(crate) fn loaded(&mut self, loaded: Loadable, last: LogIndex, role: SoftState) {
+        let Loadable { mut machine, runner, dedup } = loaded;
         machine.role_changed(role);
-        self.machine = Machine::Ready(machine);
-        (self.dedup, self.applied, self.shown) = (dedup, last, last);
+        (self.machine, self.applied) = (Machine::Ready(machine), last);
+        match runner {
+            Some(runner) => self.take_back(runner),
+            None => self.mode = Mode::Inline { dedup, shown: last },
+        }
     }
 
-    /// The state after the last applied entry. `None` if the machine keeps its log instead.
+    /// The state after the last applied entry. `None` if the machine keeps its log instead, or has a worker.
     pub(crate) fn snapshot(&self) -> Option<(Dedup, WriteState)> {
-        Some((self.dedup.clone(), self.machine()?.snapshot()?))
+        let Mode::Inline { dedup, .. } = &self.mode else { return None };
+        Some((dedup.clone(), self.machine()?.snapshot()?))
     }
 
     /// The last entry, inclusive, that the readers of the log no longer need. Until the machine has its state, they may
@@ -113,19 +166,23 @@ impl Applier {
         self.applied
     }
 
-    /// The last entry that the state machine was shown, inclusive.
-    pub(crate) fn shown(&self) -> LogIndex {
-        self.shown
+    /// The last entry that the state machine was shown, inclusive. `None` with a worker, which sees only committed entries.
+    pub(crate) fn shown(&self) -> Option<LogIndex> {
+        if let Mode::Inline { shown, .. } = self.mode { Some(shown) } else { None }
     }
 
-    /// Whether the log holds this command already, applied or not.
+    /// Whether the log holds this command already, applied or not. While the worker is lent, this misses the applied ones.
+    /// A second copy is then appended, but not applied.
     pub(crate) fn has_command(&self, request: RequestId) -> bool {
-        self.unapplied.contains(request) || self.dedup.answer(request).is_some()
+        self.unapplied.contains(request) || self.answer(request).is_some()
     }
 
     /// The response to a command that was applied: see [`Dedup::answer`].
     pub(crate) fn answer(&self, request: RequestId) -> Option<Bytes> {
-        self.dedup.answer(request)
+        match &self.mode {
+            Mode::Inline { dedup, .. } => dedup.answer(request),
+            Mode::Worker { runner, .. } => runner.as_ref()?.dedup().answer(request),
+        }
     }
 
     /// Whether the machine knows a command. The machine must be ready.
@@ -135,7 +192,7 @@ impl Applier {
 
     /// Whether the machine takes record batches. The machine must be ready.
     pub(crate) fn takes_batches(&self) -> bool {
-        self.machine().expect(READY).takes_batches()
+        matches!(self.mode, Mode::Inline { .. }) && self.machine().expect(READY).takes_batches()
     }
 
     /// Prepares a record batch. The machine must be ready.
@@ -159,84 +216,52 @@ impl Applier {
         if let Some((_, Some(request))) = body_of(entry) {
             self.unapplied.appended(entry.id.index, request);
         }
-        if self.is_ready() && entry.id.index == self.shown.next() {
+        if self.is_ready() && self.shown().is_some_and(|shown| entry.id.index == shown.next()) {
             self.show(entry);
         }
     }
 
     /// The log was cut after `after`.
     pub(crate) fn truncated(&mut self, after: LogIndex) {
-        if after < self.shown
-            && let Some(machine) = self.machine_mut()
+        if let (Mode::Inline { shown, .. }, Machine::Ready(machine)) = (&mut self.mode, &mut self.machine)
+            && after < *shown
         {
             machine.truncated(after);
-            self.shown = after;
+            *shown = after;
         }
         self.unapplied.truncated(after);
     }
 
     /// Tells the state machine that the next entry is in the log.
     pub(crate) fn show(&mut self, entry: &Entry) {
-        assert_eq!(entry.id.index, self.shown.next(), "entries are shown in log order, each once");
+        let Mode::Inline { shown, .. } = &mut self.mode else { return };
+        assert_eq!(entry.id.index, shown.next(), "entries are shown in log order, each once");
+        *shown = entry.id.index;
         if let Some((body, _)) = body_of(entry) {
             self.machine_mut().expect(READY).appended(entry.id, &body);
         }
-        self.shown = entry.id.index;
     }
 
-    /// Applies the next entry. Returns the response, and the request if the entry is a command. A command that was
-    /// applied before is not applied again, but gets the same response.
+    /// Applies the next entry on this thread. [`Applier::advance`] must follow.
     ///
     /// # Errors
     /// The state machine cannot apply the entry, or it panicked.
-    pub(crate) fn apply(&mut self, entry: &Entry) -> Result<(Bytes, Option<RequestId>), CannotApply> {
-        let LogId { index, .. } = entry.id;
-        assert_eq!(index, self.applied.next(), "entries are applied in log order, each once");
-        if self.shown < index {
+    pub(crate) fn apply(&mut self, entry: &Entry) -> Result<Applied, CannotApply> {
+        assert_eq!(entry.id.index, self.applied.next(), "entries are applied in log order, each once");
+        if self.shown().is_some_and(|shown| shown < entry.id.index) {
             self.show(entry);
         }
-        let (response, request) = match body_of(entry) {
-            None => (Bytes::new(), None),
-            Some((body, None)) => (self.apply_body(entry.id, &body)?, None),
-            Some((body, Some(request))) => {
-                self.unapplied.applied(request);
-                let response = match self.dedup.answer(request) {
-                    Some(response) => response,
-                    None => {
-                        let response = self.apply_body(entry.id, &body)?;
-                        self.dedup.remember(index, request, response.clone());
-                        response
-                    }
-                };
-                (response, Some(request))
-            }
+        let (Mode::Inline { dedup, .. }, Machine::Ready(machine)) = (&mut self.mode, &mut self.machine)
+        else {
+            unreachable!("{READY}, and a worker applies its own");
         };
-        self.applied = index;
-        Ok((response, request))
+        dedup.apply(entry, |id, body| catch_panic(|| machine.apply(id, body)))
     }
 
-    /// A panic counts as an entry that cannot be applied. Otherwise one bad command would end the process with all its
-    /// groups, again after each restart.
-    fn apply_body(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
-        let machine = self.machine_mut().expect(READY);
-        let applied = catch_unwind(AssertUnwindSafe(|| machine.apply(id, body)));
-        applied.unwrap_or_else(|panic| {
-            let message = panic.downcast_ref::<String>().map(String::as_str);
-            let message = message.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-            Err(CannotApply(format!("the state machine panicked: {message}; report this as a bug")))
-        })
-    }
-}
-
-/// The content of an entry, and the request if it is a command. `None` for a command that is too short
-/// to hold its request id. No version of this program writes one, and every replica ignores it.
-fn body_of(entry: &Entry) -> Option<(Body, Option<RequestId>)> {
-    match entry.kind {
-        EntryKind::Noop | EntryKind::Membership => Some((Body::Noop, None)),
-        EntryKind::Batch => Some((Body::Batch(entry.payload.clone().into_bytes()), None)),
-        EntryKind::Command => {
-            let (request, command) = request::open_command(&entry.payload)?;
-            Some((Body::Command(command), Some(request)))
-        }
+    /// The next entry was applied, on any thread.
+    pub(crate) fn advance(&mut self, applied: &Applied) {
+        assert_eq!(applied.index, self.applied.next(), "entries are applied in log order, each once");
+        self.applied = applied.index;
+        applied.request.into_iter().for_each(|request| self.unapplied.applied(request));
     }
 }

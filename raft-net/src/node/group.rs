@@ -1,6 +1,6 @@
 //! One group on this node: turns what its core decides into writes, frames and answers.
 //!
-//! `applier.rs` feeds the state machine, `replicate.rs` feeds the followers. A group reaches the rest of the node only
+//! `apply.rs` feeds the state machine, `replicate.rs` feeds the followers. A group reaches the rest of the node only
 //! through [`Host`].
 
 use std::collections::BTreeMap;
@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{
-    Effect, Fault, GroupId, LogChange, LogId, LogIndex, Message, NodeId, Persist, Raft, ReadId, RoleKind,
-    SoftState, Term, TermRuns, Time,
+    BootId, Effect, Fault, GroupId, LogChange, LogId, LogIndex, Message, NodeId, Persist, Raft, ReadId,
+    RoleKind, SoftState, Term, TermRuns, Time,
 };
 use raft_wal::{Entry, EntryKind, Payload, ReadError, Wal};
 
 use crate::frame::FrameBody;
-use crate::machine::LogMachine;
 use crate::metrics::counters::count;
 use crate::node::applier::Applier;
 use crate::node::host::Host;
@@ -27,8 +26,6 @@ use crate::node::storage::snapshot_state::Snapshots;
 use crate::outcome::{Outcome, Refusal, UnknownReason};
 use crate::progress::Progress;
 
-/// The most bytes of entries that one read returns for the state machine. One entry is always read, whatever its size.
-const APPLY_READ_BYTES: u64 = 1 << 20;
 /// The most bytes of entries that one read returns to repair a log. One entry is always read.
 const REPAIR_READ_BYTES: u64 = 1 << 20;
 
@@ -49,6 +46,17 @@ pub(crate) struct Contest {
     pub(crate) has_yielded: bool,
     /// A voter has refused this candidate.
     pub(crate) is_refused: bool,
+}
+
+/// What a replica has learned, as a leader, about the versions that the others read.
+#[derive(Debug, Default)]
+pub(crate) struct Versions {
+    /// The newest version that it has admitted.
+    pub(crate) admitted: u32,
+    /// The earliest time for the next question.
+    pub(crate) ask_at: Time,
+    /// What each node has said, on which connection. `None` if it has not opened the group.
+    pub(crate) said: BTreeMap<NodeId, (BootId, Option<u32>)>,
 }
 
 pub(crate) struct Group {
@@ -81,6 +89,7 @@ pub(crate) struct Group {
     /// Whether the group has no leader, and must not campaign before its turn has come.
     pub(crate) waits_for_turn: bool,
     pub(crate) contest: Contest,
+    pub(crate) versions: Versions,
     /// The factor on the timeouts of the core.
     pub(crate) stretch: u8,
     /// Whether another member has said that this replica was removed, and no leader has spoken to it since. It does not
@@ -97,11 +106,10 @@ impl Group {
     pub(crate) fn new(
         (id, instance): (GroupId, u64),
         core: Raft,
-        machine: Box<dyn LogMachine>,
+        applier: Applier,
         is_in_doubt: bool,
         newest_state: Option<LogIndex>,
     ) -> Self {
-        let applier = Applier::new(machine, newest_state.is_some());
         let snapshots = Snapshots::new(newest_state.unwrap_or_default());
         Self {
             id,
@@ -121,6 +129,7 @@ impl Group {
             behind: Vec::new(),
             waits_for_turn: false,
             contest: Contest::default(),
+            versions: Versions::default(),
             stretch: 1,
             is_told_of_removal: false,
             was_last_leader: false,
@@ -148,11 +157,6 @@ impl Group {
 
     pub(crate) fn is_leader(&self) -> bool {
         self.core.soft_state().role == RoleKind::Leader
-    }
-
-    /// Whether the state machine was shown the whole log, so that it can judge the next record batch.
-    pub(crate) fn is_current(&self) -> bool {
-        self.applier.shown() == self.core.log().last_index()
     }
 
     /// When this group needs the time. A stretched timeout is checked again at `recheck_at`, since the stretch may fall.
@@ -407,85 +411,7 @@ impl Group {
         }
     }
 
-    // Applying.
-
-    /// Whether there are entries to apply that no read is fetching.
-    pub(crate) fn has_work(&self, host: &Host) -> bool {
-        self.applier.is_ready()
-            && self.applier.applied() < self.core.commit()
-            && self.core.fault().is_none()
-            && self.hole_repair.is_none()
-            && !host.reads.contains(self.purpose(None))
-    }
-
-    /// Applies committed entries that are in memory, about `max_bytes` of them, and returns their bytes. If the next
-    /// entry is not in memory, requests a read of the log. A log that cannot be read fences the group.
-    pub(crate) fn apply(&mut self, host: &mut Host, now: Time, wal: &Wal, max_bytes: u64) -> u64 {
-        let mut bytes = 0;
-        if self.has_work(host) {
-            let range = self.core.log().slice(self.applier.applied(), self.core.commit());
-            let range = range.expect("committed entries are in the log");
-            match wal.read_cached(self.id, &range, max_bytes) {
-                Ok(Some(entries)) => bytes = self.apply_entries(host, now, &entries),
-                Ok(None) => self.request_read(host, wal, None, range, APPLY_READ_BYTES),
-                Err(error) => self.unreadable(host, now, &error),
-            }
-        }
-        if !self.is_current()
-            && self.applier.is_ready()
-            && self.applier.applied() == self.core.commit()
-            && self.core.is_serving()
-        {
-            self.show_uncommitted(host, wal);
-        }
-        bytes
-    }
-
-    /// Whether the next entries to apply are those after `before`.
-    pub(crate) fn applies_after(&self, before: LogIndex) -> bool {
-        self.applier.is_ready() && self.applier.applied() == before
-    }
-
-    /// Applies the entries that follow the last applied one. Returns their bytes.
-    pub(crate) fn apply_entries(&mut self, host: &mut Host, now: Time, entries: &[Entry]) -> u64 {
-        if self.core.fault().is_some() {
-            return 0;
-        }
-        host.unpublished.insert(self.id);
-        let is_leader = self.is_leader();
-        let failure = entries.iter().find_map(|entry| match self.applier.apply(entry) {
-            Ok((response, request)) => {
-                let own = request.and_then(|request| host.requests.ticket_of_command(self.id, request));
-                for ticket in own.into_iter().chain(self.waiting.applied(entry.id.index)) {
-                    host.applied(now, ticket, response.clone(), is_leader);
-                }
-                None
-            }
-            Err(why) => Some((entry.id, why)),
-        });
-        for ticket in self.waiting.ready_reads(self.applier.applied()) {
-            self.answer_query(host, ticket);
-        }
-        if let Some((entry, why)) = failure {
-            tracing::error!(group = %self.id, %entry, %why, "cannot apply a committed entry");
-            self.core.fence(Fault::ApplyFailed);
-            self.drain(host, now, Vec::new());
-        }
-        let bytes = payload_bytes(entries);
-        self.snapshots.applied(entries.len(), bytes);
-        bytes
-    }
-
-    /// Shows the state machine of a new leader the entries that are not committed yet, if they are in memory. Otherwise
-    /// it sees each of them when it is applied.
-    fn show_uncommitted(&mut self, host: &mut Host, wal: &Wal) {
-        let log = self.core.log();
-        let Some(range) = log.slice(self.applier.shown(), log.last_index()) else { return };
-        if let Ok(Some(entries)) = wal.read_cached(self.id, &range, u64::MAX) {
-            entries.iter().for_each(|entry| self.applier.show(entry));
-            host.unpublished.insert(self.id);
-        }
-    }
+    // Reading the log.
 
     /// Fences the group: without its log this replica can neither apply nor replicate. Another one can.
     pub(crate) fn unreadable(&mut self, host: &mut Host, now: Time, error: &ReadError) {
@@ -511,7 +437,7 @@ impl Group {
     /// Requests a read of entries that another node has lost, or this one if `to` is `None`. Reads them as far as the
     /// log has them.
     pub(crate) fn read_for_repair(
-        &self,
+        &mut self,
         host: &mut Host,
         wal: &Wal,
         to: Option<NodeId>,
@@ -520,7 +446,8 @@ impl Group {
         range.truncate(self.core.log().last_index());
         let start = self.core.log().before();
         if let Some(to) = to.filter(|_| range.before().index < start.index) {
-            let terms = TermRuns::empty(start);
+            // Without a state, the other node asks again.
+            let Some(terms) = self.state_for_dropped().map(TermRuns::empty) else { return };
             return host.send(self.id, to, FrameBody::EntriesReply { terms, entries: Vec::new() });
         }
         let reader = wal.reader(self.id).expect("an open group has a log");
@@ -528,7 +455,7 @@ impl Group {
         host.reads.request(LogRead::new(purpose, reader, range, REPAIR_READ_BYTES));
     }
 
-    fn purpose(&self, follower: Option<NodeId>) -> Purpose {
+    pub(crate) fn purpose(&self, follower: Option<NodeId>) -> Purpose {
         Purpose { follower, is_repair: false, group: self.id, instance: self.instance }
     }
 }

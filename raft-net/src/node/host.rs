@@ -54,6 +54,10 @@ pub(crate) struct Host {
     pub(crate) unpublished: BTreeSet<GroupId>,
     /// Whether a member has said how far it is since the status was last published.
     pub(crate) has_heard_progress: bool,
+    /// Whether a replica here has begun or ceased to serve, was fenced, or is gone.
+    pub(crate) has_leadership_changed: bool,
+    /// See [`Node::set_clock`](crate::sans_io::Node::set_clock).
+    pub(crate) clock: Option<fn() -> Duration>,
     pub(crate) counters: Arc<Counters>,
 }
 
@@ -84,6 +88,8 @@ impl Host {
             expected: BTreeMap::new(),
             unpublished: BTreeSet::new(),
             has_heard_progress: false,
+            has_leadership_changed: false,
+            clock: None,
             counters: Arc::default(),
         }
     }

@@ -10,7 +10,7 @@ pub(crate) const SILENCE: Duration = Duration::from_secs(1);
 pub(super) const MAX_SILENCE: Duration = Duration::from_secs(5);
 /// If a flush makes no progress for longer than this, the node stops sending pings and appends. Its groups then
 /// elect other leaders.
-pub(super) const DISK_STALL: Duration = Duration::from_millis(500);
+pub(crate) const DISK_STALL: Duration = Duration::from_millis(500);
 /// A flush that takes longer than this is news for an operator.
 pub(super) const DISK_HANG: Duration = Duration::from_secs(2);
 /// How often to try requests again that found no leader.

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `receive.rs` | inputs from other nodes |
 //! | `turn.rs` | serves the groups, hands out outputs |
-//! | `group.rs`, `applier.rs`, `replicate.rs` | one group: its core, its state machine, its followers |
+//! | `group.rs`, `applier.rs`, `apply.rs`, `replicate.rs` | one group: its core, its state machine, its followers |
 //! | `host.rs` | what the groups share |
 //! | `request/` | commands, batches, queries and membership changes |
 //! | `storage/` | writes, reads, snapshots and hole repair |
@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use raft_core::{Configuration, GroupId, NodeId, Raft, ReplicaId, Time};
 use raft_wal::{GroupState, Space, Wal};
@@ -23,6 +24,7 @@ use crate::older_copy::OlderCopy;
 use crate::request::ENVELOPE_BYTES;
 
 mod applier;
+mod apply;
 mod group;
 mod host;
 mod limits;
@@ -37,14 +39,14 @@ mod storage;
 mod turn;
 
 pub use limits::Limits;
-pub(crate) use limits::SILENCE;
+pub(crate) use limits::{DISK_STALL, SILENCE};
 pub use open::{GroupSpec, OpenGroupError};
 pub use output::{Output, Ticket};
 pub use peer::progress::Question;
 pub use peer::throttles::Throttle;
 pub use status::{GroupStatus, NodeStatus};
+pub(crate) use storage::load::read_state;
 pub use storage::log_reads::{LogRead, LogReadDone};
-pub(crate) use storage::state_work::read_state;
 pub use storage::state_work::{StateWork, StateWorkDone};
 
 use group::Group;
@@ -101,7 +103,8 @@ pub struct NodeOptions {
 /// - **Writes** are executed in order. Report a round only when all its requests have succeeded. If one fails, end the
 ///   process and do not retry: after a failed fsync the next one can succeed although the data is gone.
 /// - **Reads** are run and reported. Until then their group waits.
-/// - **Work on states** is run and reported. If it fails, end the process.
+/// - **Work on states** is run and reported. It includes applying entries, for a machine with a
+///   [worker](crate::LogMachine::worker). If it fails, end the process.
 /// - **Maintenance** is run and reported. If one fails, end the process.
 /// - **Frames** may be dropped, but not changed. Hand in a frame only if it came from the node that it names as its
 ///   sender.
@@ -212,6 +215,29 @@ impl Node {
     /// The log. A driver uses it for what concerns the disk as a whole: its identity, its marks, and closing it.
     pub fn wal_mut(&mut self) -> &mut Wal {
         &mut self.wal
+    }
+
+    /// Gives the node a monotonic clock, with which it bounds how long a group applies entries on its thread.
+    pub(crate) fn set_clock(&mut self, clock: fn() -> Duration) {
+        self.host.clock = Some(clock);
+    }
+
+    /// Whether [`Node::publish`] has changed the leadership of a replica here since the last call.
+    pub(crate) fn take_leadership_change(&mut self) -> bool {
+        std::mem::take(&mut self.host.has_leadership_changed)
+    }
+
+    /// The number of the last command that was submitted here.
+    #[cfg(feature = "testing")]
+    pub(crate) fn last_sequence(&self) -> u64 {
+        self.last_sequence
+    }
+
+    /// The last entry that a group has applied. `None` while another thread works with its machine, and once it is fenced.
+    #[cfg(feature = "testing")]
+    pub(crate) fn applied(&self, group: GroupId) -> Option<raft_core::LogIndex> {
+        let group = self.groups.get(&group).filter(|group| group.core.fault().is_none())?;
+        group.applier.is_idle().then(|| group.applier.applied())
     }
 
     /// The counters, to which the runtime adds what it sees.

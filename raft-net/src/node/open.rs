@@ -7,13 +7,16 @@ use raft_core::{
 use raft_wal::{GroupState, LogReader, SubmitError, Wal};
 
 use crate::machine::LogMachine;
+use crate::machine::checkpoint::Owner;
 use crate::node::Node;
+use crate::node::applier::Applier;
 use crate::node::group::Group;
 use crate::node::output::Ticket;
 use crate::node::storage::disk::Owed;
 use crate::older_copy::LOST;
 use crate::outcome::Outcome;
 use crate::recover::{Recovery, membership_at_start};
+use crate::schema::SchemaError;
 
 /// A group to open on this node.
 pub struct GroupSpec {
@@ -51,6 +54,9 @@ pub enum OpenGroupError {
     /// The node is stopping.
     #[error("this node is stopping")]
     Stopping,
+    /// The types of the state machine cannot read what the group has stored.
+    #[error(transparent)]
+    Schema(#[from] SchemaError),
 }
 
 impl Node {
@@ -98,7 +104,9 @@ impl Node {
         self.opened += 1;
         let is_in_doubt = self.wal.doubt(id).is_some();
         let newest_state = self.recovered.get(&id).and_then(newest_state);
-        let mut group = Group::new((id, self.opened), core, spec.machine, is_in_doubt, newest_state);
+        let applier =
+            Applier::new(spec.machine, Owner { disk: self.me.disk, group: id }, newest_state.is_some());
+        let mut group = Group::new((id, self.opened), core, applier, is_in_doubt, newest_state);
         group.former = self.recovered.get(&id).map_or(Vec::new(), |state| former_members(state, &self.wal));
         group.former.retain(|node| *node != self.me.node);
         group.watch_members(&mut self.host, now);

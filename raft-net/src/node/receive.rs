@@ -5,6 +5,7 @@ use raft_wal::{DiskRoom, Entry, EntryKind};
 
 use crate::frame::{Frame, FrameBody};
 use crate::node::Node;
+use crate::node::peer::versions::VERSIONS;
 use crate::older_copy::OlderCopy;
 
 impl Node {
@@ -37,8 +38,9 @@ impl Node {
             FrameBody::Withdraw { terms } => self.on_withdraw(now, from, terms),
             FrameBody::WithdrawReply { terms } => self.on_withdraw_reply(now, from, &terms),
             FrameBody::EntriesRequest { terms } => {
-                if let Some(group) = self.groups.get(&id) {
+                if let Some(group) = self.groups.get_mut(&id) {
                     group.read_for_repair(&mut self.host, &self.wal, Some(from), terms);
+                    self.ready.extend(group.snapshots.is_requested.then_some(id));
                 }
             }
             FrameBody::EntriesReply { terms, entries } => {
@@ -46,6 +48,10 @@ impl Node {
                     group.take_missing(&mut self.host, now, &self.wal, from, &terms, entries);
                     self.ready.insert(id);
                 }
+            }
+            FrameBody::Submit { request, .. } if id == VERSIONS => self.on_version_request(from, request),
+            FrameBody::SubmitReply { request, taken } if id == VERSIONS => {
+                self.on_version_reply(from, request, taken)
             }
             FrameBody::Submit { request, command } => self.on_submit(now, from, id, request, &command),
             FrameBody::SubmitReply { request, taken } => self.on_submit_reply(now, from, id, request, taken),

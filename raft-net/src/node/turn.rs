@@ -8,7 +8,7 @@ use raft_wal::{DiskRoom, Flush};
 use crate::frame::FrameBody;
 use crate::node::group::Group;
 use crate::node::storage::disk::Owed;
-use crate::node::{GROUPS_AT_ONCE, Node, NodeStatus, Output, limits};
+use crate::node::{GROUPS_AT_ONCE, GroupStatus, Node, NodeStatus, Output, limits};
 use crate::outcome::{Outcome, UnknownReason};
 
 /// How long the node rests after it has read all logs again.
@@ -104,6 +104,9 @@ impl Node {
         for id in std::mem::take(&mut self.host.unpublished) {
             let group = self.groups.get(&id);
             let (state, membership) = (group.map(Group::status), group.map(|group| group.core.membership()));
+            let leadership = |state: &GroupStatus| (state.serving.then_some(state.term), state.fenced);
+            self.host.has_leadership_changed |=
+                state.as_ref().map(leadership) != status.groups.get(&id).map(leadership);
             let (leader, behind) = (self.host.leaders.get(&id), self.host.behind.get(&id));
             is_changed |= status.set_group(id, state.as_ref(), membership, leader, behind);
         }

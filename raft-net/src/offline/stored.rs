@@ -9,7 +9,7 @@ use raft_wal::{CrcState, Entry, Fs, InspectError, RealFs, dump, dump_states};
 
 use crate::logged::{Logged, content};
 use crate::node::read_state;
-use crate::state_machine::{StateMachine, decode};
+use crate::state_machine::{StateMachine, states};
 
 /// What a data directory holds of a group.
 #[non_exhaustive]
@@ -45,7 +45,7 @@ pub enum StoredError {
 /// # Errors
 /// See [`StoredError`].
 pub fn read_stored<M: StateMachine>(dir: &Path, group: GroupId) -> Result<StoredGroup<M>, StoredError> {
-    let snapshot = read_snapshot(dir, group, decode)?;
+    let snapshot = read_snapshot(dir, group, |bytes| states::<M>().decode(bytes).ok())?;
     let mut entries = Vec::new();
     for entry in dump(&RealFs::new(), dir, group)? {
         let entry = entry?;

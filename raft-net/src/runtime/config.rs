@@ -8,6 +8,7 @@ use raft_core::NodeId;
 use crate::address::HostPort;
 use crate::founders::Founders;
 use crate::node::OpenGroupError;
+use crate::schema::SchemaError;
 use crate::tls::certificates::Trust;
 
 /// The smallest `max_entry_bytes` with which a node works. An entry that holds a membership has up to 1 KiB.
@@ -18,7 +19,7 @@ const MIN_ENTRY_BYTES: u64 = 4 << 10;
 pub enum ClusterRole {
     /// The node is one of the first voters. On their first start the founders form the cluster together.
     Founder,
-    /// The node joins the cluster of the founders. It follows the root group without a vote. All other nodes need
+    /// The node joins an existing cluster. It follows the root group without a vote. All other nodes need
     /// [`NodeConfig::admit_learners`].
     Learner,
 }
@@ -32,12 +33,12 @@ pub struct NodeConfig {
     pub listen: SocketAddr,
     /// Its data directory, which is created if it does not exist.
     pub dir: PathBuf,
-    /// The first voters of the root group. The same list on all nodes. It includes this node if that is a founder.
+    /// On a founder, the first voters of the root group, with the same ids on all of them for good. On a learner, the nodes
+    /// through which it joins: any members of the cluster, founders or not. One of them must be up at its first start.
     ///
-    /// Its ids never change, even when voters do. A node with an empty disk can join only through a founder that runs
-    /// with its data. So give a machine that replaces a founder the id of that founder, and replace one at a time. If all
-    /// founders run with empty disks, they form a new cluster, even while other voters carry on the old one. With a
-    /// single founder, one lost disk is enough for that.
+    /// A founder with an empty disk joins through another founder that runs with its data. If all founders run with empty
+    /// disks, they form a new cluster, even while other voters carry on the old one. With a single founder, one lost disk is
+    /// enough for that. So once other nodes vote, start the replacement of the last founder as a learner.
     pub founders: Founders,
     /// Whether this node is a founder or a learner.
     pub role: ClusterRole,
@@ -76,8 +77,9 @@ impl NodeConfig {
         }
     }
 
-    /// A node that joins the cluster of `founders` later, with default options. It admits other learners. The founders must
-    /// admit it, too: see [`NodeConfig::admit_learners`].
+    /// A node that joins a cluster later, with default options. `founders` may list any of its members, and the node learns the
+    /// other addresses from them. It admits other learners. The founders must admit it, too: see
+    /// [`NodeConfig::admit_learners`].
     pub fn learner(id: u64, dir: impl Into<PathBuf>, founders: Founders, listen: SocketAddr) -> Self {
         Self { role: ClusterRole::Learner, listen, admit_learners: true, ..Self::founder(id, dir, founders) }
     }
@@ -170,6 +172,9 @@ pub enum StartError {
     /// The cluster's id cannot be stored in the data directory.
     #[error("cannot store the cluster's id in the data directory: {0}")]
     Identity(raft_wal::IdentityError),
+    /// The types of the state machine cannot read what the root group has stored.
+    #[error(transparent)]
+    Schema(#[from] SchemaError),
 }
 
 fn wrong_role(id: NodeId, role: ClusterRole) -> String {

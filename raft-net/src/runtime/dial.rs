@@ -1,7 +1,7 @@
 //! Calls one peer: first to form the cluster, then to stay connected.
 //!
-//! Of two nodes that know each other's address, only one calls ([`calls`]). If both did, each new connection would
-//! replace the other's.
+//! Of two nodes that know each other's address, one calls at once ([`calls`]). If both did, each new connection would
+//! replace the other's. With an address book, the other one calls too, but seldom: it may have moved, or not be known yet.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,13 +11,14 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::address::HostPort;
-use crate::handshake::Purpose;
+use crate::handshake::{Hello, Purpose};
 use crate::runtime::ClusterRole;
 use crate::runtime::event::Event;
-use crate::runtime::greet::{CallError, call};
+use crate::runtime::greet::call;
 use crate::runtime::link;
 use crate::runtime::resolver::Resolver;
 use crate::runtime::shared::Shared;
+use crate::runtime::stream::Stream;
 
 /// The pause between two calls while the cluster forms.
 const FORMING: Duration = Duration::from_millis(50);
@@ -32,6 +33,12 @@ const GOOD: Duration = Duration::from_secs(1);
 /// How often a node that is connected to the wrong disk of a peer looks for the right one.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
+/// How often a node looks for a peer that should have called it.
+const FALLBACK: Duration = Duration::from_secs(1);
+/// A node that is only in the address book and has no vote may be gone for good. The pause between calls grows to a hundredth of
+/// its absence, up to this.
+const ABSENT_MAX: Duration = Duration::from_secs(60);
+
 /// Whether this node calls `peer`, and not the other way round. A learner calls founders, which may not know its
 /// address. Among founders, and among learners, the node with the lower id calls.
 pub(crate) fn calls(me: NodeId, role: ClusterRole, peer: NodeId, peer_is_founder: bool) -> bool {
@@ -42,14 +49,15 @@ pub(crate) fn calls(me: NodeId, role: ClusterRole, peer: NodeId, peer_is_founder
     }
 }
 
-/// Calls `peer` for as long as the node runs. Returns once the cluster is formed if the peer calls this node instead.
+/// Calls `peer` for as long as the node runs, at `address` and at the one in the address book. Without a book, it returns once the
+/// cluster is formed if the peer calls this node instead.
 pub(crate) async fn keep_calling(
     peer: NodeId,
-    address: HostPort,
+    address: Option<HostPort>,
     shared: Arc<Shared>,
     mut is_formed: watch::Receiver<bool>,
 ) {
-    let mut caller = Caller { peer, resolver: Resolver::new(address), shared, last_error: String::new() };
+    let mut caller = Caller::new(peer, address, shared);
     let began = Instant::now();
     while !*is_formed.borrow_and_update() {
         if caller.shared.is_founder(peer) {
@@ -62,51 +70,99 @@ pub(crate) async fn keep_calling(
         }
     }
     let shared = &caller.shared;
-    if calls(shared.id(), shared.role, peer, shared.is_founder(peer)) {
-        caller.stay_connected().await;
+    let is_first = calls(shared.id(), shared.role, peer, shared.is_founder(peer));
+    if is_first || shared.has_address_book() {
+        caller.stay_connected(is_first).await;
     }
 }
 
 struct Caller {
     peer: NodeId,
-    resolver: Resolver,
+    configured: Option<HostPort>,
+    /// The addresses to try in turn, each with the last error there. The first is in use.
+    targets: Vec<(Resolver, String)>,
     shared: Arc<Shared>,
-    last_error: String,
 }
 
 impl Caller {
-    /// Learns which disk the founder has and whether the cluster is formed.
-    async fn meet(&mut self) {
-        match call(&self.shared, &mut self.resolver, self.peer, Purpose::Form).await {
-            Ok((_, hello)) => {
-                self.last_error.clear();
-                let _ = self.shared.events.send(Event::Heard(hello)).await;
+    fn new(peer: NodeId, configured: Option<HostPort>, shared: Arc<Shared>) -> Self {
+        Self { peer, configured, targets: Vec::new(), shared }
+    }
+
+    /// Follows the address book. It adds to a configured address only if the peer has moved, because the configured one may be
+    /// that of a proxy.
+    fn update_targets(&mut self) {
+        let entry = self.shared.address(self.peer);
+        let listed = entry.filter(|entry| self.configured.is_none() || entry.generation > 0);
+        let wanted = [listed.and_then(|entry| entry.address), self.configured.clone()];
+        self.targets.retain(|(resolver, _)| wanted.iter().flatten().any(|it| it == resolver.address()));
+        for address in wanted.into_iter().flatten() {
+            if self.targets.iter().all(|(resolver, _)| *resolver.address() != address) {
+                self.targets.push((Resolver::new(address), String::new()));
             }
-            Err(error) => self.note(&error),
         }
     }
 
-    async fn stay_connected(&mut self) {
-        let mut pause = BACKOFF_MIN;
+    /// Calls one address. After an error, which is logged unless it repeats, the next call takes the next address.
+    async fn call(&mut self, purpose: Purpose) -> Option<(Stream, Hello)> {
+        self.update_targets();
+        let (resolver, last_error) = self.targets.first_mut()?;
+        let error = match call(&self.shared, resolver, self.peer, purpose).await {
+            Ok(answer) => {
+                last_error.clear();
+                return Some(answer);
+            }
+            Err(error) => error,
+        };
+        if std::mem::replace(last_error, error.to_string()) != *last_error {
+            let (peer, address) = (self.peer, resolver.address());
+            if error.is_usual() {
+                tracing::info!(%peer, %address, %error, "cannot connect; trying again");
+            } else {
+                tracing::warn!(%peer, %address, %error, "cannot connect; trying again");
+            }
+        }
+        self.targets.rotate_left(1);
+        None
+    }
+
+    /// Learns which disk the founder has and whether the cluster is formed.
+    async fn meet(&mut self) {
+        if let Some((_, hello)) = self.call(Purpose::Form).await {
+            let _ = self.shared.events.send(Event::Heard(hello)).await;
+        }
+    }
+
+    /// `is_first` says whether it is this node's turn to call.
+    async fn stay_connected(&mut self, is_first: bool) {
+        let (mut pause, mut seen) = (BACKOFF_MIN, Instant::now());
         loop {
-            if !self.shared.is_live(self.peer) && !self.shared.is_cut(self.peer) {
+            if !is_first {
+                tokio::time::sleep(jittered(FALLBACK)).await;
+            }
+            if self.shared.is_live(self.peer) || self.shared.is_cut(self.peer) {
+                seen = Instant::now();
+            } else {
                 let began = Instant::now();
-                match call(&self.shared, &mut self.resolver, self.peer, Purpose::Connect).await {
-                    Ok((stream, hello)) => {
-                        self.last_error.clear();
-                        if let Ok(address) = stream.tcp().peer_addr() {
-                            let shared = self.shared.clone();
-                            tokio::select! {
-                                () = link::run(stream, hello.replica, address, &shared) => {}
-                                () = self.right_disk_answers(hello.replica.disk) => {}
-                            }
-                        }
-                    }
-                    Err(error) => self.note(&error),
+                if let Some((stream, hello)) = self.call(Purpose::Connect).await {
+                    self.converse(stream, hello).await;
+                    seen = Instant::now();
                 }
                 pause = if began.elapsed() > GOOD { BACKOFF_MIN } else { (pause * 2).min(BACKOFF_MAX) };
             }
-            tokio::time::sleep(jittered(pause)).await;
+            let may_be_gone = self.configured.is_none() && self.shared.right_disk(self.peer).is_none();
+            let absent = if may_be_gone { (seen.elapsed() / 100).min(ABSENT_MAX) } else { Duration::ZERO };
+            tokio::time::sleep(jittered(pause.max(absent))).await;
+        }
+    }
+
+    async fn converse(&mut self, stream: Stream, hello: Hello) {
+        let (Ok(local), Ok(address)) = (stream.tcp().local_addr(), stream.tcp().peer_addr()) else { return };
+        let shared = self.shared.clone();
+        let _ = shared.events.send(Event::LocalIp(local.ip().to_canonical())).await;
+        tokio::select! {
+            () = link::run(stream, hello.replica, address, &shared) => {}
+            () = self.right_disk_answers(hello.replica.disk) => {}
         }
     }
 
@@ -118,26 +174,12 @@ impl Caller {
             let Some(right) = self.shared.right_disk(self.peer).filter(|right| *right != connected) else {
                 continue;
             };
-            let answer = call(&self.shared, &mut self.resolver, self.peer, Purpose::Form).await;
+            let Some((resolver, _)) = self.targets.first_mut() else { continue };
+            let answer = call(&self.shared, resolver, self.peer, Purpose::Form).await;
             if answer.is_ok_and(|(_, hello)| hello.replica.disk == right) {
                 return tracing::info!(peer = %self.peer, "disconnected: its address leads to the right disk now");
             }
         }
-    }
-
-    /// Logs an error, unless it is the same as last time.
-    fn note(&mut self, error: &CallError) {
-        let text = error.to_string();
-        if text == self.last_error {
-            return;
-        }
-        let (peer, address) = (self.peer, self.resolver.address());
-        if error.is_usual() {
-            tracing::info!(%peer, %address, %error, "cannot connect; trying again");
-        } else {
-            tracing::warn!(%peer, %address, %error, "cannot connect; trying again");
-        }
-        self.last_error = text;
     }
 }
 

@@ -1,5 +1,7 @@
 //! What connections report to the node's task.
 
+use std::net::IpAddr;
+
 use raft_core::{NodeId, ReplicaId};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -12,6 +14,8 @@ pub(crate) enum Event {
     Heard(Hello),
     /// A node refuses this one, because it remembers more marks of this disk than the disk has.
     SeenBy { node: NodeId, remembered: u64 },
+    /// A connection that this node has opened has this local IP address.
+    LocalIp(IpAddr),
     /// A connection is open. Precedes its frames.
     Up {
         /// Numbers the connections of this process. A later one has a greater number.

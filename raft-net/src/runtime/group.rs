@@ -1,22 +1,20 @@
 //! A typed handle to a group.
 
-use std::future::Future;
 use std::time::Duration;
 
-use bytes::Bytes;
-use raft_core::GroupId;
-use raft_wal::{LogReader, ReadError};
+use raft_core::{Configuration, GroupId};
+use raft_wal::ReadError;
 use tokio::sync::watch;
 
 use crate::logged::{LoggedEntry, read_last};
 use crate::machine::LogMachine;
-use crate::node::GroupStatus;
-use crate::outcome::{Consistency, Refusal, RequestError, UnknownReason};
+use crate::node::{GroupStatus, OpenGroupError};
+use crate::outcome::{Consistency, Refusal, RequestError};
 use crate::runtime::handle::NodeHandle;
-use crate::state_machine::{Local, StateMachine, Typed, UNREADABLE, decode, encode};
-
-/// The timeout of a request, unless [`Group::with_timeout`] sets another.
-const TIMEOUT: Duration = Duration::from_secs(10);
+use crate::runtime::leadership::Leadership;
+use crate::runtime::member::Member;
+use crate::schema::{Schema, Type};
+use crate::state_machine::{Local, StateMachine, Typed, commands, states};
 
 /// The member of a group on this node, with its state. Cheap to clone, and usable from any task.
 ///
@@ -30,46 +28,59 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// After [`NodeHandle::remove_group`], it refuses commands and reads for good. If you open the group again, use the new handle.
 pub struct Group<M> {
-    node: NodeHandle,
-    id: GroupId,
+    member: Member,
     local: Local<M>,
-    /// Tells whether the group was removed, even if it is open again. `None` for the root group, which stays.
-    log: Option<LogReader>,
-    timeout: Duration,
 }
 
 impl<M> Clone for Group<M> {
     fn clone(&self) -> Self {
-        let Self { node, id, local, log, timeout } = self;
-        Self { node: node.clone(), id: *id, local: local.clone(), log: log.clone(), timeout: *timeout }
+        Self { member: self.member.clone(), local: self.local.clone() }
     }
 }
 
 impl<M> std::fmt::Debug for Group<M> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Group").field("id", &self.id).field("timeout", &self.timeout).finish_non_exhaustive()
+        f.debug_tuple("Group").field(&self.member).finish()
     }
 }
 
-/// A state, and its handle as soon as there is a node.
-pub(crate) struct Pending<M>(Local<M>);
-
-impl<M: StateMachine> Pending<M> {
-    pub(crate) fn new(state: M) -> (Box<dyn LogMachine>, Self) {
-        let (machine, local) = Typed::new(state);
-        (Box::new(machine), Self(local))
-    }
-
-    pub(crate) fn on(self, node: NodeHandle, id: GroupId, log: Option<LogReader>) -> Group<M> {
-        Group { node, id, local: self.0, log, timeout: TIMEOUT }
+impl NodeHandle {
+    /// Opens a group with a typed state: from its log on disk, or as a new group. `genesis` names the first voters of a
+    /// new group, as in [`GroupSpec::genesis`].
+    ///
+    /// Call it on each of these nodes, with the same `genesis` and the same `state`: it tells no other node. To agree on
+    /// `genesis`, let one node make it from [`Self::peers`], and submit it to the root group.
+    ///
+    /// After a restart, call it again, with `None` or the `genesis` that this disk was given first. A node that joins the
+    /// group later, or with a new disk, passes `Some(Configuration::none())`, and then needs [`Self::add_voter`].
+    ///
+    /// # Errors
+    /// See [`OpenGroupError`]. Nothing has changed then.
+    pub async fn open_group<M: StateMachine>(
+        &self,
+        group: GroupId,
+        genesis: Option<Configuration>,
+        state: M,
+    ) -> Result<Group<M>, OpenGroupError> {
+        let (machine, schema, finish) = Group::prepare(state);
+        Member::open(self, group, genesis, machine, schema).await.map(finish)
     }
 }
 
 impl<M: StateMachine> Group<M> {
+    /// What the node needs to open the group, and what makes the handle afterwards.
+    pub(super) fn prepare(state: M) -> (Box<dyn LogMachine>, Schema, impl FnOnce(Member) -> Self + Send) {
+        let (machine, local) = Typed::new(state);
+        let schema = Schema { command: Type::of(commands::<M>()), state: Some(Type::of(states::<M>())) };
+        (Box::new(machine), schema, move |member| Self { member, local })
+    }
+
     /// The same group with another timeout for each request. At first it is 10 seconds.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
-        Self { timeout, ..self.clone() }
+        let mut group = self.clone();
+        group.member.timeout = timeout;
+        group
     }
 
     /// Applies a command on all members, once, and returns its answer.
@@ -85,41 +96,47 @@ impl<M: StateMachine> Group<M> {
         &self,
         command: M::Command,
     ) -> impl Future<Output = Result<M::Answer, RequestError>> + Send + use<M> {
-        let encoded = encode_command::<M>(&command);
-        let Self { node, id, log, timeout, .. } = self.clone();
-        async move {
-            check_open(id, log.as_ref())?;
-            let answer = node.submit(id, encoded?, timeout).await.into_result()?;
-            decode(&answer).ok_or(RequestError::Unknown(UnknownReason::UnreadableAnswer))
-        }
+        self.member.submit(commands::<M>(), M::downgrade_command, &command)
     }
 
     /// Reads the state, with the effect of every command that was done before this call, on any member (ReadIndex,
-    /// thesis §6.4). Keep `read` short: the next command waits for it, and with that the whole node. It must not read this
-    /// group again, as [`read_local`](Self::read_local) explains.
+    /// thesis §6.4). Keep `read` short: the next command of this group waits for it. It must not read this group again, as
+    /// [`read_local`](Self::read_local) explains.
     ///
     /// # Errors
     /// [`RequestError::Refused`] if no leader has confirmed in time that this member is up to date.
     pub async fn read<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, RequestError> {
-        let query = self.node.query(self.id, Bytes::new(), Consistency::Linearizable, self.timeout);
-        query.await.into_result()?;
-        self.read_local(read)
+        self.member.barrier(Consistency::Linearizable).await?;
+        Ok(self.local.read_async(read).await.ok_or(Refusal::Fenced(self.id()))?)
     }
 
-    /// Reads the state as this member knows it. It may be old, but the read needs no other member and no time.
+    /// Reads the state as this member knows it. It may be old, but the read needs no other member. It blocks the calling thread
+    /// while a command is applied.
     ///
     /// After a restart it can be older than before: the member begins with the first state, and catches up. If the
-    /// member has stopped ([`GroupStatus::fenced`](crate::GroupStatus::fenced)), the state stays as it is.
+    /// member is [fenced](crate::GroupStatus::fenced) after that, the state stays as it is.
     ///
     /// `read` holds a lock. It must not read this group again: a command that arrives between the two would wait for the first
-    /// read, the second read for the command, and the node for good.
+    /// read, and the second read for the command.
     ///
     /// # Errors
-    /// [`Refusal::Fenced`] if a command has panicked, [`Refusal::NoSuchGroup`] if the group was removed from this node.
+    /// [`Refusal::Fenced`] if a command has panicked, or if the member was fenced before it had loaded its state.
+    /// [`Refusal::NoSuchGroup`] if the group was removed from this node.
     pub fn read_local<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, RequestError> {
-        check_open(self.id, self.log.as_ref())?;
-        let state = self.local.read().ok_or(RequestError::Refused(Refusal::Fenced(self.id)))?;
+        self.member.check_open()?;
+        let has_failed_to_load = self.status().is_some_and(|status| {
+            let is_loaded =
+                !self.local.is_first() && status.applied >= status.snapshot.max(self.member.recovered);
+            status.fenced.is_some() && !is_loaded
+        });
+        let state = self.local.read().filter(|_| !has_failed_to_load).ok_or(Refusal::Fenced(self.id()))?;
         Ok(read(&state))
+    }
+
+    /// See [`NodeHandle::leadership`].
+    pub async fn leadership(&self) -> Option<Leadership> {
+        self.member.check_open().ok()?;
+        self.member.node.leadership(self.member.id).await
     }
 
     /// The last `count` entries in the log of this member, oldest first, committed or not. There are fewer if the log is
@@ -131,8 +148,8 @@ impl<M: StateMachine> Group<M> {
     where
         M::Command: 'static,
     {
-        let group = self.id;
-        let opened = self.node.look(move |node, _| {
+        let group = self.id();
+        let opened = self.node().look(move |node, _| {
             let core = node.core(group)?;
             let (start, commit) = (core.log().before().index, core.commit());
             Some((node.wal_mut().reader(group)?, start, commit))
@@ -153,31 +170,16 @@ impl<M: StateMachine> Group<M> {
 
     /// The group's id.
     pub fn id(&self) -> GroupId {
-        self.id
+        self.member.id
     }
 
     /// The node, for its members, its leader and its other groups.
     pub fn node(&self) -> &NodeHandle {
-        &self.node
+        &self.member.node
     }
 
     /// The state of this member. `None` while the cluster forms, and for a moment after the group was opened.
     pub fn status(&self) -> Option<GroupStatus> {
-        self.node.status(self.id)
-    }
-}
-
-/// Refuses a group that was removed: its state no longer follows the log.
-fn check_open(id: GroupId, log: Option<&LogReader>) -> Result<(), Refusal> {
-    if log.is_some_and(|log| log.last().is_none()) { Err(Refusal::NoSuchGroup(id)) } else { Ok(()) }
-}
-
-/// Encodes a command, and makes sure that the members can decode it.
-fn encode_command<M: StateMachine>(command: &M::Command) -> Result<Bytes, RequestError> {
-    let refuse = |why: String| RequestError::Refused(Refusal::NotEncodable(why));
-    let encoded = encode(command).map_err(|error| refuse(error.to_string()))?;
-    match decode::<M::Command>(&encoded) {
-        Some(_) => Ok(encoded),
-        None => Err(refuse(UNREADABLE.to_owned())),
+        self.member.node.status(self.member.id)
     }
 }

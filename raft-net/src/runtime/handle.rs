@@ -7,8 +7,8 @@ use std::sync::{Arc, RwLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft_core::{Configuration, DiskId, GroupId, LogId, MembershipChange, NodeId, ReplicaId, Time};
-use raft_wal::LogReader;
+use raft_core::{DiskId, GroupId, LogId, MembershipChange, NodeId, ReplicaId, Time};
+use raft_wal::{DiskRequest, Fs, LogReader};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -17,13 +17,12 @@ use crate::address::HostPort;
 use crate::metrics::counters::Counters;
 use crate::node::{GroupSpec, Node, NodeStatus, OpenGroupError};
 use crate::older_copy::LOST;
-use crate::outcome::{Consistency, Outcome, Refusal, UnknownReason};
+use crate::outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason};
 use crate::runtime::cuts::Cut;
 use crate::runtime::foreign::Foreign;
-use crate::runtime::group::{Group, Pending};
 use crate::runtime::inbox::{Inbox, Request, Write};
 use crate::runtime::reports::Reports;
-use crate::state_machine::StateMachine;
+use crate::schema;
 
 /// How many groups [`NodeHandle::hand_over`] hands over at the same time.
 const TRANSFERS_AT_ONCE: usize = 64;
@@ -44,8 +43,8 @@ pub struct FoundLog {
 
 /// A handle to a running node. Clones are cheap and can be used from any task.
 ///
-/// Every request ends with one [`Outcome`] within its `timeout`, unless a state machine keeps the node's thread busy for
-/// longer. While the disk is behind, commands and batches wait in the node, in order. If too many wait there, the callers
+/// Every request ends with one [`Outcome`] within its `timeout`, unless a [`LogMachine`](crate::LogMachine) keeps the node's
+/// thread busy for longer. While the disk is behind, commands and batches wait in the node, in order. If too many wait there, the callers
 /// wait for room.
 #[derive(Clone)]
 pub struct NodeHandle {
@@ -56,6 +55,8 @@ pub struct NodeHandle {
     pub(crate) is_formed: watch::Receiver<bool>,
     pub(crate) status: Arc<RwLock<NodeStatus>>,
     pub(crate) changes: watch::Receiver<u64>,
+    pub(crate) leaderships: watch::Receiver<()>,
+    pub(crate) fs: Arc<dyn Fs>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) foreign: Arc<Foreign>,
     pub(crate) reports: Arc<Reports>,
@@ -163,8 +164,7 @@ impl NodeHandle {
     /// change waits.
     ///
     /// Before you add a node, it must have opened the group with an empty [`GroupSpec::genesis`]. The nodes must admit
-    /// each other ([`NodeConfig::admit_learners`](crate::NodeConfig::admit_learners)) and know each other's addresses
-    /// ([`NodeHandle::add_peer`]).
+    /// each other ([`NodeConfig::admit_learners`](crate::NodeConfig::admit_learners)).
     ///
     /// - *Done*: the change is committed. A new learner becomes a voter by itself once it has caught up, and replaces
     ///   the voter that the change names. [`NodeHandle::membership`] shows it.
@@ -270,28 +270,6 @@ impl NodeHandle {
         self.look(lost).await.unwrap_or_default()
     }
 
-    /// Opens a group with a typed state: from its log on disk, or as a new group. `genesis` names the first voters of a
-    /// new group, as in [`GroupSpec::genesis`].
-    ///
-    /// Call it on each of these nodes, with the same `genesis` and the same `state`: it tells no other node. To agree on
-    /// `genesis`, let one node make it from [`Self::peers`], and submit it to the root group.
-    ///
-    /// After a restart, call it again, with `None` or the `genesis` that this disk was given first. A node that joins the
-    /// group later, or with a new disk, passes `Some(Configuration::none())`, and then needs [`Self::add_voter`].
-    ///
-    /// # Errors
-    /// See [`OpenGroupError`]. Nothing has changed then.
-    pub async fn open_group<M: StateMachine>(
-        &self,
-        group: GroupId,
-        genesis: Option<Configuration>,
-        state: M,
-    ) -> Result<Group<M>, OpenGroupError> {
-        let (machine, pending) = Pending::new(state);
-        let log = self.open_log(GroupSpec { group, genesis, note: Bytes::new(), machine }).await?;
-        Ok(pending.on(self.clone(), group, Some(log)))
-    }
-
     /// Opens a group whose state machine sees the whole log: from its log on disk, or as a new group with the first
     /// voters `spec.genesis`. Returns a reader of its log.
     ///
@@ -317,6 +295,22 @@ impl NodeHandle {
         let (answer, removed) = oneshot::channel();
         if self.inbox.send(Request::Remove { group, answer }).await.is_ok() {
             let _ = removed.await;
+            self.remove_schema(group).await;
+        }
+    }
+
+    /// Removes the schema file of a group that is gone. One that is left behind does no harm.
+    async fn remove_schema(&self, group: GroupId) {
+        let fs = self.fs.clone();
+        let removal = self.look(move |node, _| {
+            let path = schema::path(node.wal_mut().dir(), group);
+            let remove = move || {
+                fs.len(&path).and_then(|_| fs.execute(&DiskRequest::RemoveFile { path: path.into() }))
+            };
+            (!node.wal_mut().contains(group)).then(|| tokio::task::spawn_blocking(remove))
+        });
+        if let Some(removal) = removal.await.flatten() {
+            let _ = removal.await;
         }
     }
 
@@ -326,12 +320,14 @@ impl NodeHandle {
     /// here has a later entry, that answer is out of date: the group may have added this node again. Then the log stays.
     pub async fn remove_replica(&self, group: GroupId, committed: LogId) -> bool {
         let (answer, removed) = oneshot::channel();
-        self.inbox.send(Request::RemoveReplica { group, committed, answer }).await.is_ok()
-            && removed.await.is_ok()
+        let is_sent = self.inbox.send(Request::RemoveReplica { group, committed, answer }).await.is_ok();
+        let is_removed = is_sent && removed.await.is_ok();
+        self.remove_schema(group).await;
+        is_removed
     }
 
     /// Lets a group on this node take a snapshot of what it has applied, however short its log is. Normally it does so by
-    /// itself as the log grows ([`Limits::snapshot_interval`](crate::sans_io::Limits::snapshot_interval)).
+    /// itself as the log grows ([`NodeBuilder::snapshot_interval`](crate::NodeBuilder::snapshot_interval)).
     /// [`GroupStatus::snapshot`](crate::GroupStatus::snapshot) shows when the snapshot is there.
     pub async fn take_snapshot(&self, group: GroupId) {
         self.look(move |node, _| node.take_snapshot(group)).await;
@@ -373,10 +369,34 @@ impl NodeHandle {
     /// Tells the node where another one listens, until it stops. The two then stay connected. With another address
     /// for the same node, it no longer calls the former one.
     ///
-    /// Every node finds the founders by itself, but no others. So for two nodes that are no founders and share a group, call
-    /// this on both, after each start. Only the one with the lower id connects.
+    /// Nodes find each other by themselves, unless you turn their [address book](crate::NodeBuilder::address_book) off. Then,
+    /// for two nodes that are no founders and share a group, call this on both, after each start. Only the one with the lower
+    /// id connects.
     pub async fn add_peer(&self, node: NodeId, address: HostPort) {
         let _ = self.inbox.send(Request::AddPeer { node, address }).await;
+    }
+
+    /// Tells the cluster where this node is reached from now on. Returns when a majority of the root group's voters has stored
+    /// that.
+    ///
+    /// To move a node, start it at its new address with its data directory. It calls the others, and they learn the address
+    /// that it [advertises by default](crate::NodeBuilder::advertised_address). Call this if that is the wrong one, for example
+    /// on a founder whose list still has its old address. It holds after a restart, until the configured address changes.
+    ///
+    /// # Errors
+    /// *Refused* if the node has no address book, or is stopping. *Unknown* after `timeout`: the node goes on advertising it.
+    pub async fn advertise(&self, address: HostPort, timeout: Duration) -> Result<(), RequestError> {
+        let (answer, stored) = oneshot::channel();
+        self.inbox.send(Request::Advertise { address, answer }).await.map_err(|_| Refusal::Stopping)?;
+        let stored =
+            tokio::time::timeout(timeout, stored).await.map_err(|_| UnknownReason::TimedOut(timeout))?;
+        Ok(stored.map_err(|_| UnknownReason::Stopped)??)
+    }
+
+    /// Takes a node that is gone for good out of the address books of all nodes, so that they stop calling it. If it still runs
+    /// or returns, it enters itself again. An address in [`NodeConfig::founders`](crate::NodeConfig::founders) stays in use.
+    pub async fn forget_peer(&self, node: NodeId) {
+        let _ = self.inbox.send(Request::ForgetPeer { node }).await;
     }
 
     /// Names the right disks of nodes that do not vote in the root group. Replaces the names of an earlier call.

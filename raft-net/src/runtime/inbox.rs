@@ -37,6 +37,8 @@ pub(crate) enum Request {
     Pause { time: Duration },
     Cut { node: NodeId, cut: Option<Cut> },
     AddPeer { node: NodeId, address: HostPort },
+    Advertise { address: HostPort, answer: oneshot::Sender<Result<(), Refusal>> },
+    ForgetPeer { node: NodeId },
     Expect { members: BTreeMap<GroupId, Vec<NodeId>> },
     Prefer { replicas: Vec<ReplicaId> },
     Stop { answer: oneshot::Sender<()> },

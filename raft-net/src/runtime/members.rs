@@ -21,8 +21,7 @@ impl NodeHandle {
     /// that call on another node: until then the new disk gets no entries, so its requests time out.
     ///
     /// The other nodes admit a node that is no founder only with
-    /// [`NodeConfig::admit_learners`](crate::NodeConfig::admit_learners). Two such nodes cannot vote for each other before
-    /// [`add_peer`](Self::add_peer) has connected them. Before you retire a founder, read
+    /// [`NodeConfig::admit_learners`](crate::NodeConfig::admit_learners). Before you retire a founder, read
     /// [`NodeConfig::founders`](crate::NodeConfig::founders).
     ///
     /// First the new node gets the state and the log, which may take long, and needs no vote for that. It is safe to

@@ -8,7 +8,7 @@
 //!
 //! One task, the [`driver`], owns the node. [`listener`] and [`dial`] open connections, [`greet`] does the handshake,
 //! and [`link`] reads and writes frames. All of them run on one thread, so that a frame wakes no other thread on its way
-//! to the node. Another thread writes to the [`disk`].
+//! to the node. Another thread writes to the [`disk`]. Typed state machines run on tokio's pool of threads that may block.
 //!
 //! Every queue between them is bounded. If the queue to the driver is full, senders wait. If the queue to a peer is
 //! full, frames are dropped, and Raft sends them again.
@@ -17,12 +17,14 @@
 //! serving an accepted connection closes only that connection.
 
 mod backlog;
+mod builder;
 mod callers;
 mod config;
 mod connections;
 mod cuts;
 mod dial;
 mod disk;
+mod disk_group;
 mod driver;
 mod event;
 mod foreign;
@@ -30,11 +32,14 @@ mod greet;
 mod group;
 mod handle;
 mod inbox;
+mod leadership;
 mod link;
 mod listener;
+mod member;
 mod members;
 mod observe;
 mod outbox;
+mod published;
 mod reports;
 mod resolver;
 mod shared;
@@ -42,36 +47,41 @@ mod stream;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
-use raft_core::{Configuration, GroupId, NodeId, ReplicaId};
+use raft_core::{Configuration, GroupId, LogIndex, NodeId, ReplicaId};
 use raft_wal::{GroupState, Wal};
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 use uuid::Uuid;
 
+pub use builder::NodeBuilder;
 pub use config::{ClusterRole, NodeConfig, StartError};
 pub use cuts::Cut;
 pub use disk::{DiskFailure, DiskHooks};
+pub use disk_group::DiskGroup;
 pub use group::Group;
 pub use handle::{FoundLog, NodeHandle, Proposal};
+pub use leadership::Leadership;
 pub use observe::Heard;
 pub use resolver::{ResolveError, Resolver};
 
+use crate::disk_machine::DiskMachine;
 use crate::formation::{self, Formation};
 use crate::handshake::{Hello, Policy, Purpose, founders_digest};
 use crate::machine::LogMachine;
-use crate::node::{Limits, Node, NodeOptions, NodeStatus};
+use crate::node::{Node, NodeOptions};
 use crate::older_copy;
 use crate::recover::{is_alone_since_recovery, other_owner};
+use crate::schema::{Found, Schema};
 use crate::state_machine::StateMachine;
 use crate::tls::certificates::Trust;
 
-use driver::Driver;
-use group::Pending;
+use driver::{Addresses, Driver};
 use inbox::Inbox;
+use published::Published;
 use shared::Shared;
 
 /// The most events of connections that wait for the driver.
@@ -95,7 +105,19 @@ pub async fn start<M: StateMachine>(
     config: NodeConfig,
     state: M,
 ) -> Result<(NodeHandle, Group<M>), StartError> {
-    start_with(config, state, DiskHooks::default()).await
+    NodeBuilder::new(config).start(state).await
+}
+
+/// Like [`start`], for a state that lives on disk. The node reads the machine's checkpoint after this has returned, and fences
+/// the replica if it cannot continue from there.
+///
+/// # Errors
+/// See [`StartError`].
+pub async fn start_on_disk<M: DiskMachine>(
+    config: NodeConfig,
+    machine: M,
+) -> Result<(NodeHandle, DiskGroup<M>), StartError> {
+    NodeBuilder::new(config).start_on_disk(machine).await
 }
 
 /// Like [`start`], but with another disk, or another reaction to its failure than to end the process.
@@ -107,9 +129,7 @@ pub async fn start_with<M: StateMachine>(
     state: M,
     disk: DiskHooks,
 ) -> Result<(NodeHandle, Group<M>), StartError> {
-    let (machine, group) = Pending::new(state);
-    let node = start_log_machine(config, machine, disk).await?;
-    Ok((node.clone(), group.on(node, GroupId::ROOT, None)))
+    NodeBuilder::new(config).disk(disk).start(state).await
 }
 
 /// Like [`start_with`], but with a state machine that sees the whole log.
@@ -121,6 +141,15 @@ pub async fn start_log_machine(
     root: Box<dyn LogMachine>,
     disk: DiskHooks,
 ) -> Result<NodeHandle, StartError> {
+    NodeBuilder::new(config).disk(disk).start_log_machine(root).await
+}
+
+/// Starts the thread of a node. Returns its handle, and for a typed root group the last entry that its log has.
+async fn spawn(
+    builder: NodeBuilder,
+    root: Box<dyn LogMachine>,
+    schema: Option<Schema>,
+) -> Result<(NodeHandle, LogIndex), StartError> {
     let (started, result) = oneshot::channel();
     let run = move || {
         let ended = CancellationToken::new();
@@ -130,9 +159,9 @@ pub async fn start_log_machine(
             Ok(runtime) => runtime,
             Err(error) => return drop(started.send(Err(StartError::Thread(error)))),
         };
-        match runtime.block_on(set_up(config, root, disk, ended.clone())) {
-            Ok((handle, running)) => {
-                let _ = started.send(Ok(handle));
+        match runtime.block_on(set_up(builder, root, schema, ended.clone())) {
+            Ok((handle, recovered, running)) => {
+                let _ = started.send(Ok((handle, recovered)));
                 runtime.block_on(running);
                 // Dropping the runtime may wait for a name lookup.
                 ended.cancel();
@@ -152,13 +181,15 @@ pub async fn start_log_machine(
     }
 }
 
-/// Opens the log and the port. Returns a handle, and the future that runs the node.
+/// Opens the log and the port. Returns what [`spawn`] does, and the future that runs the node. It may block, because nothing
+/// else runs on its thread yet.
 async fn set_up(
-    config: NodeConfig,
+    builder: NodeBuilder,
     root: Box<dyn LogMachine>,
-    disk: DiskHooks,
+    schema: Option<Schema>,
     ended: CancellationToken,
-) -> Result<(NodeHandle, impl Future<Output = ()>), StartError> {
+) -> Result<(NodeHandle, LogIndex, impl Future<Output = ()>), StartError> {
+    let NodeBuilder { config, disk, limits, advertised, has_address_book } = builder;
     config.validate()?;
     let (mut wal, recovered) = open_log(&config, &disk).await?;
     let bind_error = |why| StartError::Bind { address: config.listen, why };
@@ -175,7 +206,7 @@ async fn set_up(
     let founders = config.founders.ids().collect();
     let (events, event_queue) = mpsc::channel(EVENTS);
     let (boot, seed) = Uuid::new_v4().as_u64_pair();
-    let options = NodeOptions { id: config.id, boot, seed, raft: config.raft, limits: Limits::default() };
+    let options = NodeOptions { id: config.id, boot, seed, raft: config.raft, limits };
     let groups = recovered.iter().filter(|state| state.group != GroupId::ROOT);
     let found = |state: &GroupState| FoundLog {
         group: state.group,
@@ -184,7 +215,15 @@ async fn set_up(
     };
     let found = groups.map(found).collect();
     let removed = wal.removed_groups().collect();
-    let node = Node::new(options, wal, recovered);
+    let mut node = Node::new(options, wal, recovered);
+    let fs = disk.fs.clone();
+    let check = |schema: Schema| {
+        schema.check(&*fs, &config.dir, GroupId::ROOT, Found::of(&mut node, GroupId::ROOT).as_ref())
+    };
+    let last_recovered = schema.map(check).transpose()?.unwrap_or_default();
+    let named = advertised.or_else(|| config.founders.address(config.id).cloned());
+    let addresses =
+        has_address_book.then(|| Addresses::load(&*fs, &config.dir, (config.listen, address), named));
     let counters = node.counters();
     let shared = Arc::new(Shared::new(
         config.role,
@@ -194,13 +233,17 @@ async fn set_up(
         events,
         config.trust.certificates().cloned(),
     ));
-    let status = Arc::new(RwLock::new(NodeStatus::default()));
-    let (changed, changes) = watch::channel(0);
-    let mut driver = Driver::new(node, shared.clone(), status.clone(), changed, disk, formation, root)?;
+    if has_address_book {
+        shared.set_addresses(BTreeMap::new());
+    }
+    let published = Published::default();
+    let (status, changes, leaderships) =
+        (published.status.clone(), published.changes.subscribe(), published.leaderships.subscribe());
+    let mut driver = Driver::new(node, shared.clone(), published, addresses, disk, formation, root)?;
     driver.begin(on_disk.is_some())?;
     let is_formed = driver.is_formed();
     for (node, address) in config.founders.iter() {
-        driver.add_peer(node, address.clone());
+        driver.call(node, Some(address.clone()));
     }
     let span = shared.span.clone();
     span.in_scope(|| tracing::info!(%address, disk = %mine.disk, "listening for peers"));
@@ -222,6 +265,8 @@ async fn set_up(
         is_formed,
         status,
         changes,
+        leaderships,
+        fs,
         counters,
         foreign,
         reports,
@@ -230,7 +275,7 @@ async fn set_up(
         removed,
         ended,
     };
-    Ok((handle, driver.run(requests, event_queue).instrument(span)))
+    Ok((handle, last_recovered, driver.run(requests, event_queue).instrument(span)))
 }
 
 async fn open_log(config: &NodeConfig, disk: &DiskHooks) -> Result<(Wal, Vec<GroupState>), StartError> {

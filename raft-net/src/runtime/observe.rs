@@ -27,7 +27,8 @@ pub struct Heard {
 }
 
 impl NodeHandle {
-    /// The state of a group on this node. `None` if the group is not open here. A stopped node keeps its last status.
+    /// The state of a group on this node. `None` if the group is not open here. A stopped node keeps its last indexes, as a
+    /// follower that knows no leader.
     pub fn status(&self, group: GroupId) -> Option<GroupStatus> {
         self.read_status(|status| status.groups.get(&group).copied())
     }

@@ -13,6 +13,7 @@ use raft_core::{Configuration, DiskId, NodeId, ReplicaId};
 use raft_wal::ClusterId;
 use tokio::sync::{Notify, Semaphore, mpsc};
 
+use crate::address_book::{Entries, Entry};
 use crate::handshake::{Admitted, Hello, Policy, Purpose, RefusalCode, RefusalReason, admit};
 use crate::metrics::counters::{Counters, count};
 use crate::metrics::load::Queue;
@@ -79,6 +80,8 @@ struct Standing {
     cut: BTreeSet<NodeId>,
     /// Whether the node does nothing at the moment: see [`NodeHandle::pause`](crate::NodeHandle::pause).
     is_paused: bool,
+    /// `None` without an address book.
+    addresses: Option<Entries>,
 }
 
 impl Shared {
@@ -91,7 +94,7 @@ impl Shared {
         certificates: Option<Arc<Certificates>>,
     ) -> Self {
         let marks = me.marks;
-        let standing = Standing { me, policy, cut: BTreeSet::new(), is_paused: false };
+        let standing = Standing { me, policy, cut: BTreeSet::new(), is_paused: false, addresses: None };
         let span = tracing::info_span!(parent: None, "node", id = %standing.me.replica.node);
         Self {
             span,
@@ -147,6 +150,19 @@ impl Shared {
 
     pub(crate) fn is_founder(&self, node: NodeId) -> bool {
         self.read(|standing| standing.policy.founders.contains(&node))
+    }
+
+    pub(crate) fn has_address_book(&self) -> bool {
+        self.read(|standing| standing.addresses.is_some())
+    }
+
+    /// The entry of a node in the address book.
+    pub(crate) fn address(&self, node: NodeId) -> Option<Entry> {
+        self.read(|standing| standing.addresses.as_ref()?.get(&node).cloned())
+    }
+
+    pub(crate) fn set_addresses(&self, entries: Entries) {
+        self.write(|standing| standing.addresses = Some(entries));
     }
 
     pub(crate) fn is_live(&self, node: NodeId) -> bool {

@@ -165,6 +165,13 @@ impl Machine {
         }
     }
 
+    /// Applies an entry for a worker, which does not hear of appends.
+    pub(crate) fn apply_unannounced(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
+        self.shown = None;
+        self.appended(id, body);
+        self.apply(id, body)
+    }
+
     /// The state of the application now, when clients see this of it.
     fn state(&self, view: &[u8]) -> Reply {
         if self.index == 0 {

@@ -4,8 +4,8 @@
 //! |---|---|
 //! | `plan` | draws the groups, faults and membership changes of a seed |
 //! | `cluster` | runs the plan, one event at a time |
-//! | `host`, `disk`, `network` | what a node runs on |
-//! | `app`, `machine` | the real state machines, and a model of each |
+//! | `host`, `disk` | what a node runs on; the network is shared with the test kit of `raft-net` |
+//! | `app`, `machine`, `worker` | the real state machines, and a model of each |
 //! | `oracle` | checks what the nodes send, store and apply; `journal` and `content` decode it |
 //! | `mutant` | known bugs that the oracle must find |
 //! | `report`, `trace`, `marks` | the result of a seed |
@@ -19,11 +19,11 @@ mod journal;
 mod machine;
 mod marks;
 mod mutant;
-mod network;
 mod oracle;
 mod plan;
 mod report;
 mod trace;
+mod worker;
 
 pub use cluster::{MIN_STEPS, RunOptions};
 pub use marks::{FullMarks, Mark as FullMark};

@@ -85,6 +85,10 @@ pub enum Mutant {
     M107,
     /// Managers do not notice that a broker has returned.
     M108,
+    /// A machine on disk stores the checkpoint from before each transaction.
+    M109,
+    /// A machine on disk never syncs.
+    M110,
 }
 
 /// The bugs that only this tier has, for lists. Each is a rule that a simpler log or application leaves out.
@@ -313,6 +317,20 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "Redpanda #31057, on a state that outlives the broker's process",
         "V11",
     ),
+    info(
+        109,
+        "checkpoint behind its state",
+        "A database stores the checkpoint from before its transaction. After a restart, the last commands are applied again.",
+        "Ongaro's thesis, 3.8, on persistent state machines",
+        "R5",
+    ),
+    info(
+        110,
+        "database not synced",
+        "A database does not sync when the node drops its log. After a power cut, neither has the entries.",
+        "Ongaro's thesis, 5.2, on disk-based state machines",
+        "S1",
+    ),
 ];
 
 const fn info(
@@ -327,7 +345,7 @@ const fn info(
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 34] = [
+    pub const ALL: [Mutant; 36] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -362,11 +380,18 @@ impl Mutant {
         Self::M106,
         Self::M107,
         Self::M108,
+        Self::M109,
+        Self::M110,
     ];
 
     /// Whether the bug is one of moving partitions.
     pub(crate) fn needs_managers(self) -> bool {
         matches!(self, Self::M104 | Self::M105 | Self::M106 | Self::M107 | Self::M108)
+    }
+
+    /// Whether the bug is one of a machine on disk.
+    pub(crate) fn needs_database(self) -> bool {
+        matches!(self, Self::M109 | Self::M110)
     }
 
     /// The bug with this number, if only this tier has it.

@@ -89,7 +89,7 @@ impl Node {
         if self.host.peers.remove(&node).is_none() {
             return;
         }
-        self.host.forget_strangers();
+        self.host.forget_unrelated_nodes();
         self.host.delays.disconnected(node);
         self.report_liveness(now, node);
         if let Some(root) = self.groups.get_mut(&GroupId::ROOT) {

@@ -7,6 +7,7 @@
 //! | `delays.rs`, `stretch.rs` | how slow the peers are, and how far that stretches timeouts |
 //! | `removed.rs` | telling a replica that it was removed while it was away |
 //! | `progress.rs`, `behind.rs` | asking the other members how far they are; telling all nodes who is behind |
+//! | `versions.rs` | which versions of commands the other replicas read |
 
 mod behind;
 pub(super) mod campaign_queue;
@@ -18,3 +19,4 @@ pub(super) mod progress;
 mod removed;
 mod stretch;
 pub(super) mod throttles;
+pub(super) mod versions;

@@ -108,6 +108,11 @@ impl Node {
         if group.is_leader() && !group.applier.knows(command) {
             return Taken::UnknownCommand;
         }
+        if group.is_leader()
+            && let Err(taken) = group.admit_version(&mut self.host, now, command)
+        {
+            return taken;
+        }
         match group.core.propose(1) {
             Ok(proposed) => {
                 let entry_id = LogId::new(proposed.term, proposed.last);

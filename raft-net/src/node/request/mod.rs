@@ -4,13 +4,12 @@
 //! |---|---|
 //! | `commands.rs`, `batches.rs`, `queries.rs`, `changes.rs` | the four kinds of requests |
 //! | `admission.rs`, `requests.rs`, `waiting.rs` | which requests are taken, and what each waits for |
-//! | `dedup.rs`, `unapplied.rs` | why a command that arrives twice is applied once |
+//! | `unapplied.rs` | why a command that arrives twice is appended once |
 
 mod admission;
 mod batches;
 mod changes;
 mod commands;
-pub(super) mod dedup;
 mod queries;
 pub(super) mod requests;
 pub(super) mod unapplied;

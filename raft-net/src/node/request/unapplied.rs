@@ -1,7 +1,7 @@
 //! The commands in the log that are not applied yet, by request id.
 //!
 //! A node that forwarded a command sends it again when the answer takes long. The leader finds it here, or in
-//! [`dedup`](crate::node::request::dedup) if it is applied, and does not append it twice.
+//! [`dedup`](crate::machine::dedup) if it is applied, and does not append it twice.
 //!
 //! Commands that were in the log when the group was opened are missing here. A second copy of one of those is appended,
 //! but not applied.

@@ -137,7 +137,7 @@ impl Node {
         self.ready.insert(purpose.group);
         let is_for_machine = purpose.follower.is_none() && !purpose.is_repair;
         if is_for_machine && !group.applies_after(range.before().index) {
-            return; // A snapshot has replaced these entries.
+            return; // A snapshot has replaced these entries, or the worker is taking one.
         }
         match (result, purpose.follower) {
             (read, None) if purpose.is_repair => group.take_own(&mut self.host, read),
@@ -147,7 +147,7 @@ impl Node {
                 self.host.send(purpose.group, to, FrameBody::EntriesReply { terms, entries });
             }
             (Err(_), Some(_)) if purpose.is_repair => {} // Another member may have them.
-            (Ok(entries), None) => drop(group.apply_entries(&mut self.host, now, &entries)),
+            (Ok(entries), None) => drop(group.apply_entries(&mut self.host, now, entries)),
             (Ok(entries), Some(to)) if !is_stalled => group.feed(&mut self.host, to, entries),
             (Ok(_), Some(_)) => {}
             // Uncommitted entries were replaced meanwhile. The group requests the new ones.

@@ -18,7 +18,7 @@ impl Host {
     }
 
     /// Forgets what nodes have said that are not connected and have no group in common with this one.
-    pub(in crate::node) fn forget_strangers(&mut self) {
+    pub(in crate::node) fn forget_unrelated_nodes(&mut self) {
         self.full.retain(|node| self.peers.contains_key(node) || self.neighbours.contains(*node));
     }
 

@@ -101,7 +101,8 @@ impl Group {
     /// A state that makes some of the missing entries unnecessary.
     fn state_behind(&self, wal: &Wal, missing: &TermRuns) -> Option<LogId> {
         let (before, last) = (missing.before().index, missing.last_index());
-        let applied = self.applier.applied();
+        // After a restart, a machine on disk may be ahead of the commit index.
+        let applied = self.applier.applied().min(self.core.commit());
         let mut states = wal.states(self.id).unwrap_or_default();
         // If the newest state is damaged, the machine has begun with an earlier one, and still needs the entries after that.
         states.retain(|state| state.index > before && state.index <= applied);

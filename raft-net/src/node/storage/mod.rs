@@ -6,13 +6,16 @@
 //! | `disk.rs`, `log_reads.rs` | what waits for writes; reads, in a bounded number |
 //! | `full_disks.rs` | taking no records that a majority has no room for |
 //! | `hole_repair.rs` | getting back entries that the disk has lost |
-//! | `snapshots.rs`, `snapshot_state.rs`, `state_work.rs` | taking, sending and loading states |
+//! | `snapshots.rs`, `take.rs`, `snapshot_state.rs` | when states are taken, sent and loaded |
+//! | `state_work.rs`, `load.rs` | the parts of that which block, and the runs of workers |
 
 mod completions;
 pub(super) mod disk;
 mod full_disks;
 mod hole_repair;
+pub(super) mod load;
 pub(super) mod log_reads;
 pub(super) mod snapshot_state;
 mod snapshots;
 pub(super) mod state_work;
+mod take;

@@ -13,6 +13,10 @@ const ENTRY_BYTES: u64 = 64;
 pub(crate) struct Snapshots {
     /// The last entry of the newest state.
     pub(crate) newest: LogIndex,
+    /// For a machine on disk, the newest state that is known to be no marker.
+    pub(super) with_content: Option<LogId>,
+    /// The checkpoint of a machine on disk, until the log has that entry.
+    pub(super) unconfirmed: Option<LogId>,
     /// The bytes of log that were applied since the last state was taken.
     pub(super) applied_bytes: u64,
     /// The length of the last state in bytes.
@@ -70,9 +74,9 @@ impl Snapshots {
         Self { newest, ..Self::default() }
     }
 
-    /// Entries were applied.
-    pub(crate) fn applied(&mut self, entries: usize, payload_bytes: u64) {
-        self.applied_bytes += entries as u64 * ENTRY_BYTES + payload_bytes;
+    /// An entry was applied.
+    pub(crate) fn applied(&mut self, payload_bytes: u64) {
+        self.applied_bytes += ENTRY_BYTES + payload_bytes;
     }
 
     /// When this group asks for a part of a state.

@@ -1,4 +1,4 @@
-//! The states of a group: when to take one, how far to drop the log, and how a state gets to another replica.
+//! The states of a group: how far to drop the log, and how a state gets to another replica.
 //!
 //! ```text
 //! leader                              follower
@@ -20,31 +20,29 @@
 
 use std::time::Duration;
 
-use raft_core::{Fault, GroupId, LogId, LogIndex, NodeId, Snapshot, Time};
+use raft_core::{LogId, LogIndex, NodeId, Snapshot, Time};
 use raft_wal::{DiskRoom, Entry, EntryKind, Payload, StateFile, StateId, Wal};
 
 use crate::frame::{FrameBody, StatePiece};
 use crate::metrics::counters::count;
 use crate::node::group::Group;
 use crate::node::host::Host;
+use crate::node::storage::load::Loaded;
 use crate::node::storage::snapshot_state::{Incoming, Snapshots, Stage};
-use crate::node::storage::state_work::{Finished, Kind, Loaded, Purpose, Task};
+use crate::node::storage::state_work::{Finished, Kind, Purpose, Task};
 use crate::outcome::{Outcome, UnknownReason};
 
 /// How long to wait for a part of a state before asking again.
 const RETRY: Duration = Duration::from_millis(300);
 /// How often to ask for a part before giving up. The leader then offers a state again.
 const ATTEMPTS: u32 = 10;
-/// With so many states in the log, the next ones are taken half as often, with twice as many a third as often, and so on.
-/// So a long log has few states, and they are small beside it.
-const STATES_PER_INTERVAL: u64 = 8;
 /// On a disk that is nearly full, a group takes only a state of at most so many bytes.
 const SMALL_STATE_BYTES: u64 = 1024 * 1024;
 /// There it takes one only to give back at least so many bytes of log.
 const WORTH_DROPPING_BYTES: u64 = 64 * 1024;
 
 impl Group {
-    fn state_purpose(&self, kind: Kind) -> Purpose {
+    pub(crate) fn state_purpose(&self, kind: Kind) -> Purpose {
         Purpose { group: self.id, instance: self.instance, kind }
     }
 
@@ -60,6 +58,7 @@ impl Group {
         interval: u64,
         room: DiskRoom,
     ) {
+        self.confirm_checkpoint(host, now);
         if self.core.fault().is_some() {
             return;
         }
@@ -92,9 +91,10 @@ impl Group {
         match (kind, result) {
             (Kind::Load, Finished::Loaded(loaded)) => self.state_loaded(host, now, loaded),
             (Kind::Take, Finished::Written(state, bytes)) => self.state_taken(host, state, bytes),
-            (Kind::Take, Finished::NotTaken(why)) => {
-                self.snapshots.taking = None;
-                tracing::error!(group = %self.id, %why, "cannot take a snapshot, so the log grows");
+            (Kind::Take, Finished::NotTaken(why)) => self.state_not_taken(&why),
+            (Kind::Work, Finished::Ran(runner, ran)) => self.worker_ran(host, now, runner, ran),
+            (Kind::Work, Finished::Captured(runner, file, capture)) => {
+                self.state_captured(host, now, runner, file, capture);
             }
             (Kind::Receive, Finished::Written(state, _)) => self.state_received(host, now, state),
             (Kind::Receive, Finished::Received(writer)) => {
@@ -133,27 +133,48 @@ impl Group {
         }
     }
 
+    /// Compares the checkpoint of a machine on disk with the log, as soon as that is possible. The machine may be ahead after a
+    /// crash, because entries are applied before they are durable on this disk.
+    fn confirm_checkpoint(&mut self, host: &mut Host, now: Time) {
+        let Some(last) = self.snapshots.unconfirmed.filter(|_| self.core.fault().is_none()) else { return };
+        let (log, commit) = (self.core.log(), self.core.commit());
+        if log.contains(last) {
+            self.snapshots.unconfirmed = None;
+        } else if commit >= last.index || log.term_at(commit) > Some(last.term) {
+            tracing::error!(
+                group = %self.id, %last,
+                "the state on disk has applied an entry that the group has lost; remove the state, and let the node join \
+                 anew with an empty data directory"
+            );
+            self.machine_failed(host, now);
+        }
+    }
+
     /// The machine is back. Answers what was waiting for it.
     fn state_loaded(&mut self, host: &mut Host, now: Time, loaded: Loaded) {
-        let Loaded { machine, state, bytes, damaged } = loaded;
-        let (last, dedup) = match state {
-            // Otherwise the log was replaced by a later state meanwhile.
-            Ok((last, dedup)) if self.core.log().contains(last) => (last, dedup),
+        let Loaded { machine, last, bytes, damaged } = loaded;
+        let (log, is_on_disk) = (self.core.log(), self.applier.is_on_disk());
+        let last = match last {
+            Ok(last) if log.contains(last) || is_on_disk && last.index >= log.before().index => last,
+            // The log was replaced by a later state meanwhile.
             Ok(_) => return self.applier.give_back(machine),
             Err(why) => {
-                tracing::error!(
-                    group = %self.id, %why,
-                    "cannot load a snapshot, so this replica stops; if its file is damaged, let the node join anew \
-                     with an empty data directory"
-                );
-                self.core.fence(Fault::ApplyFailed);
-                return self.drain(host, now, Vec::new());
+                tracing::error!(group = %self.id, %why, "cannot load a snapshot, so this replica stops");
+                return self.machine_failed(host, now);
             }
         };
-        tracing::info!(group = %self.id, %last, "the state machine continues from a snapshot");
-        self.snapshots.state_bytes = bytes;
+        if is_on_disk {
+            tracing::info!(group = %self.id, %last, "the state machine continues from its checkpoint");
+            self.snapshots.unconfirmed = Some(last);
+            // A marker would end before the checkpoint.
+            self.snapshots.with_content = Some(last).filter(|last| last.index == self.snapshots.newest);
+            self.confirm_checkpoint(host, now);
+        } else {
+            tracing::info!(group = %self.id, %last, "the state machine continues from a snapshot");
+        }
+        self.note_state_bytes(bytes);
         self.snapshots.damaged.extend(damaged);
-        self.applier.loaded(machine, last.index, dedup, self.core.soft_state());
+        self.applier.loaded(machine, last.index, self.core.soft_state());
         host.unpublished.insert(self.id);
         for (ticket, request) in host.requests.commands_to(self.id) {
             if let Some(response) = self.applier.answer(request) {
@@ -165,61 +186,7 @@ impl Group {
         }
     }
 
-    // Taking, and dropping the log.
-
-    /// Whether a state of the applied entries can say who votes. A new member learns that from the log. A replica that began
-    /// with an earlier state would not know whom to elect. Nodes that only follow the root group may never learn it, and need
-    /// states all the same.
-    fn knows_members(&self) -> bool {
-        let membership = self.core.membership_at(self.applier.applied());
-        self.id == GroupId::ROOT || membership.is_some_and(|at| !at.voters().voters().is_empty())
-    }
-
-    /// Begins a state of the applied entries, if the log has become long since the last one. It may have `most` bytes.
-    fn take_state(&mut self, host: &mut Host, wal: &Wal, interval: u64, most: u64) {
-        let Snapshots { applied_bytes, state_bytes, is_requested, taking, .. } = self.snapshots;
-        let interval = interval.max(state_bytes);
-        let is_due = is_requested || applied_bytes >= interval;
-        let purpose = self.state_purpose(Kind::Take);
-        // A state that arrives could have the same name.
-        let is_receiving =
-            self.snapshots.incoming.is_some() || host.states.contains(self.state_purpose(Kind::Receive));
-        let is_busy = taking.is_some() || is_receiving || host.states.contains(purpose);
-        if !is_due || is_busy || !self.applier.is_ready() || !self.knows_members() {
-            return;
-        }
-        let states = wal.states(self.id).map_or(0, |states| states.len() as u64);
-        if !is_requested && applied_bytes < interval.saturating_mul(1 + states / STATES_PER_INTERVAL) {
-            return;
-        }
-        (self.snapshots.is_requested, self.snapshots.applied_bytes) = (false, 0);
-        let index = self.applier.applied();
-        let (term, membership) = (self.core.log().term_at(index), self.core.membership_at(index));
-        let (Some(term), Some(membership)) = (term, membership.cloned()) else { return };
-        let last = LogId::new(term, index);
-        if let Some(writer) = wal.state_writer(self.id, StateId { last, membership })
-            // The machine is behind the newest state if that is damaged.
-            && index > self.snapshots.newest
-            && let Some((dedup, write)) = self.applier.snapshot()
-        {
-            self.snapshots.taking = Some(last);
-            host.states.request(purpose, Task::Take { writer, dedup, write, most });
-        }
-    }
-
-    fn state_taken(&mut self, host: &mut Host, state: StateFile, bytes: u64) {
-        let last = state.id().last;
-        // Otherwise another state has replaced the log meanwhile.
-        if self.snapshots.taking.take_if(|taking| *taking == last).is_some() {
-            tracing::debug!(group = %self.id, %last, bytes, "took a snapshot");
-            count(&host.counters.snapshots_taken);
-            host.batch.keep_state(self.id, state);
-            host.unpublished.insert(self.id);
-            self.snapshots.newest = last.index;
-            self.snapshots.state_bytes = bytes;
-            self.snapshots.is_log_too_long = true;
-        }
-    }
+    // Dropping the log.
 
     /// Drops the log before the second newest intact state, or less if a follower or a reader still needs some of it.
     fn drop_log(&mut self, host: &mut Host, now: Time, wal: &Wal) {
@@ -291,7 +258,11 @@ impl Group {
     /// this log still has.
     fn offer_states(&mut self, host: &mut Host, now: Time, wal: &Wal) {
         let start = self.core.log().before().index;
-        let is_usable = |state: &LogId| state.index >= start && !self.snapshots.damaged.contains(state);
+        let has_content =
+            |state: &LogId| !self.applier.is_on_disk() || self.snapshots.with_content == Some(*state);
+        let is_usable = |state: &LogId| {
+            state.index >= start && has_content(state) && !self.snapshots.damaged.contains(state)
+        };
         let oldest = wal.states(self.id).unwrap_or_default().into_iter().find(is_usable);
         let wanted = std::mem::take(&mut self.snapshots.wanted);
         let Some(last) = oldest else { return self.renew_state(host, now) };
@@ -309,10 +280,10 @@ impl Group {
         self.drain(host, now, Vec::new());
     }
 
-    /// No state is intact, so this leader takes a new one. That needs an entry after the newest state: an idle group gets an
-    /// empty one. The core asks again until it has a state to offer.
+    /// There is no state to offer, so this leader takes one. If the newest is damaged, that needs an entry after it: an idle group
+    /// gets an empty one. The core asks again until it has a state to offer.
     fn renew_state(&mut self, host: &mut Host, now: Time) {
-        self.snapshots.is_requested = true;
+        self.snapshots.is_requested |= self.snapshots.taking.is_none();
         if self.snapshots.damaged.contains(&self.core.log().last_id())
             && let Ok(proposed) = self.core.propose(1)
         {
@@ -437,6 +408,18 @@ impl Group {
     }
 
     // Entries that this replica has lost and another one has dropped.
+
+    /// The state that another replica can have in place of the entries that this one has dropped. The log of a machine on disk
+    /// may start after a marker, so that takes one now if it has none.
+    pub(crate) fn state_for_dropped(&mut self) -> Option<LogId> {
+        let start = self.core.log().before();
+        if !self.applier.is_on_disk() {
+            return Some(start);
+        }
+        let state = self.snapshots.with_content.filter(|state| state.index >= start.index);
+        self.snapshots.is_requested |= state.is_none() && self.snapshots.taking.is_none();
+        state
+    }
 
     /// The entries after `lost` are damaged here. `from` has a state instead, which ends with `last`.
     pub(crate) fn use_state_instead(&mut self, from: NodeId, last: LogId, lost: LogIndex) {

@@ -1,24 +1,31 @@
-//! Work on state files, for threads that may block.
+//! Work on state files and the runs of workers, for threads that may block.
 //!
 //! A state file holds the answers that a retry may still ask for ([`Dedup`]), then what the state machine wrote. Without
 //! the answers, a replica that starts from the file could apply a retried command a second time.
+//!
+//! A *marker* is a state file without content. It lets the log of a machine on disk start after an entry, since that machine
+//! holds the state itself.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use raft_core::{GroupId, LogId, NodeId};
-use raft_wal::{StateError, StateFile, StateReader, StateWriter, StoredState};
+use raft_wal::{StateError, StateFile, StateWriter, StoredState};
 
 use crate::frame::StatePiece;
-use crate::machine::{LogMachine, WriteState};
-use crate::node::request::dedup::Dedup;
+use crate::machine::dedup::Dedup;
+use crate::machine::worker::{Ran, Runner};
+use crate::machine::{CannotApply, WriteState};
+use crate::node::storage::load::{Loadable, Loaded, load};
 
 /// The most bytes of a state in one frame.
 const PIECE_BYTES: usize = 1 << 20;
-/// The most works in flight, over all groups.
-const IN_FLIGHT: usize = 4;
+/// The most works on files in flight, over all groups.
+const FILES_IN_FLIGHT: usize = 4;
+/// The most workers that run at a time. Beyond that, groups take turns.
+const WORKERS_IN_FLIGHT: usize = 64;
 
 /// What the work is for. A group has at most one for each purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,18 +46,34 @@ pub(crate) enum Kind {
     Receive,
     /// Reads a state for another node.
     Send(NodeId),
+    /// Runs the worker of the machine on this node.
+    Work,
+}
+
+/// A state file that is about to be written.
+pub(crate) struct NewState {
+    pub(crate) writer: StateWriter,
+    pub(crate) last: LogId,
+    /// The machine may write at most so many bytes.
+    pub(crate) most: u64,
 }
 
 pub(crate) enum Task {
-    /// Fails if the machine writes more than `most` bytes.
+    /// Applies the entries that the runner has.
+    Apply(Box<Runner>),
+    /// Syncs the worker, and lets it capture its state unless `file` is a marker.
+    Capture {
+        runner: Box<Runner>,
+        file: NewState,
+        is_marker: bool,
+    },
+    /// Without content, it writes a marker.
     Take {
-        writer: StateWriter,
-        dedup: Dedup,
-        write: WriteState,
-        most: u64,
+        file: NewState,
+        content: Option<(Dedup, WriteState)>,
     },
     Load {
-        machine: Box<dyn LogMachine>,
+        machine: Loadable,
         states: Vec<StoredState>,
         log_start: LogId,
     },
@@ -65,7 +88,7 @@ pub(crate) enum Task {
     },
 }
 
-/// Work on a state file, for a thread that may block.
+/// Work on a state or its file, for a thread that may block.
 #[must_use = "the group waits until the result is reported"]
 pub struct StateWork {
     purpose: Purpose,
@@ -80,6 +103,8 @@ pub struct StateWorkDone {
 }
 
 pub(crate) enum Finished {
+    Ran(Box<Runner>, Ran),
+    Captured(Box<Runner>, NewState, Capture),
     /// A complete file, with the length of its content in bytes.
     Written(StateFile, u64),
     /// The state machine could not write its state, and says why.
@@ -94,14 +119,11 @@ pub(crate) enum Finished {
     },
 }
 
-/// A state machine, and the state that it has now.
-pub(crate) struct Loaded {
-    pub(crate) machine: Box<dyn LogMachine>,
-    pub(crate) state: Result<(LogId, Dedup), String>,
-    /// The length of that state's content in bytes.
-    pub(crate) bytes: u64,
-    /// The newer states, which are damaged.
-    pub(crate) damaged: Vec<LogId>,
+/// The result of [`Task::Capture`].
+pub(crate) enum Capture {
+    Content(Option<(Dedup, WriteState)>),
+    NotTaken(CannotApply),
+    NotSynced(CannotApply),
 }
 
 impl std::fmt::Debug for StateWork {
@@ -127,8 +149,31 @@ impl StateWork {
     /// # Errors
     /// A state could not be written. The process must end.
     pub fn run(self) -> io::Result<StateWorkDone> {
+        self.run_until(|| false)
+    }
+
+    /// Like [`StateWork::run`]. A worker asks `is_over` after each entry, and leaves the others to the next work if it says so.
+    ///
+    /// # Errors
+    /// See [`StateWork::run`].
+    pub fn run_until(self, mut is_over: impl FnMut() -> bool) -> io::Result<StateWorkDone> {
         let result = match self.task {
-            Task::Take { writer, dedup, write, most } => take(writer, &dedup, write, most)?,
+            Task::Apply(mut runner) => {
+                let ran = runner.apply(&mut is_over);
+                Finished::Ran(runner, ran)
+            }
+            Task::Capture { mut runner, file, is_marker } => {
+                let capture = match runner.sync() {
+                    Err(why) => Capture::NotSynced(why),
+                    Ok(()) if is_marker => Capture::Content(None),
+                    Ok(()) => runner.snapshot().map(Some).map_or_else(Capture::NotTaken, Capture::Content),
+                };
+                Finished::Captured(runner, file, capture)
+            }
+            Task::Take { file, content: None } => Finished::Written(file.writer.finish()?, 0),
+            Task::Take { file, content: Some((dedup, write)) } => {
+                take(file.writer, &dedup, write, file.most)?
+            }
             Task::Load { machine, states, log_start } => Finished::Loaded(load(machine, &states, log_start)),
             Task::Receive { mut writer, content, is_last } => {
                 writer.write_all(&content)?;
@@ -197,62 +242,6 @@ impl Write for Content<'_> {
     }
 }
 
-/// Gives the machine the newest state that is intact. It can do without one if the log has all entries.
-fn load(mut machine: Box<dyn LogMachine>, states: &[StoredState], log_start: LogId) -> Loaded {
-    let (mut why, mut damaged) = ("there is no state".to_owned(), Vec::new());
-    for state in states.iter().rev() {
-        // The machine may keep what it has read so far, so it must not see a damaged state.
-        match check(state) {
-            Ok(bytes) => {
-                let state = restore(&mut *machine, state).map(|dedup| (state.last(), dedup));
-                return Loaded { machine, state, bytes, damaged };
-            }
-            Err(error) => {
-                tracing::error!(%error, "a state is damaged; trying an older one");
-                why = error.to_string();
-                damaged.push(state.last());
-            }
-        }
-    }
-    let state = if log_start == LogId::ZERO { Ok((log_start, Dedup::default())) } else { Err(why) };
-    Loaded { machine, state, bytes: 0, damaged }
-}
-
-/// Checks the CRCs of a state. Returns the length of its content in bytes.
-fn check(state: &StoredState) -> Result<u64, StateError> {
-    let (mut reader, mut bytes) = (state.open()?, 0);
-    while let Some(chunk) = reader.next_chunk()? {
-        bytes += chunk.len() as u64;
-    }
-    Ok(bytes)
-}
-
-fn restore(machine: &mut dyn LogMachine, state: &StoredState) -> Result<Dedup, String> {
-    let mut reader = state.open().map_err(|error| error.to_string())?;
-    let dedup = read_dedup(&mut reader).map_err(|error| error.to_string())?;
-    match catch_unwind(AssertUnwindSafe(|| machine.restore(&mut reader))) {
-        Ok(restored) => restored.map(|()| dedup).map_err(|error| error.to_string()),
-        Err(_) => Err("the state machine panicked".to_owned()),
-    }
-}
-
-/// What a state machine has written into a state.
-pub(crate) fn read_state(state: &StoredState) -> io::Result<Vec<u8>> {
-    let mut reader = state.open().map_err(io::Error::other)?;
-    read_dedup(&mut reader)?;
-    let mut bytes = Vec::new();
-    reader.read_to_end(&mut bytes)?;
-    Ok(bytes)
-}
-
-fn read_dedup(reader: &mut StateReader) -> io::Result<Dedup> {
-    let mut len = [0; 8];
-    reader.read_exact(&mut len)?;
-    let mut bytes = Vec::new();
-    reader.take(u64::from_le_bytes(len)).read_to_end(&mut bytes)?;
-    postcard::from_bytes(&bytes).map_err(io::Error::other)
-}
-
 fn read_piece(state: &StoredState, offset: u64) -> Result<StatePiece, StateError> {
     let mut reader = state.open()?;
     reader.seek(offset)?;
@@ -266,34 +255,51 @@ fn read_piece(state: &StoredState, offset: u64) -> Result<StatePiece, StateError
     Ok(StatePiece::Next(content.freeze()))
 }
 
-/// The works that are queued or in flight.
+/// The works that are queued or in flight. Workers and files have separate limits, so that neither waits for the other.
 #[derive(Debug, Default)]
 pub(crate) struct StateWorks {
+    files: Lane,
+    workers: Lane,
+}
+
+#[derive(Debug, Default)]
+struct Lane {
     queue: VecDeque<StateWork>,
     /// The purposes of all works, queued or in flight.
     known: BTreeSet<Purpose>,
 }
 
+impl Lane {
+    fn next(&mut self, max_in_flight: usize) -> Option<StateWork> {
+        let in_flight = self.known.len() - self.queue.len();
+        if in_flight < max_in_flight { self.queue.pop_front() } else { None }
+    }
+}
+
 impl StateWorks {
     /// Whether there is work for this purpose, queued or in flight.
     pub(crate) fn contains(&self, purpose: Purpose) -> bool {
-        self.known.contains(&purpose)
+        self.files.known.contains(&purpose) || self.workers.known.contains(&purpose)
     }
 
     /// Queues work, unless there is some for the same purpose.
     pub(crate) fn request(&mut self, purpose: Purpose, task: Task) {
-        if self.known.insert(purpose) {
-            self.queue.push_back(StateWork { purpose, task });
+        let lane = self.lane(purpose);
+        if lane.known.insert(purpose) {
+            lane.queue.push_back(StateWork { purpose, task });
         }
     }
 
     /// The next work to begin. `None` if none is queued or enough are in flight.
     pub(crate) fn next(&mut self) -> Option<StateWork> {
-        let in_flight = self.known.len() - self.queue.len();
-        if in_flight < IN_FLIGHT { self.queue.pop_front() } else { None }
+        self.workers.next(WORKERS_IN_FLIGHT).or_else(|| self.files.next(FILES_IN_FLIGHT))
     }
 
     pub(crate) fn end(&mut self, purpose: Purpose) {
-        self.known.remove(&purpose);
+        self.lane(purpose).known.remove(&purpose);
+    }
+
+    fn lane(&mut self, purpose: Purpose) -> &mut Lane {
+        if purpose.kind == Kind::Work { &mut self.workers } else { &mut self.files }
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use raft_core::{Configuration, GroupId, NodeId, ReplicaId, Time};
@@ -15,12 +15,13 @@ use tokio::task::{AbortHandle, JoinError, JoinSet};
 use tracing::Instrument;
 
 use crate::address::HostPort;
+use crate::address_book::AddressBook;
 use crate::formation::{Formation, Trouble};
 use crate::frame::{Frame, FrameBody};
 use crate::machine::LogMachine;
 use crate::metrics::counters::count;
 use crate::metrics::load::Load;
-use crate::node::{LogReadDone, Node, NodeStatus, OpenGroupError, Output, StateWorkDone};
+use crate::node::{DISK_STALL, LogReadDone, Node, OpenGroupError, Output, StateWorkDone};
 use crate::older_copy;
 use crate::outcome::Refusal;
 use crate::runtime::StartError;
@@ -33,10 +34,14 @@ use crate::runtime::disk::{Batch, DiskFailure, DiskHooks, DiskThread, Failed};
 use crate::runtime::event::Event;
 use crate::runtime::inbox::Request;
 use crate::runtime::outbox::Outbox;
+use crate::runtime::published::Published;
 use crate::runtime::shared::Shared;
 
+mod addresses;
 mod forming;
 mod requests;
+
+pub(super) use addresses::Addresses;
 
 /// The most requests and events that are taken before the node is pumped.
 const BURST: usize = 1024;
@@ -46,10 +51,13 @@ const YIELD_INTERVAL: Duration = Duration::from_millis(1);
 const SPACE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the task checks the state of the formation.
 const FORMING: Duration = Duration::from_millis(100);
+/// How long a worker applies entries before it returns their answers.
+const WORKER_SLICE: Duration = Duration::from_millis(50);
 
 /// A task that calls a peer.
 struct Call {
-    address: HostPort,
+    /// `None` if the peer is known only from the address book.
+    address: Option<HostPort>,
     task: AbortHandle,
 }
 
@@ -58,6 +66,7 @@ enum Input {
     Read(LogReadDone),
     State(io::Result<StateWorkDone>),
     Maintained(Result<Maintenance, OpenError>),
+    AddressesStored(io::Result<AddressBook>),
     TaskEnded(Result<(), JoinError>),
     Event(Event),
     /// `None` once all handles are dropped.
@@ -83,17 +92,18 @@ fn finished<T>(done: Result<T, JoinError>) -> Option<T> {
 pub(crate) struct Driver {
     node: Node,
     shared: Arc<Shared>,
-    status: Arc<RwLock<NodeStatus>>,
-    /// Counts the changes of `status`.
-    changes: watch::Sender<u64>,
+    published: Published,
     hooks: DiskHooks,
     disk: DiskThread,
     /// Reads of the log, on threads of the runtime that may block. The node bounds their number.
     reads: JoinSet<LogReadDone>,
-    /// Work on snapshots, likewise.
+    /// Work on snapshots and the runs of workers, likewise.
     states: JoinSet<io::Result<StateWorkDone>>,
     /// The maintenance of the log, on another such thread. At most one.
     maintenance: JoinSet<Result<Maintenance, OpenError>>,
+    /// The write of the address book, likewise.
+    storing: JoinSet<io::Result<AddressBook>>,
+    addresses: Option<Addresses>,
     /// See [`Driver::spawn`].
     tasks: JoinSet<()>,
     /// `None` once the node belongs to its cluster and has opened the root group.
@@ -127,22 +137,25 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    pub(crate) fn new(
-        node: Node,
+    pub(super) fn new(
+        mut node: Node,
         shared: Arc<Shared>,
-        status: Arc<RwLock<NodeStatus>>,
-        changes: watch::Sender<u64>,
+        published: Published,
+        addresses: Option<Addresses>,
         hooks: DiskHooks,
         formation: Option<Formation>,
         root: Box<dyn LogMachine>,
     ) -> Result<Self, StartError> {
         let disk = DiskThread::start(shared.id(), hooks.clone(), shared.counters.clone())
             .map_err(StartError::Thread)?;
+        static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
+        node.set_clock(|| EPOCH.elapsed());
         Ok(Self {
             node,
             shared,
-            status,
-            changes,
+            published,
+            addresses,
+            storing: JoinSet::new(),
             hooks,
             disk,
             reads: JoinSet::new(),
@@ -191,10 +204,12 @@ impl Driver {
         self.tasks.spawn(task.instrument(self.shared.span.clone()))
     }
 
-    /// Connects to a node from now on, or waits for its calls if [`dial::calls`] says so.
-    pub(crate) fn add_peer(&mut self, node: NodeId, address: HostPort) {
-        let is_known = self.calls.get(&node).is_some_and(|call| call.address == address);
-        if node == self.shared.id() || is_known {
+    /// Connects to a node from now on, or waits for its calls if [`dial::calls`] says so. Without `address`, it uses only the
+    /// one in the address book.
+    pub(crate) fn call(&mut self, node: NodeId, address: Option<HostPort>) {
+        let listed = || self.shared.address(node).and_then(|entry| entry.address);
+        let is_known = |call: &Call| address.is_none() || call.address.clone().or_else(listed) == address;
+        if node == self.node.replica().node || self.calls.get(&node).is_some_and(is_known) {
             return;
         }
         let calling = dial::keep_calling(node, address.clone(), self.shared.clone(), self.is_formed());
@@ -280,6 +295,7 @@ impl Driver {
             Some(done) = self.reads.join_next() => finished(done).map_or(Input::Wake, Input::Read),
             Some(done) = self.states.join_next() => finished(done).map_or(Input::Wake, Input::State),
             Some(done) = self.maintenance.join_next() => finished(done).map_or(Input::Wake, Input::Maintained),
+            Some(done) = self.storing.join_next() => finished(done).map_or(Input::Wake, Input::AddressesStored),
             Some(ended) = self.tasks.join_next() => Input::TaskEnded(ended),
             Some(event) = events.recv() => Input::Event(event),
             request = requests.recv(), if has_handles => Input::Request(request),
@@ -316,6 +332,7 @@ impl Driver {
             Input::Read(done) => self.node.read_done(self.now(), done),
             Input::State(done) => self.on_state(done),
             Input::Maintained(done) => self.on_maintained(done),
+            Input::AddressesStored(result) => self.on_addresses_stored(result),
             Input::Event(event) => self.on_event(event),
             Input::Request(Some(request)) => self.on_request(request),
             Input::Request(None) => self.stop(None),
@@ -351,12 +368,14 @@ impl Driver {
         match event {
             Event::Heard(hello) => self.heard(&hello),
             Event::SeenBy { node, remembered } => self.node.seen_by(node, remembered),
+            Event::LocalIp(ip) => self.on_local_ip(ip),
             Event::Up { serial, peer, outbox } => self.connected(serial, peer, outbox),
             Event::Down { serial, node } => self.disconnected(serial, node),
             Event::Frame { serial, frame, share } => {
                 if self.connections.is_present(frame.from, serial)
                     && !self.cuts.loses_incoming(&frame)
                     && let Some(frame) = self.shared.reports.filter(frame)
+                    && let Some(frame) = self.take_addresses(frame)
                 {
                     self.node.receive(self.now(), frame);
                 }
@@ -370,6 +389,7 @@ impl Driver {
         self.shared.connected(peer);
         self.is_status_stale = true;
         self.node.connected(self.now(), peer);
+        self.send_addresses(peer.node);
     }
 
     /// Loses messages to and from a node from now on.
@@ -405,6 +425,7 @@ impl Driver {
         let now = self.now();
         self.turn_began = now;
         self.check_formation(now);
+        self.maintain_addresses(now);
         self.connections.report_room(&mut self.node);
         self.take_backlog(now);
         if self.disk.take_progress() {
@@ -418,6 +439,15 @@ impl Driver {
             self.look_at_space(now);
         }
         self.node.pump(now);
+        let pumped = self.now();
+        if pumped.since(now) > DISK_STALL {
+            tracing::info!(
+                "one turn took {:?}: a LogMachine blocks, or the process is short of CPU",
+                pumped.since(now)
+            );
+            // The disk has not got the writes of this turn yet, so the time is not its fault.
+            self.node.disk_progress(pumped);
+        }
         // Before any peer hears of them.
         self.shared.set_marks(self.node.wal_mut().marks());
         let mut answers = Vec::new();
@@ -426,7 +456,10 @@ impl Driver {
                 Output::Send(frame) => self.send(frame),
                 Output::Disk { round, requests } => self.disk.write(Batch { round, requests }),
                 Output::Read(read) => drop(self.reads.spawn_blocking(move || read.run())),
-                Output::State(work) => drop(self.states.spawn_blocking(move || work.run())),
+                Output::State(work) => drop(self.states.spawn_blocking(move || {
+                    let began = Instant::now();
+                    work.run_until(|| began.elapsed() >= WORKER_SLICE)
+                })),
                 Output::Maintenance(work) => {
                     let fs = self.hooks.fs.clone();
                     self.maintenance.spawn_blocking(move || work.run(&*fs).map(|()| work));
@@ -466,7 +499,7 @@ impl Driver {
 
     fn publish(&mut self) {
         let waiting_for = self.waiting_for();
-        let mut status = self.status.write().unwrap_or_else(PoisonError::into_inner);
+        let mut status = self.published.write();
         let mut is_changed = self.node.publish(&mut status);
         status.cluster = self.node.wal_mut().identity().cluster;
         if std::mem::take(&mut self.is_status_stale) || status.waiting_for != waiting_for {
@@ -482,7 +515,10 @@ impl Driver {
         }
         drop(status);
         if is_changed {
-            self.changes.send_modify(|count| *count += 1);
+            self.published.changes.send_modify(|count| *count += 1);
+        }
+        if self.node.take_leadership_change() {
+            self.published.leaderships.send_replace(());
         }
     }
 
@@ -504,6 +540,9 @@ impl Driver {
         self.connections.clear();
         self.is_status_stale = true;
         self.publish();
+        // Before anything that may take long.
+        self.published.resign();
+        self.flush_addresses().await;
         while self.states.join_next().await.is_some() {}
         while let Some(done) = self.maintenance.join_next().await {
             finished(done).into_iter().for_each(|done| self.on_maintained(done));

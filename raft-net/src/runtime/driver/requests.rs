@@ -86,7 +86,9 @@ impl Driver {
             Request::Load { answer } => drop(answer.send(self.load())),
             Request::Pause { time } => self.pause = time,
             Request::Cut { node, cut } => self.cut(node, cut),
-            Request::AddPeer { node, address } => self.add_peer(node, address),
+            Request::AddPeer { node, address } => self.call(node, Some(address)),
+            Request::Advertise { address, answer } => self.advertise(address, answer),
+            Request::ForgetPeer { node } => self.forget_peer(node),
             Request::Expect { members } => self.node.expect_members(members),
             Request::Prefer { replicas } => self.shared.prefer(&replicas),
             Request::Stop { answer } => self.stop(Some(answer)),
@@ -117,8 +119,10 @@ impl Driver {
             | Request::Transfer { answer, .. } => {
                 let _ = answer.send(Outcome::Refused(refusal));
             }
+            Request::Advertise { answer, .. } => drop(answer.send(Err(refusal))),
             Request::Stop { answer } => self.stop(Some(answer)),
             Request::Remove { .. }
+            | Request::ForgetPeer { .. }
             | Request::RemoveReplica { .. }
             | Request::Look(_)
             | Request::Load { .. }

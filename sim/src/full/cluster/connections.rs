@@ -2,9 +2,9 @@
 
 use raft_core::ReplicaId;
 use raft_net::sans_io::Frame;
+use raft_net::simulation::network::{self, Room};
 
 use super::{Cluster, members};
-use crate::full::network::{self, Room};
 use crate::full::trace;
 use crate::invariant::Checked;
 

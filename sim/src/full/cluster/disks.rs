@@ -90,7 +90,7 @@ impl Cluster {
         };
         self.note(host, "state", None, number, || format!("{done:?}"));
         if let Some(process) = &mut self.hosts[host].process {
-            process.node.state_done(process.clock(self.now), done);
+            process.node.state_done(process.clock(self.now), *done);
         }
         self.settle(host)
     }

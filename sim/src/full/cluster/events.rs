@@ -1,9 +1,9 @@
-//! The events of a history, and their order: by time, then by chance, then by age.
+//! The events of a history.
 
 use raft_core::GroupId;
+use raft_net::simulation::network;
 
 use super::consumers::Call;
-use crate::full::network;
 use crate::full::plan::{Death, Fault, Manner, Micros};
 
 #[derive(Debug)]
@@ -66,38 +66,4 @@ pub(super) enum Event {
         group: GroupId,
         consumer: usize,
     },
-}
-
-pub(super) struct Scheduled {
-    pub(super) at: Micros,
-    pub(super) tie: u64,
-    pub(super) age: u64,
-    pub(super) event: Event,
-}
-
-impl Scheduled {
-    fn key(&self) -> (Micros, u64, u64) {
-        (self.at, self.tie, self.age)
-    }
-}
-
-impl PartialEq for Scheduled {
-    fn eq(&self, other: &Self) -> bool {
-        self.key() == other.key()
-    }
-}
-
-impl Eq for Scheduled {}
-
-impl PartialOrd for Scheduled {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Scheduled {
-    /// The earliest event is the greatest, because the heap returns the greatest first.
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        other.key().cmp(&self.key())
-    }
 }

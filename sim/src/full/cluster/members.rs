@@ -10,15 +10,18 @@ use broker_core::partition::next_change;
 use bytes::Bytes;
 use raft_core::{Configuration, DiskId, GroupId, Learner, MAX_VOTERS, MembershipChange, Raft, ReplicaId};
 use raft_net::GroupSpec;
+use raft_net::LogMachine;
 use raft_net::sans_io::{Frame, FrameBody, Ticket};
 
 use super::{Cluster, Event, wrong};
+use crate::full::app::App;
 use crate::full::host::Host;
 use crate::full::machine::Machine;
 use crate::full::marks::Mark;
 use crate::full::mutant::Mutant;
 use crate::full::oracle::Request;
 use crate::full::plan::{Death, GroupPlan, MembershipRequest, Micros};
+use crate::full::worker::WithWorker;
 use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream, mix};
 
@@ -109,11 +112,19 @@ impl Cluster {
         let founders = self.operators.founders[at].clone();
         let genesis = if founders.is_voter(replica) { founders } else { Configuration::none() };
         let now = self.now;
+        let has_worker = app == App::Bank;
+        let is_on_disk = has_worker && self.mutant.map_or(self.summary.seed % 2 == 1, Mutant::needs_database);
+        let database = is_on_disk.then(|| self.hosts[host].databases.entry(group).or_default().clone());
         let Some(process) = &mut self.hosts[host].process else { return Ok(()) };
         let observations = process.observations.clone();
         let app = app.host(self.mutant);
         let store = app.groups.clone();
-        let machine = Box::new(Machine::new(group, app, observations, self.mutant));
+        let machine = Machine::new(group, app, observations, self.mutant);
+        let machine: Box<dyn LogMachine> = if has_worker {
+            Box::new(WithWorker::new(machine, database, self.mutant))
+        } else {
+            Box::new(machine)
+        };
         let spec = GroupSpec { group, genesis: Some(genesis), note: Bytes::new(), machine };
         self.oracle.opened(replica, group);
         let log = process.node.open_group(process.clock(now), spec);

@@ -17,17 +17,18 @@ mod managers;
 mod members;
 mod processes;
 
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::VecDeque;
 use std::path::Path;
 
 use raft_core::{DiskId, GroupId, NodeId, ReplicaId};
+use raft_net::simulation::Agenda;
+use raft_net::simulation::network::{self, Network};
 
 use crate::full::disk::WAL_DIR;
 use crate::full::host::Host;
 use crate::full::machine::Shown;
 use crate::full::marks::Mark;
 use crate::full::mutant::Mutant;
-use crate::full::network::{self, Network};
 use crate::full::oracle::Oracle;
 use crate::full::plan::{Death, Micros, Plan};
 use crate::full::report::Summary;
@@ -37,7 +38,7 @@ use crate::rng::{Rng, Stream, mix};
 
 use clients::What;
 use coordinators::Groups;
-use events::{Event, Scheduled};
+use events::Event;
 use healing::Healing;
 pub use healing::MIN_STEPS;
 use managers::Managers;
@@ -68,15 +69,13 @@ impl RunOptions {
 pub(crate) struct Cluster {
     plan: Plan,
     now: Micros,
-    age: u64,
-    queue: BinaryHeap<Scheduled>,
+    queue: Agenda<Event>,
     hosts: Vec<Host>,
     /// The events for a host that arrived while it was paused.
     deferred: Vec<VecDeque<Event>>,
     network: Network,
     oracle: Oracle,
     trace: Trace,
-    ties: Rng,
     process: Rng,
     workload: Rng,
     next_ticket: u64,
@@ -117,13 +116,11 @@ impl Cluster {
         Self {
             network: Network::new(plan.nodes, plan.network.clone(), Rng::new(seed, Stream::Network)),
             now: 0,
-            age: 0,
-            queue: BinaryHeap::new(),
+            queue: Agenda::new(Rng::new(seed, Stream::Ties)),
             deferred: (0..plan.nodes).map(|_| VecDeque::new()).collect(),
             hosts,
             oracle,
             trace: Trace::new(sink),
-            ties: Rng::new(seed, Stream::Ties),
             process: Rng::new(seed, Stream::Process),
             workload: Rng::new(seed, Stream::Workload),
             next_ticket: 0,
@@ -159,7 +156,7 @@ impl Cluster {
         }
         let mut checked = Ok(());
         while checked.is_ok() && !self.summary.is_healed {
-            let Some(Scheduled { at, event, .. }) = self.queue.pop() else { break };
+            let Some((at, event)) = self.queue.pop_until(Micros::MAX) else { break };
             self.now = self.now.max(at);
             self.summary.events += 1;
             checked = self.handle(event);
@@ -187,9 +184,7 @@ impl Cluster {
     }
 
     fn schedule(&mut self, at: Micros, event: Event) {
-        self.age += 1;
-        let tie = self.ties.any();
-        self.queue.push(Scheduled { at, tie, age: self.age, event });
+        self.queue.schedule(at, event);
     }
 
     fn take_upcoming(&mut self) {

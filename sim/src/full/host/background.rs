@@ -12,7 +12,7 @@ use crate::full::plan::{DiskPlan, Micros};
 /// Work on a state that is in flight.
 pub(super) enum Working {
     /// It is done in one go at its end.
-    Whole(StateWork),
+    Whole(Box<StateWork>),
     /// Other work on the disk is done between its requests.
     Stepped(Stepped),
 }
@@ -21,7 +21,7 @@ pub(super) enum Working {
 pub(crate) enum StateStep {
     /// It goes on at this time.
     GoesOn(Micros),
-    Done(StateWorkDone),
+    Done(Box<StateWorkDone>),
 }
 
 impl Host {
@@ -42,7 +42,8 @@ impl Host {
     pub(crate) fn begin_state(&mut self, now: Micros, work: StateWork) -> (u64, Micros) {
         self.last_state += 1;
         let is_stepped = self.reads.chance(100);
-        let work = if is_stepped { Working::Stepped(Stepped::begin(work)) } else { Working::Whole(work) };
+        let work =
+            if is_stepped { Working::Stepped(Stepped::begin(work)) } else { Working::Whole(Box::new(work)) };
         self.states.insert(self.last_state, work);
         (self.last_state, self.read_done_at(now))
     }
@@ -63,7 +64,7 @@ impl Host {
                 }
             },
         };
-        Ok(Some(StateStep::Done(done)))
+        Ok(Some(StateStep::Done(Box::new(done))))
     }
 
     /// Begins a maintenance. Returns when it will be done.

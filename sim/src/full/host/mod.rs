@@ -18,6 +18,7 @@ use raft_wal::{Fs, GroupState, Maintenance, OpenError, Options, Space, Wal};
 use crate::full::disk::{SimDisk, WAL_DIR};
 use crate::full::mutant::Mutant;
 use crate::full::plan::{Death, DiskPlan, Micros};
+use crate::full::worker::Database;
 use crate::rng::Rng;
 
 pub(crate) use background::StateStep;
@@ -29,6 +30,8 @@ use rounds::Work;
 pub(crate) struct Host {
     pub(crate) replica: ReplicaId,
     pub(crate) disk: SimDisk,
+    /// The databases of the groups whose state is on disk.
+    pub(crate) databases: BTreeMap<GroupId, Database>,
     /// The room on the disk, as the process is told.
     pub(crate) space: Space,
     pub(crate) process: Option<Process>,
@@ -74,6 +77,7 @@ impl Host {
         Self {
             replica,
             disk: SimDisk::new(),
+            databases: BTreeMap::new(),
             space: Space { free: u64::MAX, total: 0 },
             process: None,
             life: 0,
@@ -101,6 +105,7 @@ impl Host {
     /// The host gets an empty disk. No process may run.
     pub(crate) fn replace_disk(&mut self, disk: DiskId) {
         self.replica.disk = disk;
+        self.databases.clear();
         (self.disk, self.shown) = (SimDisk::new(), ShownEntries::default());
         (self.copy, self.rotten) = (None, None);
     }
@@ -227,6 +232,10 @@ impl Host {
     pub(crate) fn suffer(&mut self, death: Death) {
         if let Death::PowerCut(survival) = death {
             self.disk.cut_power(survival, &mut self.rng);
+            // Otherwise a database may be ahead of the log.
+            if self.life.is_multiple_of(2) {
+                self.databases.values().for_each(Database::lose_unsynced);
+            }
         }
     }
 

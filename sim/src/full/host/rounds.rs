@@ -3,6 +3,7 @@
 //! A host reports a round when all of its requests are done. With a mutant it reports some rounds too early, or does their
 //! requests in the wrong order.
 
+use raft_net::simulation::interrupt_round;
 use raft_wal::{DiskRequest, Fs, Round};
 
 use super::Host;
@@ -88,22 +89,7 @@ impl Host {
     /// The process dies. The round in flight may be done in part.
     pub(super) fn interrupt_rounds(&mut self, death: Death) {
         if let Some(work) = self.work.pop_front() {
-            let done = self.rng.between(0, work.requests.len() as u64) as usize;
-            // With a failed sync, the process gets as far as the next one.
-            let next_sync =
-                work.requests[done..].iter().position(|r| matches!(r, DiskRequest::SyncData { .. }));
-            let done = if death == Death::FailedSync { done + next_sync.unwrap_or(0) } else { done };
-            for request in &work.requests[..done] {
-                // An error here is found again when a round is finished.
-                let _ = self.disk.execute(request);
-            }
-            match work.requests.get(done) {
-                Some(DiskRequest::SyncData { path }) if death == Death::FailedSync => {
-                    self.disk.fail_sync(path)
-                }
-                Some(next) => self.disk.execute_cut_short(next, &mut self.rng),
-                None => {}
-            }
+            interrupt_round(&self.disk, &work.requests, death == Death::FailedSync, &mut self.rng);
         }
         self.work.clear();
     }

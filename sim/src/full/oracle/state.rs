@@ -51,6 +51,12 @@ impl State {
     }
 }
 
+/// Whether a file is complete, and has no content.
+pub(crate) fn is_marker(file: &[u8]) -> bool {
+    let mut rest = file.strip_prefix(MAGIC).unwrap_or_default();
+    chunk(&mut rest, 0).is_some() && chunk(&mut rest, 1) == Some(&[]) && rest.is_empty()
+}
+
 /// Takes the first chunk of `rest`, which has this number. `None` if it is not whole.
 fn chunk<'a>(rest: &mut &'a [u8], number: u64) -> Option<&'a [u8]> {
     let (len, after) = rest.split_first_chunk()?;

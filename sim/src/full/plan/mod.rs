@@ -9,6 +9,7 @@ mod membership_requests;
 use std::time::Duration;
 
 use raft_core::{GroupId, MAX_VOTERS};
+use raft_net::simulation::network::NetworkPlan;
 
 use crate::full::app::App;
 use crate::full::disk::Survival;
@@ -128,19 +129,6 @@ pub(crate) struct GroupPlan {
     pub(crate) group: GroupId,
     pub(crate) app: App,
     pub(crate) members: Vec<usize>,
-}
-
-/// How the network behaves without faults.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NetworkPlan {
-    pub(crate) latency: Micros,
-    pub(crate) spread: Micros,
-    /// Whether a few latencies are much longer.
-    pub(crate) has_tail: bool,
-    /// The space in the queue to a peer, in frames and bytes; `None` if it is unlimited.
-    pub(crate) window: Option<(usize, usize)>,
-    /// How many in a thousand frames of a broken connection arrive late.
-    pub(crate) stragglers: u64,
 }
 
 /// How disks behave without faults.

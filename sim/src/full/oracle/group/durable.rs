@@ -38,6 +38,7 @@ impl Group {
                 Ok(())
             }
             News::State(last, state) => self.snapshot_counts(node, *last, state.as_ref()),
+            News::Marker(last) => self.committed_entry(node, *last).map(drop),
             News::Start(start) => {
                 let no = self.committed_entry(node, *start)?;
                 let Disk { log, .. } = self.replica(node).disk;

@@ -15,7 +15,7 @@ use raft_wal::EntryKind;
 
 use raft_net::sans_io::RequestId;
 
-use super::state::State;
+use super::state::{State, is_marker};
 use crate::full::content;
 use crate::full::disk::SimDisk;
 use crate::full::journal::{self, Change, GroupMeta, Journaled, Segment};
@@ -56,6 +56,8 @@ pub(crate) enum News {
     Removed,
     /// A state counts that ends with this entry. `None` if its file is not whole.
     State(LogId, Option<State>),
+    /// A state without content counts, of a machine on disk.
+    Marker(LogId),
     /// The log starts after this entry, with which a state ends.
     Start(LogId),
     /// A state has replaced the log, which now starts after this entry.
@@ -239,9 +241,11 @@ impl Image {
 
     /// A state counts from now on.
     fn keep_state(&mut self, state: &journal::State, disk: &SimDisk, news: &mut Vec<News>) {
-        let found =
-            disk.durable(&self.dir, &state_name(state.0), |file| State::decode(file, self.group, state));
-        news.push(News::State(state.0, found.flatten()));
+        let found = disk.durable(&self.dir, &state_name(state.0), |file| match is_marker(file) {
+            true => News::Marker(state.0),
+            false => News::State(state.0, State::decode(file, self.group, state)),
+        });
+        news.push(found.unwrap_or(News::State(state.0, None)));
         self.states.push(state.0);
     }
 

@@ -7,17 +7,28 @@
 //!
 //! The network only tells what happens when. The event queue of the cluster calls it back at that time.
 
-use raft_net::sans_io::{Frame, FrameBody};
-
-use crate::full::plan::{Micros, NetworkPlan};
-use crate::rng::Rng;
+use super::{Micros, Rng};
+use crate::frame::{Frame, FrameBody};
 
 /// How long a connection is silent before its end gives it up.
 const SILENCE: Micros = 1_000_000;
 
+/// How the network behaves without faults.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NetworkPlan {
+    pub latency: Micros,
+    pub spread: Micros,
+    /// Whether a few latencies are much longer.
+    pub has_tail: bool,
+    /// The space in the queue to a peer, in frames and bytes; `None` if it is unlimited.
+    pub window: Option<(usize, usize)>,
+    /// How many in a thousand frames of a broken connection arrive late.
+    pub stragglers: u64,
+}
+
 /// An event between two hosts. End 0 is the host with the lower number, and direction 0 leads from end 0 to end 1.
 #[derive(Debug)]
-pub(crate) enum Event {
+pub enum Event {
     /// One end dials.
     Dial { pair: usize },
     /// An end learns of a new connection.
@@ -60,28 +71,28 @@ struct Pair {
 
 /// Free space in the queue of the host `at` for frames to the host `to`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Room {
-    pub(crate) at: usize,
-    pub(crate) to: usize,
-    pub(crate) frames: usize,
-    pub(crate) bytes: usize,
+pub struct Room {
+    pub at: usize,
+    pub to: usize,
+    pub frames: usize,
+    pub bytes: usize,
     /// The queue was full before.
-    pub(crate) is_news: bool,
+    pub is_news: bool,
 }
 
 #[derive(Debug)]
-pub(crate) struct Network {
+pub struct Network {
     plan: NetworkPlan,
     rng: Rng,
     pairs: Vec<Pair>,
     /// The life of the process on each host; `None` while it is down.
     lives: Vec<Option<u64>>,
     /// New events for the queue of the cluster.
-    pub(crate) upcoming: Vec<(Micros, Event)>,
+    pub upcoming: Vec<(Micros, Event)>,
 }
 
 impl Network {
-    pub(crate) fn new(hosts: usize, plan: NetworkPlan, rng: Rng) -> Self {
+    pub fn new(hosts: usize, plan: NetworkPlan, rng: Rng) -> Self {
         let pair = |a, b| Pair {
             hosts: [a, b],
             epoch: 0,
@@ -96,12 +107,12 @@ impl Network {
     }
 
     /// The number of pairs of hosts.
-    pub(crate) fn pairs(&self) -> usize {
+    pub fn pairs(&self) -> usize {
         self.pairs.len()
     }
 
     /// The two hosts of a pair.
-    pub(crate) fn hosts(&self, pair: usize) -> [usize; 2] {
+    pub fn hosts(&self, pair: usize) -> [usize; 2] {
         self.pairs[pair].hosts
     }
 
@@ -122,7 +133,7 @@ impl Network {
     }
 
     /// The process of a host has started.
-    pub(crate) fn booted(&mut self, now: Micros, host: usize, life: u64) {
+    pub fn booted(&mut self, now: Micros, host: usize, life: u64) {
         self.lives[host] = Some(life);
         for pair in 0..self.pairs.len() {
             if self.pairs[pair].hosts.contains(&host) {
@@ -133,7 +144,7 @@ impl Network {
     }
 
     /// The process of a host has died. Without a power cut, its kernel closes the connections.
-    pub(crate) fn died(&mut self, now: Micros, host: usize, is_silent: bool) {
+    pub fn died(&mut self, now: Micros, host: usize, is_silent: bool) {
         self.lives[host] = None;
         for at in 0..self.pairs.len() {
             let Some(end) = self.pairs[at].hosts.iter().position(|h| *h == host) else { continue };
@@ -149,7 +160,7 @@ impl Network {
     }
 
     /// Resets a connection.
-    pub(crate) fn break_connection(&mut self, now: Micros, at: usize) {
+    pub fn break_connection(&mut self, now: Micros, at: usize) {
         if !std::mem::replace(&mut self.pairs[at].is_up, false) {
             return;
         }
@@ -165,7 +176,7 @@ impl Network {
     }
 
     /// Starts to drop frames from one host to another.
-    pub(crate) fn cut(&mut self, now: Micros, from: usize, to: usize) {
+    pub fn cut(&mut self, now: Micros, from: usize, to: usize) {
         let Some(at) = self.find(from, to) else { return };
         let pair = &mut self.pairs[at];
         let direction = usize::from(from > to);
@@ -181,7 +192,7 @@ impl Network {
     }
 
     /// Undoes one [`Network::cut`].
-    pub(crate) fn mend(&mut self, now: Micros, from: usize, to: usize) {
+    pub fn mend(&mut self, now: Micros, from: usize, to: usize) {
         let Some(at) = self.find(from, to) else { return };
         let direction = usize::from(from > to);
         let lane = &mut self.pairs[at].lanes[direction];
@@ -197,7 +208,7 @@ impl Network {
     }
 
     /// Resets the connection of two hosts, and refuses new ones.
-    pub(crate) fn refuse(&mut self, now: Micros, a: usize, b: usize) {
+    pub fn refuse(&mut self, now: Micros, a: usize, b: usize) {
         if let Some(at) = self.find(a, b) {
             self.pairs[at].refused += 1;
             self.break_connection(now, at);
@@ -205,16 +216,21 @@ impl Network {
     }
 
     /// Undoes one [`Network::refuse`].
-    pub(crate) fn admit(&mut self, a: usize, b: usize) {
+    pub fn admit(&mut self, a: usize, b: usize) {
         if let Some(at) = self.find(a, b) {
             self.pairs[at].refused = self.pairs[at].refused.saturating_sub(1);
         }
     }
 
     /// Ends all cuts and long latencies.
-    pub(crate) fn heal(&mut self, now: Micros) {
+    pub fn heal(&mut self, now: Micros) {
         self.plan.has_tail = false;
         self.plan.stragglers = 0;
+        self.mend_all(now);
+    }
+
+    /// Ends all cuts.
+    pub fn mend_all(&mut self, now: Micros) {
         for at in 0..self.pairs.len() {
             self.pairs[at].refused = 0;
             let [a, b] = self.pairs[at].hosts;
@@ -226,7 +242,7 @@ impl Network {
     }
 
     /// A host sends a frame to another one.
-    pub(crate) fn send(&mut self, now: Micros, from: usize, to: usize, frame: Frame) {
+    pub fn send(&mut self, now: Micros, from: usize, to: usize, frame: Frame) {
         let (Some(at), Some(life)) = (self.find(from, to), self.lives[to]) else { return };
         let pair = &mut self.pairs[at];
         let direction = usize::from(from > to);
@@ -253,7 +269,7 @@ impl Network {
     }
 
     /// One end dials. `can_answer` tells which hosts have a running process.
-    pub(crate) fn on_dial(&mut self, now: Micros, at: usize, can_answer: impl Fn(usize) -> bool) {
+    pub fn on_dial(&mut self, now: Micros, at: usize, can_answer: impl Fn(usize) -> bool) {
         self.pairs[at].is_dialing = false;
         let pair = &self.pairs[at];
         if pair.is_up {
@@ -277,12 +293,7 @@ impl Network {
     }
 
     /// An end learns of a connection. Returns the host, its peer and the free space, if the connection still exists.
-    pub(crate) fn on_up(
-        &mut self,
-        at: usize,
-        epoch: u64,
-        end: usize,
-    ) -> Option<(usize, usize, Option<Room>)> {
+    pub fn on_up(&mut self, at: usize, epoch: u64, end: usize) -> Option<(usize, usize, Option<Room>)> {
         let pair = &mut self.pairs[at];
         if !pair.is_up || pair.epoch != epoch || self.lives[pair.hosts[end]].is_none() {
             return None;
@@ -306,13 +317,7 @@ impl Network {
     }
 
     /// An end learns that its connection is gone. Returns the host and its peer, if the end knew that connection.
-    pub(crate) fn on_down(
-        &mut self,
-        now: Micros,
-        at: usize,
-        epoch: u64,
-        end: usize,
-    ) -> Option<(usize, usize)> {
+    pub fn on_down(&mut self, now: Micros, at: usize, epoch: u64, end: usize) -> Option<(usize, usize)> {
         let pair = &mut self.pairs[at];
         if pair.told[end] != epoch {
             return None;
@@ -324,7 +329,7 @@ impl Network {
     }
 
     /// An end gives up a silent connection.
-    pub(crate) fn on_silence(&mut self, now: Micros, at: usize, epoch: u64, direction: usize, cut: u64) {
+    pub fn on_silence(&mut self, now: Micros, at: usize, epoch: u64, direction: usize, cut: u64) {
         let pair = &self.pairs[at];
         let lane = &pair.lanes[direction];
         if pair.epoch == epoch && lane.cuts > 0 && lane.cut == cut {
@@ -333,7 +338,7 @@ impl Network {
     }
 
     /// A frame arrives. Returns it with its receiver, unless it is lost, and the free space that it leaves in the sender's queue.
-    pub(crate) fn on_deliver(
+    pub fn on_deliver(
         &mut self,
         now: Micros,
         at: usize,
@@ -365,7 +370,7 @@ impl Network {
     }
 
     /// Whether the process that a late frame was sent to still runs.
-    pub(crate) fn on_late(&self, to: usize, life: u64) -> bool {
+    pub fn on_late(&self, to: usize, life: u64) -> bool {
         self.lives[to] == Some(life)
     }
 }
@@ -382,7 +387,6 @@ mod tests {
     use raft_core::{GroupId, NodeId};
 
     use super::*;
-    use crate::rng::Stream;
 
     fn frame() -> Frame {
         let (from, to) = (NodeId::new(1), NodeId::new(2));
@@ -398,7 +402,7 @@ mod tests {
     fn connected() -> Network {
         let plan =
             NetworkPlan { latency: 10, spread: 1_000, has_tail: true, window: Some((2, 100)), stragglers: 0 };
-        let mut network = Network::new(2, plan, Rng::new(1, Stream::Network));
+        let mut network = Network::new(2, plan, Rng::new(1, 2_u64));
         network.booted(0, 0, 1);
         network.booted(0, 1, 1);
         network.on_dial(5, 0, |_| true);

@@ -9,10 +9,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_core::LogIndex;
+use raft_core::{LogId, LogIndex};
+use raft_wal::{Entry, EntryKind};
 use serde::{Deserialize, Serialize};
 
-use crate::request::{Origin, RequestId};
+use crate::machine::Body;
+use crate::request::{Origin, RequestId, open_command};
 
 /// The most origins remembered. An origin is one run of one node. Beyond this number the origin that was idle for
 /// longest is forgotten. By then no retry of its commands can be in flight.
@@ -31,7 +33,53 @@ struct Answers {
     by_sequence: BTreeMap<u64, Bytes>,
 }
 
+/// An entry that was applied.
+#[derive(Debug)]
+pub(crate) struct Applied {
+    pub(crate) index: LogIndex,
+    /// The length of its payload.
+    pub(crate) bytes: u64,
+    pub(crate) response: Bytes,
+    /// The request, if the entry is a command.
+    pub(crate) request: Option<RequestId>,
+}
+
+/// The content of an entry, and the request if it is a command. `None` for a command that is too short
+/// to hold its request id. No version of this program writes one, and every replica ignores it.
+pub(crate) fn body_of(entry: &Entry) -> Option<(Body, Option<RequestId>)> {
+    match entry.kind {
+        EntryKind::Noop | EntryKind::Membership => Some((Body::Noop, None)),
+        EntryKind::Batch => Some((Body::Batch(entry.payload.clone().into_bytes()), None)),
+        EntryKind::Command => {
+            let (request, command) = open_command(&entry.payload)?;
+            Some((Body::Command(command), Some(request)))
+        }
+    }
+}
+
 impl Dedup {
+    /// Applies an entry with `apply`. A command that was applied before is not applied again, but gets the same response.
+    pub(crate) fn apply<E>(
+        &mut self,
+        entry: &Entry,
+        apply: impl FnOnce(LogId, &Body) -> Result<Bytes, E>,
+    ) -> Result<Applied, E> {
+        let index = entry.id.index;
+        let (response, request) = match body_of(entry) {
+            None => (Bytes::new(), None),
+            Some((body, None)) => (apply(entry.id, &body)?, None),
+            Some((body, Some(request))) => match self.answer(request) {
+                Some(response) => (response, Some(request)),
+                None => {
+                    let response = apply(entry.id, &body)?;
+                    self.remember(index, request, response.clone());
+                    (response, Some(request))
+                }
+            },
+        };
+        Ok(Applied { index, bytes: entry.payload.len() as u64, response, request })
+    }
+
     /// The response to a command that was applied. `None` if the command is new. Empty if the origin has its answer
     /// already, so that nothing waits for it.
     pub(crate) fn answer(&self, request: RequestId) -> Option<Bytes> {
@@ -43,7 +91,7 @@ impl Dedup {
     }
 
     /// Remembers the response to a command applied at `index`.
-    pub(crate) fn remember(&mut self, index: LogIndex, request: RequestId, response: Bytes) {
+    fn remember(&mut self, index: LogIndex, request: RequestId, response: Bytes) {
         if !self.origins.contains_key(&request.origin) && self.origins.len() == MAX_ORIGINS {
             let oldest = self.origins.iter().min_by_key(|(_, a)| a.last_applied).map(|(origin, _)| *origin);
             oldest.and_then(|origin| self.origins.remove(&origin));

@@ -1,0 +1,95 @@
+//! How far a state machine on disk has applied its log. `docs/formats/state.md` describes the bytes.
+
+use raft_core::{DiskId, GroupId, LogId};
+use serde::{Deserialize, Serialize};
+
+use crate::machine::dedup::Dedup;
+
+const FORMAT: u8 = 1;
+
+/// The last entry that a [`DiskMachine`](crate::DiskMachine) has applied, and the answers that a retry may still ask for.
+///
+/// Store the bytes in the same transaction as the changes that they describe. Their size follows the number of commands in
+/// flight, not the size of the state. They belong to one replica, so leave them out of snapshots.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use = "without a stored checkpoint, a restart applies the commands again"]
+pub struct Checkpoint(Vec<u8>);
+
+impl Checkpoint {
+    /// A checkpoint that was stored. The node checks the bytes when it gets them.
+    pub fn from_bytes(bytes: impl Into<Vec<u8>>) -> Self {
+        Self(bytes.into())
+    }
+
+    /// The bytes to store.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    pub(crate) fn new(owner: Owner, last: LogId, dedup: &Dedup) -> Self {
+        let mut bytes = postcard::to_extend(&(owner, last, dedup), vec![FORMAT]).expect("these types encode");
+        bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+        Self(bytes)
+    }
+
+    /// The content, or why `owner` cannot continue from it.
+    pub(crate) fn open(&self, owner: Owner) -> Result<(LogId, Dedup), String> {
+        let damaged = || "its checkpoint is damaged, or is not what the node gave it".to_owned();
+        let (content, crc) = self.0.split_last_chunk().ok_or_else(damaged)?;
+        let (format, fields) = content.split_first().ok_or_else(damaged)?;
+        if crc32fast::hash(content) != u32::from_le_bytes(*crc) {
+            return Err(damaged());
+        }
+        if *format != FORMAT {
+            return Err(format!("its checkpoint has format {format}, from a newer version of raft-net"));
+        }
+        let (found, last, dedup): (Owner, _, _) = postcard::from_bytes(fields).map_err(|_| damaged())?;
+        if found.group != owner.group {
+            Err(format!("it belongs to group {}", found.group))
+        } else if found.disk != owner.disk {
+            Err(format!("it belongs to another data directory, with the disk id {}", found.disk))
+        } else {
+            Ok((last, dedup))
+        }
+    }
+}
+
+/// The replica whose log a checkpoint refers to. With any other log, the machine would skip entries that it never applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Owner {
+    pub(crate) disk: DiskId,
+    pub(crate) group: GroupId,
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::{LogIndex, Term};
+
+    use super::*;
+
+    const OWNER: Owner = Owner { disk: DiskId::new(5), group: GroupId::ROOT };
+
+    fn checkpoint() -> Checkpoint {
+        Checkpoint::new(OWNER, LogId::new(Term::new(2), LogIndex::new(9)), &Dedup::default())
+    }
+
+    #[test]
+    fn the_bytes_of_format_1_stay_as_they_are() {
+        let content = [1, 5, 0, 2, 9, 0];
+        assert_eq!(checkpoint().0, [&content[..], &crc32fast::hash(&content).to_le_bytes()].concat());
+    }
+
+    #[test]
+    fn a_changed_or_foreign_checkpoint_is_refused() {
+        let Checkpoint(bytes) = checkpoint();
+        for at in 0..bytes.len() {
+            let mut changed = bytes.clone();
+            changed[at] ^= 1;
+            assert!(Checkpoint(changed).open(OWNER).is_err());
+            assert!(Checkpoint::from_bytes(&bytes[..at]).open(OWNER).is_err());
+        }
+        assert!(checkpoint().open(Owner { disk: DiskId::new(6), ..OWNER }).is_err());
+        assert!(checkpoint().open(Owner { group: GroupId::new(1, 1), ..OWNER }).is_err());
+        assert_eq!(checkpoint().open(OWNER).unwrap().0.index, LogIndex::new(9));
+    }
+}

@@ -1,0 +1,203 @@
+//! The part of a state machine that may block, and so runs on other threads than the node.
+//!
+//! The node owns a [`Runner`] and lends it to one piece of work at a time. So the worker needs no lock of its own, and a
+//! simulator decides when it runs.
+
+use std::collections::VecDeque;
+use std::io::{self, Read};
+
+use bytes::Bytes;
+use raft_core::LogId;
+use raft_wal::Entry;
+
+use crate::machine::checkpoint::{Checkpoint, Owner};
+use crate::machine::dedup::{Applied, Dedup};
+use crate::machine::{Body, CannotApply, WriteState, catch_panic};
+
+/// Applies the commands of a group, and writes and reads its snapshots. Every method may block, and the node calls one at a
+/// time. See [`LogMachine::worker`](crate::LogMachine::worker).
+pub trait Worker: Send + 'static {
+    /// Applies entries with [`Run::apply`].
+    ///
+    /// # Errors
+    /// The node fences the replica, as it does after a panic.
+    fn apply(&mut self, run: &mut Run<'_>) -> Result<(), CannotApply>;
+
+    /// Captures the state. The result writes it while further entries are applied.
+    ///
+    /// # Errors
+    /// The node logs the error and keeps its log.
+    fn snapshot(&mut self) -> io::Result<WriteState>;
+
+    /// Replaces the state by that of a snapshot, which ends at the checkpoint `at`.
+    ///
+    /// # Errors
+    /// The node fences the replica.
+    fn restore(&mut self, at: Checkpoint, state: &mut dyn Read) -> Result<(), CannotApply>;
+
+    /// The newest [version](crate::StateMachine::VERSION) of commands that it reads.
+    fn version(&self) -> u32 {
+        0
+    }
+
+    /// Whether it stores its state, with a [`Checkpoint`]. The node then takes a snapshot only if one is needed.
+    fn is_on_disk(&self) -> bool {
+        false
+    }
+
+    /// See [`DiskMachine::checkpoint`](crate::DiskMachine::checkpoint).
+    ///
+    /// # Errors
+    /// The node fences the replica.
+    fn checkpoint(&mut self) -> io::Result<Option<Checkpoint>> {
+        Ok(None)
+    }
+
+    /// See [`DiskMachine::sync`](crate::DiskMachine::sync).
+    ///
+    /// # Errors
+    /// The node fences the replica.
+    fn sync(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Consecutive committed entries, for [`Worker::apply`].
+pub struct Run<'a> {
+    cursor: &'a mut Cursor,
+    applied: &'a mut Vec<Applied>,
+    is_over: &'a mut dyn FnMut() -> bool,
+}
+
+impl Run<'_> {
+    /// Calls `apply` for each entry but repeated commands, and takes its response. After at least one entry, it may stop
+    /// early so that a slow machine does not hold back its answers. The next run has the rest.
+    ///
+    /// # Errors
+    /// The first error of `apply`.
+    pub fn apply<E>(&mut self, mut apply: impl FnMut(LogId, &Body) -> Result<Bytes, E>) -> Result<(), E> {
+        let Cursor { queue, dedup, last, .. } = &mut *self.cursor;
+        while let Some(entry) = queue.front() {
+            self.applied.push(dedup.apply(entry, &mut apply)?);
+            *last = entry.id;
+            queue.pop_front();
+            if (self.is_over)() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The checkpoint after the entries that were applied so far.
+    pub fn checkpoint(&self) -> Checkpoint {
+        Checkpoint::new(self.cursor.owner, self.cursor.last, &self.cursor.dedup)
+    }
+}
+
+/// A worker's position in the log.
+struct Cursor {
+    owner: Owner,
+    last: LogId,
+    dedup: Dedup,
+    /// Committed entries that follow `last`.
+    queue: VecDeque<Entry>,
+}
+
+/// A worker with its position in the log. It turns the worker's panics into errors.
+pub(crate) struct Runner {
+    worker: Box<dyn Worker>,
+    cursor: Cursor,
+}
+
+/// The result of [`Runner::apply`].
+pub(crate) struct Ran {
+    pub(crate) applied: Vec<Applied>,
+    /// The first entry that was not applied, and why.
+    pub(crate) failure: Option<(LogId, CannotApply)>,
+}
+
+impl Runner {
+    pub(crate) fn new(worker: Box<dyn Worker>, owner: Owner) -> Self {
+        let cursor = Cursor { owner, last: LogId::ZERO, dedup: Dedup::default(), queue: VecDeque::new() };
+        Self { worker, cursor }
+    }
+
+    pub(crate) fn is_on_disk(&self) -> bool {
+        self.worker.is_on_disk()
+    }
+
+    pub(crate) fn dedup(&self) -> &Dedup {
+        &self.cursor.dedup
+    }
+
+    /// Whether the last run has left entries.
+    pub(crate) fn has_entries(&self) -> bool {
+        !self.cursor.queue.is_empty()
+    }
+
+    /// Adds the next committed entries.
+    pub(crate) fn push(&mut self, entries: Vec<Entry>) {
+        self.cursor.queue.extend(entries);
+    }
+
+    /// Applies the entries, until none is left or `is_over` says so.
+    pub(crate) fn apply(&mut self, is_over: &mut dyn FnMut() -> bool) -> Ran {
+        let mut applied = Vec::new();
+        let Some(first) = self.cursor.queue.front().map(|entry| entry.id) else {
+            return Ran { applied, failure: None };
+        };
+        let mut run = Run { cursor: &mut self.cursor, applied: &mut applied, is_over };
+        let result = catch_panic(|| self.worker.apply(&mut run));
+        if self.cursor.queue.is_empty() {
+            self.cursor.queue = VecDeque::new(); // An idle group keeps no buffer.
+        }
+        match result {
+            Ok(()) => Ran { applied, failure: None },
+            // The transaction has failed as a whole.
+            Err(why) if self.is_on_disk() => Ran { applied: Vec::new(), failure: Some((first, why)) },
+            Err(why) => {
+                let entry = self.cursor.queue.front().map_or(first, |entry| entry.id);
+                Ran { applied, failure: Some((entry, why)) }
+            }
+        }
+    }
+
+    /// Makes all applied entries durable, if the machine is on disk.
+    pub(crate) fn sync(&mut self) -> Result<(), CannotApply> {
+        catch_panic(|| self.worker.sync().map_err(|error| CannotApply(format!("cannot sync it: {error}"))))
+    }
+
+    /// The content of a snapshot of the applied entries.
+    pub(crate) fn snapshot(&mut self) -> Result<(Dedup, WriteState), CannotApply> {
+        let write = catch_panic(|| self.worker.snapshot().map_err(|error| CannotApply(error.to_string())))?;
+        Ok((self.cursor.dedup.clone(), write))
+    }
+
+    /// Continues after the checkpoint of a machine on disk. Returns its last entry, which is zero without a checkpoint.
+    pub(crate) fn resume(&mut self) -> Result<LogId, CannotApply> {
+        let unreadable = |error| CannotApply(format!("cannot read its checkpoint: {error}"));
+        let (last, dedup) = match catch_panic(|| self.worker.checkpoint().map_err(unreadable))? {
+            Some(checkpoint) => checkpoint.open(self.cursor.owner).map_err(CannotApply)?,
+            None => (LogId::ZERO, Dedup::default()),
+        };
+        self.continue_after(last, dedup);
+        Ok(last)
+    }
+
+    /// Continues after a snapshot.
+    pub(crate) fn restore(
+        &mut self,
+        last: LogId,
+        dedup: Dedup,
+        state: &mut dyn Read,
+    ) -> Result<(), CannotApply> {
+        let at = Checkpoint::new(self.cursor.owner, last, &dedup);
+        catch_panic(|| self.worker.restore(at, state))?;
+        self.continue_after(last, dedup);
+        self.sync()
+    }
+
+    fn continue_after(&mut self, last: LogId, dedup: Dedup) {
+        self.cursor = Cursor { owner: self.cursor.owner, last, dedup, queue: VecDeque::new() };
+    }
+}

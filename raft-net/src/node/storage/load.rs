@@ -1,0 +1,99 @@
+//! Giving a state machine its state: from a state file, or from its own disk. All of it blocks.
+
+use std::io::{self, Read};
+
+use raft_core::LogId;
+use raft_wal::{StateError, StateReader, StoredState};
+
+use crate::machine::dedup::Dedup;
+use crate::machine::worker::Runner;
+use crate::machine::{CannotApply, LogMachine, catch_panic};
+
+const REJOIN: &str = "let the node join anew with an empty data directory";
+
+/// A state machine that needs a state.
+pub(crate) struct Loadable {
+    pub(crate) machine: Box<dyn LogMachine>,
+    pub(crate) runner: Option<Box<Runner>>,
+    /// The answers in the loaded state. A runner keeps its own.
+    pub(crate) dedup: Dedup,
+}
+
+/// A state machine, and the state that it has now.
+pub(crate) struct Loaded {
+    pub(crate) machine: Loadable,
+    /// The last entry that the state includes, or why there is none.
+    pub(crate) last: Result<LogId, String>,
+    /// The length of that state's content in bytes.
+    pub(crate) bytes: u64,
+    /// The newer states, which are damaged.
+    pub(crate) damaged: Vec<LogId>,
+}
+
+/// Gives the machine the newest state that is intact. It can do without one if the log has all entries that it lacks.
+pub(super) fn load(mut machine: Loadable, states: &[StoredState], log_start: LogId) -> Loaded {
+    let (mut why, mut damaged) = (format!("there is no state: {REJOIN}"), Vec::new());
+    if let Some(runner) = machine.runner.as_mut().filter(|runner| runner.is_on_disk()) {
+        let unusable = |why| format!("cannot use the state on disk: {why}. Remove it, and {REJOIN}");
+        match runner.resume() {
+            Ok(last) if last.index < log_start.index => {
+                let (last, start) = (last.index, log_start.index);
+                why = unusable(format!("it ends with entry {last}, and the log starts after entry {start}"));
+            }
+            last => return Loaded { machine, last: last.map_err(|why| unusable(why.0)), bytes: 0, damaged },
+        }
+    }
+    for state in states.iter().rev() {
+        // The machine may keep what it has read so far, so it must not see a damaged state.
+        match check(state) {
+            Ok(0) => {} // A marker.
+            Ok(bytes) => {
+                let last = restore(&mut machine, state).map(|()| state.last()).map_err(|why| why.0);
+                return Loaded { machine, last, bytes, damaged };
+            }
+            Err(error) => {
+                tracing::error!(%error, "a state is damaged; trying an older one");
+                why = format!("{error}: {REJOIN}");
+                damaged.push(state.last());
+            }
+        }
+    }
+    let last = if log_start == LogId::ZERO { Ok(log_start) } else { Err(why) };
+    Loaded { machine, last, bytes: 0, damaged }
+}
+
+/// Checks the CRCs of a state. Returns the length of its content in bytes.
+fn check(state: &StoredState) -> Result<u64, StateError> {
+    let (mut reader, mut bytes) = (state.open()?, 0);
+    while let Some(chunk) = reader.next_chunk()? {
+        bytes += chunk.len() as u64;
+    }
+    Ok(bytes)
+}
+
+fn restore(into: &mut Loadable, state: &StoredState) -> Result<(), CannotApply> {
+    let (dedup, mut reader) = open(state).map_err(|error| CannotApply(error.to_string()))?;
+    if let Some(runner) = &mut into.runner {
+        return runner.restore(state.last(), dedup, &mut reader);
+    }
+    into.dedup = dedup;
+    catch_panic(|| into.machine.restore(&mut reader))
+}
+
+/// What a state machine has written into a state.
+pub(crate) fn read_state(state: &StoredState) -> io::Result<Vec<u8>> {
+    let (_, mut reader) = open(state)?;
+    let mut bytes = Vec::new();
+    reader.read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// The answers in a state, and a reader of the rest.
+fn open(state: &StoredState) -> io::Result<(Dedup, StateReader)> {
+    let mut reader = state.open().map_err(io::Error::other)?;
+    let mut len = [0; 8];
+    reader.read_exact(&mut len)?;
+    let mut bytes = Vec::new();
+    reader.by_ref().take(u64::from_le_bytes(len)).read_to_end(&mut bytes)?;
+    Ok((postcard::from_bytes(&bytes).map_err(io::Error::other)?, reader))
+}

@@ -1,0 +1,118 @@
+//! Taking the states of a group.
+//!
+//! For a machine on disk, the states that are due by the length of the log are markers. One with content is taken only on
+//! request. A marker ends one entry before the machine's checkpoint. So a state with content can always be taken at the
+//! checkpoint, also by a leader that commits nothing until a follower has that state.
+
+use raft_core::{GroupId, LogId, Time};
+use raft_wal::{StateFile, StateId, Wal};
+
+use crate::machine::worker::Runner;
+use crate::metrics::counters::count;
+use crate::node::group::Group;
+use crate::node::host::Host;
+use crate::node::storage::snapshot_state::Snapshots;
+use crate::node::storage::state_work::{Capture, Kind, NewState, Task};
+
+/// With so many states in the log, the next ones are taken half as often, with twice as many a third as often, and so on.
+/// So a long log has few states, and they are small beside it.
+const STATES_PER_INTERVAL: u64 = 8;
+
+impl Group {
+    /// Whether a state of the applied entries can say who votes. A new member learns that from the log. A replica that began
+    /// with an earlier state would not know whom to elect. Nodes that only follow the root group may never learn it, and need
+    /// states all the same.
+    fn knows_members(&self) -> bool {
+        let membership = self.core.membership_at(self.applier.applied());
+        self.id == GroupId::ROOT || membership.is_some_and(|at| !at.voters().voters().is_empty())
+    }
+
+    /// Begins a state of the applied entries, if the log has become long since the last one. It may have `most` bytes.
+    pub(super) fn take_state(&mut self, host: &mut Host, wal: &Wal, interval: u64, most: u64) {
+        let Snapshots { applied_bytes, state_bytes, is_requested, taking, .. } = self.snapshots;
+        let interval = interval.max(state_bytes);
+        let is_due = is_requested || applied_bytes >= interval;
+        let purpose = self.state_purpose(Kind::Take);
+        // A state that arrives could have the same name.
+        let is_receiving =
+            self.snapshots.incoming.is_some() || host.states.contains(self.state_purpose(Kind::Receive));
+        let is_busy = taking.is_some() || is_receiving || host.states.contains(purpose);
+        let is_ready = self.applier.is_idle() && self.snapshots.unconfirmed.is_none();
+        if !is_due || is_busy || !is_ready || !self.knows_members() {
+            return;
+        }
+        let states = wal.states(self.id).map_or(0, |states| states.len() as u64);
+        if !is_requested && applied_bytes < interval.saturating_mul(1 + states / STATES_PER_INTERVAL) {
+            return;
+        }
+        (self.snapshots.is_requested, self.snapshots.applied_bytes) = (false, 0);
+        let is_marker = self.applier.is_on_disk() && !is_requested;
+        let index = if is_marker { self.applier.applied().prev() } else { self.applier.applied() };
+        let (term, membership) = (self.core.log().term_at(index), self.core.membership_at(index));
+        let (Some(term), Some(membership)) = (term, membership.cloned()) else { return };
+        let last = LogId::new(term, index);
+        let writer = wal.state_writer(self.id, StateId { last, membership });
+        // The machine is behind the newest state if that is damaged.
+        let Some(writer) = writer.filter(|_| index > self.snapshots.newest) else { return };
+        let file = NewState { writer, last, most };
+        if let Some(runner) = self.applier.lend() {
+            self.snapshots.taking = Some(last);
+            host.states.request(self.state_purpose(Kind::Work), Task::Capture { runner, file, is_marker });
+        } else if let content @ Some(_) = self.applier.snapshot() {
+            self.snapshots.taking = Some(last);
+            host.states.request(purpose, Task::Take { file, content });
+        }
+    }
+
+    /// The worker is back from capturing its state. It goes on applying entries while the file is written.
+    pub(super) fn state_captured(
+        &mut self,
+        host: &mut Host,
+        now: Time,
+        runner: Box<Runner>,
+        file: NewState,
+        capture: Capture,
+    ) {
+        self.applier.take_back(runner);
+        match capture {
+            // Another state has replaced the log meanwhile.
+            Capture::Content(_) if self.snapshots.taking != Some(file.last) => {}
+            Capture::Content(content) => {
+                host.states.request(self.state_purpose(Kind::Take), Task::Take { file, content });
+            }
+            Capture::NotTaken(why) => self.state_not_taken(&why.0),
+            Capture::NotSynced(why) => {
+                tracing::error!(group = %self.id, %why, "the state on disk has failed");
+                self.machine_failed(host, now);
+            }
+        }
+    }
+
+    pub(super) fn state_not_taken(&mut self, why: &str) {
+        self.snapshots.taking = None;
+        tracing::error!(group = %self.id, %why, "cannot take a snapshot, so the log grows");
+    }
+
+    /// `bytes` is the length of the content.
+    pub(super) fn state_taken(&mut self, host: &mut Host, state: StateFile, bytes: u64) {
+        let last = state.id().last;
+        // Otherwise another state has replaced the log meanwhile.
+        if self.snapshots.taking.take_if(|taking| *taking == last).is_some() {
+            tracing::debug!(group = %self.id, %last, bytes, "took a snapshot");
+            if bytes > 0 {
+                count(&host.counters.snapshots_taken);
+                self.snapshots.with_content = Some(last);
+            }
+            host.batch.keep_state(self.id, state);
+            host.unpublished.insert(self.id);
+            self.snapshots.newest = last.index;
+            self.note_state_bytes(bytes);
+            self.snapshots.is_log_too_long = true;
+        }
+    }
+
+    /// A large state makes the next one wait for as much log, unless that is a marker.
+    pub(super) fn note_state_bytes(&mut self, bytes: u64) {
+        self.snapshots.state_bytes = if self.applier.is_on_disk() { 0 } else { bytes };
+    }
+}

@@ -1,0 +1,86 @@
+//! Leadership as a value, for tasks that must run on one node at a time.
+
+use std::sync::{Arc, PoisonError, RwLock};
+
+use raft_core::{GroupId, Term};
+use tokio::sync::watch;
+
+use crate::node::NodeStatus;
+use crate::runtime::handle::NodeHandle;
+
+/// One term in which this node leads a group. Cheap to clone. It does not keep the node running.
+///
+/// ```
+/// # async fn send_invoices(_: raft_core::Term) {}
+/// # async fn run(node: raft_net::NodeHandle) {
+/// while let Some(leadership) = node.leadership(raft_core::GroupId::ROOT).await {
+///     tokio::select! {
+///         () = send_invoices(leadership.term()) => break,
+///         () = leadership.lost() => {}
+///     }
+/// }
+/// # }
+/// ```
+///
+/// **It is no lock.** A leader that is cut off or paused learns of its successor late, so two nodes can hold a `Leadership` at
+/// the same time. Their terms differ: pass the [`term`](Self::term) as a fencing token, and let the receiver refuse any that is
+/// lower than the highest it has seen.
+#[derive(Clone, Debug)]
+pub struct Leadership {
+    group: GroupId,
+    term: Term,
+    status: Arc<RwLock<NodeStatus>>,
+    changes: watch::Receiver<()>,
+}
+
+impl Leadership {
+    /// The term. No other node leads the group in it, and every later leader has a higher one.
+    pub fn term(&self) -> Term {
+        self.term
+    }
+
+    /// Whether this node still leads in that term, as far as it knows. Once `false`, it stays so.
+    pub fn is_held(&self) -> bool {
+        let status = self.status.read().unwrap_or_else(PoisonError::into_inner);
+        let group = status.groups.get(&self.group);
+        group.is_some_and(|group| group.serving && group.term == self.term && group.fenced.is_none())
+    }
+
+    /// Waits until this node has stepped down, was fenced or has stopped, or the group was removed from it. Cancel safe.
+    pub async fn lost(&self) {
+        let mut changes = self.changes.clone();
+        while self.is_held() && changes.changed().await.is_ok() {}
+    }
+}
+
+impl NodeHandle {
+    /// Waits until this node leads a group and is [serving](crate::GroupStatus::serving). The state of a typed group then has
+    /// every command of earlier leaders. Cancel safe.
+    ///
+    /// `None` if that cannot happen: the node has stopped, the replica is fenced, or the group is not open here.
+    pub async fn leadership(&self, group: GroupId) -> Option<Leadership> {
+        let mut changes = self.leaderships.clone();
+        loop {
+            changes.mark_unchanged();
+            changes.has_changed().ok()?;
+            match self.status(group) {
+                Some(status) if status.fenced.is_some() => return None,
+                Some(status) if status.serving => {
+                    return Some(Leadership {
+                        group,
+                        term: status.term,
+                        status: self.status.clone(),
+                        changes,
+                    });
+                }
+                // The status of a group that was just opened comes with the next turn.
+                None if group != GroupId::ROOT
+                    && !self.look(move |node, _| node.core(group).is_some()).await? =>
+                {
+                    return None;
+                }
+                _ => changes.changed().await.ok()?,
+            }
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Tests your state machine in a whole cluster, on simulated disks, network and clock. Needs the feature `testing`.
+//!
+//! A [`Cluster`] runs the real node and the real log, without threads or sockets. Its seed and its [`Step`]s decide everything,
+//! so a failure repeats, and [`proptest`] shrinks it to a few steps. [`Cluster::check`] looks for the mistakes that replication
+//! punishes: see [`Violation`].
+//!
+//! ```
+//! use proptest::prelude::*;
+//! use raft_net::testing::{Cluster, steps};
+//! # use serde::{Deserialize, Serialize};
+//!
+//! #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+//! struct Balance(u32);
+//!
+//! impl raft_net::StateMachine for Balance {
+//!     type Command = i32;
+//!     type Answer = bool;
+//!
+//!     fn apply(&mut self, _: raft_core::LogId, change: i32) -> bool {
+//!         self.0.checked_add_signed(change).map(|new| self.0 = new).is_some()
+//!     }
+//! }
+//!
+//! proptest!(ProptestConfig::with_cases(10), |(seed: u64, steps in steps(3, -50..100, 0..40))| {
+//!     let mut cluster = Cluster::new(seed, 3, Balance::default);
+//!     cluster.run(steps);
+//!     cluster.check()?;
+//! });
+//! ```
+//!
+//! The cluster has one group with fixed voters. It does not simulate damaged disks, or the files of a
+//! [`DiskMachine`](crate::DiskMachine).
+
+mod check;
+mod cluster;
+mod host;
+mod replica;
+mod step;
+mod world;
+
+pub use check::Violation;
+pub use cluster::{Call, Cluster};
+pub use proptest;
+pub use step::{Step, faults, steps};

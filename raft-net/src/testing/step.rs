@@ -1,0 +1,71 @@
+//! What happens to a simulated cluster, as plain data.
+
+use std::fmt::Debug;
+
+use proptest::collection::{SizeRange, vec};
+use proptest::prelude::*;
+
+/// One thing that happens to a [`Cluster`](super::Cluster). Nodes count from 1. Only [`Step::Run`] takes time.
+///
+/// A step that makes no sense, such as the restart of a node that runs, does nothing. So every list of steps is valid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Step<C> {
+    /// So many milliseconds pass.
+    Run(u64),
+    /// A client of this node submits a command.
+    Submit(u64, C),
+    /// A client of this node reads the state, as with [`Group::read`](crate::Group::read).
+    Read(u64),
+    /// The same with [`Group::read_local`](crate::Group::read_local). The check takes it for a linearizable read, and so shows
+    /// what a service would get wrong that does. [`steps`] never draws it.
+    ReadLocal(u64),
+    /// The node takes a snapshot.
+    Snapshot(u64),
+    /// The leader hands over to this node.
+    TransferLeadership(u64),
+    /// The process of this node dies. Its disk keeps what was written.
+    Crash(u64),
+    /// The process dies, and its disk loses any part of what was not synced.
+    PowerCut(u64),
+    /// A node that is down starts again.
+    Restart(u64),
+    /// Frames from the first node to the second are lost from now on.
+    Cut(u64, u64),
+    /// All frames to and from this node are lost from now on.
+    Isolate(u64),
+    /// The network works again, and all nodes that are down restart.
+    Heal,
+}
+
+/// Draws `len` steps for a cluster of `nodes`: commands, reads, the passing of time, and [`faults`].
+pub fn steps<C: Clone + Debug + 'static>(
+    nodes: u64,
+    commands: impl Strategy<Value = C> + 'static,
+    len: impl Into<SizeRange>,
+) -> impl Strategy<Value = Vec<Step<C>>> {
+    let step = prop_oneof![
+        // Short pauses let faults strike while a command is on its way. Long ones let elections end.
+        3 => (0..10_u64).prop_map(Step::Run),
+        2 => (10..800_u64).prop_map(Step::Run),
+        8 => (1..=nodes, commands).prop_map(|(node, command)| Step::Submit(node, command)),
+        2 => (1..=nodes).prop_map(Step::Read),
+        6 => faults(nodes),
+    ];
+    vec(step, len)
+}
+
+/// Draws a fault, a repair, a snapshot or a transfer of leadership.
+pub fn faults<C: Clone + Debug + 'static>(nodes: u64) -> impl Strategy<Value = Step<C>> {
+    let node = || 1..=nodes;
+    prop_oneof![
+        2 => Just(Step::Heal),
+        3 => node().prop_map(Step::Restart),
+        3 => node().prop_map(Step::Snapshot),
+        1 => node().prop_map(Step::TransferLeadership),
+        1 => node().prop_map(Step::Crash),
+        2 => node().prop_map(Step::PowerCut),
+        1 => (node(), node()).prop_map(|(from, to)| Step::Cut(from, to)),
+        1 => node().prop_map(Step::Isolate),
+    ]
+}
