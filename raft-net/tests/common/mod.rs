@@ -56,7 +56,7 @@ pub(crate) async fn run(config: NodeConfig) -> Result<NodeHandle, StartError> {
 
 /// An address that was free a moment ago. Each call returns another. The port is below those that systems give to
 /// outgoing connections, so that none takes it while a node restarts.
-fn free_address() -> SocketAddr {
+pub(crate) fn free_address() -> SocketAddr {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let own = (std::process::id() % 10_000) as u16;
     let candidates =

@@ -1,0 +1,140 @@
+//! A state machine that blocks holds up its own group, and nothing else.
+
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::{Configuration, GroupId, LogId};
+use raft_net::{Body, CannotApply, DiskHooks, Group, LogMachine, StateMachine, start_log_machine};
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+
+use crate::common::{Cluster, TIMEOUT, until};
+
+/// Blocks the threads that pass it while it is closed, and counts them.
+#[derive(Default)]
+struct Gate(Mutex<(bool, usize)>, Condvar);
+
+impl Gate {
+    fn set_closed(&self, is_closed: bool) {
+        *self.0.lock().unwrap() = (is_closed, 0);
+        self.1.notify_all();
+    }
+
+    fn pass(&self) {
+        let mut state = self.0.lock().unwrap();
+        state.1 += 1;
+        drop(self.1.wait_while(state, |(is_closed, _)| *is_closed));
+    }
+
+    fn arrivals(&self) -> usize {
+        self.0.lock().unwrap().1
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Count(u64, #[serde(skip)] Arc<Gate>);
+
+impl Clone for Count {
+    fn clone(&self) -> Self {
+        self.1.pass();
+        Self(self.0, self.1.clone())
+    }
+}
+
+impl StateMachine for Count {
+    type Command = ();
+    type Answer = u64;
+
+    fn apply(&mut self, _: LogId, (): ()) -> u64 {
+        self.1.pass();
+        self.0 += 1;
+        self.0
+    }
+}
+
+/// Three nodes, each with a root group behind the gate, and a neighbour.
+async fn start(cluster: &Cluster, gate: &Arc<Gate>) -> (Vec<Group<Count>>, Vec<Group<Count>>) {
+    let (mut slow, mut fast) = (Vec::new(), Vec::new());
+    for node in 1..=3 {
+        slow.push(raft_net::start(cluster.config(node), Count(0, gate.clone())).await.unwrap().1);
+    }
+    let voters = Configuration::new(slow.iter().map(|group| group.node().replica())).unwrap();
+    for group in &slow {
+        group.read(|_| ()).await.unwrap();
+        fast.push(
+            group
+                .node()
+                .open_group(GroupId::new(1, 1), Some(voters.clone()), Count::default())
+                .await
+                .unwrap(),
+        );
+    }
+    (slow, fast)
+}
+
+/// On one thread, so that a read which blocks it would stop the test.
+#[tokio::test]
+async fn a_blocked_apply_stops_neither_replication_nor_a_neighbour() {
+    let (cluster, gate) = (Cluster::new(3), Arc::<Gate>::default());
+    let (slow, fast) = start(&cluster, &gate).await;
+    let before = slow[0].status().unwrap().commit.as_u64();
+    gate.set_closed(true);
+    let mut calls: JoinSet<_> = [slow[0].submit(())].into_iter().collect();
+    until("sees all replicas blocked", slow[0].node(), |_| gate.arrivals() == 3).await;
+    let reader = slow[1].clone();
+    let read = tokio::spawn(async move { reader.read(|count| count.0).await });
+
+    slow.iter().for_each(|group| drop(calls.spawn(group.submit(()))));
+    for (count, (slow, fast)) in (1..).zip(slow.iter().zip(&fast)) {
+        assert_eq!(fast.submit(()).await, Ok(count));
+        until("commits", slow.node(), |_| slow.status().unwrap().commit.as_u64() >= before + 4).await;
+    }
+    assert!(!read.is_finished() && calls.try_join_next().is_none());
+
+    gate.set_closed(false);
+    let mut answers: Vec<u64> = calls.join_all().await.into_iter().map(Result::unwrap).collect();
+    answers.sort_unstable();
+    assert_eq!(answers, [1, 2, 3, 4]);
+    assert!(read.await.unwrap().unwrap() >= 1);
+}
+
+#[tokio::test]
+async fn a_slow_clone_does_not_stop_a_neighbour() {
+    let (cluster, gate) = (Cluster::new(3), Arc::<Gate>::default());
+    let (slow, fast) = start(&cluster, &gate).await;
+    gate.set_closed(true);
+    slow[0].node().take_snapshot(GroupId::ROOT).await;
+    until("begins the clone", slow[0].node(), |_| gate.arrivals() == 1).await;
+    assert_eq!(fast[0].submit(()).await, Ok(1));
+    gate.set_closed(false);
+    until("has the snapshot", slow[0].node(), |node| node.counts().snapshots_taken == 1).await;
+}
+
+/// Works on each command for longer than a group may keep the node's thread.
+struct Busy;
+
+impl LogMachine for Busy {
+    fn apply(&mut self, _: LogId, _: &Body) -> Result<Bytes, CannotApply> {
+        let began = std::time::Instant::now();
+        while began.elapsed() < Duration::from_millis(11) {
+            std::thread::yield_now();
+        }
+        Ok(Bytes::new())
+    }
+}
+
+#[tokio::test]
+async fn a_node_takes_turns_while_a_log_machine_replays_its_log() {
+    let cluster = Cluster::new(1);
+    let node = cluster.start(1).await;
+    for _ in 0..30 {
+        crate::common::add(&node, 1).await;
+    }
+    node.stop().await;
+    let node = start_log_machine(cluster.config(1), Box::new(Busy), DiskHooks::default()).await.unwrap();
+    let changes = node.changes();
+    node.submit(GroupId::ROOT, Bytes::new(), TIMEOUT).await.into_result().unwrap();
+    assert!(*changes.borrow() >= 30, "the status was published after each entry");
+    node.stop().await;
+}
