@@ -107,7 +107,7 @@ core_alone() {
 examples() {
     local name
     cargo build --locked --workspace --examples || return
-    for name in three_replicas replace_a_replica kv seats; do
+    for name in three_replicas replace_a_replica kv seats database; do
         "$target/debug/examples/$name" || return
     done
 }
