@@ -11,7 +11,7 @@ RustPath = tuple[str, ...]
 
 CRATES = [Path(member) for member in tomllib.loads(Path("Cargo.toml").read_text())["workspace"]["members"]]
 MAX_SOURCE_LINES = 18_000
-# Its test kit must be in the crate, and cargo-semver-checks takes a public item that moves to another crate for removed.
+# Its test kit must be in the crate, and cargo-semver-checks reports an item that moves to another crate as removed.
 MAX_LINES_OF = {"raft-net": 21_000}
 FORBIDDEN = {
     "sim": {"axum", "kafka-protocol"},

@@ -19,6 +19,8 @@ use super::shape::{Kind, MAX_DEPTH, Shape};
 
 /// The most items of a tuple or array that are probed. Further ones are taken to be like the last.
 const MAX_PROBED_ITEMS: usize = 64;
+/// The most types in a shape. A type that contains itself without a name has no end.
+const MAX_TYPES: usize = 20_000;
 /// How many values are made up for a type that refuses them.
 const CANDIDATES: usize = 6;
 /// How often a probe is repeated with other values.
@@ -134,7 +136,8 @@ impl Tracer {
     }
 
     fn probe(&self) -> Request {
-        for is_in_order in [false, true].into_iter().filter(|_| self.path.len() <= MAX_DEPTH) {
+        let is_within_bounds = self.path.len() <= MAX_DEPTH && self.types.len() < MAX_TYPES;
+        for is_in_order in [false, true].into_iter().filter(|_| is_within_bounds) {
             self.notes.is_in_order.set(is_in_order);
             for _ in 0..ATTEMPTS {
                 let probe = Probe { aim: Aim::Path(&self.path), notes: &self.notes };

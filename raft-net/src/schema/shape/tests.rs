@@ -114,6 +114,14 @@ fn what_the_tracer_cannot_reach_is_not_refused() {
 }
 
 #[test]
+fn a_type_that_contains_itself_twice_without_a_name_is_traced_in_part() {
+    #[derive(Deserialize)]
+    #[serde(transparent)]
+    struct Fork(Option<Box<(Fork, Fork)>>);
+    assert_eq!(change::<Fork, Fork>(), Ok(Fit::All));
+}
+
+#[test]
 fn a_damaged_shape_ends_the_comparison() {
     let within_itself = Shape { root: 0, types: vec![Kind::Struct(vec![(String::new(), 0); 2])] };
     assert!(trace::<u32>().reads(&within_itself).is_err());
