@@ -25,7 +25,7 @@ import wire  # noqa: E402
 from clients import EAGER, PythonProducer, consumer  # noqa: E402
 from cluster import NOT_YET, Cluster  # noqa: E402
 from confluent_kafka import Producer, TopicPartition  # noqa: E402
-from paired import against  # noqa: E402
+from paired import against, sustained  # noqa: E402
 from stage import Stage, binary, run, target_directory  # noqa: E402
 from until import until  # noqa: E402
 
@@ -42,7 +42,7 @@ def main():
         prog=".ci/bench", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     words.add_argument("--no-build", action="store_true", help="use the programs that are already built")
-    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka or --transactions 4; with --against 0.25)")
+    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka, --floor or --transactions 4; with --sustained 60; with --against 0.25)")
     words.add_argument("--partitions", type=int, default=6, help="of the topic for throughput (default: 6)")
     words.add_argument("--failovers", type=int, default=5, help="how often a leader is killed (default: 5)")
     words.add_argument(
@@ -58,7 +58,11 @@ def main():
         "--etcd", type=int, metavar="N", help="only compare the ATMs with etcd, in N rounds; needs Go"
     )
     words.add_argument(
-        "--kafka", type=int, metavar="N", help="only compare with Apache Kafka, in N rounds; needs Java and Maven"
+        "--kafka", type=int, metavar="N", help="only compare with Apache Kafka and the floor, in N rounds; needs Java and Maven"
+    )
+    words.add_argument("--floor", type=int, metavar="N", help="the same loads as --kafka, without Kafka")
+    words.add_argument(
+        "--sustained", type=int, metavar="N", help="only produce for a minute, beside the disk's rate and Apache Kafka, in N rounds"
     )
     words.add_argument(
         "--compaction", type=int, metavar="N", help="only measure compaction beside Apache Kafka, in N rounds; needs Java and Maven"
@@ -71,17 +75,19 @@ def main():
     )
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
-        "--warm", type=float, default=60, metavar="S", help="with --kafka or --transactions: the longest warm-up of a side under one load (default: 60)"
+        "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained or --transactions: the longest warm-up of Kafka under one load (default: 60)"
     )
     words.add_argument(
-        "--against", nargs=2, metavar=("DIR", "ROUNDS"), help="only compare the CPU per record with that of the programs in DIR"
+        "--against", nargs=2, metavar=("DIR", "ROUNDS"), help="only compare the CPU per record and the rate with those of the programs in DIR"
     )
     given = words.parse_args()
     if given.against and not (given.against[1].isdecimal() and int(given.against[1]) >= against.MIN_ROUNDS):
         words.error(f"--against needs at least {against.MIN_ROUNDS} rounds")
     if given.against and not all(shutil.which(name, path=given.against[0]) for name in ("broker", "manager")):
         words.error(f"{given.against[0]} lacks the program broker or manager")
-    given.seconds = given.seconds or (4 if given.kafka or given.transactions else 0.25 if given.against else 10)
+    given.seconds = given.seconds or (
+        4 if given.kafka or given.floor or given.transactions else 60 if given.sustained else 0.25 if given.against else 10
+    )
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped by SIGTERM"))
 
     machine = f"{os.cpu_count()} cores, {platform.machine()}, Linux {platform.release()}"
@@ -92,8 +98,10 @@ def main():
     if given.etcd:
         return print(beside_etcd.measure(round(given.seconds), given.etcd))
     say(f"records of {RECORD_BYTES} bytes, acks=all, {REPLICAS} replicas")
-    if given.kafka:
-        return print(beside_kafka.measure(given.seconds, given.kafka, given.warm))
+    if given.kafka or given.floor:
+        return print(beside_kafka.measure(given.seconds, given.kafka or given.floor, given.warm, bool(given.kafka)))
+    if given.sustained:
+        return print(sustained.measure(given.seconds, given.sustained, given.warm))
     if given.transactions:
         return print(bench_transactions.measure(given.seconds, given.transactions, given.warm))
     if given.against:

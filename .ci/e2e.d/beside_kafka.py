@@ -1,82 +1,117 @@
-"""Compares the queue with Apache Kafka. Both take turns on this machine and this disk, each with three brokers.
+"""Compares the queue with Apache Kafka and with the floor. All take turns on this machine and this disk.
 
-Kafka has its default settings, with which it never syncs a record, except that it removes deleted topics at once. Our brokers
-acknowledge a record when two of three have synced it. Each side starts once, and works under each load until its CPU per
-record stops falling, since Java compiles what runs often.
+Kafka has three brokers with its default settings, with which it never syncs a record, except that it removes deleted topics
+at once. Our brokers acknowledge a record when two of three have synced it. Each side starts once, and works under each load
+until its CPU per record stops falling, since Java compiles what runs often.
 """
 
 import statistics
 
 import joining
-from paired import loads, side, warmup
+from paired import counts, floor, loads, side, warmup
 from stage import Stage
 
 PARTITIONS = (1, 16)
+WIDE = 1000
 # Records of a topic that is read. They fit the page cache, and are more than our brokers keep in their own memory.
 READ = 400_000
+# Our brokers compile nothing, and need only their connections and first files.
+OUR_WARM_UP_SECONDS = 2
+COUNTED_SECONDS = 1
 
 
-def measure(seconds, rounds, warm):
+def measure(seconds, rounds, warm, with_kafka=True):
     """Returns a table of medians, with the least and the most in brackets. A run that fails is left out, and counted."""
-    with Stage("bench-kafka") as theirs, Stage("bench") as ours:
-        kafka = side.kafka(theirs)
-        sides = [side.flotilla("Flotilla", ours), kafka]
-        notes, measured = [], {one: {} for one in sides}
+    floor.program()
+    with Stage("bench-kafka") as theirs, Stage("bench") as stage:
+        others = [side.kafka(theirs)] if with_kafka else []
+        sides = [side.flotilla("Flotilla", stage), *others]
+        notes, measured = [], {name: {} for name in ("Flotilla", "the floor", "Kafka")}
+
+        def record(name, load, figures):
+            shown = "; ".join(f"{value:,.2f} {what}" for what, value in figures.items())
+            print(f"<!-- {name}, {load.name}: {shown} -->", flush=True)
+            for what, value in figures.items():
+                measured[name].setdefault(f"{load.name}: {what}", []).append(value)
+
         # The rounds of a load follow its warm-up at once, because another load makes Java compile again.
-        for candidates in zip(*map(_loads, sides)):
-            pair = [warmup.fastest(variants, warm, notes) for variants in candidates]
+        for ours, *candidates in zip(*map(_loads, sides)):
+            ours = warmup.fastest(ours, OUR_WARM_UP_SECONDS, [])
+            turns = [ours, *(warmup.fastest(variants, warm, notes) for variants in candidates)]
             for number in range(1, rounds + 1):
-                for load, other in (pair, pair[::-1]) if number % 2 else (pair[::-1], pair):
+                for load in turns if number % 2 else turns[::-1]:
                     try:
-                        figures = _figures(load, other.side, seconds, f"round {number} of {rounds}", notes)
+                        record(load.side.name, load, _figures(load, sides, seconds, notes))
                     except Exception as error:  # The other rounds still count.
                         notes.append(f"FAILED: round {number}, {load}: {error!r}")
                         print("<!--", notes[-1], *load.side.stage.logs(), "-->", sep="\n", flush=True)
-                        continue
-                    for what, value in figures.items():
-                        measured[load.side].setdefault(f"{load.name}: {what}", []).append(value)
-        for load in pair:
-            for what, taken in joining.measure(load.side.bootstrap, load.topic.name, load.partitions).items():
-                measured[load.side][f"{what}: s"] = [taken]
+                if ours.floor_figures:
+                    side.settle(sides)
+                    record("the floor", ours, _floor_figures(ours, seconds / len(floor.MODES)))
+            if isinstance(ours, loads.ProduceSingly):
+                for load in turns:
+                    record(load.side.name, load, counts.per_record(load.side, lambda: load.records(COUNTED_SECONDS)))
+                record("the floor", ours, _floor_counts(ours))
+            if isinstance(ours, loads.Consume) and ours.partitions > 1:
+                for load in turns:
+                    joined = joining.measure(load.side.bootstrap, load.topic.name, load.partitions)
+                    measured[load.side.name] |= {f"{what}: s": [taken] for what, taken in joined.items()}
+        for one in sides:
+            measured[one.name]["the most memory of a server: MB"] = [one.peak_memory_bytes() / 1e6]
     return "\n\n".join([_table(*measured.values()), *notes])
 
 
 def _loads(one):
     """Yields the variants of each load. Producers try small and large batches, and the faster kind counts."""
     yield [loads.ProduceSingly(one)]
+    yield [loads.EndToEnd(one)]
+    yield [loads.OneInEach(one, PARTITIONS[-1])]
     for count in PARTITIONS:
         yield [loads.Produce(one, count, loads.batch(records)) for records in (loads.SMALL, loads.LARGE)]
     for count in PARTITIONS:
         yield [loads.Consume(one, count, READ)]
+    yield [loads.ManyProducers(one)]
+    for count, session in ((1, True), (WIDE, True), (WIDE, False)):
+        yield [loads.FetchSingly(one, count, session)]
 
 
-def _figures(load, idle, seconds, title, notes):
-    """Runs a load once, and prints how busy the idle side was meanwhile."""
+def _figures(load, sides, seconds, notes):
+    """Runs a load once, and notes if the idle side was busy meanwhile."""
     load.prepare()
-    side.settle([load.side, idle])
-    before = idle.cpu_seconds()
+    side.settle(sides)
+    idle = [one for one in sides if one is not load.side]
+    before = sum(one.cpu_seconds() for one in idle)
     sample = load.sample(seconds)
-    disturbance = (idle.cpu_seconds() - before) / seconds
+    disturbance = (sum(one.cpu_seconds() for one in idle) - before) / seconds
     if disturbance > side.IDLE_SHARE:
-        notes.append(f"Disturbed: {title}, {load}: the idle side used {disturbance:.0%} of a core.")
+        notes.append(f"Disturbed: {load}: the idle side used {disturbance:.0%} of a core.")
     load.release()
-    figures = {"records/s": sample.rate, "us of the servers' CPU for each record": sample.server_us}
-    if isinstance(load, loads.Consume):
-        figures["us of the client's CPU for each record"] = sample.client_us
-    if sample.latencies:
-        figures["p50 in ms"] = statistics.median(sample.latencies) * 1e3
-    shown = "; ".join(f"{value:,.2f} {what}" for what, value in figures.items())
-    print(f"<!-- {title}, {load}: {shown}; the idle side used {disturbance:.0%} of a core -->", flush=True)
-    return figures
+    return load.report(sample)
 
 
-def _table(ours, theirs):
-    lines = ["| | Flotilla | Kafka | ratio |", "|---|---|---|---|"]
+def _floor_figures(load, seconds):
+    def costs(servers, topic):
+        load.run_floor(topic, seconds / 10)
+        figures = load.report(loads.timed(servers, lambda: load.run_floor(topic, seconds)))
+        return {what: figures[what] for what in load.floor_figures}
+
+    return floor.least(costs)
+
+
+def _floor_counts(load):
+    def costs(servers, topic):
+        return counts.per_record(servers, lambda: load.run_floor(topic, COUNTED_SECONDS / len(floor.MODES)).records)
+
+    return floor.least(costs)
+
+
+def _table(ours, *others):
+    lines = ["| | Flotilla | the floor | ratio | Kafka | ratio |", "|---|---|---|---|---|---|"]
     for what, values in ours.items():
-        if what not in theirs:
-            continue
-        ratio = statistics.median(values) / statistics.median(theirs[what])
-        lines.append(f"| {what} | {spread(values)} | {spread(theirs[what])} | {ratio:.2f} |")
+        cells = [what, spread(values)]
+        for theirs in (other.get(what) for other in others):
+            cells += [spread(theirs), f"{statistics.median(values) / statistics.median(theirs):.2f}"] if theirs else ["", ""]
+        lines.append(f"| {' | '.join(cells)} |")
     return "\n".join(lines)
 
 

@@ -1,4 +1,4 @@
-"""Compares the CPU per record of our programs with that of another build.
+"""Compares the CPU per record and the rate of our programs with those of another build.
 
 The speed of a shared machine drifts, so each round runs a load briefly on both sides, and only their ratio counts.
 """
@@ -18,7 +18,7 @@ from . import loads, side
 MIN_ROUNDS = 20
 # New clusters bound the use of the disk, and average out the luck of a process with its memory and its files.
 ROUNDS_PER_START = 10
-PARTITIONS = 6
+PARTITIONS = 16
 READ = 100_000
 
 
@@ -29,12 +29,12 @@ def measure(programs: str, rounds: int, seconds: float) -> str:
         for name, ours, theirs in _rounds(Path(programs), count, seconds):
             costs.setdefault(name, []).append((ours, theirs))
         print(f"<!-- {first + count} of {rounds} rounds -->", flush=True)
-    lines = [f"| us of the servers' CPU for each record | these | {programs} | paired ratio | 95 % interval |"]
+    lines = [f"| | these | {programs} | paired ratio | 95 % interval |"]
     lines.append("|---|---|---|---|---|")
     for name, pairs in costs.items():
         ours, theirs = map(median, zip(*pairs, strict=True))
         ratio, low, high = paired_ratio(pairs)
-        lines.append(f"| {name} | {ours:.4g} | {theirs:.4g} | {ratio:.3f} | {low:.3f} to {high:.3f} |")
+        lines.append(f"| {name} | {ours:,.2f} | {theirs:,.2f} | {ratio:.3f} | {low:.3f} to {high:.3f} |")
     return "\n".join(lines)
 
 
@@ -51,7 +51,7 @@ def paired_ratio(pairs: list[tuple[float, float]]) -> tuple[float, float, float]
 
 
 def _rounds(programs: Path, count: int, seconds: float) -> Iterator[tuple[str, float, float]]:
-    """Starts both clusters. Yields the name of a load, our cost and theirs, for each round."""
+    """Starts both clusters. Yields the name of a figure, our value and theirs, for each round."""
     with Stage("bench") as our_stage, Stage("bench-other") as their_stage:
         sides = side.flotilla("these", our_stage), side.flotilla(str(programs), their_stage, programs)
         for ours, theirs in zip(*map(_loads, sides), strict=True):
@@ -61,13 +61,15 @@ def _rounds(programs: Path, count: int, seconds: float) -> Iterator[tuple[str, f
             os.sync()
             for _ in range(count):
                 order.reverse()
-                cost = {load: load.sample(seconds).server_us for load in order}
-                yield ours.name, cost[ours], cost[theirs]
+                figures = {load: load.report(load.sample(seconds)) for load in order}
+                for what, value in figures[ours].items():
+                    yield f"{ours.name}: {what}", value, figures[theirs][what]
 
 
 def _loads(one: side.Side) -> list[loads.Load]:
     return [
         loads.ProduceSingly(one),
+        loads.OneInEach(one, PARTITIONS),
         loads.Consume(one, PARTITIONS, READ),
         loads.Produce(one, PARTITIONS, loads.batch(loads.SMALL)),
         loads.Produce(one, PARTITIONS, loads.Lz4Batch(), "produce 100 bytes with lz4"),

@@ -7,13 +7,15 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass
+from statistics import median
 from typing import TypeVar
 
 import flow
 from aiokafka.record.default_records import DefaultRecordBatchBuilder
 from until import until
 
-from .side import WITHIN, Side
+from . import traffic
+from .side import WITHIN, Servers, Side
 
 RECORD_BYTES = 1024
 # Records in a batch.
@@ -21,6 +23,8 @@ SMALL, LARGE = 64, 512
 # A producer's next sample gets a new topic once it has written this much.
 MAX_TOPIC_BYTES = 1 << 30
 LZ4 = 3
+RATE, CPU = "records/s", "us of the servers' CPU for each record"
+P50, P99 = "p50 in ms", "p99 in ms"
 
 Result = TypeVar("Result")
 
@@ -36,10 +40,23 @@ class Sample:
     latencies: list[float]
 
 
+def timed(servers: Servers, run: Callable[[], flow.Load]) -> Sample:
+    clocks = (servers.cpu_seconds, servers.compiler_seconds)
+    before, client = [clock() for clock in clocks], time.process_time()
+    done = run()
+    client = time.process_time() - client
+    used = [clock() - start for clock, start in zip(clocks, before, strict=True)]
+    return Sample(done.rate, *(cpu * 1e6 / done.records for cpu in (*used, client)), done.latencies)
+
+
 class Load(ABC):
+    # The figures that are compared with the floor.
+    floor_figures: tuple[str, ...] = ()
+    on_one_broker = False
+
     def __init__(self, side: Side, action: str, partitions: int, batch: flow.Batch) -> None:
         self.side, self.partitions, self.batch = side, partitions, batch
-        self.name = f"{action}, {partitions} partition{'s' * (partitions > 1)}"
+        self.name = f"{action}, {partitions:,} partition{'s' * (partitions > 1)}"
         self.topic: flow.Topic | None = None
 
     def __str__(self) -> str:
@@ -48,21 +65,24 @@ class Load(ABC):
     def prepare(self) -> None:
         """Creates the topic, unless it exists."""
         if self.topic is None:
-            self.topic = self.side.create_topic(self.partitions)
+            self.topic = self.side.create_topic(self.partitions, self.on_one_broker)
             self._retrying(self._fill)
 
     def sample(self, seconds: float) -> Sample:
-        clocks = (self.side.cpu_seconds, self.side.compiler_seconds)
-
-        def measured() -> Sample:
-            before, client = [clock() for clock in clocks], time.process_time()
-            done = self._run(seconds)
-            client = time.process_time() - client
-            used = [clock() - start for clock, start in zip(clocks, before, strict=True)]
-            return Sample(done.rate, *(cpu * 1e6 / done.records for cpu in (*used, client)), done.latencies)
-
         self.prepare()
-        return self._retrying(measured)
+        return self._retrying(lambda: timed(self.side, lambda: self._run(seconds)))
+
+    def records(self, seconds: float) -> int:
+        self.prepare()
+        return self._retrying(lambda: self._run(seconds)).records
+
+    def report(self, sample: Sample) -> dict[str, float]:
+        """The figures of a sample, by name."""
+        return {RATE: sample.rate, CPU: sample.server_us}
+
+    def run_floor(self, topic: flow.Topic, seconds: float) -> flow.Load:
+        """The same load for the floor, if there are `floor_figures`."""
+        raise NotImplementedError
 
     def release(self) -> None:  # noqa: B027
         """Frees the disk space that the samples have taken, if that is much."""
@@ -89,14 +109,88 @@ class Load(ABC):
 
 
 class ProduceSingly(Load):
+    floor_figures = (CPU, P50)
+
     def __init__(self, side: Side) -> None:
         super().__init__(side, "produce one record at a time", 1, batch(1))
+
+    def report(self, sample: Sample) -> dict[str, float]:
+        return {**super().report(sample), P50: median(sample.latencies) * 1e3}
+
+    def run_floor(self, topic: flow.Topic, seconds: float) -> flow.Load:
+        return flow.write_singly(topic, self.batch, seconds)
 
     def _run(self, seconds: float) -> flow.Load:
         return flow.write_singly(self.topic, self.batch, seconds)
 
 
+class EndToEnd(Load):
+    """From the producer's send until a consumer has the record. The floor has no consumer, and only acknowledges."""
+
+    floor_figures = (P50, P99)
+    RATE = 1000
+
+    def __init__(self, side: Side) -> None:
+        super().__init__(side, f"end to end at {self.RATE:,} records/s", 1, batch(1))
+
+    def report(self, sample: Sample) -> dict[str, float]:
+        times = sorted(sample.latencies)
+        return {P50: median(times) * 1e3, P99: times[len(times) * 99 // 100] * 1e3}
+
+    def run_floor(self, topic: flow.Topic, seconds: float) -> flow.Load:
+        return traffic.paced(topic, self.batch, self.RATE, seconds, consume=False)
+
+    def _run(self, seconds: float) -> flow.Load:
+        return traffic.paced(self.topic, self.batch, self.RATE, seconds, consume=True)
+
+
+class OneInEach(Load):
+    def __init__(self, side: Side, partitions: int) -> None:
+        super().__init__(side, "produce with one record in flight in each partition", partitions, batch(1))
+
+    def _run(self, seconds: float) -> flow.Load:
+        senders = [(address, [partition]) for address, led in self.topic.leaders.items() for partition in led]
+        return traffic.closed_loop(self.topic, self.batch, senders, seconds)
+
+
+class ManyProducers(Load):
+    """What producers with keys and a short linger.ms send: requests with one record for each of a few partitions."""
+
+    PRODUCERS, PARTITIONS, BATCHES = 100, 100, 8
+
+    def __init__(self, side: Side) -> None:
+        super().__init__(side, f"{self.PRODUCERS} producers of small batches", self.PARTITIONS, batch(1))
+
+    def _run(self, seconds: float) -> flow.Load:
+        senders = traffic.scattered(self.topic, self.PRODUCERS, self.BATCHES)
+        return traffic.closed_loop(self.topic, self.batch, senders, seconds)
+
+
+class FetchSingly(Load):
+    """Each request returns one record of one partition, and all other partitions are idle."""
+
+    on_one_broker = True
+    STORED = 100
+
+    def __init__(self, side: Side, partitions: int, session: bool) -> None:
+        super().__init__(side, f"fetch one record {'in' if session else 'without'} a session", partitions, batch(1))
+        self._session = session
+
+    def report(self, sample: Sample) -> dict[str, float]:
+        return {CPU: sample.server_us}
+
+    def _fill(self) -> int:
+        (address,) = self.topic.leaders
+        first = flow.Topic(self.topic.name, lambda: {address: [0]})
+        return flow.write_each(first, [self.batch.bytes] * self.STORED).records
+
+    def _run(self, seconds: float) -> flow.Load:
+        return traffic.fetch_singly(self.topic, self.STORED, self.partitions - 1, self._session, seconds)
+
+
 class Produce(Load):
+    floor_figures = (CPU,)
+
     def __init__(self, side: Side, partitions: int, batch: flow.Batch, action: str = "produce") -> None:
         super().__init__(side, action, partitions, batch)
         self._written_bytes = 0.0
@@ -110,6 +204,9 @@ class Produce(Load):
         topic, written = self.topic, self._written_bytes
         self.topic, self._written_bytes = None, 0.0
         self.side.delete_topic(topic, written)
+
+    def run_floor(self, topic: flow.Topic, seconds: float) -> flow.Load:
+        return flow.write(topic, batch(2 * LARGE), seconds)
 
     def _run(self, seconds: float) -> flow.Load:
         done = flow.write(self.topic, self.batch, seconds)

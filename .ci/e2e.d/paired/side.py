@@ -22,17 +22,43 @@ RETRIABLE = (*NOT_YET, KafkaException)
 IDLE_SHARE = 0.2
 
 
-class Side:
+class Servers:
+    """The processes of one side."""
+
+    def __init__(self, name: str, stage: Stage) -> None:
+        self.name, self.stage = name, stage
+
+    def cpu_seconds(self) -> float:
+        return sum(map(_cpu_seconds, self.stage.processes))
+
+    def compiler_seconds(self) -> float:
+        """The part of `cpu_seconds` that Java's just-in-time compilers have used."""
+        ticks = 0
+        for process in self.stage.processes:
+            for thread in Path(f"/proc/{process.pid}/task").iterdir():
+                with suppress(OSError):  # The thread has ended.
+                    name, _, fields = (thread / "stat").read_text().rpartition(")")
+                    ticks += sum(map(int, fields.split()[11:13])) if "CompilerThre" in name else 0
+        return ticks / os.sysconf("SC_CLK_TCK")
+
+    def peak_memory_bytes(self) -> int:
+        """The most resident memory that one of the processes has had."""
+        return 1024 * max(process.status("VmHWM") for process in self.stage.processes)
+
+
+class Side(Servers):
     def __init__(self, name: str, stage: Stage, bootstrap: str) -> None:
-        self.name, self.stage, self.bootstrap = name, stage, bootstrap
+        super().__init__(name, stage)
+        self.bootstrap = bootstrap
         self.admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
         self._numbers = itertools.count()
         until(f"{name} has three brokers", self._has_all_brokers, WITHIN, ignoring=RETRIABLE)
 
-    def create_topic(self, partitions: int) -> flow.Topic:
+    def create_topic(self, partitions: int, on_one_broker: bool = False) -> flow.Topic:
         """Creates a topic, and waits until all its partitions have leaders."""
         name = f"load-{next(self._numbers)}"
-        self.admin.create_topics([NewTopic(name, partitions, REPLICAS)])[name].result(WITHIN)
+        placement = {"replica_assignment": [[1]] * partitions} if on_one_broker else {"replication_factor": REPLICAS}
+        self.admin.create_topics([NewTopic(name, partitions, **placement)])[name].result(WITHIN)
         return self.topic(name, partitions)
 
     def topic(self, name: str, partitions: int) -> flow.Topic:
@@ -53,19 +79,6 @@ class Side:
         left = self._disk_bytes() - 0.9 * REPLICAS * written_bytes
         self.admin.delete_topics([topic.name])[topic.name].result(WITHIN)
         until(f"{self.name} removes the files of {topic.name}", lambda: self._disk_bytes() <= left, WITHIN)
-
-    def cpu_seconds(self) -> float:
-        return sum(map(_cpu_seconds, self.stage.processes))
-
-    def compiler_seconds(self) -> float:
-        """The part of `cpu_seconds` that Java's just-in-time compilers have used."""
-        ticks = 0
-        for process in self.stage.processes:
-            for thread in Path(f"/proc/{process.pid}/task").iterdir():
-                with suppress(OSError):  # The thread has ended.
-                    name, _, fields = (thread / "stat").read_text().rpartition(")")
-                    ticks += sum(map(int, fields.split()[11:13])) if "CompilerThre" in name else 0
-        return ticks / os.sysconf("SC_CLK_TCK")
 
     def _has_all_brokers(self) -> bool:
         return len(self.admin.list_topics(timeout=5).brokers) == REPLICAS
