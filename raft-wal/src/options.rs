@@ -24,7 +24,8 @@ pub struct Options {
     /// GiB. On a small file system, it is a sixteenth of that.
     pub journal_bytes: u64,
     /// A group that writes more than this in one flush is synced by itself. The journal makes all others durable, with one
-    /// fdatasync. Default 32 KiB; 0 syncs each group. A quarter of `journal_bytes` is the limit for all together.
+    /// fdatasync. If several groups write up to eight times as much while the disk keeps up, it takes these too.
+    /// Default 32 KiB; 0 syncs each group. A quarter of `journal_bytes` is the limit for all together.
     pub journaled_bytes: u64,
     /// The largest payload of an entry, inclusive, in bytes. Default 16 MiB, at least 1, at most 1 GiB.
     pub max_entry_bytes: u64,

@@ -3,10 +3,13 @@
 //!
 //! `CRASH_SEEDS=20` tries that many scripts instead of two.
 
-use raft_wal::memory_disk::{RandomSource, Survival};
+use bytes::Bytes;
+use raft_core::Configuration;
+use raft_wal::memory_disk::{MemoryDisk, RandomSource, Survival};
+use raft_wal::{DiskRequest, Fs, Options};
 
-use crate::support::Rng;
 use crate::support::world::World;
+use crate::support::{Rng, command, group, open, read_all, run, small};
 
 /// More decisions than these are drawn by lot: all combinations of ten are 1,024.
 const DECISIONS: usize = 10;
@@ -85,4 +88,43 @@ fn no_crash_loses_what_was_reported_durable_or_leaves_a_false_doubt() {
         all_ways += ways;
     }
     assert!(all_points > 20 * seeds && all_ways > 1000 * seeds, "there is too little to crash");
+}
+
+#[test]
+fn medium_writes_of_several_groups_share_one_sync_and_survive_a_crash_at_any_point() {
+    let options = Options { journaled_bytes: 200, ..small() };
+    let entries = [command(1, 1, vec![1; 10]), command(1, 2, vec![2; 900])];
+    for (groups, in_journal) in [(1, false), (2, true), (6, true)] {
+        let fs = MemoryDisk::new();
+        let (mut wal, _) = open(&fs, options.clone()).unwrap();
+        run(&mut wal, &fs, |batch| {
+            for number in 0..groups {
+                batch.create(group(number), &Configuration::none(), Bytes::new());
+                batch.append(group(number), entries[0].clone());
+            }
+        });
+        let mut batch = wal.batch();
+        (0..groups).for_each(|number| batch.append(group(number), entries[1].clone()));
+        wal.submit(batch).unwrap();
+        let requests = wal.flush().unwrap().requests;
+        let synced = requests.iter().filter(|it| matches!(it, DiskRequest::SyncData { .. }));
+        let synced: Vec<bool> = synced.map(|it| it.path().parent().unwrap().ends_with("journal")).collect();
+        assert_eq!(synced, [in_journal]);
+        for (nth, request) in requests.iter().enumerate() {
+            fs.execute(request).unwrap();
+            let least = if nth + 1 == requests.len() { 2 } else { 1 };
+            for seed in 0..30 {
+                let copy = fs.fork();
+                copy.cut_power(Survival::Subset, &mut Rng::new(seed));
+                let (reopened, states) = open(&copy, options.clone()).unwrap();
+                assert!(states.iter().all(|state| state.damage.is_none() && state.doubt.is_none()));
+                for found in (0..groups).map(|number| read_all(&reopened, group(number))) {
+                    assert!(
+                        found.len() >= least && entries.starts_with(&found),
+                        "{groups} groups, request {nth}"
+                    );
+                }
+            }
+        }
+    }
 }

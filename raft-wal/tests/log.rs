@@ -201,7 +201,7 @@ fn a_segment_that_is_too_large_for_the_journal_is_durable_before_its_row() {
 fn a_round_of_many_groups_is_written_by_several_flushes_and_reported_with_the_last() {
     const GROUPS: u32 = 150;
     let fs = MemoryDisk::new();
-    let (mut wal, _) = support::open(&fs, Options::default()).unwrap();
+    let (mut wal, _) = support::open(&fs, Options { journaled_bytes: 1000, ..Options::default() }).unwrap();
     let mut batch = wal.batch();
     for number in 1..=GROUPS {
         batch.create(group(number), &Configuration::none(), Bytes::new());

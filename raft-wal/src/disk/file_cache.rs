@@ -5,7 +5,25 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+
+use crate::disk::direct::DirectFile;
+
+/// An open file.
+#[derive(Debug)]
+pub(crate) struct Descriptors {
+    /// Reads and writes through the page cache, and syncs the writes of both descriptors.
+    pub(super) cached: File,
+    pub(super) direct: DirectFile,
+    /// Held during a write. A flush and a maintenance may write the same bytes, one of them directly.
+    pub(super) writing: Mutex<()>,
+}
+
+impl From<File> for Descriptors {
+    fn from(cached: File) -> Self {
+        Self { cached, direct: DirectFile::default(), writing: Mutex::default() }
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct FileCache {
@@ -16,12 +34,12 @@ pub(crate) struct FileCache {
     uses: u64,
     has_closed_unsynced: bool,
     /// Evicted files that stay open until they are synced. `None` if they may be closed without that.
-    evicted_unsynced: Option<Vec<Arc<File>>>,
+    evicted_unsynced: Option<Vec<Arc<Descriptors>>>,
 }
 
 #[derive(Debug)]
 struct OpenFile {
-    file: Arc<File>,
+    file: Arc<Descriptors>,
     last_use: u64,
     is_unsynced: bool,
 }
@@ -34,7 +52,7 @@ impl FileCache {
         Self { capacity, files, by_last_use, uses: 0, has_closed_unsynced: false, evicted_unsynced: None }
     }
 
-    pub(crate) fn get(&mut self, path: &Path) -> Option<Arc<File>> {
+    pub(crate) fn get(&mut self, path: &Path) -> Option<Arc<Descriptors>> {
         let found = self.files.get_mut(path)?;
         if found.last_use != self.uses {
             let path = self.by_last_use.remove(&found.last_use).expect("both maps have each file");
@@ -46,7 +64,7 @@ impl FileCache {
     }
 
     /// Adds a file. Returns the one that has made room for it.
-    pub(crate) fn insert(&mut self, path: &Path, file: Arc<File>) -> Option<Arc<File>> {
+    pub(crate) fn insert(&mut self, path: &Path, file: Arc<Descriptors>) -> Option<Arc<Descriptors>> {
         let is_full = self.files.len() >= self.capacity;
         let left = self.remove(path).or_else(|| if is_full { self.evict() } else { None });
         let path: Arc<Path> = path.into();
@@ -57,7 +75,7 @@ impl FileCache {
     }
 
     /// Takes out the least recently used file.
-    pub(crate) fn evict(&mut self) -> Option<Arc<File>> {
+    pub(crate) fn evict(&mut self) -> Option<Arc<Descriptors>> {
         let (_, path) = self.by_last_use.pop_first()?;
         let oldest = self.files.remove(&path).expect("both maps have each file");
         if oldest.is_unsynced {
@@ -67,20 +85,20 @@ impl FileCache {
     }
 
     /// Takes out a file that has lost its name.
-    pub(crate) fn remove(&mut self, path: &Path) -> Option<Arc<File>> {
+    pub(crate) fn remove(&mut self, path: &Path) -> Option<Arc<Descriptors>> {
         let found = self.files.remove(path)?;
         self.by_last_use.remove(&found.last_use);
         Some(found.file)
     }
 
     /// Like [`FileCache::remove`], for the path and all paths below it.
-    pub(crate) fn remove_all(&mut self, top: &Path) -> Vec<Arc<File>> {
+    pub(crate) fn remove_all(&mut self, top: &Path) -> Vec<Arc<Descriptors>> {
         let paths: Vec<_> = self.files.keys().filter(|path| path.starts_with(top)).cloned().collect();
         paths.iter().filter_map(|path| self.remove(path)).collect()
     }
 
     /// Remembers that the file has writes that were not synced.
-    pub(crate) fn set_unsynced(&mut self, path: &Path, file: &Arc<File>) {
+    pub(crate) fn set_unsynced(&mut self, path: &Path, file: &Arc<Descriptors>) {
         match self.files.get_mut(path) {
             Some(found) => found.is_unsynced = true,
             // Another thread has evicted it since.
@@ -94,7 +112,7 @@ impl FileCache {
         }
     }
 
-    fn note_evicted_unsynced(&mut self, file: &Arc<File>) {
+    fn note_evicted_unsynced(&mut self, file: &Arc<Descriptors>) {
         match &mut self.evicted_unsynced {
             Some(evicted) => evicted.push(file.clone()),
             None => self.has_closed_unsynced = true,
@@ -115,7 +133,7 @@ impl FileCache {
     }
 
     /// The caller must sync these files before it drops them.
-    pub(crate) fn take_evicted_unsynced(&mut self) -> Vec<Arc<File>> {
+    pub(crate) fn take_evicted_unsynced(&mut self) -> Vec<Arc<Descriptors>> {
         self.evicted_unsynced.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
@@ -131,7 +149,7 @@ mod tests {
     use super::*;
 
     fn insert(cache: &mut FileCache, path: &str) {
-        cache.insert(Path::new(path), Arc::new(tempfile::tempfile().unwrap()));
+        cache.insert(Path::new(path), Arc::new(tempfile::tempfile().unwrap().into()));
     }
 
     fn oldest_first(cache: &FileCache) -> Vec<&str> {

@@ -2,6 +2,7 @@
 //! files contain.
 
 pub(crate) mod ballast;
+mod direct;
 mod file_cache;
 pub(crate) mod fs;
 pub(crate) mod layout;

@@ -14,14 +14,15 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::pread;
 
-use crate::disk::file_cache::FileCache;
+use crate::disk::direct::{self, DirectWriter};
+use crate::disk::file_cache::{Descriptors, FileCache};
 use crate::disk::fs::{Birth, DiskRequest, Fs};
 use crate::disk::layout;
 use crate::disk::open_files;
@@ -36,6 +37,10 @@ const DESCRIPTOR_RETRY: Duration = Duration::from_millis(20);
 const SYNCS: usize = 32;
 /// The kernel takes at most 1024 pieces in one vectored write (IOV_MAX).
 const PIECES: usize = 1024;
+/// How long a log is written through the page cache after a reader has needed that.
+const FOLLOWED_FOR: Duration = Duration::from_secs(120);
+/// The most logs for which that is remembered.
+const FOLLOWED_MAX: usize = 4096;
 
 /// Executes requests with system calls. Several logs can share one behind an `Arc`.
 #[derive(Debug)]
@@ -45,6 +50,9 @@ pub struct RealFs {
     dirs: Mutex<HashMap<PathBuf, Arc<File>>>,
     /// The first failed sync of an evicted file. Locked during these syncs, so that no other sync overtakes one.
     eviction_failure: Mutex<Option<io::Error>>,
+    direct: DirectWriter,
+    /// The directories in which a reader has looked for bytes in the page cache, and when.
+    followed: Mutex<HashMap<PathBuf, Instant>>,
 }
 
 impl Default for RealFs {
@@ -64,7 +72,8 @@ impl RealFs {
     /// that until its call ends.
     pub fn with_descriptors(capacity: usize) -> Self {
         let cache = Mutex::new(FileCache::new(capacity));
-        Self { cache, dirs: Mutex::default(), eviction_failure: Mutex::default() }
+        let (dirs, eviction_failure, direct, followed) = Default::default();
+        Self { cache, dirs, eviction_failure, direct, followed }
     }
 
     fn cache(&self) -> MutexGuard<'_, FileCache> {
@@ -90,11 +99,11 @@ impl RealFs {
         }
     }
 
-    fn file(&self, path: &Path) -> io::Result<Arc<File>> {
+    fn file(&self, path: &Path) -> io::Result<Arc<Descriptors>> {
         self.with_descriptor(|| self.cached_or_opened(path))
     }
 
-    fn cached_or_opened(&self, path: &Path) -> io::Result<Arc<File>> {
+    fn cached_or_opened(&self, path: &Path) -> io::Result<Arc<Descriptors>> {
         let mut cache = self.cache();
         if let Some(found) = cache.get(path) {
             return Ok(found);
@@ -108,8 +117,8 @@ impl RealFs {
     }
 
     /// Caches a file that was opened under this lock.
-    fn keep(&self, mut cache: MutexGuard<'_, FileCache>, path: &Path, file: File) -> Arc<File> {
-        let file = Arc::new(file);
+    fn keep(&self, mut cache: MutexGuard<'_, FileCache>, path: &Path, file: File) -> Arc<Descriptors> {
+        let file = Arc::new(Descriptors::from(file));
         let _evicted = cache.insert(path, file.clone());
         let must_sync = cache.has_evicted_unsynced();
         drop(cache);
@@ -123,7 +132,7 @@ impl RealFs {
         let file = self.file(path)?;
         // A write during the sync counts as unsynced.
         self.cache().set_synced(path);
-        retried(|| file.sync_data())?;
+        retried(|| file.cached.sync_data())?;
         self.sync_evicted()
     }
 
@@ -158,7 +167,7 @@ impl RealFs {
         let mut failure = self.eviction_failure.lock().unwrap_or_else(PoisonError::into_inner);
         let evicted = self.cache().take_evicted_unsynced();
         for file in evicted {
-            if let Err(error) = retried(|| file.sync_data()) {
+            if let Err(error) = retried(|| file.cached.sync_data()) {
                 failure.get_or_insert(error);
             }
         }
@@ -180,22 +189,56 @@ impl RealFs {
             &mut many
         };
         let mut rest = all;
-        IoSlice::advance_slices(&mut rest, 0); // Skips empty pieces, so that no write has zero bytes.
-        while !rest.is_empty() {
-            let batch = &rest[..rest.len().min(PIECES)];
-            match rustix::io::pwritev(&*file, batch, offset) {
-                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(written) => {
-                    offset += written as u64;
-                    IoSlice::advance_slices(&mut rest, written);
-                }
-                Err(rustix::io::Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
-            }
+        let end = offset + data.iter().map(|piece| piece.len() as u64).sum::<u64>();
+        let writing = file.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(part) = direct::part(offset..end, || self.is_followed(path)) {
+            offset = self.direct.write((path, &file.cached, &file.direct), part, &mut rest)?;
         }
+        write_cached(&file.cached, offset, rest)?;
+        drop(writing);
         self.cache().set_unsynced(path, &file);
         Ok(())
     }
+
+    fn followed(&self) -> MutexGuard<'_, HashMap<PathBuf, Instant>> {
+        self.followed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the log of this file has a reader that lags behind the entries in memory. It would have to wait for the disk to
+    /// read what is written directly.
+    fn is_followed(&self, path: &Path) -> bool {
+        path.parent()
+            .is_some_and(|dir| self.followed().get(dir).is_some_and(|at| at.elapsed() < FOLLOWED_FOR))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn note_reader(&self, path: &Path) {
+        let Some(dir) = path.parent() else { return };
+        let mut followed = self.followed();
+        if let Some(at) = followed.get_mut(dir) {
+            return *at = Instant::now();
+        }
+        if followed.len() >= FOLLOWED_MAX {
+            followed.clear();
+        }
+        followed.insert(dir.to_path_buf(), Instant::now());
+    }
+}
+
+fn write_cached(file: &File, mut offset: u64, mut rest: &mut [IoSlice<'_>]) -> io::Result<()> {
+    IoSlice::advance_slices(&mut rest, 0); // Skips empty pieces, so that no write has zero bytes.
+    while !rest.is_empty() {
+        match rustix::io::pwritev(file, &rest[..rest.len().min(PIECES)], offset) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(written) => {
+                offset += written as u64;
+                IoSlice::advance_slices(&mut rest, written);
+            }
+            Err(rustix::io::Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
 }
 
 fn or_exists(result: io::Result<()>) -> io::Result<()> {
@@ -255,9 +298,9 @@ impl Fs for RealFs {
                 Ok(())
             }),
             DiskRequest::Write { path, offset, data } => self.write(path, *offset, data),
-            DiskRequest::Allocate { path, bytes } => allocate(&*self.file(path)?, *bytes),
+            DiskRequest::Allocate { path, bytes } => allocate(&self.file(path)?.cached, *bytes),
             DiskRequest::Uncache { path } => {
-                uncache(&*self.file(path)?, 0);
+                uncache(&self.file(path)?.cached, 0);
                 Ok(())
             }
             DiskRequest::SyncData { path } => self.sync_data(path),
@@ -288,7 +331,7 @@ impl Fs for RealFs {
         // Linux sends the dirty pages to the disk, and keeps them cached because they are still on their way.
         let cached = self.cache().get(path);
         if let Some(file) = cached {
-            uncache(&file, offset);
+            uncache(&file.cached, offset);
         }
     }
 
@@ -298,7 +341,7 @@ impl Fs for RealFs {
         let mut bytes = Vec::with_capacity(len);
         while bytes.len() < len {
             let next = offset + bytes.len() as u64;
-            if retried(|| Ok(pread(&*file, spare_capacity(&mut bytes), next)?))? == 0 {
+            if retried(|| Ok(pread(&file.cached, spare_capacity(&mut bytes), next)?))? == 0 {
                 break;
             }
         }
@@ -310,14 +353,15 @@ impl Fs for RealFs {
     fn try_read_at(&self, path: &Path, offset: u64, len: usize) -> Option<Vec<u8>> {
         use rustix::io::{ReadWriteFlags, preadv2};
 
+        self.note_reader(path);
         // To open a file can wait for the disk, and so can the thread that holds the lock.
         let file = self.cache.try_lock().ok()?.get(path)?;
         let mut bytes = vec![0; len];
         let into = &mut [io::IoSliceMut::new(&mut bytes)];
-        let read = preadv2(&*file, into, offset, ReadWriteFlags::NOWAIT).ok()?;
+        let read = preadv2(&file.cached, into, offset, ReadWriteFlags::NOWAIT).ok()?;
         bytes.truncate(read);
         // The read ends early at the end of the file, but also at the first page that is not cached.
-        (read == len || offset + read as u64 >= file.metadata().ok()?.len()).then_some(bytes)
+        (read == len || offset + read as u64 >= file.cached.metadata().ok()?.len()).then_some(bytes)
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -353,7 +397,8 @@ impl Fs for RealFs {
     fn space(&self, dir: &Path) -> io::Result<Option<Space>> {
         let found = rustix::fs::statvfs(dir)?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-        Ok(Some(Space { free: bytes(found.f_bavail), total: bytes(found.f_blocks) }))
+        // A file system without a size, such as ramfs, reports zeros.
+        Ok((found.f_blocks > 0).then(|| Space { free: bytes(found.f_bavail), total: bytes(found.f_blocks) }))
     }
 
     fn boot(&self) -> io::Result<Option<u128>> {
@@ -390,6 +435,47 @@ mod tests {
         assert_eq!(fs.len(&path).unwrap(), expected.len() as u64);
         assert_eq!(fs.read_at(&path, 0, 1 << 20).unwrap(), expected);
         assert_eq!(fs.read_at(&path, expected.len() as u64, 10).unwrap(), []);
+    }
+
+    proptest::proptest! {
+        #![proptest_config(proptest::test_runner::Config::with_cases(24))]
+
+        /// Some writes repeat earlier bytes, as a flush does after a maintenance.
+        #[test]
+        fn writes_of_any_size_and_alignment_leave_exactly_their_bytes(
+            writes in proptest::collection::vec((0..700_usize, -2..3_isize, 0..3_usize), 1..6),
+            seed: u8,
+        ) {
+            let dir = tempfile::tempdir().unwrap();
+            let (fs, path) = (RealFs::new(), Arc::<Path>::from(dir.path().join("file")));
+            fs.execute(&DiskRequest::Create { path: path.clone() }).unwrap();
+            let pattern: Vec<u8> = (0..251).map(|n| n ^ seed).collect();
+            let all = Bytes::from(pattern.repeat(60_000));
+            let mut end = 0;
+            for (blocks, beside, repeated) in writes {
+                let start = end - end * repeated / 5;
+                end = ((end / 4096 + blocks) * 4096).saturating_add_signed(beside).max(end);
+                let cut = start + (end - start) / 3;
+                write(&fs, &path, start as u64, vec![all.slice(start..cut), Bytes::new(), all.slice(cut..end)]);
+                assert!(fs.read_at(&path, 0, all.len()).unwrap() == all[..end], "through the page cache");
+            }
+            fs.sync_data(&path).unwrap();
+            fs.execute(&DiskRequest::Uncache { path: path.clone() }).unwrap();
+            assert!(fs.read_at(&path, 0, all.len()).unwrap() == all[..end], "from the disk");
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_log_with_a_lagging_reader_stays_in_the_page_cache() {
+        let dir = tempfile::tempdir().unwrap();
+        let fs = RealFs::new();
+        let [old, new]: [Arc<Path>; 2] = ["1", "2"].map(|name| dir.path().join(name).into());
+        fs.execute(&DiskRequest::Create { path: new.clone() }).unwrap();
+        fs.try_read_at(&old, 0, 1);
+        write(&fs, &new, 0, vec![Bytes::from(vec![7; 1_000_000])]);
+        assert!(fs.file(&new).unwrap().direct.is_untried());
+        assert!(!fs.is_followed(&dir.path().join("other/1")));
     }
 
     #[test]
@@ -484,7 +570,8 @@ mod tests {
         }
         fs.sync_data(&path).unwrap();
         let half = LEN as u64 / 2;
-        rustix::fs::fadvise(&*fs.file(&path).unwrap(), half, None, rustix::fs::Advice::DontNeed).unwrap();
+        rustix::fs::fadvise(&fs.file(&path).unwrap().cached, half, None, rustix::fs::Advice::DontNeed)
+            .unwrap();
         for (offset, len) in [(0, LEN), (0, 10), (0, 2 * LEN), (half, LEN), (LEN as u64, 1)] {
             let quick = fs.try_read_at(&path, offset, len);
             assert!(

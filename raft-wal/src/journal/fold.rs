@@ -42,7 +42,6 @@ struct Source<'a> {
     /// `None` accepts the rounds of any disk.
     disk: Option<DiskId>,
     home: Home,
-    data: Data,
     bytes: Vec<u8>,
 }
 
@@ -73,21 +72,12 @@ impl Source<'_> {
     }
 }
 
-/// What to find out about the data in the rounds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Data {
-    /// Its bytes, which the segments may lack.
-    Bytes,
-    /// Only where it belongs, because the segments have it.
-    Places,
-}
-
 impl Folded {
     /// Reads all rounds of a disk, with their data. Its owner may run.
     pub(crate) fn of_disk(fs: &dyn Fs, dir: &Path, disk: DiskId) -> Result<Self, Unusable> {
         // This comes first, because the owner writes it last.
         let durable = LastRound::read(fs, dir, disk)?;
-        Self::read(fs, dir, Some(disk), &[0, 1], Data::Bytes, durable)
+        Self::read(fs, dir, Some(disk), &[0, 1], durable)
     }
 
     /// Reads the checkpoint, and the rounds after it that are in these files of the journal. If `disk` is `None`, it
@@ -97,7 +87,6 @@ impl Folded {
         dir: &Path,
         disk: Option<DiskId>,
         files: &[usize],
-        data: Data,
         durable: u64,
     ) -> Result<Self, Unusable> {
         let refuse = |home| {
@@ -109,7 +98,7 @@ impl Folded {
         };
         let open = |home, path: &Path| {
             let bytes = read(fs, path).map_err(refuse(home))?;
-            Ok(Source { fs, dir, disk, home, data, bytes })
+            Ok(Source { fs, dir, disk, home, bytes })
         };
         let checkpoint = open(Home::Checkpoint, &dir.join(layout::CHECKPOINT))?;
         let mut folded = Self::checkpoint(&checkpoint).map_err(refuse(Home::Checkpoint))?;
@@ -194,16 +183,11 @@ impl Folded {
             // The CRC is correct, so this is not a torn write.
             changes.push(Change::decode(&mut rest).ok_or(JournalError::Damaged)?);
         }
-        match file.data {
-            Data::Places => self.data.extend(redo::places_of(&changes)),
-            Data::Bytes => {
-                let data = redo::data_of(file.fs, file.dir, &changes, round.data(&file.bytes))?;
-                if data.is_incomplete && !is_durable {
-                    return Ok(false);
-                }
-                self.data.extend(data.intact);
-            }
+        let data = redo::data_of(file.fs, file.dir, &changes, round.data(&file.bytes))?;
+        if data.is_incomplete && !is_durable {
+            return Ok(false);
         }
+        self.data.extend(data.intact);
         for change in changes {
             self.table.apply(change).map_err(|_| JournalError::Damaged)?;
         }

@@ -3,9 +3,10 @@
 //! The *checkpoint* holds the metadata of all groups as of a round. The *journal* holds the changes since then, in
 //! rounds, and the newest bytes of many segments ([`redo`]). It has two files of fixed size, which are overwritten in
 //! turn. When one is full, the other one takes over, and a [`Maintenance`](crate::Maintenance) makes a new checkpoint
-//! from the old one and the full file. Only then may that file be overwritten.
+//! from the old one and the rounds of the full file. Only then may that file be overwritten.
 //!
-//! So nothing here depends on what the process has in memory: a checkpoint holds exactly what an opening would find.
+//! A checkpoint holds exactly what an opening would find, because it is made from the encoded changes of durable rounds, and
+//! never from the state of the groups in memory.
 //! `docs/formats/journal.md` describes the bytes.
 
 use std::path::Path;
@@ -18,6 +19,7 @@ use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
 use crate::disk::layout;
 use crate::error::{JournalError, OpenError};
+use crate::journal::group_meta::Change;
 use crate::journal::group_table::GroupTable;
 
 mod fold;
@@ -28,7 +30,7 @@ pub(crate) mod peers;
 mod redo;
 mod round;
 
-pub(crate) use fold::{Data, Folded};
+pub(crate) use fold::Folded;
 pub(crate) use redo::{Redone, redo};
 
 use last_round::LastRound;
@@ -37,6 +39,18 @@ use round::{Head, Home};
 /// The size of the writes that fill a new file with zeros, in bytes.
 const ZEROS: usize = 1024 * 1024;
 
+/// The rounds in a file of the journal, without their data. They are kept, so that a checkpoint need not read the file.
+#[derive(Debug)]
+pub(crate) struct Rounds {
+    pub(crate) file: usize,
+    /// The changes of all, encoded.
+    changes: Vec<u8>,
+    /// The number of the round before them.
+    after: u64,
+    /// The last one, or the one before them if there is none.
+    last: Head,
+}
+
 /// The writer of the journal. Only one round is in flight at a time.
 #[derive(Debug)]
 pub(crate) struct Journal {
@@ -44,11 +58,11 @@ pub(crate) struct Journal {
     paths: [Arc<Path>; 2],
     sizes: [u64; 2],
     last_round: LastRound,
-    /// The file that is being written, and the place of the next round.
-    file: usize,
+    /// The file that is being written, and the place of the next round in it.
+    rounds: Rounds,
     offset: u64,
-    /// Whether the checkpoint has all rounds of the other file.
-    is_other_free: bool,
+    /// Those in the other file, until the checkpoint has them.
+    full: Option<Arc<Rounds>>,
     /// The last round written, and its marks.
     number: u64,
     marks: u64,
@@ -109,9 +123,9 @@ impl Journal {
             paths,
             sizes,
             last_round,
-            file: 0,
+            rounds: Rounds { file: 0, changes: Vec::new(), after: next, last: head },
             offset: 0,
-            is_other_free: true,
+            full: None,
             number: next,
             marks,
             durable_marks: marks,
@@ -142,7 +156,7 @@ impl Journal {
     /// Whether the next round can be written. If not, a maintenance must end first.
     pub(crate) fn has_room(&self) -> bool {
         let largest = round::len(self.max_changes(), self.max_data()) as u64;
-        self.is_other_free || self.sizes[self.file] >= self.offset + largest
+        self.full.is_none() || self.sizes[self.file()] >= self.offset + largest
     }
 
     /// Whether the last round is durable, but no later one shows it. Until then, recovery would take damage to it for a
@@ -169,14 +183,19 @@ impl Journal {
         }
         let head = Head { disk: self.disk, number: self.number, marks: self.marks, is_clean };
         let len = round::len(changes.len(), data.iter().map(Bytes::len).sum()) as u64;
-        if self.offset + len > self.sizes[self.file] && self.is_other_free {
-            (self.file, self.offset, self.is_other_free) = (1 - self.file, 0, false);
+        if self.offset + len > self.sizes[self.file()] && self.full.is_none() {
+            let next =
+                Rounds { file: 1 - self.file(), changes: Vec::new(), after: self.number - 1, last: head };
+            (self.full, self.offset) = (Some(Arc::new(std::mem::replace(&mut self.rounds, next))), 0);
         }
-        let (path, offset) = (self.paths[self.file].clone(), self.offset);
-        let data = round::encode(&head, changes, data, Home::Journal(self.file), offset as usize);
+        self.rounds.changes.extend_from_slice(&changes);
+        self.rounds.last = head;
+        let (file, offset) = (self.file(), self.offset);
+        let path = self.paths[file].clone();
+        let data = round::encode(&head, changes, data, Home::Journal(file), offset as usize);
         self.offset += len;
         // A round that is larger than the file makes it grow.
-        self.sizes[self.file] = self.sizes[self.file].max(self.offset);
+        self.sizes[file] = self.sizes[file].max(self.offset);
         let mut requests = vec![
             DiskRequest::Write { path: path.clone(), offset, data },
             DiskRequest::SyncData { path },
@@ -196,37 +215,43 @@ impl Journal {
 
     /// The bytes that the checkpoint does not include yet, and the size of both files.
     pub(crate) fn bytes(&self) -> (u64, u64) {
-        let full = self.full_file().map_or(0, |file| self.sizes[file]);
+        let full = self.full.as_ref().map_or(0, |full| self.sizes[full.file]);
         (self.offset + full, self.sizes.iter().sum())
     }
 
     /// The file that has the last round.
     pub(crate) fn file(&self) -> usize {
-        self.file
+        self.rounds.file
     }
 
-    /// The file whose rounds must go into the checkpoint, so that it can be overwritten.
-    pub(crate) fn full_file(&self) -> Option<usize> {
-        (!self.is_other_free).then_some(1 - self.file)
+    /// The rounds that must go into the checkpoint, so that their file can be overwritten. All of them are durable.
+    pub(crate) fn full_file(&self) -> Option<&Arc<Rounds>> {
+        self.full.as_ref()
     }
 
     /// The checkpoint has the rounds of [`Journal::full_file`].
     pub(crate) fn freed(&mut self) {
-        self.is_other_free = true;
+        self.full = None;
     }
 }
 
 /// Adds the rounds of a full file to the checkpoint. Before that, it makes their data durable in the segments, which must
 /// have it.
-pub(crate) fn fold_file(fs: &dyn Fs, dir: &Path, disk: DiskId, file: usize) -> Result<(), OpenError> {
-    let folded = Folded::read(fs, dir, Some(disk), &[file], Data::Places, 0).map_err(OpenError::from)?;
-    if folded.next > folded.number + 1 {
-        let path = layout::journal_path(dir, file).to_path_buf();
-        return Err(OpenError::Journal { path, reason: JournalError::Damaged });
+pub(crate) fn fold_file(fs: &dyn Fs, dir: &Path, rounds: &Rounds) -> Result<(), OpenError> {
+    let Folded { mut table, number, .. } = Folded::read(fs, dir, Some(rounds.last.disk), &[], 0)?;
+    let damaged = || OpenError::Journal { path: dir.join(layout::CHECKPOINT), reason: JournalError::Damaged };
+    if number != rounds.after {
+        return Err(damaged());
     }
-    redo::settle(fs, dir, &folded.data)?;
-    let head = Head { disk, number: folded.number, marks: folded.marks, is_clean: false };
-    write_checkpoint(fs, dir, &head, &folded.table)
+    let (mut rest, mut places) = (&rounds.changes[..], Vec::new());
+    while !rest.is_empty() {
+        let change = Change::decode(&mut rest).ok_or_else(damaged)?;
+        places.extend(redo::places_of(&change));
+        table.apply(change).map_err(|_| damaged())?;
+    }
+    places.retain(|place| table.names(place.group, place.life, place.segment));
+    redo::settle(fs, dir, &places)?;
+    write_checkpoint(fs, dir, &Head { is_clean: false, ..rounds.last }, &table)
 }
 
 /// Replaces the checkpoint. Durable on return.

@@ -61,9 +61,9 @@ fn parts_of(changes: &[Change]) -> impl Iterator<Item = (SegmentData, Redo)> {
     })
 }
 
-/// The places of the data of a round, without its bytes.
-pub(super) fn places_of(changes: &[Change]) -> impl Iterator<Item = SegmentData> {
-    parts_of(changes).map(|(part, _)| part)
+/// The places of the data of a change, without its bytes.
+pub(super) fn places_of(change: &Change) -> impl Iterator<Item = SegmentData> {
+    parts_of(std::slice::from_ref(change)).map(|(part, _)| part)
 }
 
 /// Splits the data of a round. A damaged part is taken from its segment, which has it unless the power was cut.

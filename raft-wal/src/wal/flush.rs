@@ -25,6 +25,10 @@ use crate::segment::writer::{GroupWrite, Pin, SegmentWrite};
 /// The most bytes of entries in one flush. One write is always taken, whatever its size. A node takes a slow flush for a
 /// stalled disk.
 const FLUSH_BYTES: usize = 4 << 20;
+/// A write of up to this multiple of [`Options::journaled_bytes`](crate::Options) is of medium size. It goes into the journal if
+/// this many groups have one.
+const MEDIUM_FACTOR: usize = 8;
+const MEDIUM_GROUPS: usize = 2;
 /// The most segments that one flush syncs.
 const FLUSH_FILES: usize = 64;
 /// The most bytes that the change of a `GroupMeta` takes in the journal besides the data, apart from rare cases.
@@ -290,7 +294,7 @@ impl Wal {
         let changes = if is_last { usize::MAX } else { self.journal.max_changes() };
         let data = self.journal.max_data();
         let group = data.min(usize::try_from(self.options.journaled_bytes).unwrap_or(usize::MAX));
-        let room = Room { changes, data, group };
+        let room = Room { changes, data, group: self.journaled_limit(group).min(data) };
         let mut draft = Draft { round: self.durable, room, ..Draft::default() };
         draft.take(&mut self.pending);
         let mut requests = Requests::default();
@@ -304,6 +308,23 @@ impl Wal {
         let Draft { round, bytes, mended, pinned, removals, .. } = draft;
         self.in_flight = Some(InFlight { round, bytes, written, mended, pinned, removals });
         Some(Flush { round, requests: requests.in_order(journal) })
+    }
+
+    /// The most bytes of a group that go into the journal in the next flush. If several groups have a little more than `usual`,
+    /// one sync for all is worth writing their bytes twice, unless the disk is behind already.
+    fn journaled_limit(&self, usual: usize) -> usize {
+        if self.unwritten_bytes <= MEDIUM_GROUPS.saturating_mul(usual) || self.unwritten_bytes >= FLUSH_BYTES
+        {
+            return usual;
+        }
+        let mut bytes = BTreeMap::new();
+        for write in self.pending.iter().flat_map(|round| &round.writes) {
+            *bytes.entry(write.group).or_default() +=
+                write.writes.iter().map(|write| write.len).sum::<usize>();
+        }
+        let medium = usual + 1..=usual.saturating_mul(MEDIUM_FACTOR);
+        let count = bytes.values().filter(|bytes| medium.contains(*bytes)).count();
+        if count >= MEDIUM_GROUPS { *medium.end() } else { usual }
     }
 
     /// Writes to the segments or to the journal, and adds to the journal what opening needs.

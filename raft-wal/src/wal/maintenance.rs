@@ -4,8 +4,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use raft_core::DiskId;
-
 use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
 use crate::error::OpenError;
@@ -16,9 +14,8 @@ use crate::wal::scrub::Piece;
 #[must_use = "without it, the journal fills up and writes stop"]
 pub struct Maintenance {
     pub(crate) dir: PathBuf,
-    pub(crate) disk: DiskId,
     /// The full file of the journal, if there is one.
-    pub(crate) full_file: Option<usize>,
+    pub(crate) full_file: Option<Arc<journal::Rounds>>,
     /// The bytes in that file that the segments lack.
     pub(crate) writes: Vec<DiskRequest>,
     /// Old entries to read again.
@@ -32,7 +29,7 @@ impl std::fmt::Debug for Maintenance {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { full_file, writes, scrub, removals, .. } = self;
         f.debug_struct("Maintenance")
-            .field("full_file", full_file)
+            .field("full_file", &full_file.as_ref().map(|rounds| rounds.file))
             .field("writes", &writes.len())
             .field("scrub", scrub)
             .field("removals", removals)
@@ -46,9 +43,11 @@ impl Maintenance {
     /// # Errors
     /// The disk has failed, so the process must end, as after a failed request of a flush.
     pub fn run(&self, fs: &dyn Fs) -> Result<(), OpenError> {
-        self.writes.iter().try_for_each(|write| execute(fs, write.clone()))?;
-        if let Some(file) = self.full_file {
-            journal::fold_file(fs, &self.dir, self.disk, file)?;
+        for write in &self.writes {
+            fs.execute(write).map_err(OpenError::io(write.name(), write.path()))?;
+        }
+        if let Some(rounds) = &self.full_file {
+            journal::fold_file(fs, &self.dir, rounds)?;
         }
         self.scrub.iter().for_each(Piece::read);
         // If a removal is lost, the next opening finds the files and removes them.

@@ -249,20 +249,19 @@ impl Wal {
     pub fn maintenance(&mut self) -> Option<Maintenance> {
         let free = self.pinned_removals.extract_if(.., |(pin, _)| Arc::strong_count(pin) == 1);
         self.removals.extend(free.map(|(_, removal)| removal));
-        let full_file = self.journal.full_file();
         if self.is_in_maintenance {
             return None;
         }
+        let full_file = self.journal.full_file().cloned();
         // A full file comes first, because writes may wait for it.
         let scrub = if full_file.is_none() { self.take_piece() } else { None };
         if full_file.is_none() && scrub.is_none() && self.removals.is_empty() {
             return None;
         }
         self.is_in_maintenance = true;
-        let (dir, disk, removals) =
-            (self.dir.clone(), self.identity.disk, std::mem::take(&mut self.removals));
-        let writes = full_file.map_or_else(Vec::new, |file| self.delayed.of_file(file));
-        Some(Maintenance { dir, disk, full_file, writes, scrub, removals, _lock: self.lock.clone() })
+        let (dir, removals) = (self.dir.clone(), std::mem::take(&mut self.removals));
+        let writes = full_file.as_ref().map_or_else(Vec::new, |full| self.delayed.of_file(full.file));
+        Some(Maintenance { dir, full_file, writes, scrub, removals, _lock: self.lock.clone() })
     }
 
     /// The work from [`Wal::maintenance`] has succeeded.
@@ -271,8 +270,8 @@ impl Wal {
         if let Some(piece) = &done.scrub {
             self.piece_read(piece);
         }
-        if let Some(file) = done.full_file {
-            for (life, last) in self.delayed.file_written(file) {
+        if let Some(full) = done.full_file {
+            for (life, last) in self.delayed.file_written(full.file) {
                 self.files_reach(life, last);
             }
             self.tail.retry();

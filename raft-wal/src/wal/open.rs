@@ -16,7 +16,7 @@ use crate::disk::layout;
 use crate::error::{JournalError, OpenError, Unusable};
 use crate::identity::{Identity, IdentityError};
 use crate::journal::group_table::GroupTable;
-use crate::journal::{Data, Folded, Journal, redo};
+use crate::journal::{Folded, Journal, redo};
 use crate::options::{JOURNAL_BYTES_MIN, Options};
 use crate::recovery::{self, Files, GroupState, LastEnd, Reading};
 use crate::round::Round;
@@ -243,9 +243,8 @@ fn identify(
         return Ok((identity, Some(folded)));
     }
     // If an earlier process died while it formatted the directory, there may be a checkpoint, but none of a group.
-    let is_table_empty = |files: &[usize]| {
-        Folded::read(fs, dir, None, files, Data::Bytes, 0).map(|folded| folded.table.groups.is_empty())
-    };
+    let is_table_empty =
+        |files: &[usize]| Folded::read(fs, dir, None, files, 0).map(|folded| folded.table.groups.is_empty());
     let is_new = match is_table_empty(&[0, 1]) {
         Err(Unusable { reason: JournalError::Missing, .. }) => match is_table_empty(&[]) {
             Err(Unusable { reason: JournalError::Missing, .. }) => true,

@@ -1,0 +1,190 @@
+//! Direct I/O: writes that bypass the page cache. They need a third to a fifth of the CPU, and the sync that follows is the same.
+//!
+//! `O_DIRECT` takes only whole blocks from aligned memory, so the bytes are copied into a buffer. A write that begins within a
+//! block repeats the start of that block, just as the page cache would. One that ends within a block leaves that end to the page
+//! cache. Nothing is padded, and the parts are written in order, so a killed process leaves a prefix of the write.
+
+use std::fs::File;
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+use memmap2::MmapMut;
+
+/// A multiple of the alignment that common disks ask for. Any other disk refuses the write.
+const BLOCK: u64 = 4096;
+/// A smaller write with partial blocks gains nothing, because it becomes two writes.
+const LARGE: u64 = 256 << 10;
+/// The most bytes in one system call: one huge page. A disk takes contiguous memory in fewer requests.
+const BUFFER_BYTES: usize = 2 << 20;
+/// The most buffers that are kept for later writes.
+const SPARE_BUFFERS: usize = 2;
+
+/// The part of a write to these bytes of a file that goes directly, if that pays: all but a partial block at the end.
+pub(super) fn part(bytes: Range<u64>, is_cache_wanted: impl FnOnce() -> bool) -> Option<Range<u64>> {
+    let part = bytes.start..bytes.end / BLOCK * BLOCK;
+    let is_aligned = part == bytes && bytes.start.is_multiple_of(BLOCK);
+    let pays = || is_aligned || bytes.end - bytes.start >= LARGE && !is_cache_wanted();
+    (!part.is_empty() && pays()).then_some(part)
+}
+
+/// A second descriptor of an open file, with `O_DIRECT`. Opened by the first write.
+#[derive(Debug, Default)]
+pub(super) struct DirectFile {
+    file: OnceLock<File>,
+    /// Whether the file system has refused the flag, or a write.
+    is_refused: AtomicBool,
+}
+
+impl DirectFile {
+    /// `None` if the write must go through the page cache.
+    fn get(&self, path: &Path, cached: &File) -> Option<&File> {
+        if self.is_refused.load(Ordering::Relaxed) {
+            return None;
+        }
+        if self.file.get().is_none() {
+            let file = open(path).map_err(|error| self.note(&error)).ok()?;
+            // The path may name another file by now.
+            if file.metadata().ok()?.ino() != cached.metadata().ok()?.ino() {
+                return None;
+            }
+            let _ = self.file.set(file);
+        }
+        self.file.get()
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_untried(&self) -> bool {
+        self.file.get().is_none() && !self.is_refused.load(Ordering::Relaxed)
+    }
+
+    /// Remembers an error that says "not with `O_DIRECT`". Returns whether it is one.
+    fn note(&self, error: &io::Error) -> bool {
+        let is_refusal = matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported);
+        self.is_refused.fetch_or(is_refusal, Ordering::Relaxed);
+        is_refusal
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn open(path: &Path) -> io::Result<File> {
+    use std::os::unix::fs::OpenOptionsExt;
+    File::options().write(true).custom_flags(rustix::fs::OFlags::DIRECT.bits() as i32).open(path)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn open(_path: &Path) -> io::Result<File> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Memory for one direct write.
+#[derive(Debug)]
+struct Buffer(MmapMut);
+
+impl Buffer {
+    fn new() -> io::Result<Self> {
+        // The system commits only the half that is used.
+        let memory = MmapMut::map_anon(2 * BUFFER_BYTES)?;
+        #[cfg(target_os = "linux")]
+        let _ = memory.advise(memmap2::Advice::HugePage);
+        Ok(Self(memory))
+    }
+
+    fn aligned(&mut self) -> &mut [u8] {
+        let start = self.0.as_ptr().align_offset(BUFFER_BYTES);
+        &mut self.0[start..][..BUFFER_BYTES]
+    }
+}
+
+/// Writes directly. Several threads may do so at once.
+#[derive(Debug, Default)]
+pub(super) struct DirectWriter {
+    spare: Mutex<Vec<Buffer>>,
+}
+
+impl DirectWriter {
+    /// Writes the first bytes of `data` to `part` of a file, and takes them out. Returns the offset that it has reached. That is
+    /// before the end of `part` if the file system refuses: the caller must write the rest through the page cache.
+    pub(super) fn write(
+        &self,
+        (path, cached, direct): (&Path, &File, &DirectFile),
+        mut part: Range<u64>,
+        data: &mut &mut [IoSlice<'_>],
+    ) -> io::Result<u64> {
+        let spare = || self.spare.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(file) = direct.get(path, cached) else { return Ok(part.start) };
+        let Ok(mut buffer) = spare().pop().map_or_else(Buffer::new, Ok) else { return Ok(part.start) };
+        while !part.is_empty() {
+            let first = part.start / BLOCK * BLOCK;
+            let blocks = &mut buffer.aligned()[..(part.end - first).min(BUFFER_BYTES as u64) as usize];
+            let (before, new) = blocks.split_at_mut((part.start - first) as usize);
+            if cached.read_exact_at(before, first).is_err() {
+                break;
+            }
+            let len = gather(data, new);
+            match file.write_all_at(blocks, first) {
+                Ok(()) => {}
+                // Also after a short write that ends within a block.
+                Err(error) if direct.note(&error) => break,
+                Err(error) => return Err(error),
+            }
+            IoSlice::advance_slices(data, len);
+            part.start += len as u64;
+        }
+        let mut spare = spare();
+        if spare.len() < SPARE_BUFFERS {
+            spare.push(buffer);
+        }
+        Ok(part.start)
+    }
+}
+
+/// Fills `target` with the first bytes of `pieces`, and returns their number.
+fn gather(pieces: &[IoSlice<'_>], target: &mut [u8]) -> usize {
+    let mut filled = 0;
+    for piece in pieces {
+        let len = piece.len().min(target.len() - filled);
+        target[filled..][..len].copy_from_slice(&piece[..len]);
+        filled += len;
+    }
+    filled
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whole_blocks_and_large_writes_go_directly() {
+        assert_eq!(part(4096..12_288, || true), Some(4096..12_288));
+        assert_eq!(part(10..LARGE + 10, || false), Some(10..LARGE));
+        assert_eq!(part(10..LARGE + 10, || true), None);
+        for small in [0..0, 10..8192, 0..8193, 11..LARGE + 10] {
+            assert_eq!(part(small, || false), None);
+        }
+    }
+
+    /// Writes 4,096 bytes to `part`. Returns the offset reached, and the bytes that are left to the page cache.
+    fn write(path: &Path, cached: &File, direct: &DirectFile, part: Range<u64>) -> (u64, usize) {
+        let mut data = &mut [IoSlice::new(&[7; 4096])][..];
+        let reached = DirectWriter::default().write((path, cached, direct), part, &mut data).unwrap();
+        (reached, data.iter().map(|piece| piece.len()).sum())
+    }
+
+    #[test]
+    fn a_refusal_leaves_all_bytes_to_the_page_cache_and_is_remembered() {
+        let (path, direct) = (Path::new("/dev/null"), DirectFile::default());
+        assert_eq!(write(path, &File::open(path).unwrap(), &direct, 0..4096), (0, 4096));
+        assert!(direct.is_refused.load(Ordering::Relaxed));
+    }
+
+    #[test]
+    fn another_file_under_the_same_path_is_not_written() {
+        let (other, cached) = (tempfile::NamedTempFile::new().unwrap(), tempfile::tempfile().unwrap());
+        assert_eq!(write(other.path(), &cached, &DirectFile::default(), 0..4096), (0, 4096));
+        assert_eq!(other.as_file().metadata().unwrap().len(), 0);
+    }
+}
