@@ -145,8 +145,8 @@ pub use raft_wal::{DiskRoom, Space, open_files};
 pub use recover::{Recovery, recover_log};
 pub use runtime::{
     CallError, ClusterRole, Cut, DiskFailure, DiskGroup, DiskHooks, FoundLog, Group, Heard, IncomingCall,
-    Leadership, NodeBuilder, NodeConfig, NodeHandle, Proposal, ResolveError, Resolver, StartError, start,
-    start_log_machine, start_on_disk, start_with,
+    Leadership, NodeBuilder, NodeConfig, NodeHandle, Proposal, ProposeOptions, ResolveError, Resolver,
+    StartError, start, start_log_machine, start_on_disk, start_with,
 };
 pub use schema::SchemaError;
 pub use state_machine::StateMachine;

@@ -16,6 +16,7 @@ mod discarding;
 mod full_disk;
 mod fuzz;
 mod hole_repair;
+mod inline;
 mod kit;
 mod leadership;
 mod lost_logs;

@@ -50,6 +50,22 @@ impl Decoder {
         &mut self.buffer
     }
 
+    /// Like [`Decoder::buffer`] for a peer that has passed the handshake: a large frame gets all its room at once, so that its
+    /// bytes are never moved.
+    pub(crate) fn buffer_for_peer(&mut self) -> &mut BytesMut {
+        let declared = self.declared().map_or(0, |declared| declared as usize).min(MAX_FRAME_BYTES);
+        if declared <= READ_ROOM / 2 {
+            return self.buffer();
+        }
+        if self.buffer.capacity() <= declared {
+            // The spare room takes the start of the next frame, and so its length.
+            let mut whole = BytesMut::with_capacity(declared.max(self.buffer.len()) + READ_ROOM_MIN);
+            whole.extend_from_slice(&self.buffer);
+            self.buffer = whole;
+        }
+        &mut self.buffer
+    }
+
     /// Whether no frame has arrived in part.
     pub fn is_between_frames(&self) -> bool {
         self.buffer.is_empty()

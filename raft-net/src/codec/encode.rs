@@ -20,13 +20,34 @@ use crate::frame::{Frame, FrameBody, StatePiece};
 /// # Errors
 /// When no receiver would take the frame. See [`EncodeError`].
 pub fn encode(frame: &Frame) -> Result<Vec<Bytes>, EncodeError> {
-    let payloads = payloads(&frame.content)?;
-    let (kind, mut head) = head_of(&frame.content)?;
+    let mut head = Vec::with_capacity(2 * FIXED_BYTES);
+    write_head(frame, &mut head)?;
+    Ok(std::iter::once(Bytes::from(head)).chain(payloads(&frame.content).cloned()).collect())
+}
+
+/// Appends a whole frame to `out`, or nothing if that fails.
+pub(crate) fn encode_into(frame: &Frame, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+    let start = out.len();
+    write_head(frame, out).inspect_err(|_| out.truncate(start))?;
+    payloads(&frame.content).for_each(|payload| out.extend_from_slice(payload));
+    Ok(())
+}
+
+/// Appends everything but the payloads.
+fn write_head(frame: &Frame, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+    let mut payload_bytes = 0;
+    for payload in payloads(&frame.content) {
+        payload_bytes += payload_length(payload)? as usize;
+    }
+    let start = out.len();
+    out.extend_from_slice(&[0; FIXED_BYTES]);
+    let kind = write_header(&frame.content, out)?;
+    let head = &mut out[start..];
     let header_len = head.len() - FIXED_BYTES;
     if header_len > MAX_HEADER_BYTES {
         return Err(EncodeError::Header { bytes: header_len });
     }
-    let total = head.len() + payloads.iter().map(Bytes::len).sum::<usize>();
+    let total = head.len() + payload_bytes;
     if total > MAX_FRAME_BYTES {
         return Err(EncodeError::Frame { bytes: total });
     }
@@ -40,50 +61,46 @@ pub fn encode(frame: &Frame) -> Result<Vec<Bytes>, EncodeError> {
     let mut crc = crc32fast::Hasher::new();
     crc.update(&head[8..]);
     if !has_entries(kind) {
-        payloads.iter().for_each(|payload| crc.update(payload));
+        payloads(&frame.content).for_each(|payload| crc.update(payload));
     }
     head[4..8].copy_from_slice(&crc.finalize().to_le_bytes());
-
-    let mut pieces = Vec::with_capacity(1 + payloads.len());
-    pieces.push(Bytes::from(head));
-    pieces.extend(payloads);
-    Ok(pieces)
+    Ok(())
 }
 
-/// The kind of a frame, and its header behind room for the fixed part.
-fn head_of(content: &FrameBody) -> Result<(u8, Vec<u8>), EncodeError> {
+/// Appends the header of a frame. Returns its kind.
+fn write_header(content: &FrameBody, out: &mut Vec<u8>) -> Result<u8, EncodeError> {
     match content {
         FrameBody::Raft { message, entries } => {
             let rows = rows(entries)?;
             let message = &*without_memberships(message, entries)?;
-            head(kind::RAFT, &RaftHeaderRef { message, rows })
+            head(out, kind::RAFT, &RaftHeaderRef { message, rows })
         }
         &FrameBody::Ping { marks, remembered, has_room } => {
-            head(kind::PING, &PingHeader { marks, remembered, has_room })
+            head(out, kind::PING, &PingHeader { marks, remembered, has_room })
         }
-        FrameBody::ProgressRequest => head(kind::PROGRESS_REQUEST, &()),
-        FrameBody::ProgressReply(progress) => head(kind::PROGRESS_REPLY, progress),
-        FrameBody::Submit { request, .. } => head(kind::SUBMIT, request),
+        FrameBody::ProgressRequest => head(out, kind::PROGRESS_REQUEST, &()),
+        FrameBody::ProgressReply(progress) => head(out, kind::PROGRESS_REPLY, progress),
+        FrameBody::Submit { request, .. } => head(out, kind::SUBMIT, request),
         &FrameBody::SubmitReply { request, taken } => {
-            head(kind::SUBMIT_REPLY, &SubmitReplyHeader { request, taken })
+            head(out, kind::SUBMIT_REPLY, &SubmitReplyHeader { request, taken })
         }
         FrameBody::Change { request, change } => {
-            head(kind::CHANGE, &ChangeHeader { request: *request, change: change.clone() })
+            head(out, kind::CHANGE, &ChangeHeader { request: *request, change: change.clone() })
         }
         &FrameBody::ChangeReply { request, answer } => {
-            head(kind::CHANGE_REPLY, &ChangeReplyHeader { request, answer })
+            head(out, kind::CHANGE_REPLY, &ChangeReplyHeader { request, answer })
         }
-        FrameBody::Removed { committed } => head(kind::REMOVED, committed),
-        FrameBody::Leads { term, behind } => head(kind::LEADS, &(term, behind)),
-        FrameBody::LeadsNoMore { term } => head(kind::LEADS_NO_MORE, term),
-        FrameBody::Withdraw { terms } => head(kind::WITHDRAW, terms),
-        FrameBody::WithdrawReply { terms } => head(kind::WITHDRAW_REPLY, terms),
-        FrameBody::EntriesRequest { terms } => head(kind::ENTRIES_REQUEST, terms),
+        FrameBody::Removed { committed } => head(out, kind::REMOVED, committed),
+        FrameBody::Leads { term, behind } => head(out, kind::LEADS, &(term, behind)),
+        FrameBody::LeadsNoMore { term } => head(out, kind::LEADS_NO_MORE, term),
+        FrameBody::Withdraw { terms } => head(out, kind::WITHDRAW, terms),
+        FrameBody::WithdrawReply { terms } => head(out, kind::WITHDRAW_REPLY, terms),
+        FrameBody::EntriesRequest { terms } => head(out, kind::ENTRIES_REQUEST, terms),
         FrameBody::EntriesReply { terms, entries } => {
-            head(kind::ENTRIES_REPLY, &EntriesHeader { terms: terms.clone(), rows: rows(entries)? })
+            head(out, kind::ENTRIES_REPLY, &EntriesHeader { terms: terms.clone(), rows: rows(entries)? })
         }
         &FrameBody::StateRequest { last, offset } => {
-            head(kind::STATE_REQUEST, &StateRequestHeader { last, offset })
+            head(out, kind::STATE_REQUEST, &StateRequestHeader { last, offset })
         }
         FrameBody::StateReply { last, offset, piece } => {
             let part = match piece {
@@ -91,27 +108,26 @@ fn head_of(content: &FrameBody) -> Result<(u8, Vec<u8>), EncodeError> {
                 StatePiece::Last(_) => Part::Last,
                 StatePiece::Missing => Part::Missing,
             };
-            head(kind::STATE_REPLY, &StateReplyHeader { last: *last, offset: *offset, part })
+            head(out, kind::STATE_REPLY, &StateReplyHeader { last: *last, offset: *offset, part })
         }
     }
 }
 
-fn head<T: Serialize>(kind: u8, header: &T) -> Result<(u8, Vec<u8>), EncodeError> {
-    let head = postcard::to_extend(header, vec![0; FIXED_BYTES]);
-    Ok((kind, head.map_err(|why| EncodeError::Postcard { why })?))
+fn head<T: Serialize>(out: &mut Vec<u8>, kind: u8, header: &T) -> Result<u8, EncodeError> {
+    postcard::to_io(header, out).map(|_| kind).map_err(|why| EncodeError::Postcard { why })
 }
 
-fn payloads(content: &FrameBody) -> Result<Vec<Bytes>, EncodeError> {
-    match content {
-        FrameBody::Raft { entries, .. } | FrameBody::EntriesReply { entries, .. } => Ok(payloads_of(entries)),
+/// The payloads that are not empty.
+fn payloads(content: &FrameBody) -> impl Iterator<Item = &Bytes> {
+    let (entries, single): (&[Entry], _) = match content {
+        FrameBody::Raft { entries, .. } | FrameBody::EntriesReply { entries, .. } => (entries, None),
         FrameBody::Submit { command: payload, .. }
-        | FrameBody::StateReply { piece: StatePiece::Next(payload) | StatePiece::Last(payload), .. }
-            if !payload.is_empty() =>
-        {
-            payload_length(payload).map(|_| vec![payload.clone()])
+        | FrameBody::StateReply { piece: StatePiece::Next(payload) | StatePiece::Last(payload), .. } => {
+            (&[], Some(payload))
         }
-        _ => Ok(Vec::new()),
-    }
+        _ => (&[], None),
+    };
+    entries.iter().map(|entry| &*entry.payload).chain(single).filter(|payload| !payload.is_empty())
 }
 
 fn payload_length(payload: &Bytes) -> Result<u32, EncodeError> {
@@ -120,10 +136,6 @@ fn payload_length(payload: &Bytes) -> Result<u32, EncodeError> {
         return Err(EncodeError::Payload { bytes });
     }
     Ok(bytes as u32)
-}
-
-fn payloads_of(entries: &[Entry]) -> Vec<Bytes> {
-    entries.iter().map(|e| &*e.payload).filter(|p| !p.is_empty()).cloned().collect()
 }
 
 fn rows(entries: &[Entry]) -> Result<Vec<Row>, EncodeError> {

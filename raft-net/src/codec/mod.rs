@@ -15,6 +15,7 @@ mod error;
 
 pub use decode::Decoder;
 pub use encode::encode;
+pub(crate) use encode::encode_into;
 pub use error::{DecodeError, EncodeError};
 
 /// The longest frame, inclusive, in bytes. The length field counts.

@@ -101,7 +101,7 @@ impl Node {
         full.extend((self.disk_room() != DiskRoom::Enough).then_some(self.me.node));
         is_changed |= std::mem::replace(&mut status.full, full) != status.full;
         is_changed |= std::mem::replace(&mut status.disk_hangs, self.disk.hangs) != self.disk.hangs;
-        for id in std::mem::take(&mut self.host.unpublished) {
+        while let Some(id) = self.host.unpublished.pop_first() {
             let group = self.groups.get(&id);
             let (state, membership) = (group.map(Group::status), group.map(|group| group.core.membership()));
             let leadership = |state: &GroupStatus| (state.serving.then_some(state.term), state.fenced);
@@ -178,8 +178,9 @@ impl Node {
     /// Tells peers which groups this node leads or no longer leads, and asks them how far their replicas are, as far as
     /// their queues have room.
     fn send_announcements_and_questions(&mut self) {
-        let peers: Vec<NodeId> = self.host.peers.keys().copied().collect();
-        for to in peers {
+        let due =
+            self.host.peers.iter().filter(|(_, it)| !it.announcements.is_empty() || !it.questions.is_empty());
+        for to in due.map(|(to, _)| *to).collect::<Vec<NodeId>>() {
             while let Some(group) = self.host.next_announcement(to) {
                 if let Some(open) = self.groups.get(&group) {
                     let term = open.core.hard_state().term;

@@ -52,20 +52,25 @@ impl Connections {
     /// Queues a frame. Returns false if the queue is full and the frame is dropped.
     pub(crate) fn send(&mut self, frame: Frame) -> bool {
         let to = frame.to;
-        let Some(connection) = self.open.get(&to) else { return true }; // The frame is lost with its connection.
+        let Some(connection) = self.open.get_mut(&to) else { return true }; // The frame is lost with its connection.
         self.unsent.insert(to);
         connection.outbox.offer(frame)
+    }
+
+    /// Writes the frames that the connections have collected in this turn.
+    pub(crate) fn flush(&mut self) {
+        for peer in &self.unsent {
+            self.open.get_mut(peer).into_iter().for_each(|connection| connection.outbox.flush());
+        }
     }
 
     /// Tells the node how much room there is in the queues that were not empty last time.
     pub(crate) fn report_room(&mut self, node: &mut Node) {
         self.unsent.retain(|peer| {
             let Some(connection) = self.open.get(peer) else { return false };
-            // First, so that a queue which empties now is reported again.
-            let is_empty = connection.outbox.is_empty();
             let (frames, bytes) = connection.outbox.room();
             node.send_capacity(*peer, frames, bytes);
-            !is_empty
+            frames < QUEUE_FRAMES
         });
     }
 

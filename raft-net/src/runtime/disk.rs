@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc as std_mpsc;
+use std::task::{Context, Poll};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
@@ -100,14 +101,23 @@ pub(crate) struct DiskThread {
 }
 
 impl DiskThread {
-    pub(crate) fn start(node: NodeId, hooks: DiskHooks, counters: Arc<Counters>) -> io::Result<Self> {
+    /// The thread offers each durable round to `take_round`, with the caller's runtime and span. It reports those that are not
+    /// taken.
+    pub(crate) fn start(
+        node: NodeId,
+        hooks: DiskHooks,
+        counters: Arc<Counters>,
+        take_round: impl Fn(Round) -> bool + Send + 'static,
+    ) -> io::Result<Self> {
         let (batches, queue) = std_mpsc::sync_channel(BATCHES);
         let (report, done) = mpsc::channel(BATCHES);
         let progress = Arc::new(AtomicBool::new(false));
         let reported = progress.clone();
-        let thread = std::thread::Builder::new()
-            .name(format!("disk-{node}"))
-            .spawn(move || write_batches(&hooks, &counters, &reported, &queue, &report))?;
+        let (runtime, span) = (tokio::runtime::Handle::current(), tracing::Span::current());
+        let thread = std::thread::Builder::new().name(format!("disk-{node}")).spawn(move || {
+            let _context = (runtime.enter(), span.enter());
+            write_batches(&hooks, &counters, &reported, &queue, &report, take_round);
+        })?;
         Ok(Self { batches, done, progress, thread })
     }
 
@@ -121,9 +131,9 @@ impl DiskThread {
         self.progress.swap(false, Ordering::Relaxed)
     }
 
-    /// Waits for the next round that is durable, or for the failure.
-    pub(crate) async fn done(&mut self) -> Result<Round, Failed> {
-        self.done.recv().await.unwrap_or(Err(Failed))
+    /// The next round that is reported as durable, or the failure.
+    pub(crate) fn poll_done(&mut self, context: &mut Context<'_>) -> Poll<Result<Round, Failed>> {
+        self.done.poll_recv(context).map(|done| done.unwrap_or(Err(Failed)))
     }
 
     /// Waits for the queued batches and ends the thread.
@@ -142,14 +152,17 @@ fn write_batches(
     progress: &AtomicBool,
     queue: &std_mpsc::Receiver<Batch>,
     report: &mpsc::Sender<Result<Round, Failed>>,
+    take_round: impl Fn(Round) -> bool,
 ) {
     for Batch { round, requests } in queue {
         let result = write_batch(&*hooks.fs, &requests, counters, progress);
-        if let Err(failure) = &result {
-            (hooks.on_error)(failure);
+        match &result {
+            Ok(()) if take_round(round) => continue,
+            Ok(()) => {}
+            Err(failure) => (hooks.on_error)(failure),
         }
         let is_failed = result.is_err();
-        let reported = report.blocking_send(result.map(|()| round).map_err(|_| Failed));
+        let reported = report.try_send(result.map(|()| round).map_err(|_| Failed));
         if is_failed || reported.is_err() {
             return;
         }
@@ -184,6 +197,7 @@ fn write_batch(
 
 #[cfg(test)]
 mod tests {
+    use std::future::poll_fn;
     use std::path::Path;
     use std::sync::Mutex;
 
@@ -245,14 +259,14 @@ mod tests {
         let on_error = move |failure: &DiskFailure| noted.lock().unwrap().push(failure.to_string());
         let hooks = DiskHooks { fs: fs.clone(), on_error: Arc::new(on_error) };
         let counters = Arc::new(Counters::default());
-        let mut disk = DiskThread::start(NodeId::new(1), hooks, counters.clone()).unwrap();
+        let mut disk = DiskThread::start(NodeId::new(1), hooks, counters.clone(), |_| false).unwrap();
 
         disk.write(Batch { round: Round::ZERO, requests: vec![sync("a"), sync("b")] });
-        assert_eq!(disk.done().await.unwrap(), Round::ZERO);
+        assert_eq!(poll_fn(|context| disk.poll_done(context)).await.unwrap(), Round::ZERO);
         disk.write(Batch { round: Round::ZERO, requests: vec![sync("c"), sync("bad"), sync("d")] });
-        assert!(disk.done().await.is_err());
+        assert!(poll_fn(|context| disk.poll_done(context)).await.is_err());
         disk.write(Batch { round: Round::ZERO, requests: vec![sync("e")] });
-        assert!(disk.done().await.is_err());
+        assert!(poll_fn(|context| disk.poll_done(context)).await.is_err());
         disk.stop().await;
 
         let executed = ["sync-data a", "sync-data b", "sync-data c", "sync-data bad"];

@@ -20,8 +20,10 @@ use crate::older_copy::LOST;
 use crate::outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason};
 use crate::runtime::calls::Calls;
 use crate::runtime::cuts::Cut;
+use crate::runtime::driver::SharedDriver;
 use crate::runtime::foreign::Foreign;
 use crate::runtime::inbox::{Inbox, Request, Write};
+use crate::runtime::proposal::{Proposal, ProposeOptions};
 use crate::runtime::reports::Reports;
 use crate::schema;
 
@@ -52,6 +54,7 @@ pub struct NodeHandle {
     pub(crate) replica: ReplicaId,
     pub(crate) address: SocketAddr,
     pub(crate) inbox: Inbox,
+    pub(crate) driver: Arc<SharedDriver>,
     /// Whether the node belongs to its cluster and has opened the root group.
     pub(crate) is_formed: watch::Receiver<bool>,
     pub(crate) status: Arc<RwLock<NodeStatus>>,
@@ -121,8 +124,9 @@ impl NodeHandle {
             Ok(room) => room,
             Err(refusal) => return Outcome::Refused(refusal),
         };
-        let send =
-            |answer| Request::Submit(Write { group, payload: command, timeout, answer, _shares: shares });
+        let send = |answer| {
+            Request::Submit(Write { group, payload: command, timeout, answer, guard: None, _shares: shares })
+        };
         self.request(send).await
     }
 
@@ -137,14 +141,7 @@ impl NodeHandle {
     /// Like [`NodeHandle::propose`], but returns as soon as the batch has its place in the node. Batches are appended
     /// in the order in which these calls return.
     pub async fn start_propose(&self, group: GroupId, batch: Bytes, timeout: Duration) -> Proposal {
-        let (shares, timeout) = match self.inbox.reserve(batch.len(), timeout).await {
-            Ok(room) => room,
-            Err(refusal) => return Proposal(Err(refusal)),
-        };
-        let (answer, outcome) = oneshot::channel();
-        let write = Write { group, payload: batch, timeout, answer, _shares: shares };
-        let sent = self.inbox.send(Request::Propose(write)).await;
-        Proposal(sent.map(|()| outcome).map_err(|_| Refusal::Stopping))
+        self.start_propose_with(group, batch, timeout, ProposeOptions::default()).await
     }
 
     /// Reads the state machine on this node. With [`Consistency::Linearizable`], the leader first confirms that its
@@ -450,20 +447,5 @@ impl NodeHandle {
         let look = Box::new(move |node: &mut Node, now| drop(answer.send(look(node, now))));
         self.inbox.send(Request::Look(look)).await.ok()?;
         seen.await.ok()
-    }
-}
-
-/// A record batch that has its place in the node. See [`NodeHandle::start_propose`]. Dropping it does not cancel the
-/// batch.
-#[derive(Debug)]
-pub struct Proposal(Result<oneshot::Receiver<Outcome>, Refusal>);
-
-impl Proposal {
-    /// Waits for the outcome.
-    pub async fn outcome(self) -> Outcome {
-        match self.0 {
-            Ok(outcome) => outcome.await.unwrap_or(Outcome::Unknown(UnknownReason::Stopped)),
-            Err(refusal) => Outcome::Refused(refusal),
-        }
     }
 }

@@ -49,12 +49,16 @@ pub(crate) type Look = Box<dyn FnOnce(&mut Node, Time) + Send>;
 
 pub(crate) type Answer = oneshot::Sender<Outcome>;
 
+/// A value of the caller that is dropped when its request ends.
+pub(crate) type Guard = Box<dyn Send + Sync>;
+
 /// A command or a record batch.
 pub(crate) struct Write {
     pub(crate) group: GroupId,
     pub(crate) payload: Bytes,
     pub(crate) timeout: Duration,
     pub(crate) answer: Answer,
+    pub(crate) guard: Option<Guard>,
     /// Its shares, which become free when this is dropped.
     pub(crate) _shares: OwnedSemaphorePermit,
 }
@@ -98,8 +102,11 @@ impl Inbox {
         bytes: usize,
         timeout: Duration,
     ) -> Result<(OwnedSemaphorePermit, Duration), Refusal> {
-        let began = Instant::now();
         let shares = (bytes / SHARE_BYTES + 1).min(SHARES) as u32;
+        if let Ok(shares) = self.free_shares.clone().try_acquire_many_owned(shares) {
+            return Ok((shares, timeout));
+        }
+        let began = Instant::now();
         match tokio::time::timeout(timeout, self.free_shares.clone().acquire_many_owned(shares)).await {
             Ok(Ok(shares)) => Ok((shares, timeout.saturating_sub(began.elapsed()))),
             Ok(Err(_)) => Err(Refusal::Stopping),

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,6 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
-use tracing::Instrument;
 
 use crate::codec::{DecodeError, Decoder};
 use crate::frame::Frame;
@@ -86,15 +86,14 @@ where
 {
     let serial = shared.next_serial();
     let node = peer.node;
-    let (outbox, queue) = outbox(shared.room.clone());
+    let (outbox, queue) = outbox(Box::pin(write), shared.wake.clone(), shared.counters.clone());
     if shared.events.send(Event::Up { serial, peer, outbox }).await.is_err() {
         return;
     }
     let _down = DownOnDrop { serial, node, events: shared.events.clone() };
     count(&shared.counters.connections);
     tracing::info!(%peer, %address, "connected");
-    let writing = write_frames(write, queue, shared.clone()).instrument(shared.span.clone());
-    let mut writer = AbortOnDropHandle::new(tokio::spawn(writing));
+    let mut writer = AbortOnDropHandle::new(tokio::spawn(write_frames(queue)));
     let end = tokio::select! {
         end = read_frames(read, serial, node, shared) => end,
         end = &mut writer => end.unwrap_or(End::Replaced),
@@ -115,19 +114,28 @@ where
 async fn read_frames(mut read: impl AsyncRead + Unpin, serial: u64, peer: NodeId, shared: &Shared) -> End {
     let me = shared.id();
     let mut decoder = Decoder::new();
+    let mut frames = Vec::new();
     let mut heard = Instant::now();
     // When the incomplete frame in the decoder began.
     let mut began: Option<Instant> = None;
+    // Fires at or before the deadline. Each read moves the deadline, and the timer follows only when it fires.
+    let mut timer = pin!(sleep_until(heard));
     loop {
         let late = began.map(|began| began + FRAME_TIME);
         let silence = shared.tolerated_silence();
-        let silent = heard + silence;
+        let deadline = late.map_or(heard + silence, |late| late.min(heard + silence));
+        if deadline < timer.deadline() {
+            timer.as_mut().reset(deadline);
+        }
         let received = tokio::select! {
             biased;
-            received = read.read_buf(decoder.buffer()) => received,
-            () = sleep_until(late.map_or(silent, |late| late.min(silent))) => {
-                let is_late = late.is_some_and(|late| late < silent);
-                return if is_late { End::HalfFrame } else { End::Silent(silence) };
+            received = read.read_buf(decoder.buffer_for_peer()) => received,
+            () = &mut timer => {
+                if timer.deadline() < deadline {
+                    timer.as_mut().reset(deadline);
+                    continue;
+                }
+                return if deadline < heard + silence { End::HalfFrame } else { End::Silent(silence) };
             }
         };
         match received {
@@ -137,17 +145,27 @@ async fn read_frames(mut read: impl AsyncRead + Unpin, serial: u64, peer: NodeId
             Err(error) => return error.into(),
         }
         let mut has_whole = false;
-        loop {
+        let error = loop {
             match decoder.next_frame() {
+                Ok(Some(frame)) if frame.from == peer && frame.to == me => frames.push(frame),
                 Ok(Some(frame)) => {
-                    has_whole = true;
-                    if let Err(end) = deliver(frame, serial, peer, me, shared).await {
-                        return end;
-                    }
+                    count(&shared.counters.misaddressed_frames);
+                    tracing::debug!(%peer, from = %frame.from, to = %frame.to, "drop a misaddressed frame");
                 }
-                Ok(None) => break,
-                Err(error) => return error.into(),
+                ended => break ended.err(),
             }
+            has_whole = true;
+        };
+        if !frames.is_empty() {
+            shared.driver.receive(serial, &mut frames);
+        }
+        for frame in frames.drain(..) {
+            if let Err(end) = deliver(frame, serial, shared).await {
+                return end;
+            }
+        }
+        if let Some(error) = error {
+            return error.into();
         }
         // After the delivery, because the peer is not silent while this node is behind.
         heard = Instant::now();
@@ -163,12 +181,7 @@ async fn read_frames(mut read: impl AsyncRead + Unpin, serial: u64, peer: NodeId
 ///
 /// It awaits nothing while there is room. Each await counts against the task's budget in tokio, which would let a reader
 /// deliver fewer frames between two turns of the node than a turn of its peer sends.
-async fn deliver(frame: Frame, serial: u64, peer: NodeId, me: NodeId, shared: &Shared) -> Result<(), End> {
-    if frame.from != peer || frame.to != me {
-        count(&shared.counters.misaddressed_frames);
-        tracing::debug!(%peer, from = %frame.from, to = %frame.to, "drop a misaddressed frame");
-        return Ok(());
-    }
+async fn deliver(frame: Frame, serial: u64, shared: &Shared) -> Result<(), End> {
     // A frame has at most 20 MiB and 65,536 entries, so it always fits into the room for frames.
     let cost = u32::try_from(frame.cost()).expect("the decoder bounds frames");
     let share = match shared.frame_bytes.clone().try_acquire_many_owned(cost) {
@@ -181,13 +194,13 @@ async fn deliver(frame: Frame, serial: u64, peer: NodeId, me: NodeId, shared: &S
     }
 }
 
-async fn write_frames(mut write: impl AsyncWrite + Unpin, mut queue: Queue, shared: Arc<Shared>) -> End {
+async fn write_frames(mut queue: Queue) -> End {
     let mut pieces = VecDeque::new();
-    while let Some((frames, bytes)) = queue.take(&mut pieces, &shared.counters).await {
-        if let Err(end) = write_pieces(&mut write, &mut pieces).await {
+    while let Some(mut taken) = queue.take(&mut pieces).await {
+        if let Err(end) = write_pieces(&mut taken.socket, &mut pieces).await {
             return end;
         }
-        queue.written(frames, bytes);
+        queue.written(taken);
     }
     End::Replaced
 }

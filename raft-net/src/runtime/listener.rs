@@ -13,7 +13,6 @@ use raft_wal::open_files;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tracing::Instrument;
 
 use crate::handshake::{Admitted, Greeting, HandshakeRefusal, Purpose, RefusalReason};
 use crate::node::SILENCE;
@@ -51,12 +50,12 @@ pub(crate) async fn listen(listener: TcpListener, shared: Arc<Shared>) {
         };
         match places.clone().try_acquire_owned().ok().zip(strangers.take(from.ip().to_canonical())) {
             Some((place, stranger)) => {
-                let (shared, span) = (shared.clone(), shared.span.clone());
+                let shared = shared.clone();
                 let serving = async move {
                     serve(&shared, stream, from, stranger).await;
                     drop(place);
                 };
-                open.spawn(serving.instrument(span));
+                open.spawn(serving);
             }
             None => refuse(&shared, &stream, from),
         }

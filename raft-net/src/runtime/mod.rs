@@ -6,9 +6,10 @@
 //! reader of a connection  -- events --> +--------+ -- outbox  --> writer of a connection
 //! ```
 //!
-//! One task, the [`driver`], owns the node. [`listener`] and [`dial`] open connections, [`greet`] does the handshake,
-//! and [`link`] reads and writes frames. All of them run on one thread, so that a frame wakes no other thread on its way
-//! to the node. Another thread writes to the [`disk`]. Typed state machines run on tokio's pool of threads that may block.
+//! The [`driver`] owns the node. [`listener`] and [`dial`] open connections, [`greet`] does the handshake, and [`link`] reads
+//! and writes frames. Their tasks run on one thread, the node's. Another thread writes to the [`disk`]. Typed state machines
+//! run on tokio's pool of threads that may block. While the driver is free, an input skips its queue: the thread that has it
+//! runs the turn, and writes the small frames of that turn itself.
 //!
 //! Every queue between them is bounded. If the queue to the driver is full, senders wait. If the queue to a peer is
 //! full, frames are dropped, and Raft sends them again.
@@ -40,6 +41,7 @@ mod member;
 mod members;
 mod observe;
 mod outbox;
+mod proposal;
 mod published;
 mod reports;
 mod resolver;
@@ -55,7 +57,6 @@ use raft_wal::{GroupState, Wal};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
-use tracing::Instrument;
 use uuid::Uuid;
 
 pub use builder::NodeBuilder;
@@ -65,9 +66,10 @@ pub use cuts::Cut;
 pub use disk::{DiskFailure, DiskHooks};
 pub use disk_group::DiskGroup;
 pub use group::Group;
-pub use handle::{FoundLog, NodeHandle, Proposal};
+pub use handle::{FoundLog, NodeHandle};
 pub use leadership::Leadership;
 pub use observe::Heard;
+pub use proposal::{Proposal, ProposeOptions};
 pub use resolver::{ResolveError, Resolver};
 
 use crate::disk_machine::DiskMachine;
@@ -81,7 +83,7 @@ use crate::schema::{Found, Schema};
 use crate::state_machine::StateMachine;
 use crate::tls::certificates::Trust;
 
-use driver::{Addresses, Driver};
+use driver::{Addresses, Driver, Queues};
 use inbox::Inbox;
 use published::Published;
 use shared::Shared;
@@ -161,6 +163,8 @@ async fn spawn(
             Ok(runtime) => runtime,
             Err(error) => return drop(started.send(Err(StartError::Thread(error)))),
         };
+        // One span for all tasks of this thread. To enter it for each poll would cost more than most polls.
+        let _span = tracing::info_span!(parent: None, "node", id = %builder.config.id).entered();
         match runtime.block_on(set_up(builder, root, schema, ended.clone())) {
             Ok((handle, recovered, running)) => {
                 let _ = started.send(Ok((handle, recovered)));
@@ -241,29 +245,29 @@ async fn set_up(
     let published = Published::default();
     let (status, changes, leaderships) =
         (published.status.clone(), published.changes.subscribe(), published.leaderships.subscribe());
-    let mut driver = Driver::new(node, shared.clone(), published, addresses, disk, formation, root)?;
+    let (inbox, requests) = Inbox::new();
+    let queues = Queues { requests, events: event_queue };
+    let mut driver =
+        Driver::new(node, (shared.clone(), queues), published, addresses, disk, formation, root)?;
     driver.begin(on_disk.is_some())?;
     let is_formed = driver.is_formed();
     for (node, address) in config.founders.iter() {
         driver.call(node, Some(address.clone()));
     }
-    let span = shared.span.clone();
-    span.in_scope(|| tracing::info!(%address, disk = %mine.disk, "listening for peers"));
+    tracing::info!(%address, disk = %mine.disk, "listening for peers");
     if let Trust::Network = config.trust {
-        span.in_scope(|| {
-            tracing::warn!("anyone who reaches this port can join the cluster and change everything")
-        });
+        tracing::warn!("anyone who reaches this port can join the cluster and change everything");
     }
     if let Some(certificates) = shared.certificates.clone() {
         driver.spawn(certificates.keep_current());
     }
     let (foreign, reports, calls) = (shared.foreign.clone(), shared.reports.clone(), shared.calls.clone());
-    driver.spawn(listener::listen(listener, shared));
-    let (inbox, requests) = Inbox::new();
+    driver.spawn(listener::listen(listener, shared.clone()));
     let handle = NodeHandle {
         replica: mine,
         address,
         inbox,
+        driver: shared.driver.clone(),
         is_formed,
         status,
         changes,
@@ -278,7 +282,7 @@ async fn set_up(
         removed,
         ended,
     };
-    Ok((handle, last_recovered, driver.run(requests, event_queue).instrument(span)))
+    Ok((handle, last_recovered, driver.run()))
 }
 
 async fn open_log(config: &NodeConfig, disk: &DiskHooks) -> Result<(Wal, Vec<GroupState>), StartError> {

@@ -1,20 +1,24 @@
-//! The queue of frames to one peer, from the node's task to the writer of the connection.
+//! The way of frames to one peer, from the driver to the socket.
 //!
-//! It has two lanes, so that votes, heartbeats and answers don't wait behind megabytes of entries. All frames of a group
+//! While the connection's writer is idle, a turn collects its small frames and writes them itself, without waiting. All else
+//! goes through a queue to the writer.
+//!
+//! The queue has two lanes, so that votes, heartbeats and answers don't wait behind megabytes of entries. All frames of a group
 //! stay in order: a heartbeat that overtakes its group's entries would look like a gap in the log.
 //!
 //! It is bounded in frames and in bytes. If it is full, further frames are dropped, and Raft sends them again.
 
-use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use raft_core::GroupId;
-use tokio::sync::{Notify, mpsc};
+use tokio::io::AsyncWrite;
+use tokio::sync::Notify;
 
-use crate::codec::encode;
+use crate::codec::{EncodeError, encode, encode_into};
 use crate::frame::{Frame, FrameBody};
 use crate::metrics::counters::{Counters, count};
 
@@ -29,169 +33,230 @@ const SMALL_BYTES: usize = 16 << 10;
 /// The writer takes frames until it has this many frames or bytes.
 const WRITE_FRAMES: usize = 256;
 const WRITE_BYTES: usize = 256 << 10;
+/// A turn writes its frames as soon as they have this many bytes.
+const COLLECTED_BYTES: usize = 64 << 10;
 
-/// How full the queue is. Both ends count.
-#[derive(Debug, Default)]
-struct Gauge {
-    frames: AtomicUsize,
-    bytes: AtomicUsize,
-    /// How many large frames the writer has taken.
-    taken: AtomicU64,
+/// The write half of a connection.
+pub(crate) type Socket = Pin<Box<dyn AsyncWrite + Send>>;
+
+#[derive(Default)]
+struct State {
+    /// `None` while the writer has it, and once the writer has ended.
+    socket: Option<Socket>,
+    /// What the socket did not take from a turn. It goes first, and counts as one frame.
+    rest: Option<Bytes>,
+    small: VecDeque<Frame>,
+    large: VecDeque<Frame>,
+    /// How many frames of each group are in `large`.
+    groups: HashMap<GroupId, usize>,
+    /// The frames that are not written yet, and their cost.
+    frames: usize,
+    bytes: usize,
     /// Whether to wake the node's task once at least half of the queue is free.
-    is_watched: AtomicBool,
+    is_watched: bool,
+    /// Whether the driver has dropped its end.
+    is_closed: bool,
 }
 
-impl Gauge {
+struct Channel {
+    state: Mutex<State>,
+    /// Wakes the writer.
+    work: Notify,
+    counters: Arc<Counters>,
+}
+
+/// The driver's end.
+pub(crate) struct Outbox {
+    channel: Arc<Channel>,
+    /// The encoded frames of this turn. Only while the queue is empty.
+    collected: Vec<u8>,
+}
+
+/// The writer's end.
+pub(crate) struct Queue {
+    channel: Arc<Channel>,
+    wake: Arc<Notify>,
+}
+
+/// Frames that the writer has taken, with the socket for them.
+pub(crate) struct Taken {
+    pub(crate) socket: Socket,
+    frames: usize,
+    bytes: usize,
+}
+
+/// A new queue. `wake` wakes the node's task: see [`Outbox::room`].
+pub(crate) fn outbox(socket: Socket, wake: Arc<Notify>, counters: Arc<Counters>) -> (Outbox, Queue) {
+    let state = Mutex::new(State { socket: Some(socket), ..State::default() });
+    let channel = Arc::new(Channel { state, work: Notify::new(), counters });
+    (Outbox { channel: channel.clone(), collected: Vec::new() }, Queue { channel, wake })
+}
+
+impl State {
     fn is_half_full(&self) -> bool {
-        self.frames.load(Ordering::SeqCst) > QUEUE_FRAMES / 2
-            || self.bytes.load(Ordering::SeqCst) > QUEUE_BYTES / 2
+        self.frames > QUEUE_FRAMES / 2 || self.bytes > QUEUE_BYTES / 2
+    }
+
+    /// Small frames come first.
+    fn next_frame(&mut self) -> Option<Frame> {
+        self.small.pop_front().or_else(|| {
+            let frame = self.large.pop_front()?;
+            match self.groups.get_mut(&frame.group) {
+                Some(count @ 2..) => *count -= 1,
+                _ => drop(self.groups.remove(&frame.group)),
+            }
+            Some(frame)
+        })
     }
 }
 
-/// The end of the node's task.
-#[derive(Debug)]
-pub(crate) struct Outbox {
-    small: mpsc::Sender<Frame>,
-    large: mpsc::Sender<Frame>,
-    gauge: Arc<Gauge>,
-    /// How many large frames were queued.
-    queued: Cell<u64>,
-    /// Groups with large frames that may still wait, each with the number of the last one.
-    groups: RefCell<HashMap<GroupId, u64>>,
-}
+impl Channel {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 
-/// The end of the writer.
-pub(crate) struct Queue {
-    small: mpsc::Receiver<Frame>,
-    large: mpsc::Receiver<Frame>,
-    gauge: Arc<Gauge>,
-    room: Arc<Notify>,
-}
-
-/// A new queue. `room` wakes the node's task: see [`Outbox::room`].
-pub(crate) fn outbox(room: Arc<Notify>) -> (Outbox, Queue) {
-    let (small, small_frames) = mpsc::channel(QUEUE_FRAMES_AND_PINGS);
-    let (large, large_frames) = mpsc::channel(QUEUE_FRAMES_AND_PINGS);
-    let gauge = Arc::new(Gauge::default());
-    let outbox =
-        Outbox { small, large, gauge: gauge.clone(), queued: Cell::new(0), groups: RefCell::default() };
-    (outbox, Queue { small: small_frames, large: large_frames, gauge, room })
+    fn cannot_encode(&self, frame: &Frame, error: &EncodeError) {
+        count(&self.counters.dropped_frames);
+        tracing::error!(group = %frame.group, to = %frame.to, %error, "cannot encode a frame");
+    }
 }
 
 impl Outbox {
-    /// Queues a frame. Returns false if there is no room and the frame is dropped.
-    pub(crate) fn offer(&self, frame: Frame) -> bool {
+    /// Takes a frame. Returns false if there is no room and the frame is dropped. Call [`Outbox::flush`] after the last one.
+    pub(crate) fn offer(&mut self, frame: Frame) -> bool {
         let cost = frame.cost();
-        let is_ping = matches!(frame.content, FrameBody::Ping { .. });
-        let bytes = self.gauge.bytes.load(Ordering::SeqCst);
-        let has_room = bytes == 0 || bytes + cost <= QUEUE_BYTES;
-        let is_full = !has_room || self.gauge.frames.load(Ordering::SeqCst) >= QUEUE_FRAMES;
-        if is_full && !is_ping {
+        if cost <= SMALL_BYTES && (!self.collected.is_empty() || self.is_empty()) {
+            if let Err(error) = encode_into(&frame, &mut self.collected) {
+                self.channel.cannot_encode(&frame, &error);
+            }
+            if self.collected.len() >= COLLECTED_BYTES {
+                self.flush();
+            }
+            return true;
+        }
+        self.flush();
+        let mut state = self.channel.state();
+        let has_room = match frame.content {
+            FrameBody::Ping { .. } => state.frames < QUEUE_FRAMES_AND_PINGS,
+            _ => state.frames < QUEUE_FRAMES && (state.bytes == 0 || state.bytes + cost <= QUEUE_BYTES),
+        };
+        if !has_room {
             return false;
         }
-        let lane = if self.is_large(&frame, cost) { &self.large } else { &self.small };
-        // Count first. The writer may take the frame at once, and must not subtract what was not added.
-        self.gauge.frames.fetch_add(1, Ordering::SeqCst);
-        self.gauge.bytes.fetch_add(cost, Ordering::SeqCst);
-        let is_queued = lane.try_send(frame).is_ok();
-        if !is_queued {
-            self.gauge.frames.fetch_sub(1, Ordering::SeqCst);
-            self.gauge.bytes.fetch_sub(cost, Ordering::SeqCst);
+        state.frames += 1;
+        state.bytes += cost;
+        if cost > SMALL_BYTES || state.groups.contains_key(&frame.group) {
+            *state.groups.entry(frame.group).or_default() += 1;
+            state.large.push_back(frame);
+        } else {
+            state.small.push_back(frame);
         }
-        is_queued
+        drop(state);
+        self.channel.work.notify_one();
+        true
     }
 
-    /// Whether a frame waits with the large ones: it is large itself, or one of the same group does. Frames of a group
-    /// must not overtake each other.
-    fn is_large(&self, frame: &Frame, cost: usize) -> bool {
-        let taken = self.gauge.taken.load(Ordering::SeqCst);
-        let mut groups = self.groups.borrow_mut();
-        if taken == self.queued.get() {
-            groups.clear();
+    /// Writes the collected frames, as far as the socket takes them at once. The writer does the rest, and finds any error.
+    pub(crate) fn flush(&mut self) {
+        if self.collected.is_empty() {
+            return;
         }
-        let is_large = cost > SMALL_BYTES || groups.get(&frame.group).is_some_and(|last| *last > taken);
-        if is_large {
-            self.queued.set(self.queued.get() + 1);
-            groups.insert(frame.group, self.queued.get());
+        let mut state = self.channel.state();
+        if let Some(socket) = &mut state.socket {
+            let context = &mut Context::from_waker(Waker::noop());
+            let written = match socket.as_mut().poll_write(context, &self.collected) {
+                Poll::Ready(Ok(written)) => written,
+                _ => 0,
+            };
+            let rest = &self.collected[written..];
+            // An encrypted connection may still hold the last bytes.
+            if !rest.is_empty() || !matches!(socket.as_mut().poll_flush(context), Poll::Ready(Ok(()))) {
+                (state.rest, state.frames, state.bytes) = (Some(Bytes::copy_from_slice(rest)), 1, rest.len());
+                self.channel.work.notify_one();
+            }
         }
-        is_large
+        self.collected.clear();
     }
 
     /// The room for frames and bytes. If less than half of the queue is free, the node's task is woken as soon as half
     /// of it is.
     pub(crate) fn room(&self) -> (usize, usize) {
-        if self.gauge.is_half_full() {
-            self.gauge.is_watched.store(true, Ordering::SeqCst);
-        }
-        let frames = QUEUE_FRAMES.saturating_sub(self.gauge.frames.load(Ordering::SeqCst));
-        let bytes = QUEUE_BYTES.saturating_sub(self.gauge.bytes.load(Ordering::SeqCst));
-        (frames, bytes)
+        let mut state = self.channel.state();
+        state.is_watched |= state.is_half_full();
+        (QUEUE_FRAMES.saturating_sub(state.frames), QUEUE_BYTES.saturating_sub(state.bytes))
     }
 
     /// The frames and the bytes in the queue.
     pub(crate) fn queued(&self) -> (usize, usize) {
-        (self.gauge.frames.load(Ordering::SeqCst), self.gauge.bytes.load(Ordering::SeqCst))
+        let state = self.channel.state();
+        (state.frames, state.bytes)
     }
 
-    /// Whether all frames are written.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.gauge.frames.load(Ordering::SeqCst) == 0
+    /// Whether the writer has nothing to do.
+    fn is_empty(&self) -> bool {
+        self.channel.state().frames == 0
+    }
+}
+
+impl Drop for Outbox {
+    fn drop(&mut self) {
+        self.channel.state().is_closed = true;
+        self.channel.work.notify_one();
     }
 }
 
 impl Queue {
-    /// Waits for frames, encodes some of them and appends them to `pieces`: first all small ones, then large ones. Returns
-    /// their number and their cost, for [`Queue::written`]. `None` if the node's task has dropped the connection.
-    pub(crate) async fn take(
-        &mut self,
-        pieces: &mut VecDeque<Bytes>,
-        counters: &Counters,
-    ) -> Option<(usize, usize)> {
-        let mut next = tokio::select! {
-            biased;
-            Some(frame) = self.small.recv() => Some((frame, false)),
-            Some(frame) = self.large.recv() => Some((frame, true)),
-            else => return None,
+    /// Waits for frames, encodes some of them and appends them to `pieces`. Return the result with [`Queue::written`]. `None` if
+    /// the driver has dropped the connection.
+    pub(crate) async fn take(&mut self, pieces: &mut VecDeque<Bytes>) -> Option<Taken> {
+        let (socket, rest) = loop {
+            {
+                let mut state = self.channel.state();
+                if state.frames > 0 {
+                    break (state.socket.take()?, state.rest.take());
+                } else if state.is_closed {
+                    return None;
+                }
+            }
+            self.channel.work.notified().await;
         };
-        let (mut frames, mut bytes) = (0, 0);
-        while let Some((frame, is_large)) = next {
+        let (mut frames, mut bytes) = rest.as_ref().map_or((0, 0), |rest| (1, rest.len()));
+        pieces.extend(rest.filter(|rest| !rest.is_empty()));
+        while frames < WRITE_FRAMES && bytes < WRITE_BYTES {
+            let Some(frame) = self.channel.state().next_frame() else { break };
             frames += 1;
             bytes += frame.cost();
             match encode(&frame) {
                 Ok(encoded) => pieces.extend(encoded),
-                Err(error) => {
-                    count(&counters.dropped_frames);
-                    tracing::error!(group = %frame.group, to = %frame.to, %error, "cannot encode a frame");
-                }
+                Err(error) => self.channel.cannot_encode(&frame, &error),
             }
-            if is_large {
-                // From now on, small frames of the group come after it.
-                self.gauge.taken.fetch_add(1, Ordering::SeqCst);
-            }
-            let is_enough = frames >= WRITE_FRAMES || bytes >= WRITE_BYTES;
-            next = if is_enough { None } else { self.try_next() };
         }
-        Some((frames, bytes))
+        Some(Taken { socket, frames, bytes })
     }
 
-    fn try_next(&mut self) -> Option<(Frame, bool)> {
-        let small = self.small.try_recv().map(|frame| (frame, false));
-        small.or_else(|_| self.large.try_recv().map(|frame| (frame, true))).ok()
-    }
-
-    /// The frames of the last [`Queue::take`] are written.
-    pub(crate) fn written(&self, frames: usize, bytes: usize) {
-        self.gauge.frames.fetch_sub(frames, Ordering::SeqCst);
-        self.gauge.bytes.fetch_sub(bytes, Ordering::SeqCst);
-        if !self.gauge.is_half_full() && self.gauge.is_watched.swap(false, Ordering::SeqCst) {
-            self.room.notify_one();
+    /// These frames are written.
+    pub(crate) fn written(&self, Taken { socket, frames, bytes }: Taken) {
+        let mut state = self.channel.state();
+        (state.socket, state.frames, state.bytes) =
+            (Some(socket), state.frames - frames, state.bytes - bytes);
+        if !state.is_half_full() && std::mem::take(&mut state.is_watched) {
+            self.wake.notify_one();
         }
+    }
+}
+
+impl Drop for Queue {
+    /// Closes the write half, even if the driver keeps its end for a while.
+    fn drop(&mut self) {
+        self.channel.state().socket = None;
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
     use raft_core::NodeId;
+    use tokio::io::{AsyncReadExt, DuplexStream};
 
     use super::*;
     use crate::request::{Origin, RequestId};
@@ -207,18 +272,88 @@ mod tests {
         Frame { content: FrameBody::Ping { marks: 0, remembered: 0, has_room: true }, ..submit(0) }
     }
 
+    fn of(group: u32, frame: Frame) -> Frame {
+        Frame { group: GroupId::new(group, 1), ..frame }
+    }
+
+    fn encoded(frames: &[Frame]) -> Vec<u8> {
+        frames.iter().flat_map(|frame| encode(frame).unwrap()).flatten().collect()
+    }
+
+    /// A connection whose socket takes `room` bytes.
+    fn connection(room: usize) -> (Outbox, Queue, DuplexStream) {
+        let (ours, theirs) = tokio::io::duplex(room);
+        let (outbox, queue) = outbox(Box::pin(ours), Arc::default(), Arc::default());
+        (outbox, queue, theirs)
+    }
+
+    /// A connection whose socket is full, with one frame in its queue.
+    fn congested() -> (Outbox, Queue, DuplexStream) {
+        let (mut outbox, queue, theirs) = connection(1);
+        outbox.offer(ping());
+        outbox.flush();
+        (outbox, queue, theirs)
+    }
+
+    /// The bytes of the writer's next write.
+    fn write(queue: &mut Queue) -> Vec<u8> {
+        let mut pieces = VecDeque::new();
+        let taken = queue.take(&mut pieces).now_or_never().flatten().unwrap();
+        queue.written(taken);
+        pieces.into_iter().flatten().collect()
+    }
+
+    fn received(socket: &mut DuplexStream) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(1 << 20);
+        socket.read_buf(&mut bytes).now_or_never();
+        bytes
+    }
+
+    #[test]
+    fn a_turn_writes_its_small_frames_without_the_writer() {
+        let (mut outbox, mut queue, mut theirs) = connection(1 << 20);
+        let frames = [submit(1000), ping()];
+        assert!(frames.iter().all(|frame| outbox.offer(frame.clone())));
+        assert_eq!(received(&mut theirs), [0; 0]);
+        outbox.flush();
+        assert_eq!(received(&mut theirs), encoded(&frames));
+        assert!(queue.take(&mut VecDeque::new()).now_or_never().is_none());
+    }
+
+    #[test]
+    fn frames_stay_whole_and_in_order_wherever_the_socket_stops_taking_bytes() {
+        let frames = [submit(30), ping(), submit(20_000), ping()];
+        for room in 1..200 {
+            let (mut outbox, mut queue, mut theirs) = connection(room);
+            assert!(frames.iter().all(|frame| outbox.offer(frame.clone())));
+            outbox.flush();
+            assert_eq!([received(&mut theirs), write(&mut queue)].concat(), encoded(&frames), "{room}");
+            assert_eq!(outbox.queued(), (0, 0));
+        }
+    }
+
+    #[test]
+    fn a_turn_does_not_write_into_the_middle_of_the_writers_frames() {
+        let (mut outbox, mut queue, mut theirs) = connection(1 << 20);
+        outbox.offer(submit(20_000));
+        let taken = queue.take(&mut VecDeque::new()).now_or_never().flatten().unwrap();
+        outbox.offer(of(1, ping()));
+        outbox.flush();
+        queue.written(taken);
+        assert_eq!((received(&mut theirs), write(&mut queue)), (Vec::new(), encoded(&[of(1, ping())])));
+    }
+
     #[test]
     fn a_queue_takes_no_more_frames_than_its_bound() {
-        let (outbox, _queue) = outbox(Arc::new(Notify::new()));
+        let (mut outbox, _queue, _theirs) = congested();
         let taken = (0..QUEUE_FRAMES + 10).filter(|_| outbox.offer(submit(0))).count();
-        assert_eq!(taken, QUEUE_FRAMES);
-        assert_eq!(outbox.room().0, 0);
+        assert_eq!((1 + taken, outbox.room().0), (QUEUE_FRAMES, 0));
         assert!(outbox.offer(ping()), "a busy node must not look dead");
     }
 
     #[test]
     fn a_queue_takes_no_more_bytes_than_its_bound() {
-        let (outbox, _queue) = outbox(Arc::new(Notify::new()));
+        let (mut outbox, _queue, _theirs) = connection(1);
         let taken = (0..100).filter(|_| outbox.offer(submit(1 << 20))).count();
         assert_eq!(taken, QUEUE_BYTES / submit(1 << 20).cost());
         assert!(outbox.room().1 < 1 << 20);
@@ -226,58 +361,33 @@ mod tests {
 
     #[test]
     fn the_node_is_woken_once_when_half_of_a_full_queue_is_free_again() {
-        let room = Arc::new(Notify::new());
-        let (outbox, mut queue) = outbox(room.clone());
-        let is_woken = || poll_once(room.notified()).is_some();
-        for _ in 0..QUEUE_FRAMES {
-            assert!(outbox.offer(ping()));
-        }
+        let (mut outbox, mut queue, _theirs) = congested();
+        while outbox.offer(submit(0)) {}
         outbox.room();
-        let take = |queue: &mut Queue, count: usize| {
-            for _ in 0..count {
-                queue.try_next().unwrap();
-            }
-            queue.written(count, count * ping().cost());
-        };
-        take(&mut queue, QUEUE_FRAMES / 4);
-        assert!(!is_woken());
-        take(&mut queue, QUEUE_FRAMES / 4);
-        assert!(is_woken());
-        take(&mut queue, QUEUE_FRAMES / 2);
-        assert!(!is_woken());
-        assert!(outbox.is_empty());
+        let mut woken_at = Vec::new();
+        while !outbox.is_empty() {
+            write(&mut queue);
+            woken_at.extend(queue.wake.notified().now_or_never().map(|()| outbox.queued().0));
+        }
+        assert_eq!(woken_at, [QUEUE_FRAMES / 2]);
     }
 
-    #[tokio::test]
-    async fn small_frames_overtake_large_ones_of_other_groups_only() {
-        let (outbox, mut queue) = outbox(Arc::new(Notify::new()));
-        let of = |group: u32, frame: Frame| Frame { group: GroupId::new(group, 1), ..frame };
+    #[test]
+    fn small_frames_overtake_large_ones_of_other_groups_only() {
+        let (mut outbox, mut queue, _theirs) = connection(1);
         let frames =
-            [of(1, submit(100_000)), of(2, submit(300_000)), of(2, ping()), of(3, ping()), of(1, ping())];
-        assert!(frames.into_iter().all(|frame| outbox.offer(frame)));
-        let mut order = Vec::new();
-        while let Some((frame, _)) = queue.try_next() {
-            order.push((frame.group.number(), frame.cost() > SMALL_BYTES));
-        }
-        assert_eq!(order, [(3, false), (1, true), (2, true), (2, false), (1, false)]);
+            [of(1, submit(20_000)), of(2, submit(30_000)), of(2, ping()), of(3, ping()), of(1, ping())];
+        assert!(frames.iter().all(|frame| outbox.offer(frame.clone())));
+        assert!(write(&mut queue) == encoded(&[3, 0, 1, 2, 4].map(|nth| frames[nth].clone())));
     }
 
-    #[tokio::test]
-    async fn a_group_is_small_again_once_its_large_frames_are_on_their_way() {
-        let (outbox, mut queue) = outbox(Arc::new(Notify::new()));
-        outbox.offer(submit(100_000));
-        outbox.offer(Frame { group: GroupId::new(1, 1), ..submit(300_000) });
-        queue.take(&mut VecDeque::new(), &Counters::default()).await;
+    #[test]
+    fn a_group_is_small_again_once_its_large_frames_are_on_their_way() {
+        let (mut outbox, mut queue, _theirs) = connection(1);
+        outbox.offer(submit(300_000));
+        outbox.offer(of(1, submit(20_000)));
+        write(&mut queue);
         outbox.offer(ping());
-        assert!(queue.small.try_recv().is_ok());
-    }
-
-    fn poll_once<T>(future: impl Future<Output = T>) -> Option<T> {
-        let mut future = std::pin::pin!(future);
-        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-        match future.as_mut().poll(&mut context) {
-            std::task::Poll::Ready(value) => Some(value),
-            std::task::Poll::Pending => None,
-        }
+        assert!(write(&mut queue) == encoded(&[ping(), of(1, submit(20_000))]));
     }
 }

@@ -20,6 +20,7 @@ use crate::metrics::load::Queue;
 use crate::node::SILENCE;
 use crate::runtime::ClusterRole;
 use crate::runtime::calls::Calls;
+use crate::runtime::driver::SharedDriver;
 use crate::runtime::event::Event;
 use crate::runtime::foreign::Foreign;
 use crate::runtime::reports::Reports;
@@ -47,8 +48,9 @@ pub(crate) struct Shared {
     pub(crate) frame_bytes: Arc<Semaphore>,
     /// Adds the node's id to log lines, because several nodes may run in one process.
     pub(crate) span: tracing::Span,
-    /// Wakes the node's task when the queue to a peer has room again.
-    pub(crate) room: Arc<Notify>,
+    pub(crate) driver: Arc<SharedDriver>,
+    /// Wakes the node's task when the queue to a peer has room again, or an inline turn leaves it work.
+    pub(crate) wake: Arc<Notify>,
     serials: AtomicU64,
     standing: RwLock<Standing>,
     refused: Recent<(NodeId, RefusalCode)>,
@@ -97,9 +99,8 @@ impl Shared {
     ) -> Self {
         let marks = me.marks;
         let standing = Standing { me, policy, cut: BTreeSet::new(), is_paused: false, addresses: None };
-        let span = tracing::info_span!(parent: None, "node", id = %standing.me.replica.node);
         Self {
-            span,
+            span: tracing::Span::current(),
             role,
             certificates,
             counters,
@@ -108,7 +109,8 @@ impl Shared {
             calls: Arc::default(),
             events,
             frame_bytes: Arc::new(Semaphore::new(FRAME_BYTES)),
-            room: Arc::new(Notify::new()),
+            driver: Arc::default(),
+            wake: Arc::default(),
             silence_millis: AtomicU64::new(SILENCE.as_millis() as u64),
             serials: AtomicU64::new(0),
             standing: RwLock::new(standing),

@@ -1,6 +1,5 @@
 //! What the driver reports of the disk: finished writes, reads and other work, and the room that is left.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,14 +21,15 @@ impl Node {
     pub fn disk_done(&mut self, now: Time, round: Round) {
         self.wal.completed(round);
         // A token stands for all earlier ones of its group, so the last one is enough.
-        let mut tokens = BTreeMap::new();
-        for owed in self.disk.done(round) {
-            match owed {
-                Owed::Token(id, instance, token) => drop(tokens.insert(id, (instance, token))),
-                Owed::Removal(_, ticket) => self.host.answer(ticket, Outcome::Done(Bytes::new())),
+        let mut due = self.disk.done(round);
+        for owed in due.extract_if(.., |owed| matches!(owed, Owed::Removal(..))) {
+            if let Owed::Removal(_, ticket) = owed {
+                self.host.answer(ticket, Outcome::Done(Bytes::new()));
             }
         }
-        for (id, (instance, token)) in tokens {
+        due.sort_by_key(Owed::group);
+        for of_group in due.chunk_by(|one, next| one.group() == next.group()) {
+            let Some(&Owed::Token(id, instance, token)) = of_group.last() else { continue };
             if let Some(group) = self.groups.get_mut(&id).filter(|group| group.instance == instance) {
                 group.core.persisted(now, token);
                 group.drain(&mut self.host, now, Vec::new());
@@ -44,8 +44,8 @@ impl Node {
         self.disk.progressed(now);
     }
 
-    /// The room on the disk. Report it before each [`disk_done`](Self::disk_done), and once a second. Without a report,
-    /// the node takes everything.
+    /// The room on the disk. Report it at least once a second, after a maintenance, and before each
+    /// [`disk_done`](Self::disk_done) that completes another MiB. Without a report, the node takes everything.
     ///
     /// A leader without room offers its place every two seconds to a replica with room, and once a minute to any. It leads until
     /// one accepts, so there is a leader to commit deletions even if all disks are full.

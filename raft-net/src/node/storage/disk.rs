@@ -54,8 +54,10 @@ impl Disk {
             tracing::info!("the disk answers again");
         }
         let mut due = Vec::new();
-        while self.owed.front().is_some_and(|(of, _)| *of <= round) {
-            due.extend(self.owed.pop_front().into_iter().flat_map(|(_, owed)| owed));
+        while self.owed.front().is_some_and(|(of, _)| *of <= round)
+            && let Some((_, mut owed)) = self.owed.pop_front()
+        {
+            if due.is_empty() { due = owed } else { due.append(&mut owed) }
         }
         due
     }

@@ -1,18 +1,18 @@
-//! The task that owns the node: hands in what happens, and carries out what the node outputs.
+//! Hands the node what happens, and carries out what it outputs.
 //!
-//! It waits for one input and then takes all others that are there before it pumps the node. So a busier node writes
-//! larger batches, without a timer that collects them. The task never waits for a peer or a caller.
+//! The node's [`task`] and [`inline`] turns decide when that is done, and on which thread.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use raft_core::{Configuration, GroupId, NodeId, ReplicaId, Time};
-use raft_wal::{Flush, Maintenance, OpenError, Round};
+use raft_wal::{DiskRequest, Maintenance, OpenError, Round};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinError, JoinSet};
-use tracing::Instrument;
 
 use crate::address::HostPort;
 use crate::address_book::AddressBook;
@@ -21,9 +21,9 @@ use crate::frame::{Frame, FrameBody};
 use crate::machine::LogMachine;
 use crate::metrics::counters::count;
 use crate::metrics::load::Load;
-use crate::node::{DISK_STALL, LogReadDone, Node, OpenGroupError, Output, StateWorkDone};
+use crate::node::{DISK_STALL, LogReadDone, Node, OpenGroupError, Output, StateWorkDone, Ticket};
 use crate::older_copy;
-use crate::outcome::Refusal;
+use crate::outcome::Outcome;
 use crate::runtime::StartError;
 use crate::runtime::backlog::Backlog;
 use crate::runtime::callers::Callers;
@@ -39,16 +39,16 @@ use crate::runtime::shared::Shared;
 
 mod addresses;
 mod forming;
+mod inline;
 mod requests;
+mod task;
 
 pub(super) use addresses::Addresses;
+pub(super) use inline::SharedDriver;
 
-/// The most requests and events that are taken before the node is pumped.
-const BURST: usize = 1024;
-/// How often a busy task yields to the connections.
-const YIELD_INTERVAL: Duration = Duration::from_millis(1);
-/// How often the task looks at the free space on the disk while it writes nothing.
-const SPACE_INTERVAL: Duration = Duration::from_secs(1);
+/// The driver looks at the free space on the disk this often, and after it has written this many bytes.
+const SPACE_INTERVAL: Duration = Duration::from_millis(100);
+const SPACE_BYTES: usize = 1 << 20;
 /// How often the task checks the state of the formation.
 const FORMING: Duration = Duration::from_millis(100);
 /// How long a worker applies entries before it returns their answers.
@@ -75,23 +75,22 @@ enum Input {
     Wake,
 }
 
-/// Why the task ends.
-enum End {
-    Stopped,
-    Failed,
-}
-
-/// The result of a thread that may block. `None` if the tokio runtime is stopping, and this task with it.
-fn finished<T>(done: Result<T, JoinError>) -> Option<T> {
-    match done {
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        done => done.ok(),
-    }
+/// The queues of inputs for the node's task.
+pub(super) struct Queues {
+    pub(super) requests: mpsc::Receiver<Request>,
+    pub(super) events: mpsc::Receiver<Event>,
 }
 
 pub(crate) struct Driver {
     node: Node,
     shared: Arc<Shared>,
+    queues: Queues,
+    /// That of the node's thread.
+    runtime: Handle,
+    /// `None` while inputs must queue for the task.
+    allowance: Option<inline::Allowance>,
+    /// The panic of an inline turn.
+    panic: Option<Box<dyn Any + Send>>,
     published: Published,
     hooks: DiskHooks,
     disk: DiskThread,
@@ -117,6 +116,8 @@ pub(crate) struct Driver {
     cuts: Cuts,
     calls: BTreeMap<NodeId, Call>,
     callers: Callers,
+    /// The answers of the present turn.
+    answers: Vec<(Ticket, Outcome)>,
     backlog: Backlog,
     /// The callers that wait for the end. `None` while the node is not stopping.
     stopping: Option<Vec<oneshot::Sender<()>>>,
@@ -129,9 +130,9 @@ pub(crate) struct Driver {
     pause: Duration,
     /// When to look at the free space next.
     space_at: Time,
+    /// The bytes of the flushes since the last look.
+    unmeasured_bytes: usize,
     turn_began: Time,
-    /// The earliest time for the next yield.
-    yield_at: Time,
     /// The time zero of the node.
     began: Instant,
 }
@@ -139,20 +140,28 @@ pub(crate) struct Driver {
 impl Driver {
     pub(super) fn new(
         mut node: Node,
-        shared: Arc<Shared>,
+        (shared, queues): (Arc<Shared>, Queues),
         published: Published,
         addresses: Option<Addresses>,
         hooks: DiskHooks,
         formation: Option<Formation>,
         root: Box<dyn LogMachine>,
     ) -> Result<Self, StartError> {
-        let disk = DiskThread::start(shared.id(), hooks.clone(), shared.counters.clone())
+        let take_round = {
+            let driver = shared.driver.clone();
+            move |round| driver.disk_done(round)
+        };
+        let disk = DiskThread::start(shared.id(), hooks.clone(), shared.counters.clone(), take_round)
             .map_err(StartError::Thread)?;
         static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
         node.set_clock(|| EPOCH.elapsed());
         Ok(Self {
             node,
             shared,
+            queues,
+            runtime: Handle::current(),
+            allowance: None,
+            panic: None,
             published,
             addresses,
             storing: JoinSet::new(),
@@ -170,6 +179,7 @@ impl Driver {
             cuts: Cuts::default(),
             calls: BTreeMap::new(),
             callers: Callers::default(),
+            answers: Vec::new(),
             backlog: Backlog::default(),
             stopping: None,
             has_failed: false,
@@ -178,7 +188,7 @@ impl Driver {
             pause: Duration::ZERO,
             space_at: Time::ZERO,
             turn_began: Time::ZERO,
-            yield_at: Time::ZERO,
+            unmeasured_bytes: 0,
             began: Instant::now(),
         })
     }
@@ -201,7 +211,7 @@ impl Driver {
 
     /// Runs a task that the node cannot do without. It is aborted when the node ends, and the node ends if it panics.
     pub(crate) fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
-        self.tasks.spawn(task.instrument(self.shared.span.clone()))
+        self.tasks.spawn(task)
     }
 
     /// Connects to a node from now on, or waits for its calls if [`dial::calls`] says so. Without `address`, it uses only the
@@ -219,113 +229,26 @@ impl Driver {
         }
     }
 
-    /// Runs the node until it is stopped, its disk fails, a task panics, or all handles are dropped.
-    pub(crate) async fn run(
-        mut self,
-        mut requests: mpsc::Receiver<Request>,
-        mut events: mpsc::Receiver<Event>,
-    ) {
-        let end = loop {
-            self.check_for_older_copy();
-            if self.has_failed {
-                // Carry out no output: it may rely on what the disk has lost.
-                break End::Failed;
-            }
-            self.turn();
-            if self.has_failed {
-                break End::Failed;
-            }
-            if self.stopping.is_some() && self.node.is_disk_idle() {
-                break End::Stopped;
-            }
-            self.yield_if_busy().await;
-            let input = self.next(&mut requests, &mut events).await;
-            self.take(input);
-            self.drain(&mut requests, &mut events);
-            if !self.pause.is_zero() {
-                self.shared.set_paused(true);
-                tokio::time::sleep(std::mem::take(&mut self.pause)).await;
-                self.shared.set_paused(false);
-            }
-        };
-        self.tasks.shutdown().await;
-        requests.close();
-        while let Ok(request) = requests.try_recv() {
-            self.refuse(request, Refusal::Stopping);
-        }
-        self.refuse_backlog();
-        self.finish(end).await;
-    }
-
     fn now(&self) -> Time {
         Time::from_micros(u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX))
     }
 
-    /// Lets the connections read and write if the node has more work due. They share this thread, and the task would not
-    /// wait. So timers would go on firing while pings and responses stay in the queues.
-    async fn yield_if_busy(&mut self) {
-        let Some(due) = self.node.next_deadline() else { return };
-        if due <= self.turn_began && self.turn_began >= self.yield_at {
-            self.yield_at = self.turn_began.after(YIELD_INTERVAL);
-            tokio::task::yield_now().await;
-        }
+    /// When the next turn is due without an input.
+    fn next_deadline(&self) -> Time {
+        let forming = self.formation.as_ref().map(|_| self.now().after(FORMING));
+        let deadlines = [self.node.next_deadline(), self.backlog.next_deadline(), forming];
+        deadlines.into_iter().flatten().min().expect("there is always a next ping")
     }
 
     // Inputs.
-
-    async fn next(
-        &mut self,
-        requests: &mut mpsc::Receiver<Request>,
-        events: &mut mpsc::Receiver<Event>,
-    ) -> Input {
-        let forming = self.formation.as_ref().map(|_| self.now().after(FORMING));
-        let deadlines = [self.node.next_deadline(), self.backlog.next_deadline(), forming];
-        let deadline = deadlines.into_iter().flatten().min();
-        let deadline = deadline.map(|at| self.began + Duration::from_micros(at.as_micros()));
-        let sleep = async {
-            match deadline {
-                Some(at) => tokio::time::sleep_until(at.into()).await,
-                None => std::future::pending().await,
-            }
-        };
-        let has_handles = self.stopping.is_none() || !requests.is_closed();
-        tokio::select! {
-            biased;
-            done = self.disk.done() => Input::Disk(done),
-            Some(done) = self.reads.join_next() => finished(done).map_or(Input::Wake, Input::Read),
-            Some(done) = self.states.join_next() => finished(done).map_or(Input::Wake, Input::State),
-            Some(done) = self.maintenance.join_next() => finished(done).map_or(Input::Wake, Input::Maintained),
-            Some(done) = self.storing.join_next() => finished(done).map_or(Input::Wake, Input::AddressesStored),
-            Some(ended) = self.tasks.join_next() => Input::TaskEnded(ended),
-            Some(event) = events.recv() => Input::Event(event),
-            request = requests.recv(), if has_handles => Input::Request(request),
-            () = self.shared.room.notified() => Input::Wake,
-            () = sleep => Input::Wake,
-        }
-    }
-
-    /// Takes the requests and events that are there, alternately.
-    fn drain(&mut self, requests: &mut mpsc::Receiver<Request>, events: &mut mpsc::Receiver<Event>) {
-        for _ in 0..BURST {
-            let event = events.try_recv().ok();
-            let request = requests.try_recv().ok();
-            if event.is_none() && request.is_none() {
-                return;
-            }
-            if let Some(event) = event {
-                self.take(Input::Event(event));
-            }
-            if let Some(request) = request {
-                self.take(Input::Request(Some(request)));
-            }
-        }
-    }
 
     fn take(&mut self, input: Input) {
         match input {
             Input::Disk(Ok(round)) => {
                 let now = self.now();
-                self.look_at_space(now);
+                if self.unmeasured_bytes >= SPACE_BYTES {
+                    self.look_at_space(now);
+                }
                 self.node.disk_done(now, round);
             }
             Input::Disk(Err(Failed)) => self.has_failed = true,
@@ -356,7 +279,10 @@ impl Driver {
 
     fn on_maintained(&mut self, done: Result<Maintenance, OpenError>) {
         match done {
-            Ok(done) => self.node.maintained(done),
+            Ok(done) => {
+                self.space_at = Time::ZERO;
+                self.node.maintained(done);
+            }
             Err(error) => {
                 (self.hooks.on_error)(&DiskFailure::Maintenance(error));
                 self.has_failed = true;
@@ -371,17 +297,18 @@ impl Driver {
             Event::LocalIp(ip) => self.on_local_ip(ip),
             Event::Up { serial, peer, outbox } => self.connected(serial, peer, outbox),
             Event::Down { serial, node } => self.disconnected(serial, node),
-            Event::Frame { serial, frame, share } => {
-                if self.connections.is_present(frame.from, serial)
-                    && !self.cuts.loses_incoming(&frame)
-                    && let Some(frame) = self.shared.reports.filter(frame)
-                    && let Some(frame) = self.shared.calls.filter(frame)
-                    && let Some(frame) = self.take_addresses(frame)
-                {
-                    self.node.receive(self.now(), frame);
-                }
-                drop(share);
-            }
+            Event::Frame { serial, frame, share: _share } => self.on_frame(serial, frame),
+        }
+    }
+
+    fn on_frame(&mut self, serial: u64, frame: Frame) {
+        if self.connections.is_present(frame.from, serial)
+            && !self.cuts.loses_incoming(&frame)
+            && let Some(frame) = self.shared.reports.filter(frame)
+            && let Some(frame) = self.shared.calls.filter(frame)
+            && let Some(frame) = self.take_addresses(frame)
+        {
+            self.node.receive(self.now(), frame);
         }
     }
 
@@ -421,8 +348,8 @@ impl Driver {
 
     // Outputs.
 
-    /// Pumps the node and carries out what it outputs.
-    fn turn(&mut self) {
+    /// Pumps the node and carries out what it outputs. Returns how long the pump took.
+    fn turn(&mut self) -> Duration {
         let now = self.now();
         self.turn_began = now;
         self.check_formation(now);
@@ -451,11 +378,13 @@ impl Driver {
         }
         // Before any peer hears of them.
         self.shared.set_marks(self.node.wal_mut().marks());
-        let mut answers = Vec::new();
         while let Some(output) = self.node.poll_output() {
             match output {
                 Output::Send(frame) => self.send(frame),
-                Output::Disk { round, requests } => self.disk.write(Batch { round, requests }),
+                Output::Disk { round, requests } => {
+                    self.unmeasured_bytes += requests.iter().map(written_bytes).sum::<usize>();
+                    self.disk.write(Batch { round, requests });
+                }
                 Output::Read(read) => drop(self.reads.spawn_blocking(move || read.run())),
                 Output::State(work) => drop(self.states.spawn_blocking(move || {
                     let began = Instant::now();
@@ -465,19 +394,21 @@ impl Driver {
                     let fs = self.hooks.fs.clone();
                     self.maintenance.spawn_blocking(move || work.run(&*fs).map(|()| work));
                 }
-                Output::Answer { ticket, outcome } => answers.push((ticket, outcome)),
+                Output::Answer { ticket, outcome } => self.answers.push((ticket, outcome)),
             }
         }
         self.publish();
         // A caller that has its answer looks at the status, which must show what it was told.
-        for (ticket, outcome) in answers {
+        for (ticket, outcome) in self.answers.drain(..) {
             self.callers.answer(ticket, outcome);
         }
+        self.connections.flush();
+        pumped.since(now)
     }
 
     /// Tells the node how much room the disk has. The kernel knows that without reading the disk.
     fn look_at_space(&mut self, now: Time) {
-        self.space_at = now.after(SPACE_INTERVAL);
+        (self.space_at, self.unmeasured_bytes) = (now.after(SPACE_INTERVAL), 0);
         if let Ok(Some(space)) = self.hooks.fs.space(self.node.wal_mut().dir()) {
             self.node.disk_space(now, space);
         }
@@ -535,30 +466,11 @@ impl Driver {
             self.has_failed = true;
         }
     }
+}
 
-    /// Closes everything. After a clean stop the data directory and the port are free.
-    async fn finish(mut self, end: End) {
-        self.connections.clear();
-        self.is_status_stale = true;
-        self.publish();
-        // Before anything that may take long.
-        self.published.resign();
-        self.flush_addresses().await;
-        while self.states.join_next().await.is_some() {}
-        while let Some(done) = self.maintenance.join_next().await {
-            finished(done).into_iter().for_each(|done| self.on_maintained(done));
-        }
-        if matches!(end, End::Stopped)
-            && !self.has_failed
-            && let Some(Flush { round, requests }) = self.node.wal_mut().close()
-        {
-            self.disk.write(Batch { round, requests });
-            let _ = self.disk.done().await;
-        }
-        self.disk.stop().await;
-        drop(self.node);
-        for answer in self.stopping.into_iter().flatten() {
-            let _ = answer.send(());
-        }
+fn written_bytes(request: &DiskRequest) -> usize {
+    match request {
+        DiskRequest::Write { data, .. } => data.iter().map(|piece| piece.len()).sum(),
+        _ => 0,
     }
 }

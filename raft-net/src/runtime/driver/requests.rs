@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 use super::Driver;
 use crate::node::{OpenGroupError, Ticket};
 use crate::outcome::{Outcome, Refusal};
-use crate::runtime::inbox::{Answer, Request, SHARES};
+use crate::runtime::inbox::{Answer, Guard, Request, SHARES};
 
 impl Driver {
     /// Passes a request to the node. While the disk is behind, commands and batches wait in the backlog.
@@ -58,27 +58,27 @@ impl Driver {
                 }
             }
             Request::Submit(write) => {
-                if let Some(ticket) = self.admit(write.group, write.answer) {
+                if let Some(ticket) = self.admit(write.group, write.answer, None) {
                     self.node.submit(now, ticket, write.group, write.payload, write.timeout);
                 }
             }
             Request::Propose(write) => {
-                if let Some(ticket) = self.admit(write.group, write.answer) {
+                if let Some(ticket) = self.admit(write.group, write.answer, write.guard) {
                     self.node.propose(now, ticket, write.group, write.payload, write.timeout);
                 }
             }
             Request::Query { group, query, consistency, timeout, answer } => {
-                if let Some(ticket) = self.admit(group, answer) {
+                if let Some(ticket) = self.admit(group, answer, None) {
                     self.node.query(now, ticket, group, query, consistency, timeout);
                 }
             }
             Request::Change { group, change, timeout, answer } => {
-                if let Some(ticket) = self.admit(group, answer) {
+                if let Some(ticket) = self.admit(group, answer, None) {
                     self.node.change_membership(now, ticket, group, change, timeout);
                 }
             }
             Request::Transfer { group, to, timeout, answer } => {
-                if let Some(ticket) = self.admit(group, answer) {
+                if let Some(ticket) = self.admit(group, answer, None) {
                     self.node.transfer_leadership(now, ticket, group, to, timeout);
                 }
             }
@@ -96,13 +96,13 @@ impl Driver {
     }
 
     /// A ticket for a request. A request to the root group is refused while the cluster forms.
-    fn admit(&mut self, group: GroupId, answer: Answer) -> Option<Ticket> {
+    fn admit(&mut self, group: GroupId, answer: Answer, guard: Option<Guard>) -> Option<Ticket> {
         if group == GroupId::ROOT && self.formation.is_some() && self.stopping.is_none() {
             let waiting_for = self.waiting_for();
             let _ = answer.send(Outcome::Refused(Refusal::Forming { waiting_for }));
             return None;
         }
-        Some(self.callers.request(answer))
+        Some(self.callers.request(answer, guard))
     }
 
     /// Ends a request that the node does not get.

@@ -1,0 +1,83 @@
+//! Record batches on their way into the node.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::GroupId;
+use tokio::sync::oneshot;
+
+use crate::outcome::{Outcome, Refusal, UnknownReason};
+use crate::runtime::handle::NodeHandle;
+use crate::runtime::inbox::{Guard, Request, Write};
+
+/// A larger batch is never proposed inline, since the node's thread must send it anyway.
+const INLINE_BYTES: usize = 15 << 10;
+
+/// A record batch that has its place in the node. See [`NodeHandle::start_propose`]. Dropping it does not cancel the
+/// batch.
+#[derive(Debug)]
+pub struct Proposal(Result<oneshot::Receiver<Outcome>, Refusal>);
+
+impl Proposal {
+    /// Waits for the outcome.
+    pub async fn outcome(self) -> Outcome {
+        match self.0 {
+            Ok(outcome) => outcome.await.unwrap_or(Outcome::Unknown(UnknownReason::Stopped)),
+            Err(refusal) => Outcome::Refused(refusal),
+        }
+    }
+}
+
+/// How [`NodeHandle::start_propose_with`] hands over a batch.
+#[derive(Default)]
+pub struct ProposeOptions {
+    guard: Option<Guard>,
+    is_inline: bool,
+}
+
+impl std::fmt::Debug for ProposeOptions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ProposeOptions").field("is_inline", &self.is_inline).finish_non_exhaustive()
+    }
+}
+
+impl ProposeOptions {
+    /// Keeps `guard` until the batch has its outcome, even if the [`Proposal`] is dropped before. Use it for a permit that
+    /// bounds the batches in flight. The node drops it, so that must not block.
+    #[must_use]
+    pub fn hold(self, guard: impl Send + Sync + 'static) -> Self {
+        Self { guard: Some(Box::new(guard)), ..self }
+    }
+
+    /// Lets the caller's thread append and send a small batch if the node is idle, which saves waking the node's thread.
+    /// Default `false`. Leave it so if more batches follow at once, because the first would get a flush of its own.
+    ///
+    /// The call may then run the [`LogMachine`](crate::LogMachine) of any group, so do not hold a lock that one of them takes.
+    #[must_use]
+    pub fn inline(self, is_inline: bool) -> Self {
+        Self { is_inline, ..self }
+    }
+}
+
+impl NodeHandle {
+    /// Like [`NodeHandle::start_propose`], with options.
+    pub async fn start_propose_with(
+        &self,
+        group: GroupId,
+        batch: Bytes,
+        timeout: Duration,
+        options: ProposeOptions,
+    ) -> Proposal {
+        let is_inline = options.is_inline && batch.len() <= INLINE_BYTES;
+        let (shares, timeout) = match self.inbox.reserve(batch.len(), timeout).await {
+            Ok(room) => room,
+            Err(refusal) => return Proposal(Err(refusal)),
+        };
+        let (answer, outcome) = oneshot::channel();
+        let write = Write { group, payload: batch, timeout, answer, guard: options.guard, _shares: shares };
+        let queued = if is_inline { self.driver.propose(write) } else { Some(write) };
+        let Some(write) = queued else { return Proposal(Ok(outcome)) };
+        let sent = self.inbox.send(Request::Propose(write)).await;
+        Proposal(sent.map(|()| outcome).map_err(|_| Refusal::Stopping))
+    }
+}
