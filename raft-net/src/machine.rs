@@ -60,8 +60,8 @@ pub type WriteState = Box<dyn FnOnce(&mut dyn io::Write) -> io::Result<()> + Sen
 /// A state machine that is replicated by a group.
 ///
 /// It must be deterministic, because all replicas must reach the same state from the same entries: no clock, no random
-/// numbers, no I/O. The node calls it from one thread at a time. That thread sends the heartbeats too, so no method may
-/// block. It applies entries for 10 ms at a time, but cannot interrupt one of them. For a machine that is slow or does I/O, write
+/// numbers, no I/O. The node calls it from one thread at a time, but not always the same. Heartbeats wait meanwhile, so no
+/// method may block. It applies entries for 10 ms at a time, but cannot interrupt one of them. For a machine that is slow or does I/O, write
 /// a [`StateMachine`](crate::StateMachine) or a [`DiskMachine`](crate::DiskMachine): those run on other threads.
 ///
 /// The node calls [`appended`](Self::appended) for each entry in log order, and later [`apply`](Self::apply). Normally

@@ -40,6 +40,8 @@ pub(crate) struct Host {
     /// The groups that this node leads.
     pub(crate) led: BTreeSet<GroupId>,
     pub(crate) outputs: VecDeque<Output>,
+    /// An empty list, whose memory the leaders reuse for their followers.
+    pub(crate) followers: Vec<NodeId>,
     pub(crate) requests: Requests,
     pub(crate) reads: LogReads,
     pub(crate) states: StateWorks,
@@ -79,6 +81,7 @@ impl Host {
             full: BTreeSet::new(),
             led: BTreeSet::new(),
             outputs: VecDeque::new(),
+            followers: Vec::new(),
             requests: Requests::new(retry_interval),
             reads: LogReads::default(),
             states: StateWorks::default(),

@@ -15,8 +15,9 @@ impl Group {
             return 0;
         }
         let mut sent = 0;
-        let followers: Vec<NodeId> = self.core.peers().collect();
-        for to in followers {
+        let mut followers = std::mem::take(&mut host.followers);
+        followers.extend(self.core.peers());
+        for to in followers.drain(..) {
             while let Some((frames, room)) = host.peers.get(&to).map(Peer::room) {
                 let (id, mut is_blocked, mut missing) = (self.id, frames == 0, None);
                 let find = |range: &TermRuns, max_bytes: u64| {
@@ -44,6 +45,7 @@ impl Group {
                 sent += bytes;
             }
         }
+        host.followers = followers;
         sent
     }
 

@@ -83,10 +83,10 @@ pub(crate) enum Change {
 
 impl Change {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        // This cannot fail, because a vector accepts every write.
-        let bytes = postcard::to_allocvec(self).unwrap_or_default();
-        debug_assert!(!bytes.is_empty());
-        out.extend_from_slice(&bytes);
+        // Most changes fit, so the vector grows once and not byte by byte.
+        out.reserve(128);
+        let encoded = postcard::to_io(self, out);
+        debug_assert!(encoded.is_ok(), "a vector accepts every write");
     }
 
     /// Decodes the first change in `bytes`, and removes it there. `None` if this program knows no such change.

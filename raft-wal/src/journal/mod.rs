@@ -170,7 +170,7 @@ impl Journal {
     /// a clean exit.
     pub(crate) fn write(
         &mut self,
-        changes: Bytes,
+        changes: Vec<u8>,
         data: Vec<Bytes>,
         has_changes: bool,
         counts: bool,
@@ -257,7 +257,7 @@ pub(crate) fn fold_file(fs: &dyn Fs, dir: &Path, rounds: &Rounds) -> Result<(), 
 /// Replaces the checkpoint. Durable on return.
 fn write_checkpoint(fs: &dyn Fs, dir: &Path, head: &Head, table: &GroupTable) -> Result<(), OpenError> {
     let (new, path) = (layout::path(dir, layout::CHECKPOINT_NEW), layout::path(dir, layout::CHECKPOINT));
-    let data = round::encode(head, table.encode().into(), Vec::new(), Home::Checkpoint, 0);
+    let data = round::encode(head, table.encode(), Vec::new(), Home::Checkpoint, 0);
     // An earlier process may have died before the rename.
     execute(fs, DiskRequest::RemoveFile { path: new.clone() })?;
     execute(fs, DiskRequest::Create { path: new.clone() })?;

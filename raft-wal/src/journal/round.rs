@@ -112,7 +112,13 @@ impl Blocks {
 }
 
 /// Encodes a round for `offset` of a file, in pieces. Copies no data.
-pub(crate) fn encode(head: &Head, changes: Bytes, data: Vec<Bytes>, home: Home, offset: usize) -> Vec<Bytes> {
+pub(crate) fn encode(
+    head: &Head,
+    changes: Vec<u8>,
+    data: Vec<Bytes>,
+    home: Home,
+    offset: usize,
+) -> Vec<Bytes> {
     let data_len: usize = data.iter().map(Bytes::len).sum();
     let first_len = copy_len(changes.len() + data_len);
     let changes_crc = crc32fast::hash(&changes);
@@ -130,15 +136,21 @@ pub(crate) fn encode(head: &Head, changes: Bytes, data: Vec<Bytes>, home: Home, 
         out[52..60].copy_from_slice(&(data_len as u64).to_le_bytes());
         let crc = home.crc(offset, &out[..60]);
         out[60..64].copy_from_slice(&crc.to_le_bytes());
-        Bytes::copy_from_slice(&out)
+        out
     };
-    let mut blocks = Blocks { out: Vec::with_capacity(data.len() + 6), room: 0 };
-    blocks.begin(header(0, offset));
+    // The headers share the buffer of the changes.
+    let (headers, mut buffer) = ([header(0, offset), header(SECOND, offset + first_len)], changes);
+    buffer.extend_from_slice(headers.as_flattened());
+    let mut changes = Bytes::from(buffer);
+    let second = changes.split_off(changes.len() - HEADER_LEN);
+    let first = changes.split_off(changes.len() - HEADER_LEN);
+    let mut blocks = Blocks { out: Vec::with_capacity(data.len() + 6 + 2 * (data_len / BLOCK)), room: 0 };
+    blocks.begin(first);
     blocks.push(changes.clone());
     data.into_iter().for_each(|piece| blocks.push(piece));
     blocks.pad();
-    blocks.begin(header(SECOND, offset + first_len));
-    blocks.push(changes.clone());
+    blocks.begin(second);
+    blocks.push(changes);
     blocks.pad();
     blocks.out
 }
@@ -235,7 +247,7 @@ mod tests {
     }
 
     fn file(changes: &Bytes, data: &[Bytes], offset: usize) -> Vec<u8> {
-        let round = encode(&HEAD, changes.clone(), data.to_vec(), Home::Journal(1), offset).concat();
+        let round = encode(&HEAD, changes.to_vec(), data.to_vec(), Home::Journal(1), offset).concat();
         assert_eq!(round.len(), len(changes.len(), data.iter().map(Bytes::len).sum()));
         [vec![0; offset], round, vec![0; 2 * BLOCK]].concat()
     }
@@ -289,7 +301,8 @@ mod tests {
     #[test]
     fn data_that_looks_like_a_round_is_none() {
         // A client could send the bytes of a round that fit the place at which its record arrives in the journal.
-        let forged = |at: usize| encode(&HEAD, numbers(7), Vec::new(), Home::Journal(1), at).concat();
+        let forged =
+            |at: usize| encode(&HEAD, numbers(7).to_vec(), Vec::new(), Home::Journal(1), at).concat();
         let before = BLOCK - HEADER_LEN;
         let data = [vec![0; before], forged(BLOCK), forged(3 * BLOCK)].concat();
         let bytes = file(&Bytes::new(), &[data.into()], 0);

@@ -108,6 +108,15 @@ impl SegmentWrite {
             None => writes.push(next),
         }
     }
+
+    /// The same for writes to different segments.
+    pub(crate) fn append_all(writes: &mut Vec<Self>, next: Vec<Self>) {
+        if writes.is_empty() {
+            *writes = next;
+        } else {
+            next.into_iter().for_each(|write| Self::append(writes, write));
+        }
+    }
 }
 
 impl From<SegmentWrite> for DiskRequest {

@@ -137,10 +137,8 @@ impl GroupDraft {
 
     fn add(&mut self, write: GroupWrite) {
         self.new_dir = self.new_dir.take().or(write.new_dir);
-        for write in write.writes {
-            self.bytes += write.len;
-            SegmentWrite::append(&mut self.writes, write);
-        }
+        self.bytes += write.writes.iter().map(|write| write.len).sum::<usize>();
+        SegmentWrite::append_all(&mut self.writes, write.writes);
         self.is_mending |= write.part.is_none();
         match (&mut self.part, write.part) {
             (Some(before), Some(part)) => before.extend(part),
@@ -250,6 +248,9 @@ impl Requests {
 
     fn in_order(self, journal: Option<Vec<DiskRequest>>) -> Vec<DiskRequest> {
         let Self { creates, writes, mut syncs, mut dirs, .. } = self;
+        if writes.is_empty() && creates.is_empty() {
+            return journal.unwrap_or_default();
+        }
         let mut all = if creates.is_empty() { writes } else { [creates, writes].concat() };
         all.append(&mut syncs);
         all.append(&mut dirs);
@@ -298,6 +299,8 @@ impl Wal {
         let mut draft = Draft { round: self.durable, room, ..Draft::default() };
         draft.take(&mut self.pending);
         let mut requests = Requests::default();
+        // With room for the headers of the round.
+        draft.changes.reserve((draft.groups.len() + 1) * CHANGE_BYTES);
         let written = self.write_groups(&mut draft, &mut requests);
         for life in std::mem::take(&mut draft.marks) {
             self.journal_mark(life, Vec::new(), &mut draft.changes);
@@ -343,7 +346,7 @@ impl Wal {
                     Some(_) => self.delayed.of_log(life, self.journal.file()),
                     None => Vec::new(),
                 };
-                group.writes.into_iter().for_each(|write| SegmentWrite::append(&mut writes, write));
+                SegmentWrite::append_all(&mut writes, group.writes);
                 requests.write(writes);
             }
             if is_journaled && has_created {
@@ -393,7 +396,7 @@ impl Wal {
         // After a clean exit, any write must take back the word that it was one.
         let has_changes = !changes.is_empty() || std::mem::take(&mut self.is_closed);
         if !std::mem::take(&mut self.is_mark_due) {
-            return has_changes.then(|| self.journal.write(changes.into(), data, true, false, false));
+            return has_changes.then(|| self.journal.write(changes, data, true, false, false));
         }
         // The marks of other disks do not count. Otherwise idle nodes would report new marks to each other without end.
         let counts = has_changes || !self.unmarked.is_empty() || self.journal.has_unconfirmed();
@@ -405,7 +408,7 @@ impl Wal {
         self.is_mark_due = !self.unmarked.is_empty();
         self.is_closed = is_last && !self.is_mark_due;
         changes.append(&mut self.peer_changes);
-        Some(self.journal.write(changes.into(), data, has_changes, counts, self.is_closed))
+        Some(self.journal.write(changes, data, has_changes, counts, self.is_closed))
     }
 
     /// All requests of the flush with this round have succeeded.

@@ -8,6 +8,7 @@ use std::iter::Peekable;
 use std::sync::{Arc, OnceLock};
 use std::vec::Drain;
 
+use bytes::BytesMut;
 use raft_core::{GroupId, HardState, LogId, Term, TermRuns};
 
 use super::flush::{Life, Pending};
@@ -26,6 +27,9 @@ use crate::state_id::StateFile;
 
 /// Why a lookup of a group cannot fail after the check.
 const CHECKED: &str = "the check refuses operations on a group that does not exist";
+
+/// The headers of several rounds share a buffer of this size.
+const ARENA_BYTES: usize = 4096;
 
 /// The operations of a batch, sorted by group.
 type Operations<'a> = Peekable<Drain<'a, (GroupId, Operation)>>;
@@ -53,7 +57,10 @@ impl Wal {
             self.check(operations[0].0, operations)?;
         }
 
-        self.arena.reserve(batch.operations.len() * FRAME_HEADER_LEN);
+        let header_bytes = batch.operations.len() * FRAME_HEADER_LEN;
+        if self.arena.capacity() < header_bytes {
+            self.arena = BytesMut::with_capacity(header_bytes.max(ARENA_BYTES));
+        }
         let round = self.submitted.next();
         let mut pending = Pending { round, ..Pending::default() };
         let mut operations = batch.operations.drain(..).peekable();

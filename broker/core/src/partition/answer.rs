@@ -76,8 +76,8 @@ impl Answer {
 
     /// Encodes the answer.
     pub fn to_bytes(self) -> Bytes {
-        // Numbers are written into a growing vector, which cannot fail.
-        postcard::to_allocvec(&self).map(Bytes::from).unwrap_or_default()
+        // The longest answer has 22 bytes.
+        postcard::to_slice(&self, &mut [0; 32]).map(|bytes| Bytes::copy_from_slice(bytes)).unwrap_or_default()
     }
 
     /// Decodes an answer; `None` if the bytes are not one.
