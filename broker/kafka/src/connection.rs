@@ -10,17 +10,19 @@
 //! reader stops, TCP's flow control slows the client down, and nothing is refused. It also stops for a while if the client
 //! has a quota and took more ([`crate::throttle`]), and after a request that may wait for other members of a group.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::Buf;
 use kafka_protocol::messages::ApiKey;
 use manager_metadata::access::{Access, Mechanism, QuotaKind, UserName};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::apis::{self, Call, CallError, produce};
@@ -139,8 +141,10 @@ where
     let mut reader = Reader::new(context.clone(), session.clone(), read, queue);
     let mut writer = Box::pin(write_answers(work, write, &context));
     let closed = tokio::select! {
-        closed = reader.run() => closed,
+        // The writer must come after the reader: see `next_work`.
+        biased;
         () = stop.cancelled() => Closed::Stopping,
+        closed = reader.run() => closed,
         closed = lacks_login(&context, &session) => closed,
         written = &mut writer => return written.err().unwrap_or(Closed::Frame(FrameError::Closed)),
     };
@@ -187,7 +191,7 @@ async fn write_answers(
     context: &ServerContext,
 ) -> Result<(), Closed> {
     let stall = context.limits.write_stall;
-    while let Some(queued) = queue.recv().await {
+    while let Some(queued) = next_work(&mut queue).await {
         let outcome = queued.work.await;
         let now = Instant::now();
         let has_failed = outcome.as_ref().map_or(true, |answer| answer.iter().any(|it| it.reply.has_error()));
@@ -230,6 +234,16 @@ async fn write_answers(
     Ok(())
 }
 
+/// Like `recv`, but the reader does not wake the writer: their task polls the writer after the reader anyway. A task that wakes
+/// itself makes tokio wake a second thread.
+async fn next_work(queue: &mut mpsc::Receiver<Queued>) -> Option<Queued> {
+    poll_fn(|_| match queue.try_recv() {
+        Err(TryRecvError::Empty) => Poll::Pending,
+        taken => Poll::Ready(taken.ok()),
+    })
+    .await
+}
+
 struct Reader<R> {
     /// Has the shares of the client for which this connection counts.
     context: Arc<ServerContext>,
@@ -238,6 +252,8 @@ struct Reader<R> {
     queue: mpsc::Sender<Queued>,
     slots: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
+    /// One timer for all requests, because to postpone a timer costs much less than to start one.
+    idle: Pin<Box<Sleep>>,
     /// Ends when the last request that was not a Produce request is answered.
     barrier: Option<oneshot::Receiver<()>>,
     /// Whether that request may wait for other members of its group, which takes up to minutes.
@@ -261,6 +277,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             queue,
             slots,
             bytes,
+            idle: Box::pin(sleep(Duration::ZERO)),
             barrier: None,
             waits_for_group: false,
             settled: Vec::new(),
@@ -399,10 +416,14 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     async fn await_begin(&mut self) -> Result<(), Closed> {
         let idle = self.context.limits.idle;
         loop {
-            match timeout(idle, self.frames.begin()).await {
-                Ok(begun) => return Ok(begun?),
-                Err(_) if self.slots.available_permits() + 1 < slot_count(&self.context.limits) => {}
-                Err(_) => return Err(Closed::Idle(idle)),
+            self.idle.as_mut().reset(Instant::now() + idle);
+            tokio::select! {
+                biased;
+                begun = self.frames.begin() => return Ok(begun?),
+                () = &mut self.idle => {}
+            }
+            if self.slots.available_permits() + 1 >= slot_count(&self.context.limits) {
+                return Err(Closed::Idle(idle));
             }
         }
     }
@@ -452,8 +473,6 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             let _ = earlier.await;
         }
         let started = produce::start(Call::new(&self.context, &self.session, &mut request)).await?;
-        // Only the batches hold the frame now, so a partition can patch its batch in place instead of copying it.
-        request.frame = Bytes::new();
         let (context, session) = (self.context.clone(), self.session.clone());
         Ok(Box::pin(async move {
             let finished = produce::finish(started).await;

@@ -45,7 +45,7 @@ pub struct Limits {
     pub all_fetched_bytes: usize,
     /// Size of all Metadata responses that are not sent yet, in bytes. There is a second budget of the same size for
     /// the lists in all other requests and responses. What takes less than 64 KiB is not counted. Further requests
-    /// wait.
+    /// wait. Fetch sessions have a quarter of this size, and further ones are declined.
     pub all_listed_bytes: usize,
 }
 

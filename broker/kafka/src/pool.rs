@@ -128,6 +128,13 @@ impl Share {
         share.saturating_sub(held)
     }
 
+    /// Whether half of the pool and half of this share would be left after `bytes` more.
+    pub(crate) fn is_plenty(&self, bytes: usize) -> bool {
+        let free = *self.pool.free();
+        let held = self.held.load(Relaxed);
+        free >= bytes + self.pool.limit / 2 && held + bytes <= self.pool.threshold(held, free) / 2
+    }
+
     /// Reserves `bytes` if they fit and no earlier reservation of this client waits. A reservation that is larger than any
     /// share counts as the largest share.
     pub(crate) fn try_reserve(self: &Arc<Self>, bytes: usize) -> Option<Reserved> {

@@ -9,7 +9,7 @@
 //! other.
 //!
 //! The size of a response about groups is known only once it is built. Until it has its memory, it counts against a fourth
-//! budget, for which no request waits.
+//! budget, for which no request waits. Nor does any wait for the fifth, that of fetch sessions.
 //!
 //! Not counted are the kernel's socket buffers, and memory that a read of the log needs besides the returned batches.
 //! See the table in `docs/reference/limits.md`.
@@ -39,6 +39,7 @@ pub(crate) struct ResponseBudget {
     topics: Arc<Share>,
     elements: Arc<Share>,
     waiting: Arc<Share>,
+    fetch_sessions: Arc<Share>,
 }
 
 /// A response, with the memory that is reserved for it.
@@ -63,17 +64,19 @@ impl ResponseBudget {
             topics: share("kafka_lists", limits.all_listed_bytes),
             elements: share("kafka_elements", limits.all_listed_bytes),
             waiting: share("kafka_lists_waiting", limits.all_listed_bytes),
+            fetch_sessions: share("kafka_fetch_sessions", limits.all_listed_bytes / 4),
         }
     }
 
     /// Empty shares of the same pools.
     pub(crate) fn for_client(&self, client: &Principal) -> Self {
-        let [batches, topics, elements, waiting] = self.shares().map(|share| share.pool().share(client));
-        Self { batches, topics, elements, waiting }
+        let [batches, topics, elements, waiting, fetch_sessions] =
+            self.shares().map(|share| share.pool().share(client));
+        Self { batches, topics, elements, waiting, fetch_sessions }
     }
 
-    pub(crate) fn shares(&self) -> [&Arc<Share>; 4] {
-        [&self.batches, &self.topics, &self.elements, &self.waiting]
+    pub(crate) fn shares(&self) -> [&Arc<Share>; 5] {
+        [&self.batches, &self.topics, &self.elements, &self.waiting, &self.fetch_sessions]
     }
 
     /// How much all clients hold of each pool for which requests wait.
@@ -110,6 +113,11 @@ impl ResponseBudget {
             self.waiting.blame();
         }
         held
+    }
+
+    /// Reserves memory for partitions of a fetch session. `None` if there is no room: the client must do without one.
+    pub(crate) fn fetch_session(&self, bytes: usize) -> Option<Reserved> {
+        self.fetch_sessions.try_reserve(bytes)
     }
 
     /// Reserves memory for this many elements of a request, and the response to each.

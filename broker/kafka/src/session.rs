@@ -5,13 +5,14 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use broker_core::service::BrokerAddress;
 use manager_metadata::access::UserName;
 use raft_net::Owner;
 use tokio::time::Instant;
 
+use crate::apis::FetchSession;
 use crate::clients::Slot;
 use crate::outside::OutsideAddresses;
 use crate::principal::Principal;
@@ -34,6 +35,7 @@ pub struct Session {
     login_ends: Mutex<Option<Instant>>,
     paused_until: Mutex<Option<Instant>>,
     software: OnceLock<Software>,
+    fetch_session: Mutex<Option<Box<FetchSession>>>,
     /// `None` if the client did not come through the Kafka port.
     slot: Option<Slot>,
 }
@@ -68,6 +70,7 @@ impl Session {
             login_ends: Mutex::default(),
             paused_until: Mutex::default(),
             software: OnceLock::new(),
+            fetch_session: Mutex::default(),
             slot: None,
         }
     }
@@ -199,6 +202,11 @@ impl Session {
     /// Until when the next request waits; `None` if it never had to.
     pub(crate) fn paused_until(&self) -> Option<Instant> {
         *self.paused_until.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The fetch session of this connection, while no request uses it.
+    pub(crate) fn fetch_session(&self) -> MutexGuard<'_, Option<Box<FetchSession>>> {
+        self.fetch_session.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The client's software; `None` until it has named it. Old clients never do.

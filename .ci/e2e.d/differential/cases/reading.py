@@ -80,6 +80,36 @@ def fetching(s: Script) -> None:
     s.ask("Fetch", "a deleted topic", **fetch(s, "read-gone"))
 
 
+def sessions(s: Script) -> None:
+    topic = "read-session"
+    fill(s, topic)
+
+    def forgetting(*partitions: int) -> dict:
+        return {"ForgottenTopicsData": [{"Topic": topic, "TopicId": s.ids[topic], "Partitions": list(partitions)}]}
+
+    def ask(title: str, session: int, number: int, request: dict) -> int:
+        fields = request | {"SessionId": session, "SessionEpoch": number}
+        return s.ask("Fetch", f"session: {title}", since=12, **BATCHES, **fields).get("SessionId", 0)
+
+    session = ask("the first request", 0, 0, fetch(s, topic, 6))
+    ask("no news", session, 1, {})
+    ask("a further partition", session, 2, fetch(s, topic, partitions=(1,)))
+    s.call("Produce", **produce(topic))
+    ask("new records", session, 3, {})
+    ask("the same offset again", session, 4, {})
+    ask("a repeated epoch", session, 4, {})
+    ask("an offset out of range", session, 5, fetch(s, topic, 99))
+    ask("the error again", session, 6, {})
+    ask("the error is over", session, 7, fetch(s, topic, 3))
+    ask("an unknown partition", session, 8, fetch(s, topic, partitions=(7,)) | forgetting(0))
+    ask("the last partitions are forgotten", session, 9, forgetting(1, 7))
+    ask("after its end", session, 10, {})
+    session = ask("another one", 0, 0, fetch(s, topic, partitions=(1,)))
+    ask("the final request", session, -1, fetch(s, topic, partitions=(1,)))
+    ask("after the final request", session, 1, {})
+    ask("no partitions", 0, 0, {})
+
+
 def searching(s: Script) -> None:
     times = {
         "the end": LATEST,
@@ -191,4 +221,4 @@ def deleting(s: Script) -> None:
         s.ask("DeleteRecords", f"cleanup.policy={policy}", **delete_records(topic, 1))
 
 
-SCENARIOS = [fetching, searching, epochs, deleting]
+SCENARIOS = [fetching, sessions, searching, epochs, deleting]

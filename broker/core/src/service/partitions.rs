@@ -92,6 +92,15 @@ pub trait Partitions: Send + Sync + 'static {
         partition: i32,
     ) -> Result<Box<dyn PartitionRead>, PartitionError>;
 
+    /// Like [`partition`](Self::partition) for several partitions of a topic, in their order.
+    fn partitions(
+        &self,
+        topic: TopicKey<'_>,
+        partitions: &[i32],
+    ) -> Vec<Result<Box<dyn PartitionRead>, PartitionError>> {
+        partitions.iter().map(|partition| self.partition(topic, *partition)).collect()
+    }
+
     /// Appends a batch to a partition that this broker leads, in two steps.
     ///
     /// The first future ends when the batch has its place in the partition's order: if a caller starts batch B after
@@ -109,6 +118,17 @@ pub trait Partitions: Send + Sync + 'static {
         batch: CheckedBatch,
         timeout: Duration,
     ) -> Result<Pending, PartitionError>;
+
+    /// Like [`start_produce`](Self::start_produce) for the only batch of a request, which need not share a flush with others.
+    async fn start_produce_alone(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: CheckedBatch,
+        timeout: Duration,
+    ) -> Result<Pending, PartitionError> {
+        self.start_produce(topic, partition, batch, timeout).await
+    }
 
     /// Deletes the records before an offset for good, or all records if it is `None`. Returns the offset of the first
     /// record that is left. Changes nothing if the partition starts there or later already.

@@ -25,8 +25,7 @@ pub(crate) struct Call<'a> {
     /// The request, with its body still encoded.
     pub(crate) request: &'a mut Request,
     authorizer: Authorizer<'a>,
-    /// `None` if there are no quotas.
-    quotas: Option<Arc<Access>>,
+    access: Arc<Access>,
     elements: Reserved,
 }
 
@@ -60,9 +59,8 @@ impl CallError {
 impl<'a> Call<'a> {
     pub(crate) fn new(context: &'a ServerContext, session: &'a Session, request: &'a mut Request) -> Self {
         let access = context.backend.access();
-        let quotas = access.has_quotas().then(|| access.clone());
-        let authorizer = Authorizer::new(access, request.api, session, &context.audit);
-        Self { context, session, request, authorizer, quotas, elements: Reserved::default() }
+        let authorizer = Authorizer::new(access.clone(), request.api, session, &context.audit);
+        Self { context, session, request, authorizer, access, elements: Reserved::default() }
     }
 
     /// Checks whether the client may change users or ACLs.
@@ -111,9 +109,15 @@ impl<'a> Call<'a> {
         &self.authorizer
     }
 
+    /// The users, ACLs and quotas when the request was taken.
+    pub(super) fn access(&self) -> &Arc<Access> {
+        &self.access
+    }
+
     /// How much the client may write or read, if there is a limit.
     pub(super) fn quota(&self, kind: QuotaKind) -> Option<ClientQuota<'a>> {
-        self.context.throttle.quota(self.quotas.as_ref()?, kind, self.session, self.request.client_id())
+        let access = Some(&self.access).filter(|access| access.has_quotas())?;
+        self.context.throttle.quota(access, kind, self.session, self.request.client_id())
     }
 
     /// The broker behind the edge.

@@ -83,6 +83,7 @@ mod txn_offset_commit;
 mod write_txn_markers;
 
 pub(crate) use call::{Call, CallError};
+pub(crate) use fetch::FetchSession;
 
 use self::delegation_tokens::{
     create_delegation_token, describe_delegation_token, expire_delegation_token, renew_delegation_token,

@@ -351,6 +351,27 @@ where
     sample.show(reply.copy_to_bytes(reply.remaining()), version)
 }
 
+#[tokio::test]
+async fn a_fetch_session_loses_its_idle_partitions_with_the_right_to_read_them() {
+    let (broker, session) = (FakeBroker::with_lines(Commits::AtOnce), session(Some(ann())));
+    let begin = Sample::new(served(ApiKey::Fetch), |_| {
+        let topic = FetchTopic::default().with_topic(text("lines").into());
+        FetchRequest::default()
+            .with_session_epoch(0)
+            .with_topics(vec![topic.with_partitions(vec![Default::default()])])
+    });
+    assert!(!has_code(&response(&broker, &session, &begin, 12).await, TOPIC));
+    restrict(&broker, &[]).await;
+    let id = session.fetch_session().as_ref().expect("a session").id;
+    let mut body = bytes::BytesMut::new();
+    let next = FetchRequest::default().with_session_id(id).with_session_epoch(1);
+    kafka_protocol::protocol::Encodable::encode(&next, &mut body, 12).expect("encodes");
+    let (context, mut request) =
+        (ServerContext::new(broker, SERVED, Limits::default()), begin.request(12, &body));
+    let mut reply = apis::answer(Call::new(&context, &session, &mut request)).await.expect("an answer").reply;
+    assert!(has_code(&begin.show(reply.copy_to_bytes(reply.remaining()), 12), TOPIC));
+}
+
 /// A broker that did not know an id yet checked no right. Then it caught up, and deleted the topic.
 #[tokio::test]
 async fn a_request_that_names_a_topic_by_its_id_needs_the_right_for_it() {

@@ -380,22 +380,6 @@ async fn invalid_offsets_and_leader_epochs_have_their_errors() {
 }
 
 #[tokio::test]
-async fn fetch_sessions_are_declined() {
-    let (server, _) = two_batches().await;
-    let mut client = server.client().await;
-    let unknown = request(&Wanted::default()).with_session_id(5).with_session_epoch(1);
-    let response = client.call(11, &unknown).await;
-    assert_eq!((response.error_code, response.session_id, response.responses.len()), (70, 0, 0));
-    // kafka-go sends the id -1 with the epoch -1.
-    for (id, epoch) in [(0, 0), (5, 0), (-1, -1), (5, -1)] {
-        let full = request(&Wanted::default()).with_session_id(id).with_session_epoch(epoch);
-        let response = client.call(11, &full).await;
-        assert_eq!((response.error_code, response.session_id), (0, 0));
-        assert!(!records(&response.responses[0].partitions[0]).is_empty());
-    }
-}
-
-#[tokio::test]
 async fn a_fetch_that_needs_no_bytes_does_not_wait() {
     let (server, _) = two_batches().await;
     let mut client = server.client().await;

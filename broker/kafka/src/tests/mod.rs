@@ -8,6 +8,7 @@ mod connections;
 mod decoding;
 mod describing;
 mod encrypted;
+mod fetch_sessions;
 mod fetching;
 mod groups;
 mod outside;

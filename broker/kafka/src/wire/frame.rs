@@ -1,7 +1,8 @@
 //! Cuts the bytes of a connection into frames. A frame is a 32-bit length and as many bytes.
 //!
-//! The length is checked before memory is allocated. The memory then grows with the bytes that arrive, not with the
-//! declared length, and counts against the client's share of a pool. Each frame has its own memory, so that a
+//! The length is checked before memory is allocated, and the memory counts against the client's share of a pool. While that has
+//! plenty of room, a frame of ordinary size gets all its memory at once. Otherwise the memory grows with the bytes that arrive, not
+//! with the declared length. Each frame has its own memory, so that a
 //! record batch in it can be patched in place.
 //!
 //! Each connection also has a small reserve, so that logins and other small requests go on while its share is used up.
@@ -24,6 +25,8 @@ use crate::pool::{Reserved, Share, Shortage};
 const READ_AHEAD_BYTES: usize = 8 * 1024;
 /// The memory of a frame starts with at most this many bytes, and doubles as bytes arrive.
 const FIRST_BYTES: usize = 64 * 1024;
+/// The largest frame that may get all its memory at once.
+const WHOLE_BYTES: usize = 8 << 20;
 /// What the frames of one connection can take while its client's share is used up.
 const RESERVE_BYTES: usize = 16 * 1024;
 /// The smallest request: API key, version and correlation id.
@@ -159,13 +162,18 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// # Errors
     /// All except [`FrameError::Closed`] and [`FrameError::Length`].
     pub(crate) async fn body(&mut self, length: usize) -> Result<(Bytes, FrameMemory), FrameError> {
-        let mut room = length.min(FIRST_BYTES);
+        let is_whole = length <= FIRST_BYTES || length <= WHOLE_BYTES && self.share.is_plenty(length);
+        let mut room = if is_whole { length } else { FIRST_BYTES };
         let mut taken = self.take(room, length).await?;
         let mut frame = BytesMut::with_capacity(room);
         if let Some(key) = self.api_key.take() {
             frame.extend_from_slice(&key.to_be_bytes());
         }
-        // Most frames arrive in one read, and need no pace.
+        // Most frames have arrived with their length, and need no timer.
+        let buffered = self.from.buffer().len().min(room - frame.len());
+        frame.extend_from_slice(&self.from.buffer()[..buffered]);
+        self.from.consume(buffered);
+        self.deadline += time_earned(buffered);
         let mut pace: Option<Pace> = None;
         while frame.len() < length {
             if frame.len() == room {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use manager_metadata::configs::table;
 use manager_metadata::{FeatureLevel, PartitionId, Setting, Topic, TopicKind, TopicSettings};
 use raft_core::GroupId;
-use raft_net::{Consistency, Outcome};
+use raft_net::{Consistency, Outcome, ProposeOptions};
 use tokio::time::Instant;
 
 use super::{ClusterBackend, catalog, produce};
@@ -48,13 +48,25 @@ impl ClusterBackend {
         partition: i32,
         usage: Usage,
     ) -> Result<(GroupId, PartitionReader), PartitionError> {
-        let metadata = self.metadata();
+        self.hosted_of(
+            catalog::find(&self.metadata(), topic).map(|topic| &**topic).ok_or(topic),
+            partition,
+            usage,
+        )
+    }
+
+    /// The same for a topic that is looked up already, or was not found under this key.
+    fn hosted_of(
+        &self,
+        topic: Result<&Topic, TopicKey<'_>>,
+        partition: i32,
+        usage: Usage,
+    ) -> Result<(GroupId, PartitionReader), PartitionError> {
         let number = PartitionId::from_kafka(partition).ok_or(PartitionError::Absent)?;
-        let absent = match topic {
+        let topic = topic.map_err(|key| match key {
             TopicKey::Name(_) => PartitionError::Absent,
             TopicKey::Id(_) => PartitionError::AbsentId,
-        };
-        let topic = catalog::find(&metadata, topic).ok_or(absent)?;
+        })?;
         let group = topic.partition(number).ok_or(PartitionError::Absent)?.group;
         let reader = match topic.kind.internal() {
             None => self.registry.get(group),
@@ -83,6 +95,31 @@ impl ClusterBackend {
         if is_confirmed { view.borrow().serving().map(drop) } else { Err(self.not_leader(group)) }
     }
 
+    /// See [`Partitions::start_produce`].
+    async fn append(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: CheckedBatch,
+        mut timeout: Duration,
+        options: ProposeOptions,
+    ) -> Result<Pending, PartitionError> {
+        let (group, reader) = self.hosted(topic.into(), partition, Usage::Write)?;
+        let view = reader.watch();
+        if let Leadership::Elsewhere { .. } = view.borrow().leadership {
+            return Err(self.not_leader(group));
+        }
+        if reader.state().lacks_predecessor(batch.header()) {
+            let begun = Instant::now();
+            // Boxed, so that this rare path does not enlarge the future of every batch.
+            if Box::pin(self.may_begin(topic, partition, batch.header(), timeout / 2)).await {
+                reader.state().admit(batch.header());
+            }
+            timeout = timeout.saturating_sub(begun.elapsed());
+        }
+        self.producing.start(group, view, batch.into_bytes(), timeout, options).await
+    }
+
     fn is_only_compacted(&self, topic: &str) -> bool {
         self.metadata().topic(topic).is_some_and(|topic| {
             let TopicKind::Records(configs) = &topic.kind else { return false };
@@ -100,6 +137,17 @@ impl Partitions for ClusterBackend {
     ) -> Result<Box<dyn PartitionRead>, PartitionError> {
         let (_, reader) = self.hosted(topic, partition, Usage::Read)?;
         Ok(Box::new(reader))
+    }
+
+    fn partitions(
+        &self,
+        topic: TopicKey<'_>,
+        partitions: &[i32],
+    ) -> Vec<Result<Box<dyn PartitionRead>, PartitionError>> {
+        let metadata = self.metadata();
+        let topic = catalog::find(&metadata, topic).map(|topic| &**topic).ok_or(topic);
+        let open = |partition: &i32| Ok(Box::new(self.hosted_of(topic, *partition, Usage::Read)?.1) as _);
+        partitions.iter().map(open).collect()
     }
 
     fn batch_rules(&self, topic: TopicKey<'_>) -> BatchRules {
@@ -142,22 +190,19 @@ impl Partitions for ClusterBackend {
         topic: &str,
         partition: i32,
         batch: CheckedBatch,
-        mut timeout: Duration,
+        timeout: Duration,
     ) -> Result<Pending, PartitionError> {
-        let (group, reader) = self.hosted(topic.into(), partition, Usage::Write)?;
-        let view = reader.watch();
-        if let Leadership::Elsewhere { .. } = view.borrow().leadership {
-            return Err(self.not_leader(group));
-        }
-        if reader.state().lacks_predecessor(batch.header()) {
-            let begun = Instant::now();
-            // Boxed, so that this rare path does not enlarge the future of every batch.
-            if Box::pin(self.may_begin(topic, partition, batch.header(), timeout / 2)).await {
-                reader.state().admit(batch.header());
-            }
-            timeout = timeout.saturating_sub(begun.elapsed());
-        }
-        self.producing.start(group, view, batch.into_bytes(), timeout).await
+        self.append(topic, partition, batch, timeout, ProposeOptions::default()).await
+    }
+
+    async fn start_produce_alone(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: CheckedBatch,
+        timeout: Duration,
+    ) -> Result<Pending, PartitionError> {
+        self.append(topic, partition, batch, timeout, ProposeOptions::default().inline(true)).await
     }
 
     async fn delete_records(

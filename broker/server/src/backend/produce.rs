@@ -1,7 +1,7 @@
 //! Appends record batches to the Raft groups of partitions.
 //!
 //! If [`Producing::start`] returns for one batch before it is called for another one of the same partition, the log has
-//! them in this order. A task waits for the result of each batch, so that none is lost if its client disconnects.
+//! them in this order. The node holds the permits of a batch, so it counts even if its client disconnects.
 //!
 //! At most [`IN_FLIGHT_MAX`] batches with [`IN_FLIGHT_BYTES_MAX`] bytes are in flight on this broker. Further batches
 //! wait until there is room or their timeout is over.
@@ -15,9 +15,8 @@ use broker_core::service::transaction::TransactionError;
 use broker_core::service::{PartitionError, PartitionView, Pending, Produced};
 use broker_kafka::peer_client::Peers;
 use bytes::Bytes;
-use flotilla_ops::task;
 use raft_core::GroupId;
-use raft_net::{NodeHandle, Outcome, Queue, Refusal};
+use raft_net::{NodeHandle, Outcome, ProposeOptions, Queue, Refusal};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, watch};
 
 /// The largest number of batches in flight on this broker.
@@ -55,8 +54,13 @@ impl InFlight {
         bytes: usize,
         timeout: Duration,
     ) -> Result<([OwnedSemaphorePermit; 2], Duration), PartitionError> {
-        let begun = Instant::now();
         let permits = (bytes / PERMIT_BYTES + 1).min(IN_FLIGHT_BYTES_MAX / PERMIT_BYTES) as u32;
+        if let Ok(room) = self.room.clone().try_acquire_many_owned(permits)
+            && let Ok(place) = self.places.clone().try_acquire_owned()
+        {
+            return Ok(([room, place], timeout));
+        }
+        let begun = Instant::now();
         let entering = async {
             let room = self.room.clone().acquire_many_owned(permits).await?;
             Ok([room, self.places.clone().acquire_owned().await?])
@@ -90,23 +94,13 @@ impl Producing {
         view: watch::Receiver<PartitionView>,
         batch: Bytes,
         timeout: Duration,
+        options: ProposeOptions,
     ) -> Result<Pending, PartitionError> {
         let (permits, timeout) = self.in_flight.enter(batch.len(), timeout).await?;
-        let proposal = self.handle.start_propose(group, batch, timeout).await;
-        let answer = tokio::spawn(task::isolated(async move {
-            let outcome = proposal.outcome().await;
-            drop(permits);
-            outcome
-        }));
+        let proposal = self.handle.start_propose_with(group, batch, timeout, options.hold(permits)).await;
         Ok(Box::pin(async move {
-            match answer.await {
-                Ok(outcome) => {
-                    let base_offset = settle(outcome)?;
-                    Ok(Produced { base_offset, log_start: view.borrow().log_start })
-                }
-                // The task ends without a result only if the runtime stops.
-                Err(_) => Err(PartitionError::Unknown),
-            }
+            let base_offset = settle(proposal.outcome().await)?;
+            Ok(Produced { base_offset, log_start: view.borrow().log_start })
         }))
     }
 }

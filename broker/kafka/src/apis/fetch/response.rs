@@ -2,14 +2,16 @@
 //!
 //! Records are never null, not even with an error, because librdkafka fails on null (KAFKA-18646).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::record::{Batches, Isolation, Offset};
 use broker_core::service::{BrokerAddress, CommittedRead, TopicKey};
 use kafka_protocol::ResponseError;
-use kafka_protocol::protocol::StrBytes;
 use manager_metadata::TopicId;
+use uuid::Uuid;
 
+use super::TOPIC_IDS_FROM;
 use crate::apis::leader_hint::LeaderHint;
 use crate::request_metrics::Volume;
 use crate::wire::{Reply, ReplyWriter, Request};
@@ -56,15 +58,20 @@ impl FetchedPartition {
 }
 
 /// A topic, as the request names it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum RequestedTopic {
     /// By its name, below version 13.
-    Name(StrBytes),
+    Name(Arc<str>),
     /// By its id.
     Id(TopicId),
 }
 
 impl RequestedTopic {
+    /// A request of this version has only one of `name` and `id`.
+    pub(crate) fn new(name: &str, id: Uuid, version: i16) -> Self {
+        if version >= TOPIC_IDS_FROM { Self::Id(TopicId::new(id)) } else { Self::Name(name.into()) }
+    }
+
     /// The same, for the broker's services.
     pub(crate) fn key(&self) -> TopicKey<'_> {
         match self {
@@ -83,12 +90,12 @@ pub(crate) struct FetchedTopic {
     pub(crate) partitions: Vec<FetchedPartition>,
 }
 
-/// Encodes the response in the version of the request. `error` is the error of the whole request, which only version 7
-/// and later have. `brokers` has the addresses of the leaders that partitions name. The client's next request waits for
+/// Encodes the response in the version of the request. `session` is the id of the fetch session, 0 without one, or
+/// the error of the whole request. `brokers` has the addresses of the leaders that partitions name. The client's next request waits for
 /// `throttled`.
 pub(crate) fn write(
     request: &Request,
-    error: Option<ResponseError>,
+    session: Result<i32, ResponseError>,
     isolation: Isolation,
     topics: Vec<FetchedTopic>,
     brokers: &[BrokerAddress],
@@ -99,8 +106,8 @@ pub(crate) fn write(
     let mut out = ReplyWriter::new(request.correlation_id, layout, layout);
     out.millis(throttled);
     if version >= 7 {
-        out.i16(code(error));
-        out.i32(0); // session id: sessions are declined (KIP-227)
+        out.i16(code(session.err()));
+        out.i32(session.unwrap_or(0));
     }
     out.count(Some(topics.len()));
     let mut hints = Vec::new();
@@ -154,7 +161,6 @@ mod tests {
     use kafka_protocol::messages::fetch_response::FetchResponse as WireResponse;
     use kafka_protocol::protocol::Decodable;
     use raft_core::NodeId;
-    use uuid::Uuid;
 
     use super::*;
     use crate::apis::fetch::API;
@@ -172,7 +178,7 @@ mod tests {
     /// A topic as clients of this version name it.
     fn topic(version: i16, name: &'static str) -> RequestedTopic {
         match version {
-            ..13 => RequestedTopic::Name(StrBytes::from_static_str(name)),
+            ..13 => RequestedTopic::Name(name.into()),
             _ => RequestedTopic::Id(TopicId::new(Uuid::from_u128(name.len() as u128))),
         }
     }
@@ -213,7 +219,7 @@ mod tests {
         };
         let brokers = [broker(1), broker(2)];
         let throttled = Duration::from_millis(1500);
-        let mut reply = write(&request(version), None, isolation, topics(version), &brokers, throttled);
+        let mut reply = write(&request(version), Ok(0), isolation, topics(version), &brokers, throttled);
         let mut bytes = reply.copy_to_bytes(reply.remaining());
         assert_eq!(bytes.get_u32() as usize, bytes.len());
         assert_eq!(bytes.get_i32(), 9);
@@ -231,10 +237,8 @@ mod tests {
         for version in API.versions.clone() {
             let response = decoded(version, Isolation::ReadCommitted);
             assert_eq!((response.error_code, response.session_id), (0, 0));
-            let names = response.responses.iter().map(|topic| match version {
-                ..13 => RequestedTopic::Name(topic.topic.0.clone()),
-                _ => RequestedTopic::Id(TopicId::new(topic.topic_id)),
-            });
+            let names =
+                response.responses.iter().map(|it| RequestedTopic::new(&it.topic, it.topic_id, version));
             assert_eq!(names.collect::<Vec<_>>(), [topic(version, "t"), topic(version, "uu")]);
             let [full, empty, failed] = &response.responses[0].partitions[..] else {
                 panic!("three partitions")

@@ -130,7 +130,6 @@ impl Finished {
 /// [`CallError::Malformed`]. An error of a single batch becomes a part of the response.
 pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
     let (context, request) = (call.context, &*call.request);
-    let authorizer = call.authorizer();
     let ProduceRequest { transactional_id, acks, timeout_ms, topics } =
         ProduceRequest::parse(request).map_err(|why| CallError::malformed(request, why))?;
     let throttled =
@@ -145,6 +144,10 @@ pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
         None => transaction::begin(&call, transactional_id.as_deref(), &topics, timeout).await,
     };
     let (refused, mut outside) = (begun.as_ref().err().cloned(), begun.unwrap_or_default());
+    // Only the batches hold the frame from now on, so a partition can patch its batch in place instead of copying it.
+    let frame_bytes = std::mem::take(&mut call.request.frame).len();
+    let (authorizer, version) = (call.authorizer(), call.request.version);
+    let is_alone = matches!(&topics[..], [topic] if topic.partitions.len() == 1);
     let mut positions = 0..;
     let mut started = Vec::with_capacity(topics.len());
     for ProduceTopic { name, partitions } in topics {
@@ -155,8 +158,8 @@ pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
         for ((index, records), position) in partitions.into_iter().zip(&mut positions) {
             let outcome = match refused.clone().or_else(|| outside.remove(&position)) {
                 Some(refused) => Err(refused),
-                None => match check(context, request, &name, records.unwrap_or_default()).await {
-                    Ok(batch) => append(context, &name, index, batch, deadline).await,
+                None => match check(context, version, &name, detached(records, frame_bytes)).await {
+                    Ok(batch) => append(context, &name, index, batch, deadline, is_alone).await,
                     Err(error) => Err(invalid(&*context.backend, &name, index, error)),
                 },
             };
@@ -221,19 +224,22 @@ fn invalid(backend: &dyn Backend, topic: &str, partition: i32, error: BatchError
     }
 }
 
+/// The log keeps the newest batches in memory. A small batch that is a slice of a large request would keep the whole request
+/// there, so it is copied.
+fn detached(records: Option<Bytes>, frame_bytes: usize) -> Bytes {
+    let records = records.unwrap_or_default();
+    if records.len() < frame_bytes / 2 { Bytes::copy_from_slice(&records) } else { records }
+}
+
 async fn check(
     context: &ServerContext,
-    request: &Request,
+    version: i16,
     topic: &str,
     records: Bytes,
 ) -> Result<CheckedBatch, BatchError> {
-    // The log keeps the newest batches in memory. A small batch that is a slice of a large request would keep the whole
-    // request there, so it is copied.
-    let is_small = records.len() < request.frame.len() / 2;
-    let records = if is_small { Bytes::copy_from_slice(&records) } else { records };
     let rules = context.backend.batch_rules(topic.into());
     let batch = CheckedBatch::parse(records, rules.max_bytes)?;
-    if request.version < ZSTD_FROM && batch.header().compression() == Ok(Compression::Zstd) {
+    if version < ZSTD_FROM && batch.header().compression() == Ok(Compression::Zstd) {
         return Err(BatchError::ZstdTooEarly);
     }
     let stamps = rules.timestamps == TimestampType::LogAppendTime;
@@ -282,6 +288,7 @@ async fn append(
     partition: i32,
     batch: CheckedBatch,
     deadline: Instant,
+    is_alone: bool,
 ) -> Result<Appending, Refused> {
     let append_time = batch.header().is_log_append_time().then_some(batch.header().max_timestamp);
     let records = u64::try_from(batch.header().record_count).unwrap_or(0);
@@ -290,6 +297,7 @@ async fn append(
     let started = match timeout {
         // The client may already have sent the batch again.
         Duration::ZERO => Err(PartitionError::Overloaded),
+        _ if is_alone => context.backend.start_produce_alone(topic, partition, batch, timeout).await,
         _ => context.backend.start_produce(topic, partition, batch, timeout).await,
     };
     let appending = started.map(|pending| Appending { pending, append_time, volume });

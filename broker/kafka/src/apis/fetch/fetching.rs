@@ -1,0 +1,143 @@
+//! The partitions that one Fetch request looks at: waits until they have enough records, and reads those.
+
+use broker_core::record::{DEFAULT_MAX_BATCH_BYTES, Isolation};
+use broker_core::service::{Backend, PartitionError, ReadLimit, TopicKey};
+use manager_metadata::access::Operation;
+use tokio::time::{Instant, sleep_until};
+
+use super::response::FetchedTopic;
+use super::session::FetchSession;
+use super::slot::Slot;
+use crate::apis::list_offsets::confirm_leaders;
+use crate::authorizer::Authorizer;
+use crate::gather;
+
+pub(super) struct Fetching {
+    /// In the order in which they are read. In a session, only those that are due.
+    pub(super) slots: Vec<Slot>,
+    pub(super) session: Option<Box<FetchSession>>,
+    pub(super) isolation: Isolation,
+}
+
+impl Fetching {
+    /// Looks up the partitions that are not open, once for each topic.
+    pub(super) fn open(&mut self, backend: &dyn Backend, authorizer: &Authorizer<'_>) {
+        for of_topic in self.slots.chunk_by_mut(|one, next| one.topic == next.topic) {
+            let mut closed: Vec<&mut Slot> = of_topic.iter_mut().filter(|slot| !slot.is_open()).collect();
+            let Some(topic) = closed.first().map(|slot| slot.topic.clone()) else { continue };
+            if let Err(denied) = check(backend, authorizer, topic.key()) {
+                closed.iter_mut().for_each(|slot| slot.open(Err(denied.clone())));
+                continue;
+            }
+            let indexes: Vec<i32> = closed.iter().map(|slot| slot.index).collect();
+            let found = backend.partitions(topic.key(), &indexes);
+            closed.into_iter().zip(found).for_each(|(slot, found)| slot.open(found));
+        }
+    }
+
+    /// Waits until there are `min_bytes`, but no longer than until `deadline`. An error ends the wait, since the client should
+    /// learn of it at once.
+    pub(super) async fn wait_for(&mut self, min_bytes: usize, deadline: Instant) {
+        loop {
+            self.slots.iter_mut().for_each(|slot| slot.look(self.isolation));
+            let is_empty =
+                self.slots.is_empty() && self.session.as_ref().is_none_or(|session| session.is_empty());
+            let is_done = is_empty || self.slots.iter().any(Slot::has_failed) || self.bytes() >= min_bytes;
+            if is_done || Instant::now() >= deadline {
+                return;
+            }
+            let due = self.session.as_ref().map(|session| session.next_due());
+            tokio::select! {
+                biased;
+                () = gather::any(self.slots.iter().filter_map(Slot::changed)) => {}
+                () = gather::any(due) => {}
+                () = sleep_until(deadline) => return,
+            }
+            if let Some(session) = &mut self.session {
+                session.take_due(&mut self.slots);
+            }
+        }
+    }
+
+    /// Checks again the partitions whose offsets lie beyond their ends, once their leaders are confirmed. A leader that
+    /// was replaced has an old end, and its error would make a consumer give up its position.
+    pub(super) async fn confirm_ends(&mut self, backend: &dyn Backend) {
+        let slots: Vec<&mut Slot> = self.slots.iter_mut().filter(|slot| slot.is_beyond_end()).collect();
+        let partitions: Vec<_> = slots.iter().map(|slot| (slot.topic.key(), slot.index)).collect();
+        let confirmed = confirm_leaders(backend, &partitions).await;
+        for (slot, confirmed) in slots.into_iter().zip(confirmed) {
+            slot.open(confirmed.and_then(|()| backend.partition(slot.topic.key(), slot.index)));
+            slot.look(self.isolation);
+        }
+    }
+
+    /// Bytes that the response could return.
+    pub(super) fn bytes(&self) -> usize {
+        let slots = self.slots.iter().map(|slot| slot.available.min(slot.max_bytes().max(1)));
+        slots.fold(0, usize::saturating_add)
+    }
+
+    /// Bytes that the first batch can have. `None` if there is no batch.
+    pub(super) fn least_bytes(&self, backend: &dyn Backend) -> Option<usize> {
+        let first = self.slots.iter().find(|slot| slot.available > 0)?;
+        // Older batches can be larger than the topic accepts now.
+        Some(
+            first
+                .available
+                .min(backend.batch_rules(first.topic.key()).max_bytes.max(DEFAULT_MAX_BATCH_BYTES)),
+        )
+    }
+
+    /// Reads up to `most` bytes from the partitions that have any, and returns how many it has read. Ends at the first
+    /// batch that does not fit: to find that out takes a read of the log, and there may be thousands of partitions.
+    pub(super) async fn read(&mut self, most: usize) -> usize {
+        let mut bytes = 0;
+        for (position, slot) in self.slots.iter_mut().filter(|slot| slot.available > 0).enumerate() {
+            let room = most.saturating_sub(bytes);
+            let limit = slot.max_bytes().min(room);
+            let limit = match position {
+                0 => ReadLimit::AtLeastOneBatch(limit),
+                _ if room == 0 => break,
+                _ => ReadLimit::AtMost(limit),
+            };
+            bytes += slot.read(limit, self.isolation).await;
+            if limit == ReadLimit::AtMost(room) && !slot.has_failed() && !slot.has_records() {
+                break;
+            }
+        }
+        bytes
+    }
+
+    /// The partitions with news, and the session for the next request.
+    pub(super) fn finish(mut self) -> (Vec<FetchedTopic>, Option<Box<FetchSession>>) {
+        if let Some(session) = &mut self.session {
+            session.rotate(&mut self.slots);
+        }
+        let topics = self.slots.chunk_by_mut(|one, next| one.topic == next.topic).filter_map(|of_topic| {
+            let partitions: Vec<_> = of_topic.iter_mut().filter_map(Slot::take_response).collect();
+            (!partitions.is_empty()).then(|| FetchedTopic { topic: of_topic[0].topic.clone(), partitions })
+        });
+        let topics = topics.collect();
+        if let Some(session) = &mut self.session {
+            session.put_back(self.slots);
+        }
+        (topics, self.session)
+    }
+}
+
+/// Checks whether the client may read a topic. As in Kafka, it hears whether there is a topic with this id: no one can guess
+/// an id. One that this broker does not know yet is refused here, because it may know it a moment later.
+fn check(
+    backend: &dyn Backend,
+    authorizer: &Authorizer<'_>,
+    topic: TopicKey<'_>,
+) -> Result<(), PartitionError> {
+    match topic {
+        _ if authorizer.are_unlimited() => Ok(()),
+        TopicKey::Name(name) => Ok(authorizer.topic(Operation::Read, name)?),
+        TopicKey::Id(id) => {
+            let name = backend.topic_name(id).ok_or(PartitionError::AbsentId)?;
+            Ok(authorizer.topic(Operation::Read, &name)?)
+        }
+    }
+}
