@@ -28,6 +28,7 @@ POINTS = {
     "kills": "killed_often",
     "damage": "damaged",
     "full-disk": "disk_full",
+    "file-systems": "file_systems",
     "links": "links_broken",
     "lost-logs": "lost_logs",
     "wiped": "wiped",

@@ -12,7 +12,7 @@ from until import until
 
 NETWORK = "198.18.0"  # RFC 2544 reserves it for benchmarks.
 DISK_BYTES = 768 << 20
-# From linux/fs.h and linux/ext4.h.
+# From linux/fs.h and linux/ext4.h. XFS has the same request for a shutdown.
 FIFREEZE, FITHAW, EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH = 0xC0045877, 0xC0045878, 0x8004587D, 2
 
 
@@ -52,8 +52,8 @@ class Machine:
 
 
 class Disk:
-    def __init__(self, path):
-        self.path, self.image = path, path.with_suffix(".ext4")
+    def __init__(self, path, kind="ext4"):
+        self.path, self.kind, self.image = path, kind, path.with_suffix(f".{kind}")
         path.mkdir()
         self.format()
 
@@ -62,15 +62,18 @@ class Disk:
         self.image.unlink(missing_ok=True)
         with open(self.image, "wb") as image:
             image.truncate(DISK_BYTES)
-        run(["mkfs.ext4", "-q", "-m", "0", self.image], check=True)
+        run([f"mkfs.{self.kind}", "-q", *(["-m", "0"] if self.kind == "ext4" else []), self.image], check=True)
         self.mount()
 
     def mount(self):
         # The image keeps every write that reaches it, so the real disk need not flush.
-        run(["mount", "-o", "loop,nobarrier", self.image, self.path], check=True)
+        run(["mount", "-o", "loop,nobarrier" if self.kind == "ext4" else "loop", self.image, self.path], check=True)
 
     def unmount(self):
-        if self.path.is_mount():
+        # XFS fails even stat(2) after a shutdown.
+        with open("/proc/self/mounts", encoding="utf-8") as mounts:
+            is_mounted = any(line.split()[1] == str(self.path).replace(" ", "\\040") for line in mounts)
+        if is_mounted:
             until(f"{self.path} is unmounted", lambda: run(["umount", self.path]).returncode == 0, 60)
 
     def fail(self):
