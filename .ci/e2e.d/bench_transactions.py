@@ -103,7 +103,7 @@ def measure(seconds: float, rounds: int, warm: float) -> str:
         for number, kind in enumerate(kinds):
             # Kafka comes first, because its long warm-up is also that of the client.
             pair = [Transact(one, *kind) for one in (kafka, ours)]
-            warmup.fastest(pair[:1], warm * (LATER_WARM_UP if number else 1), notes)
+            warmup.warm_up(pair[0], warm * (LATER_WARM_UP if number else 1), notes)
             pair[1].sample(OUR_WARM_UP_SECONDS)
             for turn in range(rounds):
                 for load in pair if turn % 2 else pair[::-1]:

@@ -35,9 +35,11 @@ def measure(seconds, rounds, warm, with_kafka=True):
                 measured[name].setdefault(f"{load.name}: {what}", []).append(value)
 
         # The rounds of a load follow its warm-up at once, because another load makes Java compile again.
-        for ours, *candidates in zip(*map(_loads, sides)):
-            ours = warmup.fastest(ours, OUR_WARM_UP_SECONDS, [])
-            turns = [ours, *(warmup.fastest(variants, warm, notes) for variants in candidates)]
+        for turns in zip(*map(_loads, sides)):
+            ours = turns[0]
+            ours.sample(OUR_WARM_UP_SECONDS)
+            for load in turns[1:]:
+                warmup.warm_up(load, warm, notes)
             for number in range(1, rounds + 1):
                 for load in turns if number % 2 else turns[::-1]:
                     try:
@@ -62,17 +64,15 @@ def measure(seconds, rounds, warm, with_kafka=True):
 
 
 def _loads(one):
-    """Yields the variants of each load. Producers try small and large batches, and the faster kind counts."""
-    yield [loads.ProduceSingly(one)]
-    yield [loads.EndToEnd(one)]
-    yield [loads.OneInEach(one, PARTITIONS[-1])]
-    for count in PARTITIONS:
-        yield [loads.Produce(one, count, loads.batch(records)) for records in (loads.SMALL, loads.LARGE)]
-    for count in PARTITIONS:
-        yield [loads.Consume(one, count, READ)]
-    yield [loads.ManyProducers(one)]
-    for count, session in ((1, True), (WIDE, True), (WIDE, False)):
-        yield [loads.FetchSingly(one, count, session)]
+    return [
+        loads.ProduceSingly(one),
+        loads.EndToEnd(one),
+        loads.OneInEach(one, PARTITIONS[-1]),
+        *(loads.Produce(one, count, loads.batch(loads.LARGE)) for count in PARTITIONS),
+        *(loads.Consume(one, count, READ) for count in PARTITIONS),
+        loads.ManyProducers(one),
+        *(loads.FetchSingly(one, count, session) for count, session in ((1, True), (WIDE, True), (WIDE, False))),
+    ]
 
 
 def _figures(load, sides, seconds, notes):
@@ -110,7 +110,8 @@ def _table(ours, *others):
     for what, values in ours.items():
         cells = [what, spread(values)]
         for theirs in (other.get(what) for other in others):
-            cells += [spread(theirs), f"{statistics.median(values) / statistics.median(theirs):.2f}"] if theirs else ["", ""]
+            middle = theirs and statistics.median(theirs)
+            cells += [spread(theirs) if theirs else "", f"{statistics.median(values) / middle:.2f}" if middle else ""]
         lines.append(f"| {' | '.join(cells)} |")
     return "\n".join(lines)
 

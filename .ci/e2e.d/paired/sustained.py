@@ -27,7 +27,7 @@ SPARE_BYTES = 6 << 30
 def measure(seconds: float, rounds: int, warm: float) -> str:
     with Stage("bench-kafka") as theirs, Stage("bench") as stage:
         sides, notes = [side.kafka(theirs), side.flotilla("Flotilla", stage)], []
-        warmup.fastest([loads.Produce(sides[0], PARTITIONS, loads.batch(loads.LARGE))], warm, notes)
+        warmup.warm_up(loads.Produce(sides[0], PARTITIONS, loads.batch(loads.LARGE)), warm, notes)
         runs = {
             "the disk": lambda: _write_directly(stage.dir, seconds),
             "Flotilla": lambda: _produce(sides[1], seconds),

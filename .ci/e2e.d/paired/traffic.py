@@ -17,6 +17,9 @@ import wire
 PRODUCED_BYTES = 30
 NO_SESSION, NEW_SESSION = -1, 0
 
+# A connection to an address, and the partitions in each of its requests.
+Sender = tuple[str, list[int]]
+
 
 class Connection:
     def __init__(self, address: str, topic: str) -> None:
@@ -68,23 +71,30 @@ class Consumer(Connection):
         self.socket.sendall(struct.pack(">i", len(body)) + body)
 
     def high_watermark(self, answer: bytes) -> int | None:
-        """That of partition 0. `None` if the answer does not begin with it."""
+        """That of partition 0. `None` if the answer does not name it."""
         error, session, topics = struct.unpack_from(">hii", answer, 8)
+        if error:
+            raise flow.Refused(f"Fetch: Kafka error code {error}")
         if self._epoch != NO_SESSION:
-            assert error or session, "the broker declines the fetch session"
+            assert session, "the broker declines the fetch session"
             self._session, self._epoch = session, self._epoch + 1
-        partition, failed, end = struct.unpack_from(">ihq", answer, 24 + len(self.topic)) if topics else (-1, 0, 0)
-        if error or failed:
-            raise flow.Refused(f"Fetch: Kafka error code {error or failed}")
-        return end if partition == 0 else None
+        at = 24 + len(self.topic)
+        for _ in range(struct.unpack_from(">i", answer, at - 4)[0] if topics else 0):
+            partition, error, end, _, _, _, _, length = struct.unpack_from(">ihqqqiii", answer, at)
+            if error:
+                raise flow.Refused(f"Fetch of partition {partition}: Kafka error code {error}")
+            if partition == 0:
+                return end
+            at += 42 + max(0, length)
+        return None
 
 
 def _partition(number: int, offset: int, max_bytes: int) -> bytes:
     return struct.pack(">iiqqi", number, -1, offset, -1, max_bytes)
 
 
-def closed_loop(topic: flow.Topic, batch: flow.Batch, senders: Sequence[tuple[str, list[int]]], seconds: float) -> flow.Load:
-    """Each sender is a connection to an address. It keeps one request in flight, with the batch for its partitions."""
+def closed_loop(topic: flow.Topic, batch: flow.Batch, senders: Sequence[Sender], seconds: float) -> flow.Load:
+    """Each sender keeps one request in flight, with the batch for its partitions."""
     with ExitStack() as stack:
         ready, records, waiting = stack.enter_context(selectors.DefaultSelector()), 0, len(senders)
         for address, partitions in senders:
@@ -107,7 +117,7 @@ def closed_loop(topic: flow.Topic, batch: flow.Batch, senders: Sequence[tuple[st
         return flow.Load(records, time.monotonic() - begin, [])
 
 
-def scattered(topic: flow.Topic, producers: int, batches: int) -> list[tuple[str, list[int]]]:
+def scattered(topic: flow.Topic, producers: int, batches: int) -> list[Sender]:
     """Senders for producers with keys: each has a connection to every leader, and a few random partitions there."""
     rng = random.Random(0)
     leaders = [leader for leader in topic.leaders.items() for _ in range(producers)]

@@ -12,22 +12,17 @@ DECLINE = 0.03
 COMPILER_SHARE = 0.05
 
 
-def fastest(variants: list[Load], max_seconds: float, notes: list[str]) -> Load:
-    """Warms up under each variant of a load, and returns the fastest. Adds a note for each that hits the cap."""
-    rates = {}
-    for load in variants:
-        samples = [load.sample(SAMPLE_SECONDS)]
-        while not is_warm(samples) and len(samples) * SAMPLE_SECONDS < max_seconds:
-            samples.append(load.sample(SAMPLE_SECONDS))
-        load.release()
-        latest = samples[-_window(samples) :]
-        costs = " ".join(f"{sample.server_us:.4g}" for sample in samples)
-        compiling = f"compiling took {_compiler_share(latest):.0%} of the CPU at the end"
-        print(f"<!-- warm-up, {load}: {costs} us for each record; {compiling} -->", flush=True)
-        if not is_warm(samples):
-            notes.append(f"The warm-up hit its cap of {max_seconds:g} s: {load}; {compiling}.")
-        rates[load] = median(sample.rate for sample in latest)
-    return max(variants, key=rates.__getitem__)
+def warm_up(load: Load, max_seconds: float, notes: list[str]) -> None:
+    """Adds a note if it hits the cap."""
+    samples = [load.sample(SAMPLE_SECONDS)]
+    while not is_warm(samples) and len(samples) * SAMPLE_SECONDS < max_seconds:
+        samples.append(load.sample(SAMPLE_SECONDS))
+    load.release()
+    costs = " ".join(f"{sample.server_us:.4g}" for sample in samples)
+    compiling = f"compiling took {_compiler_share(samples[-_window(samples) :]):.0%} of the CPU at the end"
+    print(f"<!-- warm-up, {load}: {costs} us for each record; {compiling} -->", flush=True)
+    if not is_warm(samples):
+        notes.append(f"The warm-up hit its cap of {max_seconds:g} s: {load}; {compiling}.")
 
 
 def is_warm(samples: list[Sample]) -> bool:

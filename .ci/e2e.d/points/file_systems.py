@@ -83,7 +83,7 @@ def _cut_repeatedly(cluster, disks, kind, report):
 
 def _produce(cluster, rng, acknowledged):
     """Notes the checksum of each acknowledged record by partition and offset. Returns while records are in flight."""
-    producer = Producer({"bootstrap.servers": cluster.bootstrap, "acks": "all", "linger.ms": 1, "log_level": 0, **EAGER})
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "linger.ms": 1, "log_level": 0, **EAGER})
     sent = done = 0
 
     def delivered(error, message):

@@ -7,7 +7,17 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::frame::Frame;
 use crate::handshake::Hello;
+use crate::runtime::inbox::Write;
 use crate::runtime::outbox::Outbox;
+
+/// Runs the node's turn for an input on the caller's thread, if that is possible now. Otherwise the caller queues the input.
+pub(crate) trait InlineTurns: Send + Sync {
+    /// Takes all frames of a connection, or none. They never overtake a queued event. Only for the node's thread.
+    fn receive(&self, serial: u64, frames: &mut Vec<Frame>);
+
+    /// Takes a batch, or returns it. It never overtakes a queued request.
+    fn propose(&self, write: Write) -> Option<Write>;
+}
 
 pub(crate) enum Event {
     /// A founder has answered at its listed address.

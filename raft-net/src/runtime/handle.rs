@@ -20,7 +20,7 @@ use crate::older_copy::LOST;
 use crate::outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason};
 use crate::runtime::calls::Calls;
 use crate::runtime::cuts::Cut;
-use crate::runtime::driver::SharedDriver;
+use crate::runtime::event::InlineTurns;
 use crate::runtime::foreign::Foreign;
 use crate::runtime::inbox::{Inbox, Request, Write};
 use crate::runtime::proposal::{Proposal, ProposeOptions};
@@ -54,7 +54,7 @@ pub struct NodeHandle {
     pub(crate) replica: ReplicaId,
     pub(crate) address: SocketAddr,
     pub(crate) inbox: Inbox,
-    pub(crate) driver: Arc<SharedDriver>,
+    pub(crate) inline: Arc<dyn InlineTurns>,
     /// Whether the node belongs to its cluster and has opened the root group.
     pub(crate) is_formed: watch::Receiver<bool>,
     pub(crate) status: Arc<RwLock<NodeStatus>>,

@@ -50,7 +50,7 @@ pub(crate) type Look = Box<dyn FnOnce(&mut Node, Time) + Send>;
 pub(crate) type Answer = oneshot::Sender<Outcome>;
 
 /// A value of the caller that is dropped when its request ends.
-pub(crate) type Guard = Box<dyn Send + Sync>;
+pub(crate) type Guard = Box<dyn std::fmt::Debug + Send + Sync>;
 
 /// A command or a record batch.
 pub(crate) struct Write {

@@ -3,14 +3,13 @@
 //! The reader checks who sent each frame and waits while the node's task is behind. The writer takes many frames at
 //! once. Whatever a peer sends or fails to send, only its own connection closes.
 
-use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use raft_core::{NodeId, ReplicaId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
@@ -22,14 +21,12 @@ use crate::codec::{DecodeError, Decoder};
 use crate::frame::Frame;
 use crate::metrics::counters::count;
 use crate::runtime::event::Event;
-use crate::runtime::outbox::{Queue, outbox};
+use crate::runtime::outbox::{Queue, Socket, outbox};
 use crate::runtime::shared::Shared;
 use crate::runtime::stream::Stream;
 
 /// The longest time from the first to the last byte of a frame, and between two writes that make progress.
 const FRAME_TIME: Duration = Duration::from_secs(10);
-/// The most pieces in one vectored write.
-const PIECES: usize = 64;
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
@@ -82,7 +79,7 @@ pub(crate) async fn run(stream: Stream, peer: ReplicaId, address: SocketAddr, sh
 async fn exchange<R, W>((read, write): (R, W), peer: ReplicaId, address: SocketAddr, shared: &Arc<Shared>)
 where
     R: AsyncRead + Unpin,
-    W: AsyncWrite + Unpin + Send + 'static,
+    W: AsyncWrite + Send + 'static,
 {
     let serial = shared.next_serial();
     let node = peer.node;
@@ -157,7 +154,7 @@ async fn read_frames(mut read: impl AsyncRead + Unpin, serial: u64, peer: NodeId
             has_whole = true;
         };
         if !frames.is_empty() {
-            shared.driver.receive(serial, &mut frames);
+            shared.inline.receive(serial, &mut frames);
         }
         for frame in frames.drain(..) {
             if let Err(end) = deliver(frame, serial, shared).await {
@@ -195,9 +192,8 @@ async fn deliver(frame: Frame, serial: u64, shared: &Shared) -> Result<(), End> 
 }
 
 async fn write_frames(mut queue: Queue) -> End {
-    let mut pieces = VecDeque::new();
-    while let Some(mut taken) = queue.take(&mut pieces).await {
-        if let Err(end) = write_pieces(&mut taken.socket, &mut pieces).await {
+    while let Some(mut taken) = queue.take().await {
+        if let Err(end) = write_pieces(&mut taken.socket, &taken.pieces).await {
             return end;
         }
         queue.written(taken);
@@ -205,50 +201,15 @@ async fn write_frames(mut queue: Queue) -> End {
     End::Replaced
 }
 
-async fn write_pieces(
-    write: &mut (impl AsyncWrite + Unpin),
-    pieces: &mut VecDeque<Bytes>,
-) -> Result<(), End> {
-    while !pieces.is_empty() {
-        let mut slices = [IoSlice::new(&[]); PIECES];
-        let count = pieces.len().min(PIECES);
-        for (slice, piece) in slices.iter_mut().zip(pieces.iter()) {
-            *slice = IoSlice::new(piece);
+async fn write_pieces(socket: &mut Socket, pieces: &[Bytes]) -> Result<(), End> {
+    let mut slices: Vec<IoSlice<'_>> = pieces.iter().map(|piece| IoSlice::new(piece)).collect();
+    let mut rest = &mut slices[..];
+    while !rest.is_empty() {
+        match timeout(FRAME_TIME, socket.write_vectored(rest)).await.map_err(|_| End::Stuck)?? {
+            0 => return Err(io::Error::from(io::ErrorKind::WriteZero).into()),
+            written => IoSlice::advance_slices(&mut rest, written),
         }
-        let written = timeout(FRAME_TIME, write.write_vectored(&slices[..count])).await;
-        let written = written.map_err(|_| End::Stuck)??;
-        if written == 0 {
-            return Err(io::Error::from(io::ErrorKind::WriteZero).into());
-        }
-        advance(pieces, written);
     }
     // An encrypted connection may still hold the last bytes.
-    timeout(FRAME_TIME, write.flush()).await.map_err(|_| End::Stuck)??;
-    Ok(())
-}
-
-/// Removes the first `count` bytes.
-fn advance(pieces: &mut VecDeque<Bytes>, mut count: usize) {
-    while let Some(front) = pieces.front_mut() {
-        if count < front.len() {
-            front.advance(count);
-            return;
-        }
-        count -= front.len();
-        pieces.pop_front();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_partial_write_leaves_the_rest_in_order() {
-        let mut pieces: VecDeque<Bytes> = ["abc", "de", "fghi"].map(Bytes::from).into();
-        advance(&mut pieces, 4);
-        assert_eq!(pieces.iter().flatten().copied().collect::<Vec<u8>>(), b"efghi");
-        advance(&mut pieces, 5);
-        assert!(pieces.is_empty());
-    }
+    Ok(timeout(FRAME_TIME, socket.flush()).await.map_err(|_| End::Stuck)??)
 }

@@ -83,7 +83,7 @@ use crate::schema::{Found, Schema};
 use crate::state_machine::StateMachine;
 use crate::tls::certificates::Trust;
 
-use driver::{Addresses, Driver, Queues};
+use driver::{Addresses, Driver, Inputs};
 use inbox::Inbox;
 use published::Published;
 use shared::Shared;
@@ -210,7 +210,8 @@ async fn set_up(
         recovered.iter().find(|state| state.group == GroupId::ROOT).map(|state| state.genesis.clone());
     let (me, policy, formation) = introduce(&config, &mut wal, on_disk.as_ref())?;
     let founders = config.founders.ids().collect();
-    let (events, event_queue) = mpsc::channel(EVENTS);
+    let ((events, event_queue), (inbox, requests)) = (mpsc::channel(EVENTS), Inbox::new());
+    let inputs = Inputs { requests, events: event_queue, inline: Arc::default() };
     let (boot, seed) = Uuid::new_v4().as_u64_pair();
     let options = NodeOptions { id: config.id, boot, seed, raft: config.raft, limits };
     let groups = recovered.iter().filter(|state| state.group != GroupId::ROOT);
@@ -236,7 +237,7 @@ async fn set_up(
         me,
         policy,
         counters.clone(),
-        events,
+        (events, inputs.inline.clone()),
         config.trust.certificates().cloned(),
     ));
     if has_address_book {
@@ -245,10 +246,8 @@ async fn set_up(
     let published = Published::default();
     let (status, changes, leaderships) =
         (published.status.clone(), published.changes.subscribe(), published.leaderships.subscribe());
-    let (inbox, requests) = Inbox::new();
-    let queues = Queues { requests, events: event_queue };
     let mut driver =
-        Driver::new(node, (shared.clone(), queues), published, addresses, disk, formation, root)?;
+        Driver::new(node, (shared.clone(), inputs), published, addresses, disk, formation, root)?;
     driver.begin(on_disk.is_some())?;
     let is_formed = driver.is_formed();
     for (node, address) in config.founders.iter() {
@@ -267,7 +266,7 @@ async fn set_up(
         replica: mine,
         address,
         inbox,
-        driver: shared.driver.clone(),
+        inline: shared.inline.clone(),
         is_formed,
         status,
         changes,

@@ -81,6 +81,7 @@ pub(crate) struct Queue {
 /// Frames that the writer has taken, with the socket for them.
 pub(crate) struct Taken {
     pub(crate) socket: Socket,
+    pub(crate) pieces: Vec<Bytes>,
     frames: usize,
     bytes: usize,
 }
@@ -125,7 +126,7 @@ impl Outbox {
     /// Takes a frame. Returns false if there is no room and the frame is dropped. Call [`Outbox::flush`] after the last one.
     pub(crate) fn offer(&mut self, frame: Frame) -> bool {
         let cost = frame.cost();
-        if cost <= SMALL_BYTES && (!self.collected.is_empty() || self.is_empty()) {
+        if cost <= SMALL_BYTES && (!self.collected.is_empty() || self.queued().0 == 0) {
             if let Err(error) = encode_into(&frame, &mut self.collected) {
                 self.channel.cannot_encode(&frame, &error);
             }
@@ -191,11 +192,6 @@ impl Outbox {
         let state = self.channel.state();
         (state.frames, state.bytes)
     }
-
-    /// Whether the writer has nothing to do.
-    fn is_empty(&self) -> bool {
-        self.channel.state().frames == 0
-    }
 }
 
 impl Drop for Outbox {
@@ -206,9 +202,8 @@ impl Drop for Outbox {
 }
 
 impl Queue {
-    /// Waits for frames, encodes some of them and appends them to `pieces`. Return the result with [`Queue::written`]. `None` if
-    /// the driver has dropped the connection.
-    pub(crate) async fn take(&mut self, pieces: &mut VecDeque<Bytes>) -> Option<Taken> {
+    /// Waits for frames, and encodes some. Return them with [`Queue::written`]. `None` if the driver has dropped the connection.
+    pub(crate) async fn take(&mut self) -> Option<Taken> {
         let (socket, rest) = loop {
             {
                 let mut state = self.channel.state();
@@ -221,7 +216,7 @@ impl Queue {
             self.channel.work.notified().await;
         };
         let (mut frames, mut bytes) = rest.as_ref().map_or((0, 0), |rest| (1, rest.len()));
-        pieces.extend(rest.filter(|rest| !rest.is_empty()));
+        let mut pieces = Vec::from_iter(rest.filter(|rest| !rest.is_empty()));
         while frames < WRITE_FRAMES && bytes < WRITE_BYTES {
             let Some(frame) = self.channel.state().next_frame() else { break };
             frames += 1;
@@ -231,11 +226,11 @@ impl Queue {
                 Err(error) => self.channel.cannot_encode(&frame, &error),
             }
         }
-        Some(Taken { socket, frames, bytes })
+        Some(Taken { socket, pieces, frames, bytes })
     }
 
     /// These frames are written.
-    pub(crate) fn written(&self, Taken { socket, frames, bytes }: Taken) {
+    pub(crate) fn written(&self, Taken { socket, frames, bytes, .. }: Taken) {
         let mut state = self.channel.state();
         (state.socket, state.frames, state.bytes) =
             (Some(socket), state.frames - frames, state.bytes - bytes);
@@ -297,10 +292,10 @@ mod tests {
 
     /// The bytes of the writer's next write.
     fn write(queue: &mut Queue) -> Vec<u8> {
-        let mut pieces = VecDeque::new();
-        let taken = queue.take(&mut pieces).now_or_never().flatten().unwrap();
+        let taken = queue.take().now_or_never().flatten().unwrap();
+        let bytes = taken.pieces.concat();
         queue.written(taken);
-        pieces.into_iter().flatten().collect()
+        bytes
     }
 
     fn received(socket: &mut DuplexStream) -> Vec<u8> {
@@ -317,7 +312,7 @@ mod tests {
         assert_eq!(received(&mut theirs), [0; 0]);
         outbox.flush();
         assert_eq!(received(&mut theirs), encoded(&frames));
-        assert!(queue.take(&mut VecDeque::new()).now_or_never().is_none());
+        assert!(queue.take().now_or_never().is_none());
     }
 
     #[test]
@@ -336,7 +331,7 @@ mod tests {
     fn a_turn_does_not_write_into_the_middle_of_the_writers_frames() {
         let (mut outbox, mut queue, mut theirs) = connection(1 << 20);
         outbox.offer(submit(20_000));
-        let taken = queue.take(&mut VecDeque::new()).now_or_never().flatten().unwrap();
+        let taken = queue.take().now_or_never().flatten().unwrap();
         outbox.offer(of(1, ping()));
         outbox.flush();
         queue.written(taken);
@@ -365,7 +360,7 @@ mod tests {
         while outbox.offer(submit(0)) {}
         outbox.room();
         let mut woken_at = Vec::new();
-        while !outbox.is_empty() {
+        while outbox.queued().0 > 0 {
             write(&mut queue);
             woken_at.extend(queue.wake.notified().now_or_never().map(|()| outbox.queued().0));
         }

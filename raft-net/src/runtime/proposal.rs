@@ -29,23 +29,17 @@ impl Proposal {
 }
 
 /// How [`NodeHandle::start_propose_with`] hands over a batch.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct ProposeOptions {
     guard: Option<Guard>,
     is_inline: bool,
-}
-
-impl std::fmt::Debug for ProposeOptions {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ProposeOptions").field("is_inline", &self.is_inline).finish_non_exhaustive()
-    }
 }
 
 impl ProposeOptions {
     /// Keeps `guard` until the batch has its outcome, even if the [`Proposal`] is dropped before. Use it for a permit that
     /// bounds the batches in flight. The node drops it, so that must not block.
     #[must_use]
-    pub fn hold(self, guard: impl Send + Sync + 'static) -> Self {
+    pub fn hold(self, guard: impl std::fmt::Debug + Send + Sync + 'static) -> Self {
         Self { guard: Some(Box::new(guard)), ..self }
     }
 
@@ -75,7 +69,7 @@ impl NodeHandle {
         };
         let (answer, outcome) = oneshot::channel();
         let write = Write { group, payload: batch, timeout, answer, guard: options.guard, _shares: shares };
-        let queued = if is_inline { self.driver.propose(write) } else { Some(write) };
+        let queued = if is_inline { self.inline.propose(write) } else { Some(write) };
         let Some(write) = queued else { return Proposal(Ok(outcome)) };
         let sent = self.inbox.send(Request::Propose(write)).await;
         Proposal(sent.map(|()| outcome).map_err(|_| Refusal::Stopping))

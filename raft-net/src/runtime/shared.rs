@@ -20,8 +20,7 @@ use crate::metrics::load::Queue;
 use crate::node::SILENCE;
 use crate::runtime::ClusterRole;
 use crate::runtime::calls::Calls;
-use crate::runtime::driver::SharedDriver;
-use crate::runtime::event::Event;
+use crate::runtime::event::{Event, InlineTurns};
 use crate::runtime::foreign::Foreign;
 use crate::runtime::reports::Reports;
 use crate::tls::certificates::Certificates;
@@ -48,7 +47,7 @@ pub(crate) struct Shared {
     pub(crate) frame_bytes: Arc<Semaphore>,
     /// Adds the node's id to log lines, because several nodes may run in one process.
     pub(crate) span: tracing::Span,
-    pub(crate) driver: Arc<SharedDriver>,
+    pub(crate) inline: Arc<dyn InlineTurns>,
     /// Wakes the node's task when the queue to a peer has room again, or an inline turn leaves it work.
     pub(crate) wake: Arc<Notify>,
     serials: AtomicU64,
@@ -94,7 +93,7 @@ impl Shared {
         me: Hello,
         policy: Policy,
         counters: Arc<Counters>,
-        events: mpsc::Sender<Event>,
+        (events, inline): (mpsc::Sender<Event>, Arc<dyn InlineTurns>),
         certificates: Option<Arc<Certificates>>,
     ) -> Self {
         let marks = me.marks;
@@ -109,7 +108,7 @@ impl Shared {
             calls: Arc::default(),
             events,
             frame_bytes: Arc::new(Semaphore::new(FRAME_BYTES)),
-            driver: Arc::default(),
+            inline,
             wake: Arc::default(),
             silence_millis: AtomicU64::new(SILENCE.as_millis() as u64),
             serials: AtomicU64::new(0),

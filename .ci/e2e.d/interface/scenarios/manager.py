@@ -81,11 +81,17 @@ class Scenario:
         )
 
     def replicas_move(self) -> None:
-        self.cluster.create_topic("movable", 6, replicas=2)
-        methods = itertools.cycle(("PUT", "DELETE"))
+        numbers = itertools.count()
+
+        def drain() -> None:
+            # The manager may carry out a plan before it is seen, so each attempt needs new replicas.
+            self.change(f"DELETE {DRAINING}")
+            self.cluster.create_topic(f"movable-{next(numbers)}", 6, replicas=2)
+            self.change(f"PUT {DRAINING}")
+
         lists = dict.fromkeys(("manager rebalance", "manager GET /v1/rebalance"), ".replicas[]")
         lists["manager GET /cluster"] = ".restore.next[]"
-        self._catch_plan(lambda: self.change(f"{next(methods)} {DRAINING}"), lists)
+        self._catch_plan(drain, lists)
 
     def broker_away(self) -> None:
         self.cluster.brokers[3].kill()

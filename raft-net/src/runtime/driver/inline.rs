@@ -13,6 +13,7 @@ use raft_wal::Round;
 
 use super::{Driver, Input};
 use crate::frame::Frame;
+use crate::runtime::event::InlineTurns;
 use crate::runtime::inbox::{Request, Write};
 
 /// After inline turns have taken this long together, inputs queue until the task has run. So a busy connection cannot keep the
@@ -44,29 +45,29 @@ impl SharedDriver {
     }
 
     /// Reports a durable round, on the disk thread. `false` if the task must take it.
-    pub(crate) fn disk_done(&self, round: Round) -> bool {
+    pub(super) fn disk_done(&self, round: Round) -> bool {
         // This thread has nothing to do before the next turn, so it may as well wait for the lock.
         let mut driver = self.lock();
         let driver = driver.as_mut().filter(|driver| driver.allowance.is_some());
         driver.map(|driver| driver.inline_turn(|driver| driver.take(Input::Disk(Ok(round))))).is_some()
     }
+}
 
-    /// Takes all frames of a connection, on the node's thread, or none. They never overtake a queued event.
-    pub(crate) fn receive(&self, serial: u64, frames: &mut Vec<Frame>) {
+impl InlineTurns for SharedDriver {
+    fn receive(&self, serial: u64, frames: &mut Vec<Frame>) {
         if let Ok(Some(driver)) = self.0.try_lock().as_deref_mut()
             && driver.allowance.is_some()
-            && driver.queues.events.is_empty()
+            && driver.inputs.events.is_empty()
         {
             driver.inline_turn(|driver| frames.drain(..).for_each(|frame| driver.on_frame(serial, frame)));
         }
     }
 
-    /// Takes a batch on any thread, or returns it. It never overtakes a queued request. While other requests are in flight,
-    /// batches queue, so that one turn sends several.
-    pub(crate) fn propose(&self, write: Write) -> Option<Write> {
+    fn propose(&self, write: Write) -> Option<Write> {
         let mut driver = self.0.try_lock();
         let Ok(Some(driver)) = driver.as_deref_mut() else { return Some(write) };
-        if driver.allowance.is_none() || !driver.queues.requests.is_empty() || !driver.callers.is_empty() {
+        // While other requests are in flight, batches queue, so that one turn sends several.
+        if driver.allowance.is_none() || !driver.inputs.requests.is_empty() || !driver.callers.is_empty() {
             return Some(write);
         }
         let (runtime, span) = (driver.runtime.clone(), driver.shared.span.clone());

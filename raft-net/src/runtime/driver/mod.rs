@@ -44,7 +44,6 @@ mod requests;
 mod task;
 
 pub(super) use addresses::Addresses;
-pub(super) use inline::SharedDriver;
 
 /// The driver looks at the free space on the disk this often, and after it has written this many bytes.
 const SPACE_INTERVAL: Duration = Duration::from_millis(100);
@@ -75,16 +74,17 @@ enum Input {
     Wake,
 }
 
-/// The queues of inputs for the node's task.
-pub(super) struct Queues {
+/// The ways of inputs to the driver.
+pub(super) struct Inputs {
     pub(super) requests: mpsc::Receiver<Request>,
     pub(super) events: mpsc::Receiver<Event>,
+    pub(super) inline: Arc<inline::SharedDriver>,
 }
 
 pub(crate) struct Driver {
     node: Node,
     shared: Arc<Shared>,
-    queues: Queues,
+    inputs: Inputs,
     /// That of the node's thread.
     runtime: Handle,
     /// `None` while inputs must queue for the task.
@@ -140,17 +140,15 @@ pub(crate) struct Driver {
 impl Driver {
     pub(super) fn new(
         mut node: Node,
-        (shared, queues): (Arc<Shared>, Queues),
+        (shared, inputs): (Arc<Shared>, Inputs),
         published: Published,
         addresses: Option<Addresses>,
         hooks: DiskHooks,
         formation: Option<Formation>,
         root: Box<dyn LogMachine>,
     ) -> Result<Self, StartError> {
-        let take_round = {
-            let driver = shared.driver.clone();
-            move |round| driver.disk_done(round)
-        };
+        let inline = inputs.inline.clone();
+        let take_round = move |round| inline.disk_done(round);
         let disk = DiskThread::start(shared.id(), hooks.clone(), shared.counters.clone(), take_round)
             .map_err(StartError::Thread)?;
         static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -158,7 +156,7 @@ impl Driver {
         Ok(Self {
             node,
             shared,
-            queues,
+            inputs,
             runtime: Handle::current(),
             allowance: None,
             panic: None,
@@ -382,7 +380,10 @@ impl Driver {
             match output {
                 Output::Send(frame) => self.send(frame),
                 Output::Disk { round, requests } => {
-                    self.unmeasured_bytes += requests.iter().map(written_bytes).sum::<usize>();
+                    for request in &requests {
+                        let DiskRequest::Write { data, .. } = request else { continue };
+                        self.unmeasured_bytes += data.iter().map(|piece| piece.len()).sum::<usize>();
+                    }
                     self.disk.write(Batch { round, requests });
                 }
                 Output::Read(read) => drop(self.reads.spawn_blocking(move || read.run())),
@@ -465,12 +466,5 @@ impl Driver {
             (self.hooks.on_error)(&copy.into());
             self.has_failed = true;
         }
-    }
-}
-
-fn written_bytes(request: &DiskRequest) -> usize {
-    match request {
-        DiskRequest::Write { data, .. } => data.iter().map(|piece| piece.len()).sum(),
-        _ => 0,
     }
 }

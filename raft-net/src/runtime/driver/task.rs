@@ -26,13 +26,7 @@ const YIELD_INTERVAL: Duration = Duration::from_millis(1);
 enum Next {
     Wait { until: Time },
     Pause(Duration),
-    End(End),
-}
-
-/// Why the task ends.
-enum End {
-    Stopped,
-    Failed,
+    End,
 }
 
 /// The result of a thread that may block. `None` if the tokio runtime is stopping, and this task with it.
@@ -59,14 +53,14 @@ fn ready<T>(poll: Poll<T>) -> Option<T> {
 impl Driver {
     /// Runs the node until it is stopped, its disk fails, a task panics, or all handles are dropped.
     pub(crate) async fn run(self) {
-        let (shared, began) = (self.shared.clone(), self.began);
-        let owner = shared.driver.own(self);
+        let (shared, inline, began) = (self.shared.clone(), self.inputs.inline.clone(), self.began);
+        let owner = inline.own(self);
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         let mut yield_at = Time::ZERO;
-        let end = loop {
+        loop {
             let (next, turn_began) = owner.with(|driver| (driver.own_turn(), driver.turn_began));
             match next {
-                Next::End(end) => break end,
+                Next::End => break,
                 Next::Pause(time) => {
                     shared.set_paused(true);
                     tokio::time::sleep(time).await;
@@ -91,8 +85,8 @@ impl Driver {
                     }
                 }
             }
-        };
-        owner.into_driver().finish(end).await;
+        }
+        owner.into_driver().finish().await;
     }
 
     fn own_turn(&mut self) -> Next {
@@ -106,11 +100,8 @@ impl Driver {
         if !self.has_failed {
             self.turn();
         }
-        if self.has_failed {
-            return Next::End(End::Failed);
-        }
-        if self.stopping.is_some() && self.node.is_disk_idle() {
-            return Next::End(End::Stopped);
+        if self.has_failed || self.stopping.is_some() && self.node.is_disk_idle() {
+            return Next::End;
         }
         let until = self.next_deadline();
         if self.stopping.is_none() && self.formation.is_none() && until > self.turn_began {
@@ -122,7 +113,7 @@ impl Driver {
     /// Takes one input.
     fn poll_input(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let allowance = self.allowance.take();
-        let has_handles = self.stopping.is_none() || !self.queues.requests.is_closed();
+        let has_handles = self.stopping.is_none() || !self.inputs.requests.is_closed();
         let input = ready(self.disk.poll_done(context))
             .map(Input::Disk)
             .or_else(|| joined(&mut self.reads, context, Input::Read))
@@ -130,9 +121,9 @@ impl Driver {
             .or_else(|| joined(&mut self.maintenance, context, Input::Maintained))
             .or_else(|| joined(&mut self.storing, context, Input::AddressesStored))
             .or_else(|| ready(self.tasks.poll_join_next(context))?.map(Input::TaskEnded))
-            .or_else(|| ready(self.queues.events.poll_recv(context))?.map(Input::Event))
+            .or_else(|| ready(self.inputs.events.poll_recv(context))?.map(Input::Event))
             .or_else(|| {
-                has_handles.then(|| ready(self.queues.requests.poll_recv(context)))?.map(Input::Request)
+                has_handles.then(|| ready(self.inputs.requests.poll_recv(context)))?.map(Input::Request)
             });
         let Some(input) = input else {
             self.allowance = allowance;
@@ -145,8 +136,8 @@ impl Driver {
     /// Takes the requests and events that are there, alternately.
     fn drain(&mut self) {
         for _ in 0..BURST {
-            let event = self.queues.events.try_recv().ok();
-            let request = self.queues.requests.try_recv().ok();
+            let event = self.inputs.events.try_recv().ok();
+            let request = self.inputs.requests.try_recv().ok();
             if event.is_none() && request.is_none() {
                 return;
             }
@@ -160,10 +151,10 @@ impl Driver {
     }
 
     /// Closes everything. After a clean stop the data directory and the port are free.
-    async fn finish(mut self, end: End) {
+    async fn finish(mut self) {
         self.tasks.shutdown().await;
-        self.queues.requests.close();
-        while let Ok(request) = self.queues.requests.try_recv() {
+        self.inputs.requests.close();
+        while let Ok(request) = self.inputs.requests.try_recv() {
             self.refuse(request, Refusal::Stopping);
         }
         self.refuse_backlog();
@@ -177,8 +168,7 @@ impl Driver {
         while let Some(done) = self.maintenance.join_next().await {
             finished(done).into_iter().for_each(|done| self.on_maintained(done));
         }
-        if matches!(end, End::Stopped)
-            && !self.has_failed
+        if !self.has_failed
             && let Some(Flush { round, requests }) = self.node.wal_mut().close()
         {
             self.disk.write(Batch { round, requests });

@@ -78,8 +78,6 @@ const FORGOTTEN_TOPIC: &[Field] = &[
 /// The longest wait for records. The client then gets an empty response and asks again. A request in flight holds
 /// memory.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
-/// The first version that names topics by their ids (KIP-516).
-const TOPIC_IDS_FROM: i16 = 13;
 /// The first version with hints for clients that ask the wrong broker (KIP-951).
 const HINTS_FROM: i16 = 16;
 
@@ -198,6 +196,7 @@ fn add_hints(backend: &dyn Backend, topics: &mut [FetchedTopic]) -> Vec<BrokerAd
 pub(super) fn full_request(version: i16) -> FetchRequest {
     use kafka_protocol::messages::fetch_request::{FetchPartition, ForgottenTopic};
 
+    use self::response::TOPIC_IDS_FROM;
     use crate::wire::text;
     let partitions = vec![FetchPartition::default(), FetchPartition::default().with_partition(3)];
     let named = |name| match version {

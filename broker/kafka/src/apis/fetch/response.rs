@@ -11,10 +11,12 @@ use kafka_protocol::ResponseError;
 use manager_metadata::TopicId;
 use uuid::Uuid;
 
-use super::TOPIC_IDS_FROM;
 use crate::apis::leader_hint::LeaderHint;
 use crate::request_metrics::Volume;
 use crate::wire::{Reply, ReplyWriter, Request};
+
+/// The first version that names topics by their ids (KIP-516).
+pub(super) const TOPIC_IDS_FROM: i16 = 13;
 
 /// The bounds of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,8 +17,7 @@ use kafka_protocol::messages::fetch_request::FetchRequest;
 use manager_metadata::access::Access;
 use tokio::sync::Notify;
 
-use super::TOPIC_IDS_FROM;
-use super::response::RequestedTopic;
+use super::response::{RequestedTopic, TOPIC_IDS_FROM};
 use super::slot::Slot;
 use crate::response_budget::{Reserved, ResponseBudget};
 
