@@ -110,8 +110,8 @@ def _table(ours, *others):
     for what, values in ours.items():
         cells = [what, spread(values)]
         for theirs in (other.get(what) for other in others):
-            middle = theirs and statistics.median(theirs)
-            cells += [spread(theirs) if theirs else "", f"{statistics.median(values) / middle:.2f}" if middle else ""]
+            middle = statistics.median(theirs or [0])
+            cells += [spread(theirs) if theirs else "", f"{statistics.median(values) / middle:.2f}" if middle >= 0.01 else ""]
         lines.append(f"| {' | '.join(cells)} |")
     return "\n".join(lines)
 

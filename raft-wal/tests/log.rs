@@ -185,7 +185,7 @@ fn a_segment_that_is_too_large_for_the_journal_is_durable_before_its_row() {
     let mut batch = wal.batch();
     for number in 1..=2 {
         batch.create(group(number), &Configuration::none(), Bytes::new());
-        batch.append(group(number), command(1, 1, vec![1; 3000]));
+        batch.append(group(number), command(1, 1, vec![1; 20_000]));
     }
     wal.submit(batch).unwrap();
     let names: Vec<&str> = wal.flush().unwrap().requests.iter().map(DiskRequest::name).collect();

@@ -74,7 +74,9 @@ def _produce(one: side.Side, seconds: float) -> tuple[float, float]:
 
 def _write_directly(directory: Path, seconds: float) -> tuple[float, float]:
     """Three threads append to a file each, and sync every write."""
-    block = mmap.mmap(-1, WRITE_BYTES)
+    block = mmap.mmap(-1, WRITE_BYTES, flags=mmap.MAP_PRIVATE)
+    with suppress(OSError):  # A virtual disk takes huge pages much faster.
+        block.madvise(mmap.MADV_HUGEPAGE)
     block.write(os.urandom(WRITE_BYTES))
 
     def append(file: int) -> int:
