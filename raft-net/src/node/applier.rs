@@ -26,7 +26,7 @@ enum Machine {
 
 /// Where entries are applied.
 enum Mode {
-    /// On the node's thread.
+    /// Within the node's turn.
     Inline {
         dedup: Dedup,
         /// The last entry of which the state machine knows that it was appended. Normally it hears of an entry when that

@@ -17,7 +17,7 @@ use crate::node::storage::state_work::{Kind, Task};
 
 /// The most bytes of entries that one read returns for the state machine. One entry is always read, whatever its size.
 const APPLY_READ_BYTES: u64 = 1 << 20;
-/// How long a group applies entries on the node's thread before the node serves its timers and connections again.
+/// How long a group applies entries within a turn before the node serves its timers and connections again.
 const INLINE_SLICE: Duration = Duration::from_millis(10);
 
 impl Group {

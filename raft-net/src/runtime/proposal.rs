@@ -43,7 +43,7 @@ impl ProposeOptions {
         Self { guard: Some(Box::new(guard)), ..self }
     }
 
-    /// Lets the caller's thread append and send a small batch if the node is idle, which saves waking the node's thread.
+    /// Lets the caller's thread append and send a batch of at most 15 KiB if no other request is in flight, which saves a wake-up.
     /// Default `false`. Leave it so if more batches follow at once, because the first would get a flush of its own.
     ///
     /// The call may then run the [`LogMachine`](crate::LogMachine) of any group, so do not hold a lock that one of them takes.

@@ -69,7 +69,7 @@ impl RealFs {
     }
 
     /// Caches at most `capacity` open files, and at least one. A file that another thread is using may stay open beyond
-    /// that until its call ends.
+    /// that until its call ends. A file that is written with direct I/O takes two descriptors.
     pub fn with_descriptors(capacity: usize) -> Self {
         let cache = Mutex::new(FileCache::new(capacity));
         let (dirs, eviction_failure, direct, followed) = Default::default();
