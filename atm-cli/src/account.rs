@@ -6,13 +6,16 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use flotilla_ops::table::is_hidden;
 use serde::{Deserialize, Serialize, Serializer};
+use unicode_normalization::UnicodeNormalization;
+use unicode_normalization::char::is_combining_mark;
 
 /// The longest name, inclusive, in characters.
 pub const MAX_NAME_CHARACTERS: usize = 64;
 
-/// The name of an account: 1 to 64 ASCII letters, digits, `.`, `_` and `-`. Upper and lower case are different. Cheap to
-/// clone: every operation names its accounts several times.
+/// The name of an account: 1 to 64 letters and digits of any script, `.`, `_` and `-`. Upper and lower case are different.
+/// Cheap to clone: every operation names its accounts several times.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(try_from = "String")]
 pub struct AccountName(Arc<str>);
@@ -32,7 +35,7 @@ pub enum AccountNameError {
     },
     /// The name has a character that is not allowed.
     #[error(
-        "invalid account name '{name}': use a-z, A-Z, digits, '.', '_' and '-', not '{}'",
+        "invalid account name '{name}': use letters, digits, '.', '_' and '-', not '{}'",
         .found.escape_debug()
     )]
     BadCharacter {
@@ -54,27 +57,16 @@ impl AccountName {
     /// Whether this could be a mistyped `other`: one letter is missing, added or wrong, or two are swapped. Upper and lower
     /// case do not count.
     pub fn is_like(&self, other: &AccountName) -> bool {
-        let (a, b) = (self.0.to_ascii_lowercase(), other.0.to_ascii_lowercase());
-        let (a, b) =
-            if a.len() <= b.len() { (a.as_bytes(), b.as_bytes()) } else { (b.as_bytes(), a.as_bytes()) };
-        let same = a.iter().zip(b).take_while(|(a, b)| a == b).count();
-        let (a, b) = (&a[same..], &b[same..]);
-        match (a, b) {
-            ([], rest) => rest.len() <= 1,
-            ([x, a @ ..], [y, b @ ..]) if a.len() == b.len() => {
-                let is_swapped = a.first() == Some(y) && b.first() == Some(x) && a[1..] == b[1..];
-                a == b || is_swapped
-            }
-            (a, [_, b @ ..]) => a == b,
-            (_, []) => false,
-        }
+        strsim::osa_distance(&self.folded(), &other.folded()) <= 1
     }
-}
 
-impl TryFrom<String> for AccountName {
-    type Error = AccountNameError;
+    /// The name without what a reader overlooks: letter case, and variants of a character such as its full-width form.
+    pub fn folded(&self) -> String {
+        self.0.nfkc().collect::<String>().to_uppercase().to_lowercase()
+    }
 
-    fn try_from(name: String) -> Result<Self, AccountNameError> {
+    /// `is_letter` decides about the characters beyond ASCII.
+    fn checked(name: String, is_letter: fn(char) -> bool) -> Result<Self, AccountNameError> {
         if name.is_empty() {
             return Err(AccountNameError::Empty);
         }
@@ -82,7 +74,9 @@ impl TryFrom<String> for AccountName {
         if characters > MAX_NAME_CHARACTERS {
             return Err(AccountNameError::TooLong { characters });
         }
-        let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
+        let allowed = |c: char| {
+            c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-') || !c.is_ascii() && is_letter(c)
+        };
         match name.chars().find(|&c| !allowed(c)) {
             Some(found) => {
                 Err(AccountNameError::BadCharacter { name: name.escape_debug().to_string(), found })
@@ -92,11 +86,22 @@ impl TryFrom<String> for AccountName {
     }
 }
 
+/// Checks a stored name. Which characters are letters depends on the version of Unicode, and all ATMs must decode the same
+/// log, so this refuses only what is not safe to print.
+impl TryFrom<String> for AccountName {
+    type Error = AccountNameError;
+
+    fn try_from(name: String) -> Result<Self, AccountNameError> {
+        Self::checked(name, |c| !is_hidden(c) && !c.is_whitespace())
+    }
+}
+
+/// Checks a typed name. Keyboards send `é` as one character or as two, and both mean the same account.
 impl FromStr for AccountName {
     type Err = AccountNameError;
 
     fn from_str(name: &str) -> Result<Self, AccountNameError> {
-        name.to_owned().try_into()
+        Self::checked(name.nfc().collect(), |c| c.is_alphanumeric() || is_combining_mark(c))
     }
 }
 
@@ -124,7 +129,9 @@ mod tests {
 
     #[test]
     fn letters_digits_and_three_signs_make_a_name() {
-        for name in ["a", "alice", "Bob.Smith-2_x", "7", "-", &"x".repeat(64)] {
+        for name in
+            ["a", "alice", "Bob.Smith-2_x", "7", "-", "José", "अमित्", "张伟", "Ольга", &"x".repeat(64)]
+        {
             assert_eq!(name.parse::<AccountName>().map(|name| name.to_string()), Ok(name.to_owned()));
         }
     }
@@ -135,8 +142,8 @@ mod tests {
         assert_eq!(read(""), Err(AccountNameError::Empty));
         assert_eq!(read(&"x".repeat(65)), Err(AccountNameError::TooLong { characters: 65 }));
         assert!(matches!(read("al ice"), Err(AccountNameError::BadCharacter { found: ' ', .. })));
-        assert!(read("José").unwrap_err().to_string().contains("'José'"));
-        assert!(matches!(read("álice"), Err(AccountNameError::BadCharacter { found: 'á', .. })));
+        assert!(read("José€").unwrap_err().to_string().contains("'José€'"));
+        assert!(["a\u{202e}b", "a\u{200d}b", "a\u{a0}b", "a\u{fffd}"].iter().all(|name| read(name).is_err()));
         assert!(matches!(read("a\u{1b}[2J"), Err(AccountNameError::BadCharacter { found: '\u{1b}', .. })));
     }
 
@@ -152,6 +159,15 @@ mod tests {
         }
         for typed in ["ali", "bob", "alicexx", "elixe", "ecila", "alcei"] {
             assert!(!is_like(typed, "alice"), "{typed}");
+        }
+    }
+
+    #[test]
+    fn names_that_read_the_same_are_equal_or_fold_together() {
+        let read = |name: &str| name.parse::<AccountName>().unwrap();
+        assert_eq!(read("Jose\u{301}"), read("José"));
+        for (one, other) in [("JOSÉ", "josé"), ("ａlice", "Alice"), ("Straße", "STRASSE")] {
+            assert_eq!(read(one).folded(), read(other).folded());
         }
     }
 

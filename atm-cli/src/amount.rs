@@ -92,16 +92,18 @@ pub enum AmountError {
 impl FromStr for Cents {
     type Err = AmountError;
 
-    /// Parses `50.00`, `50.5`, `50`, `0.05` or `1,250.75`: digits, perhaps with a comma before each three, then optionally
-    /// a point and one or two more.
+    /// Parses `50.00`, `50.5`, `50`, `.05`, `$1,250.75` or `1,00,000`: digits, perhaps in groups, then optionally a point and one
+    /// or two more. The bank has one currency, so the only sign that it knows is `$`.
     fn from_str(word: &str) -> Result<Self, AmountError> {
-        let shown = || word.escape_default().to_string();
-        if word.starts_with(['-', '+']) {
+        let shown = || word.escape_debug().to_string();
+        let number = word.strip_prefix('$').or(word.strip_suffix('$')).unwrap_or(word);
+        if number.starts_with(['-', '+']) {
             return Err(AmountError::Signed { word: shown() });
         }
-        let (whole, decimals) = match word.split_once('.') {
+        let (whole, decimals) = match number.split_once('.') {
+            Some(("", decimals)) => ("0", Some(decimals)),
             Some((whole, decimals)) => (whole, Some(decimals)),
-            None => (word, None),
+            None => (number, None),
         };
         let Some(whole) = without_commas(whole).filter(|_| decimals.is_none_or(is_digits)) else {
             return Err(AmountError::NotANumber { word: shown() });
@@ -144,9 +146,13 @@ impl<'de> Deserialize<'de> for Cents {
 fn without_commas(whole: &str) -> Option<String> {
     let mut groups = whole.split(',');
     let first = groups.next().filter(|first| is_digits(first))?;
-    let is_valid = first.len() <= 3
-        && !first.starts_with('0')
-        && groups.clone().all(|group| group.len() == 3 && is_digits(group));
+    let lengths: Vec<usize> = groups.clone().map(str::len).collect();
+    // Thousands, or as in India: thousands, and pairs of digits before them.
+    let has_groups_of = |size| {
+        first.len() <= size && matches!(&lengths[..], [others @ .., 3] if others.iter().all(|it| *it == size))
+    };
+    let is_valid =
+        !first.starts_with('0') && groups.clone().all(is_digits) && (has_groups_of(3) || has_groups_of(2));
     (is_valid || first == whole).then(|| groups.fold(first.to_owned(), |whole, group| whole + group))
 }
 
@@ -184,8 +190,26 @@ mod tests {
         assert!(matches!(read("184467440737095517"), Err(AmountError::TooLarge { .. })));
         assert!(matches!(read("99999999999999999999999"), Err(AmountError::TooLarge { .. })));
         for word in [
-            "", ".", "5.", ".5", "1,25", "1234,567", "1,000,00", "0,500", ",100", "1,", "1.2.3", "1e3",
-            "0x10", "NaN", "٣", " 5", "1.-2",
+            "",
+            ".",
+            "5.",
+            "$",
+            "$$5",
+            "€5",
+            "100,00,000",
+            "1,25",
+            "1234,567",
+            "1,000,00",
+            "0,500",
+            ",100",
+            "1,",
+            "1.2.3",
+            "1e3",
+            "0x10",
+            "NaN",
+            "٣",
+            " 5",
+            "1.-2",
         ] {
             assert!(matches!(read(word), Err(AmountError::NotANumber { .. })), "{word:?}");
         }
@@ -224,5 +248,13 @@ mod tests {
                 prop_assert_eq!(rest.checked_add(y), Some(x));
             }
         }
+    }
+
+    #[test]
+    fn an_amount_may_have_a_dollar_sign_no_leading_zero_and_indian_groups() {
+        let cents =
+            ["$50", "50$", ".5", "$1,250.75", "1,00,000.00"].map(|word| word.parse().map(Cents::as_u64));
+        assert_eq!(cents, [5_000, 5_000, 50, 125_075, 10_000_000].map(Ok));
+        assert!(matches!("$-5".parse::<Cents>(), Err(AmountError::Signed { .. })));
     }
 }

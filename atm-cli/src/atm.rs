@@ -9,7 +9,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flotilla_ops::note;
 use flotilla_ops::process::StopSignals;
+use flotilla_ops::table::count;
 use raft_core::NodeId;
 use raft_net::{Founders, NodeConfig, NodeHandle, StartError, Trust};
 use tokio::time::timeout;
@@ -52,6 +54,8 @@ pub struct Config {
     pub timeout: Timeout,
     /// How replies are printed.
     pub format: Format,
+    /// Stop at the end of a script, and tell by the exit code whether a line has failed.
+    pub strict: bool,
 }
 
 /// How replies are printed.
@@ -123,11 +127,12 @@ impl Config {
 }
 
 /// Runs an ATM until SIGINT or SIGTERM, or until a person at its terminal types `quit` or Ctrl-D. When its commands
-/// come from a pipe, the ATM keeps running after the pipe ends, because the bank needs it for a majority.
+/// come from a pipe, the ATM keeps running after the pipe ends, because the bank needs it for a majority,
+/// unless it is [strict](Config::strict). Returns the exit code.
 ///
 /// # Errors
 /// See [`RunError`].
-pub async fn run(config: Config) -> Result<(), RunError> {
+pub async fn run(config: Config) -> Result<u8, RunError> {
     let mut signals = StopSignals::listen().map_err(|why| RunError::System(why.0))?;
     let (handle, bank) = raft_net::start(config.node(), Bank::default()).await?;
     let unsettled = Unsettled::open(&config.data).map_err(RunError::Unsettled)?;
@@ -155,13 +160,14 @@ pub async fn run(config: Config) -> Result<(), RunError> {
         never = control.serve(config.identity(), session.clone()) => match never {},
         never = session.stay_fresh() => match never {},
     };
+    let code = if config.strict { terminal.script.exit_code } else { 0 };
     if timeout(STOP_TIME, terminal.close()).await.is_err() {
         tracing::warn!("the terminal did not close in time");
     }
     if timeout(STOP_TIME, handle.stop()).await.is_err() {
         tracing::warn!("the node did not stop in time; everything it confirmed is on disk");
     }
-    ending
+    ending.map(|()| code)
 }
 
 /// Sends one command to the running ATM that was started with the same flags, and returns its reply.
@@ -217,6 +223,37 @@ pub fn say(reply: &Reply, format: Format) {
 struct Terminal {
     console: Console,
     kind: TerminalKind,
+    script: Script,
+    /// The command that runs if the person answers yes.
+    asked: Option<Command>,
+}
+
+/// How far a script is, and what has failed in it.
+#[derive(Default)]
+struct Script {
+    line: u64,
+    failures: u64,
+    /// The highest exit code of a reply.
+    exit_code: u8,
+}
+
+impl Script {
+    fn note(&mut self, reply: &Reply) {
+        let what = match reply {
+            Reply::Done(_) => return,
+            Reply::Refused { .. } => "was refused",
+            Reply::Usage { .. } => "is not a valid command",
+            Reply::Unknown { .. } => "has an unknown outcome",
+        };
+        note!("Line {} {what}.", self.line);
+        (self.failures, self.exit_code) = (self.failures + 1, self.exit_code.max(reply.exit_code()));
+    }
+
+    fn end(&self) {
+        if self.failures > 0 {
+            note!("{} of the script failed.", count(self.failures, "command"));
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -234,7 +271,7 @@ impl Terminal {
             tokio::spawn(report(handle.clone(), session.clone(), editor.announcer(), editor.redraw()));
             editor.announcer().say("Type help for the commands, quit or Ctrl-D to stop this ATM.".to_owned());
             let console = Console::open(move |typing, hang_up| editor.read(&typing, hang_up))?;
-            Ok(Self { console, kind: TerminalKind::Prompt })
+            Ok(Self { console, kind: TerminalKind::Prompt, script: Script::default(), asked: None })
         } else {
             tokio::spawn(report(handle.clone(), session.clone(), Announcer::default(), || {}));
             let console = Console::open(|typing, _| {
@@ -242,24 +279,33 @@ impl Terminal {
                     tracing::warn!(%error, "cannot read standard input");
                 }
             })?;
-            Ok(Self { console, kind: TerminalKind::Pipe })
+            Ok(Self { console, kind: TerminalKind::Pipe, script: Script::default(), asked: None })
         }
     }
 
     /// Executes the commands that are typed. Returns when the ATM should stop.
     async fn converse(&mut self, session: &Session, config: &Config) {
         while let Some(Typed { line, answered }) = self.console.next().await {
-            let commands: Vec<Result<Command, CommandError>> = match &line {
-                Ok(line) => commands_in(line).map(str::parse).collect(),
-                Err(error) => vec![Err(error.clone())],
-            };
-            for command in commands {
+            self.script.line += 1;
+            for command in self.commands(line) {
+                let twin = command.as_ref().ok().and_then(|command| session.twin(command));
+                if let (Some((twin, confirmed)), TerminalKind::Prompt) = (twin, self.kind) {
+                    note!("There is an account {twin} already. Open another one beside it? Type yes or no.");
+                    self.asked = Some(confirmed);
+                    break;
+                }
                 let reply = match command {
-                    Ok(Command::Quit) => return self.console.hang_up(),
+                    Ok(Command::Quit) => {
+                        self.script.end();
+                        return self.console.hang_up();
+                    }
                     Ok(command) => session.execute(command, config.timeout).await,
                     Err(error) => Reply::usage(error),
                 };
                 say(&reply, config.format);
+                if self.kind == TerminalKind::Pipe {
+                    self.script.note(&reply);
+                }
                 session.delivered(&reply);
                 if let Reply::Done(Report::Crash) = reply {
                     self.console.hang_up();
@@ -267,10 +313,25 @@ impl Terminal {
             }
             drop(answered);
         }
-        match self.kind {
-            TerminalKind::Prompt => {}
-            TerminalKind::Pipe => std::future::pending().await,
+        self.script.end();
+        if self.kind == TerminalKind::Pipe && !config.strict {
+            std::future::pending().await
         }
+    }
+
+    /// The commands that a line stands for. After a question, any line but yes means no.
+    fn commands(&mut self, line: Result<String, CommandError>) -> Vec<Result<Command, CommandError>> {
+        if let Some(confirmed) = self.asked.take() {
+            let answer = line.as_deref().unwrap_or_default().trim().to_ascii_lowercase();
+            if matches!(answer.as_str(), "y" | "yes") {
+                return vec![Ok(confirmed)];
+            }
+            note!("Nothing was deposited.");
+            if matches!(answer.as_str(), "n" | "no") {
+                return Vec::new();
+            }
+        }
+        line.map_or_else(|error| vec![Err(error)], |line| commands_in(&line).map(str::parse).collect())
     }
 
     /// Restores the terminal. A thread that reads a pipe is abandoned, because nothing can interrupt it.
@@ -306,6 +367,7 @@ mod tests {
             moved: false,
             timeout: Timeout::default(),
             format: Format::Text,
+            strict: false,
         }
     }
 

@@ -53,10 +53,26 @@ impl StateMachine for Bank {
     /// The operation and its result. For a retry, this is the result of the first attempt.
     type Answer = Applied;
 
+    /// Version 0 has the same types, but decodes only names in ASCII.
+    const VERSION: u32 = 1;
+
     fn apply(&mut self, _: LogId, order: Order) -> Applied {
         match order {
             Order::Operate { id, operation } => self.operate(id, operation).clone(),
         }
+    }
+
+    fn upgrade_command(old: raft_net::Stored<'_>) -> Option<Order> {
+        old.decode()
+    }
+
+    fn upgrade_state(old: raft_net::Stored<'_>) -> Option<Self> {
+        old.decode()
+    }
+
+    fn downgrade_command(order: Order) -> Option<raft_net::Downgraded> {
+        let Order::Operate { operation, .. } = &order;
+        operation.to_string().is_ascii().then(|| raft_net::Downgraded::new(0, &order)).flatten()
     }
 }
 
@@ -183,6 +199,15 @@ impl Bank {
     /// Another account that a person may have meant who typed `name`.
     pub fn like(&self, name: &AccountName) -> Option<&AccountName> {
         self.accounts.keys().filter(|account| *account != name && account.is_like(name)).min()
+    }
+
+    /// The account that a first deposit to `name` was probably meant for: one whose name differs only in letter case.
+    pub fn twin(&self, name: &AccountName) -> Option<&AccountName> {
+        if self.accounts.contains_key(name) {
+            return None;
+        }
+        let folded = name.folded();
+        self.accounts.keys().filter(|account| account.folded() == folded).min()
     }
 
     /// The latest `last` operations, of one account or of all.

@@ -6,6 +6,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use flotilla_ops::input;
+
 use crate::account::{AccountName, AccountNameError};
 use crate::amount::{AmountError, Cents};
 use crate::operation::{Operation, Ticket};
@@ -22,7 +24,7 @@ pub const DEFAULT_LOG: u32 = 10;
 
 /// The reply to `help`.
 pub const HELP: &str = "Commands:
-  deposit ACCOUNT AMOUNT       put money in; the first deposit opens the account
+  deposit ACCOUNT AMOUNT       put money in; the first deposit opens the account. Alice beside alice needs --new
   withdraw ACCOUNT AMOUNT      take money out
   transfer FROM TO AMOUNT      move money between two open accounts
   balance ACCOUNT [--local]    show the balance of an account; --local: as this ATM knows it, which may be old
@@ -43,7 +45,7 @@ To see what the others do when this ATM fails:
 
   help                         show this text
   quit                         stop this ATM
-Write an amount as 50.00, 50, 0.05 or 1,250.75. A single number after history is an account if that exists, otherwise N.
+Write an amount as 50.00, $50, 0.05 or 1,250.75. A single number after history is an account if that exists, otherwise N.
 ; separates commands, and # begins a comment: cut; deposit alice 5 # no majority";
 
 /// One typed command.
@@ -51,6 +53,8 @@ Write an amount as 50.00, 50, 0.05 or 1,250.75. A single number after history is
 pub enum Command {
     /// Deposit, withdraw or transfer money.
     Operate(Operation),
+    /// A deposit that may open an account whose name differs from another one only in letter case.
+    Open(AccountName, Cents),
     /// Repeat an operation whose outcome is unknown: the one with this ticket, or the latest.
     Retry(Option<Ticket>),
     /// Show the balance of an account.
@@ -151,7 +155,7 @@ pub enum CommandError {
 impl Command {
     /// Whether the command can change balances, so that an unknown outcome matters.
     pub fn moves_money(&self) -> bool {
-        matches!(self, Command::Operate(_) | Command::Retry(_))
+        matches!(self, Command::Operate(_) | Command::Open(..) | Command::Retry(_))
     }
 
     /// Whether the ATM must be a member of the bank to execute it.
@@ -182,11 +186,14 @@ impl FromStr for Command {
             ("deposit", [account, amount]) => {
                 Command::Operate(Operation::Deposit { account: account.parse()?, amount: amount.parse()? })
             }
+            ("deposit", [account, amount, flag] | [flag, account, amount]) if is(flag, "--new") => {
+                Command::Open(account.parse()?, amount.parse()?)
+            }
             ("deposit", _) => return form("deposit ACCOUNT AMOUNT"),
-            ("withdraw", [account, amount]) => {
+            ("withdraw" | "withdrawal", [account, amount]) => {
                 Command::Operate(Operation::Withdraw { account: account.parse()?, amount: amount.parse()? })
             }
-            ("withdraw", _) => return form("withdraw ACCOUNT AMOUNT"),
+            ("withdraw" | "withdrawal", _) => return form("withdraw ACCOUNT AMOUNT"),
             ("transfer", [from, to, amount]) => {
                 let (from, to, amount) = (from.parse()?, to.parse()?, amount.parse::<Cents>()?);
                 Command::Operate(Operation::Transfer { from, to, amount })
@@ -234,7 +241,7 @@ impl FromStr for Command {
             ("heal", []) => Command::Fail(Failure::Heal(None)),
             ("heal", [atm]) => Command::Fail(Failure::Heal(Some(number(atm)?.into()))),
             ("heal", _) => return form("heal [N]"),
-            ("pause", [time]) => Command::Fail(Failure::Pause(time.to_ascii_lowercase().parse()?)),
+            ("pause", [time]) => Command::Fail(Failure::Pause(time.parse()?)),
             ("pause", _) => return form("pause TIME"),
             ("crash", []) => Command::Fail(Failure::Crash),
             ("crash", _) => return form("crash"),
@@ -255,6 +262,7 @@ impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Command::Operate(operation) => write!(f, "{operation}"),
+            Command::Open(account, amount) => write!(f, "deposit {account} {amount} --new"),
             Command::Retry(None) => f.write_str("retry"),
             Command::Retry(Some(ticket)) => write!(f, "retry {ticket}"),
             Command::Balance(account) => write!(f, "balance {account}"),
@@ -310,15 +318,12 @@ fn content(line: &str) -> &str {
 
 /// What to try instead of an unknown command.
 fn advice(word: &str) -> String {
-    let word = word.to_ascii_lowercase();
-    let is_like = |known: &&str| {
-        let names = known.parse::<AccountName>().ok().zip(word.parse::<AccountName>().ok());
-        word.starts_with(known) || names.is_some_and(|(known, word)| known.is_like(&word))
-    };
-    let mut known = HELP.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-    known
-        .find(is_like)
-        .map_or("try help".to_owned(), |meant| format!("did you mean {meant}? Otherwise try help"))
+    let word = word.to_lowercase();
+    let known = || HELP.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let is_part = |known: &&str| word.starts_with(known) || word.len() >= 3 && known.starts_with(&word);
+    let near = input::nearest(&word, known()).filter(|(known, edits)| *edits <= known.len().div_ceil(3));
+    let meant = known().find(is_part).or(near.map(|(known, _)| known));
+    meant.map_or("try help".to_owned(), |meant| format!("did you mean {meant}? Otherwise try help"))
 }
 
 /// The command that shows the history of an account, even if it does not exist and its name is a number.
@@ -426,7 +431,7 @@ mod tests {
     #[test]
     fn a_mistyped_command_gets_a_suggestion() {
         let error = |line| read(line).unwrap_err().to_string();
-        assert!(error("withdrawal alice 1").contains("did you mean withdraw?"));
+        assert!(error("withdrawl alice 1").contains("did you mean withdraw?"));
         assert!(error("Depsoit alice 1").contains("did you mean deposit?"));
         assert_eq!(error("dance"), "unknown command 'dance': try help");
     }

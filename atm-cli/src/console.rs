@@ -74,11 +74,10 @@ impl Typing {
     }
 }
 
-/// Reads a pipe or file to its end, and passes on every line that is not empty.
+/// Reads a pipe or file to its end, and passes on every line, so that the caller can number them.
 pub fn read_lines(mut input: impl BufRead, typing: &Typing) -> io::Result<()> {
     while let Some(line) = read_line(&mut input)? {
-        let blank = line.as_ref().is_ok_and(|line| line.trim().is_empty());
-        if !blank && !typing.pass(line) {
+        if !typing.pass(line) {
             break;
         }
     }

@@ -7,7 +7,7 @@ mod migrate;
 mod output;
 
 use std::io::IsTerminal;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
 use demo::Pace;
 use flotilla_ops::flags::manual::ManualCommand;
+use flotilla_ops::input::address;
 use flotilla_ops::{note, process};
 use raft_core::{GroupId, NodeId};
 use raft_net::{Certificates, Founders, NodeConfig, Recovery, Trust};
@@ -37,11 +38,13 @@ Examples:
   atm 1 --peers 1=10.0.0.1:6001,2=10.0.0.2:6001,3=10.0.0.3:6001 --certs certs     the ATMs run on three machines
 
 If standard input is a pipe or a file, each line is a command, and # begins a comment. When the input ends, the ATM
-keeps running until SIGINT or SIGTERM.
+keeps running until SIGINT or SIGTERM, unless it runs with --strict. Failed lines are reported by number.
 
-Exit codes of exec: 0 done, 1 refused (nothing happened), 2 wrong usage, 3 unknown outcome.
+Exit codes of exec and --strict: 0 done, 1 refused (nothing happened), 2 wrong usage, 3 unknown outcome.
 RUST_LOG sets what is logged to standard error; NO_COLOR turns colours off.";
 
+/// The port of an address without one.
+const PORT: u16 = 6001;
 /// The ATMs, unless --peers lists others.
 const PEERS: &str = "1=127.0.0.1:6001,2=127.0.0.1:6002,3=127.0.0.1:6003";
 
@@ -56,10 +59,10 @@ struct Flags {
     #[arg(long, value_name = "N", hide = true, conflicts_with = "number")]
     id: Option<u64>,
     /// All ATMs of the bank, this one included
-    #[arg(long, value_name = "ID=HOST:PORT,...", default_value = PEERS)]
+    #[arg(long, value_name = "ID=HOST:PORT,...", default_value = PEERS, value_parser = address::nodes::<Founders, PORT>)]
     peers: Founders,
     /// Where this ATM listens for the others [default: its address in --peers]
-    #[arg(long, value_name = "HOST:PORT", value_parser = resolve)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = address::listen::<PORT>)]
     listen: Option<SocketAddr>,
     /// The data directory; created if it does not exist [default: atm-data/N]
     #[arg(long, value_name = "DIR")]
@@ -79,6 +82,9 @@ struct Flags {
     /// Print each reply as one JSON object on one line
     #[arg(long, global = true)]
     json: bool,
+    /// Stop at the end of a script, with the highest exit code of its lines
+    #[arg(long)]
+    strict: bool,
     #[command(subcommand)]
     action: Option<Action>,
 }
@@ -149,7 +155,7 @@ enum LogAction {
         /// The data directory of a stopped ATM
         data_dir: PathBuf,
         /// The ATMs whose disks are lost for good
-        #[arg(long, value_name = "N,...", value_delimiter = ',', required = true)]
+        #[arg(long, value_name = "N,...", value_delimiter = ',', required = true, value_parser = |id: &str| id.trim().parse::<u64>())]
         lost: Vec<u64>,
         /// Go on with this copy although other ATMs have one, too
         #[arg(long, value_name = "GROUP")]
@@ -229,6 +235,7 @@ impl Flags {
             trust,
             timeout: self.timeout,
             format: if self.json { Format::Json } else { Format::Text },
+            strict: self.strict,
         };
         match config.validate() {
             Ok(()) => config,
@@ -254,17 +261,11 @@ fn run(config: Config) -> anyhow::Result<ExitCode> {
     let runtime = runtime()?;
     let ending = runtime.block_on(atm::run(config));
     runtime.shutdown_timeout(Duration::from_secs(1));
-    ending?;
-    Ok(ExitCode::SUCCESS)
+    Ok(ending?.into())
 }
 
 fn runtime() -> anyhow::Result<Runtime> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")
-}
-
-fn resolve(address: &str) -> Result<SocketAddr, String> {
-    let mut addresses = address.to_socket_addrs().map_err(|error| error.to_string())?;
-    addresses.next().ok_or_else(|| format!("{address} resolves to no IP address"))
 }
 
 #[cfg(test)]

@@ -68,8 +68,17 @@ impl Session {
             let what = format_args!("refused: this ATM has lost its data; type replace {id} at another ATM");
             return Reply::refused(RefusedBy::Atm, what);
         }
+        if let Some((twin, confirmed)) = self.twin(&command) {
+            let what = format_args!(
+                "refused: there is an account {twin} already; to open another one beside it: {confirmed}"
+            );
+            return Reply::refused(RefusedBy::Atm, what);
+        }
         match command {
             Command::Operate(operation) => self.begin(operation, timeout).await,
+            Command::Open(account, amount) => {
+                self.begin(Operation::Deposit { account, amount }, timeout).await
+            }
             Command::Retry(ticket) => self.retry(ticket, timeout).await,
             Command::Balance(account) => match self.read(timeout, |bank| bank.balance(&account)).await {
                 Ok(Ok(balance)) => Reply::Done(Report::Balance(Balance { account, balance })),
@@ -103,6 +112,14 @@ impl Session {
             Command::Help => Reply::Done(Report::Help),
             Command::Quit => Reply::usage(QUIT_ELSEWHERE),
         }
+    }
+
+    /// For a deposit that would open an account beside its [twin](Bank::twin): that twin, and the command that does so all the
+    /// same. This guards against typos and is no rule of the bank, so this ATM's own state is enough.
+    pub fn twin(&self, command: &Command) -> Option<(AccountName, Command)> {
+        let Command::Operate(Operation::Deposit { account, amount }) = command else { return None };
+        let twin = self.bank.read_local(|bank| bank.twin(account).cloned()).ok()??;
+        Some((twin, Command::Open(account.clone(), *amount)))
     }
 
     /// Call it when a reply is delivered. After [`Report::Crash`], the ATM ends.

@@ -4,6 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use flotilla_ops::input::units;
+
 /// A timeout of 1 ms to 10 minutes, inclusive. Written as `5s`, `500ms` or `2m`. The default is 5 s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeout(Duration);
@@ -14,7 +16,7 @@ const MAX: Duration = Duration::from_secs(600);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidTimeout {
-    /// The word is not a whole number with a unit.
+    /// The word is not a number with a unit.
     #[error("invalid timeout '{word}': write it as 5s, 500ms or 2m")]
     Form {
         /// The word as it was typed.
@@ -52,19 +54,8 @@ impl FromStr for Timeout {
     type Err = InvalidTimeout;
 
     fn from_str(word: &str) -> Result<Self, InvalidTimeout> {
-        let digits = word.bytes().take_while(u8::is_ascii_digit).count();
-        let (number, unit) = word.split_at(digits);
-        let millis_per_unit = match unit {
-            "ms" => 1,
-            "s" => 1_000,
-            "m" => 60_000,
-            _ => return Err(InvalidTimeout::Form { word: word.to_owned() }),
-        };
-        if number.is_empty() {
-            return Err(InvalidTimeout::Form { word: word.to_owned() });
-        }
-        let millis = number.parse::<u64>().unwrap_or(u64::MAX).saturating_mul(millis_per_unit);
-        let time = Duration::from_millis(millis);
+        let time = units::duration(word, None).map_err(|_| InvalidTimeout::Form { word: word.to_owned() })?;
+        let time = Duration::from_millis(time.as_millis() as u64);
         if time.is_zero() || time > MAX {
             return Err(InvalidTimeout::OutOfRange { word: word.to_owned() });
         }
@@ -89,10 +80,10 @@ mod tests {
         assert_eq!(read("5s"), Ok(5_000));
         assert_eq!(read("500ms"), Ok(500));
         assert_eq!(read("10m"), Ok(600_000));
-        for word in ["", "5", "s", "-5s", "1.5s", "5 s", "5h"] {
+        for word in ["", "5", "s", "-5s", "1,5s"] {
             assert!(matches!(read(word), Err(InvalidTimeout::Form { .. })), "{word:?}");
         }
-        for word in ["0s", "601s", "99999999999999999999m"] {
+        for word in ["0s", "601s", "5h"] {
             assert!(matches!(read(word), Err(InvalidTimeout::OutOfRange { .. })), "{word:?}");
         }
     }

@@ -91,3 +91,38 @@ fn a_closed_pipe_changes_no_exit_code() {
     assert_eq!(without_reader(atm().args(["log", "migrate"]).arg(atms.data(1)), ""), Some(0));
     assert_eq!(without_reader(atm().args(["log", "migrate"]).arg(atms.data(1).join("missing")), ""), Some(2));
 }
+
+#[test]
+fn a_name_may_be_in_any_script_and_a_twin_needs_a_confirmation() {
+    let atms = Atms::start();
+    for line in ["Deposit José $50", "deposit अमित 1", "Withdrawal Jose\u{301} .5"] {
+        assert_eq!(atms.settle(1, line).1, 0, "{line}");
+    }
+    let refused = atms.exec(1, "deposit josé 5");
+    assert!(refused.code == 1 && refused.out.contains("deposit josé 5.00 --new"), "{refused:?}");
+    assert!(atms.read(2, "balance José").contains("49.50"));
+    for line in ["deposit josé 5 --new", "deposit josé 1", "deposit José 1"] {
+        assert_eq!(atms.settle(1, line).1, 0, "{line}");
+    }
+}
+
+#[test]
+fn a_strict_script_names_its_failed_lines_and_exits_with_their_code() {
+    let atms = Atms::prepare();
+    let run = |script: &str| {
+        let mut command = atms.atm(1);
+        let piped =
+            command.arg("--strict").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = piped.spawn().unwrap();
+        child.stdin.take().unwrap().write_all(script.as_bytes()).unwrap();
+        let ended = child.wait_with_output().unwrap();
+        (ended.status.code(), String::from_utf8(ended.stderr).unwrap())
+    };
+    assert_eq!(run("help").0, Some(0));
+    let (code, said) = run("# first\r\n\r\nblance ann\r\nretry\r\nhelp");
+    assert_eq!(code, Some(2));
+    for part in ["did you mean balance?", "Line 3 is not a valid command", "Line 4 was refused", "2 commands"]
+    {
+        assert!(said.contains(part), "{said}");
+    }
+}

@@ -8,7 +8,7 @@
 //! use broker::client::batch::{NewRecord, Sequence, encode};
 //! use broker::record::{Batches, CheckedBatch, LeaderEpoch, MAX_BATCH_BYTES, Offset, contents, patch};
 //!
-//! let record = NewRecord { key: None, value: "hello".into() };
+//! let record = NewRecord::of("hello");
 //! let sent = encode(Sequence { producer: 7, epoch: 0, first: 0 }, &[record]);
 //!
 //! // The leader of term 3 checks the batch and gives it the next offset.
@@ -24,7 +24,7 @@
 //!
 //! # Where to read
 //!
-//! This crate is the program: the commands in [`cli`], the local cluster in [`dev`], and the small Kafka [`client`] that the
+//! The programs `flotilla` and `broker` share this crate: the commands in [`cli`], the local cluster in [`dev`], and the small Kafka [`client`] that the
 //! commands use. The broker itself is three crates below it, which this one re-exports:
 //!
 //! | crate | holds |
@@ -34,6 +34,7 @@
 //! | [`broker_core`] | record batches, the state machines, and the [`service`] traits between the other two |
 #![forbid(unsafe_code)]
 
+pub mod allocator;
 pub mod cli;
 pub mod client;
 pub mod dev;

@@ -54,6 +54,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admin;
+pub mod cli;
 pub mod console;
 pub mod controller;
 pub mod events;

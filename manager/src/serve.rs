@@ -1,6 +1,6 @@
 //! Runs one manager: a founder of the managers' group, with an HTTP port.
 //!
-//! The `manager` binary runs one. `broker dev` runs three.
+//! `flotilla serve` and `manager serve` run one. `flotilla dev` runs three.
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 use crate::admin::auth::AdminAuth;
 use crate::admin::dev::DevControl;
-use crate::admin::groups::Brokers;
+use crate::admin::relay::Brokers;
 use crate::admin::token::{AdminToken, TOKEN_FILE};
 use crate::admin::{self, Shown};
 use crate::controller::{isolation, reassign, upgrade};
@@ -32,6 +32,9 @@ use crate::status::view::{ClusterView, ViewSource};
 const HANDING_OVER: Duration = Duration::from_secs(2);
 /// The pause between two attempts of a new manager to find out what has changed.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+
+/// A manager has one log, which is rarely written.
+const JOURNAL_BYTES: u64 = 2 << 20;
 
 /// The configuration of a manager.
 #[derive(Clone, Debug)]
@@ -55,8 +58,10 @@ pub struct ManagerConfig {
     /// The file with the token for changes over HTTP. It is created if it does not exist. `None` means
     /// [`TOKEN_FILE`] in `dir`.
     pub token_file: Option<PathBuf>,
-    /// The HTTP addresses of brokers, which tell the console about consumer groups. May be empty.
+    /// The HTTP addresses of brokers, through which the console reaches records and groups. May be empty.
     pub broker_http: Vec<HostPort>,
+    /// Whether the console reads and changes data through those brokers while clients need not log in.
+    pub console_data: bool,
     /// Whom the manager takes for a node of the cluster. With certificates, HTTP is encrypted, too.
     pub trust: Trust,
     /// The timeouts and windows of the managers' group.
@@ -174,6 +179,7 @@ pub async fn run_with_hosts(
         restore_after,
         token_file,
         broker_http,
+        console_data,
         trust,
         raft,
     } = config;
@@ -196,10 +202,14 @@ pub async fn run_with_hosts(
         raft,
         wal: Default::default(),
     };
-    node.wal.moved = moved;
+    (node.wal.moved, node.wal.journal_bytes) = (moved, JOURNAL_BYTES);
     let (machine, view) = MetadataMachine::new();
     // The addresses of brokers are in the metadata.
-    let handle = NodeBuilder::new(node).address_book(false).start_log_machine(Box::new(machine)).await?;
+    let handle = NodeBuilder::new(node)
+        .address_book(false)
+        .join_late(true)
+        .start_log_machine(Box::new(machine))
+        .await?;
     let token = match AdminToken::open(&token_file) {
         Ok(token) => token,
         Err(why) => {
@@ -212,7 +222,7 @@ pub async fn run_with_hosts(
     let cluster_view = view_source(managers, handle.clone(), view.clone(), restore.clone());
     let history = events::History::default();
     let client = ManagerClient::new(handle.clone(), view.clone());
-    let brokers = Brokers::new(broker_http, certificates.clone());
+    let brokers = Brokers::new(broker_http, certificates.clone(), console_data);
     // Without certificates, no one has to log in.
     let (current, is_current) = watch::channel(certificates.is_none());
     let auth = AdminAuth::new(token, view.clone(), is_current);
@@ -236,6 +246,7 @@ pub async fn run_with_hosts(
     tasks.spawn("catch-up", catch_up(client.clone(), current));
     tasks.spawn("events", events::watch(client.clone(), cluster_view, history));
     tasks.spawn("registration", join::register_manager(client.clone()));
+    tasks.spawn("connections", admin::managers::report_connections(client.clone()));
     tasks.spawn("registered disks", join::prefer_registered_disks(client.clone()));
     tasks.spawn("controller", look_after(client, restore_after, restore));
     Ok(Manager { handle, view, peer_addr, http_addr: http.address(), http, tasks })

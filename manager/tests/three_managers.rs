@@ -55,6 +55,7 @@ impl Cluster {
             restore_after: Duration::from_secs(1),
             token_file: None,
             broker_http: Vec::new(),
+            console_data: false,
             trust: Trust::default(),
             raft: raft_core::Options::default(),
         };

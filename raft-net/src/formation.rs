@@ -101,6 +101,8 @@ pub enum Trouble {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     Founder,
+    /// A founder that also joins a cluster which was formed without it.
+    LateFounder,
     Learner,
 }
 
@@ -123,6 +125,11 @@ impl Formation {
     /// it had stored that and before it created the root group.
     pub fn founder(mine: ReplicaId, cluster: Option<ClusterId>, founders: BTreeSet<NodeId>) -> Self {
         Self::new(mine, cluster, Part::Founder, founders)
+    }
+
+    /// Lets a founder join, without a vote, a cluster that was formed before it was listed.
+    pub(crate) fn or_late(self, may_be_late: bool) -> Self {
+        Self { part: if may_be_late { Part::LateFounder } else { self.part }, ..self }
     }
 
     /// For a learner.
@@ -175,7 +182,9 @@ impl Formation {
             _ if self.is_settled_well() => true,
             _ if self.settled.is_some() => false,
             Part::Learner => false,
-            Part::Founder => self.heard.get(node).is_some_and(|(_, at)| now.since(*at) <= FRESH),
+            Part::Founder | Part::LateFounder => {
+                self.heard.get(node).is_some_and(|(_, at)| now.since(*at) <= FRESH)
+            }
         };
         self.founders.iter().copied().filter(|node| !has_answered(node)).collect()
     }
@@ -202,8 +211,8 @@ impl Formation {
             return Some(Verdict::Joined { cluster, genesis });
         }
         Some(match genesis.voter_on(self.mine.node) {
-            Some(_) => self.formed(cluster, genesis),
-            None => Verdict::Trouble(Trouble::WithoutMe { by }),
+            None if self.part == Part::Founder => Verdict::Trouble(Trouble::WithoutMe { by }),
+            _ => self.formed(cluster, genesis),
         })
     }
 
@@ -329,6 +338,15 @@ mod tests {
         for node in 1..=3 {
             assert_eq!(formation.heard(at(1), &hello(fresh(node))), trouble);
         }
+    }
+
+    #[test]
+    fn a_founder_that_may_be_late_joins_a_formed_cluster_but_forms_none_without_the_others() {
+        let all = (1..=5).map(NodeId::new).collect();
+        let mut formation = Formation::founder(fresh(4), None, all).or_late(true);
+        assert_eq!(formation.heard(at(0), &hello(fresh(5))), Verdict::Waiting);
+        let joined = Verdict::Formed { cluster: cluster_id(&genesis()), genesis: genesis() };
+        assert_eq!(formation.heard(at(0), &formed(fresh(2))), joined);
     }
 
     #[test]

@@ -21,7 +21,8 @@ pub struct Options {
     /// their segments yet always stay in memory: those of pending rounds, and at most what the two journal files hold.
     pub tail_cache_bytes: u64,
     /// The size of each of the two journal files of a new directory, in bytes. Default 16 MiB, at least 32 KiB, at most 1
-    /// GiB. On a small file system, it is a sixteenth of that.
+    /// GiB. On a small file system, it is a sixteenth of that. Below the default, the ballast shrinks with it: that file lets
+    /// a directory open on a full disk, and then has room for 1,024 logs for each MiB of this size, but at least 2,048.
     pub journal_bytes: u64,
     /// A group that writes more than this in one flush is synced by itself. The journal makes all others durable, with one
     /// fdatasync. If several groups write up to eight times as much while the disk keeps up, it takes these too.

@@ -475,8 +475,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         let started = produce::start(Call::new(&self.context, &self.session, &mut request)).await?;
         let (context, session) = (self.context.clone(), self.session.clone());
         Ok(Box::pin(async move {
-            let finished = produce::finish(started).await;
-            context.request_metrics.produced(finished.committed());
+            let finished = produce::finish(started, &context.request_metrics.traffic).await;
             if finished.is_response_wanted() {
                 return Ok(Some(finished.answer(&mut request, &*context.backend, &session)));
             }

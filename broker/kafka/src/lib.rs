@@ -42,9 +42,13 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod traffic;
 pub mod wire;
 
+pub use apis::alter_user_scram_credentials::set_password;
+pub use apis::configs::{check_promise, of_new_topic};
 pub use limits::Limits;
 pub use outside::{Listeners, OutsideAddresses, OutsideAddressesError};
 pub use sasl::token::{TokenRules, Tokens};
 pub use server::Port;
+pub use traffic::{MAX_TOPIC_SERIES, OTHER_TOPICS};

@@ -7,17 +7,16 @@ use flotilla_ops::metrics::MetricsText;
 use kafka_protocol::messages::ApiKey;
 use raft_net::Histogram;
 
+use crate::traffic::Traffic;
 use crate::wire::Api;
 
 /// Counts what the clients of a broker request. Each request costs a few additions.
 #[derive(Debug)]
 pub(crate) struct RequestMetrics {
     apis: Vec<(ApiKey, Requests)>,
-    produce_times: Histogram,
-    fetch_times: Histogram,
+    /// Of all APIs but Produce and Fetch.
     other_times: Histogram,
-    produced: [AtomicU64; 2],
-    fetched: [AtomicU64; 2],
+    pub(crate) traffic: Traffic,
     refused_connections: AtomicU64,
     throttled_requests: AtomicU64,
 }
@@ -27,22 +26,7 @@ pub(crate) struct RequestMetrics {
 struct Requests {
     all: AtomicU64,
     failed: AtomicU64,
-}
-
-/// An amount of records.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Volume {
-    /// Size of their batches, as they are in the log.
-    pub(crate) bytes: u64,
-    /// Their number.
-    pub(crate) records: u64,
-}
-
-impl std::ops::AddAssign for Volume {
-    fn add_assign(&mut self, other: Self) {
-        self.bytes += other.bytes;
-        self.records += other.records;
-    }
+    times: Histogram,
 }
 
 impl RequestMetrics {
@@ -50,11 +34,8 @@ impl RequestMetrics {
     pub(crate) fn new(served: &[&Api]) -> Self {
         Self {
             apis: served.iter().map(|api| (api.key, Requests::default())).collect(),
-            produce_times: Histogram::default(),
-            fetch_times: Histogram::default(),
             other_times: Histogram::default(),
-            produced: Default::default(),
-            fetched: Default::default(),
+            traffic: Traffic::default(),
             refused_connections: AtomicU64::default(),
             throttled_requests: AtomicU64::default(),
         }
@@ -66,23 +47,11 @@ impl RequestMetrics {
             let requests = &self.apis[at].1;
             add(&requests.all, 1);
             add(&requests.failed, has_failed.into());
+            requests.times.record(time);
         }
-        let times = match api {
-            ApiKey::Produce => &self.produce_times,
-            ApiKey::Fetch => &self.fetch_times,
-            _ => &self.other_times,
-        };
-        times.record(time);
-    }
-
-    /// Batches of a producer were committed.
-    pub(crate) fn produced(&self, volume: Volume) {
-        add_volume(&self.produced, volume);
-    }
-
-    /// A consumer gets these batches.
-    pub(crate) fn fetched(&self, volume: Volume) {
-        add_volume(&self.fetched, volume);
+        if !matches!(api, ApiKey::Produce | ApiKey::Fetch) {
+            self.other_times.record(time);
+        }
     }
 
     /// There were too many connections for another one.
@@ -125,37 +94,21 @@ impl RequestMetrics {
             "Requests that waited, because their clients had taken more than their quotas.",
             of(&self.throttled_requests),
         );
+        let times = || names.iter().map(String::as_str).zip(self.apis.iter().map(|(_, it)| it.times.read()));
         page.histograms(
             ("flotilla_kafka_request_seconds", "api"),
             "Time from the last byte of a request to its response. A Fetch also waits for records, as its client asks.",
-            [
-                ("Produce", self.produce_times.read()),
-                ("Fetch", self.fetch_times.read()),
-                ("other", self.other_times.read()),
-            ],
+            times().filter(|(api, _)| ["Produce", "Fetch"].contains(api)).chain([("other", self.other_times.read())]),
         );
-        let [produced_bytes, produced_records] = self.produced.each_ref().map(of);
-        let [fetched_bytes, fetched_records] = self.fetched.each_ref().map(of);
-        page.counter(
-            "flotilla_produced_bytes_total",
-            "Size of the batches that were committed.",
-            produced_bytes,
+        page.histograms(
+            ("flotilla_kafka_api_seconds", "api"),
+            "The same as flotilla_kafka_request_seconds, for each API that has had a request.",
+            times().filter(|(_, times)| times.count() > 0),
         );
-        page.counter("flotilla_produced_records_total", "Records that were committed.", produced_records);
-        page.counter(
-            "flotilla_fetched_bytes_total",
-            "Size of the batches that consumers got.",
-            fetched_bytes,
-        );
-        page.counter("flotilla_fetched_records_total", "Records that consumers got.", fetched_records);
+        self.traffic.add_totals(page);
     }
 }
 
 fn add(counter: &AtomicU64, count: u64) {
     counter.fetch_add(count, Ordering::Relaxed);
-}
-
-fn add_volume([bytes, records]: &[AtomicU64; 2], volume: Volume) {
-    add(bytes, volume.bytes);
-    add(records, volume.records);
 }

@@ -95,6 +95,12 @@ impl Port {
         self.context.request_metrics.add_metrics(page);
     }
 
+    /// Adds the traffic of each topic that `is_shown`.
+    pub fn add_topic_metrics(&self, page: &mut MetricsText, is_shown: impl Fn(&str) -> bool) {
+        let exists = |topic: &str| self.context.backend.topic_id(topic).is_some();
+        self.context.request_metrics.traffic.add_topics(page, exists, is_shown);
+    }
+
     /// The clients that have used up their share of the memory or of the connections.
     pub fn offenders(&self) -> Vec<Offender> {
         self.clients.offenders()

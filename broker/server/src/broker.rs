@@ -90,14 +90,14 @@ impl Broker {
         let (refused_sender, refused) = watch::channel(None);
         let (serving_sender, is_serving) = watch::channel(false);
         let port = Port::new(Limits::default(), backend.clone(), config.tokens);
-        let gateway = Gateway::new(
+        let gateway = Arc::new(Gateway::new(
             backend.clone(),
             config.id,
             kafka,
             listeners.certificates.clone(),
             port.authenticator(),
             is_serving.clone(),
-        );
+        ));
         backend.set_peers(Peers::new(config.id, kafka, listeners.certificates.clone()));
         let peers = Peers::new(config.id, kafka, listeners.certificates.clone());
         let cleaner = Arc::new(Cleaner::new(client.clone(), registry.clone()));
@@ -105,7 +105,7 @@ impl Broker {
             cleaner: cleaner.clone(),
             backend: backend.clone(),
             port: port.clone(),
-            managers: config.managers,
+            gateway: gateway.clone(),
             refused: refused.clone(),
             is_serving: is_serving.clone(),
         });
@@ -281,7 +281,7 @@ async fn bind(address: SocketAddr) -> Result<TcpListener, StartBrokerError> {
 
 async fn serve_http(
     address: Option<SocketAddr>,
-    gateway: Gateway,
+    gateway: Arc<Gateway>,
     probes: Router,
     certificates: Option<Arc<Certificates>>,
     hosts: Vec<AllowedHost>,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -16,10 +17,11 @@ use flotilla_ops::rounds;
 use manager_metadata::alerts::Alerts;
 use manager_metadata::{FeatureLevel, RegisterBrokerRefused};
 use raft_core::{Fault, GroupId, NodeId};
-use raft_net::{DiskRoom, Founders, Load, Space};
+use raft_net::{DiskRoom, Load, Space};
 use tokio::sync::watch;
 
 use crate::backend::ClusterBackend;
+use crate::http::Gateway;
 use crate::replicas::cleaner::Cleaner;
 use crate::replicas::transaction_metrics;
 
@@ -28,7 +30,7 @@ pub(super) struct Monitor {
     pub(super) backend: Arc<ClusterBackend>,
     pub(super) cleaner: Arc<Cleaner>,
     pub(super) port: Port,
-    pub(super) managers: Founders,
+    pub(super) gateway: Arc<Gateway>,
     pub(super) refused: watch::Receiver<Option<RegisterBrokerRefused>>,
     pub(super) is_serving: watch::Receiver<bool>,
 }
@@ -73,7 +75,7 @@ pub(super) fn routes(monitor: Monitor) -> Router {
     let (measured, probed) = (monitor.clone(), monitor.clone());
     let readyz = async move || probed.readyz().await;
     let healthz = async move || monitor.healthz().await;
-    let metrics = async move || measured.metrics().await;
+    let metrics = async move |request: Request| measured.metrics(request).await;
     let probes = Router::new().route("/healthz", get(healthz)).route("/readyz", get(readyz));
     guard::readable(probes.route("/metrics", get(metrics)))
 }
@@ -131,7 +133,7 @@ impl Monitor {
             .count()
     }
 
-    async fn metrics(&self) -> MetricsText {
+    async fn metrics(&self, request: Request) -> MetricsText {
         let handle = self.backend.handle();
         let mut load = metrics::load(handle).await;
         let mut page = MetricsText::default();
@@ -156,6 +158,7 @@ impl Monitor {
             registry.consumer_groups() as u64,
         );
         transaction_metrics::add(registry, &mut page);
+        self.gateway.add_named_metrics(&mut page, &self.port, request).await;
         page
     }
 
@@ -166,7 +169,7 @@ impl Monitor {
         }
         let load = load.ok_or(Unhealthy::Silent)?;
         check_disk(load)?;
-        check_managers(&self.managers, &self.backend.handle().live())?;
+        check_managers(&self.backend.voters(), &self.backend.handle().live())?;
         if let Some(fault) = self.backend.handle().status(GroupId::ROOT).and_then(|root| root.fenced) {
             return Err(Unhealthy::Fenced(fault));
         }
@@ -193,8 +196,8 @@ fn check_disk(load: &Load) -> Result<(), Unhealthy> {
 }
 
 /// Without a majority of the managers, this broker hears of no new topic or leader.
-fn check_managers(managers: &Founders, live: &[NodeId]) -> Result<(), Unhealthy> {
-    let connected = managers.ids().filter(|id| live.contains(id)).count();
+fn check_managers(managers: &[NodeId], live: &[NodeId]) -> Result<(), Unhealthy> {
+    let connected = managers.iter().filter(|id| live.contains(id)).count();
     let all = managers.len();
     if 2 * connected > all { Ok(()) } else { Err(Unhealthy::FewManagers { connected, all }) }
 }
@@ -223,7 +226,7 @@ mod tests {
 
     #[test]
     fn half_of_the_managers_are_too_few() {
-        let managers: Founders = "101=h:1,102=h:2,103=h:3,104=h:4".parse().expect("a list");
+        let managers = [101, 102, 103, 104].map(NodeId::new);
         let check = |live: &[u64]| {
             check_managers(&managers, &live.iter().copied().map(NodeId::new).collect::<Vec<_>>())
         };

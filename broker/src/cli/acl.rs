@@ -327,7 +327,10 @@ mod tests {
     fn a_line_makes_a_rule_for_each_operation_on_each_resource() {
         let line = "broker acl deny ann read,describe-configs --topic team-* --group * --cluster --from ::ffff:10.0.0.1";
         let parsed = BrokerCli::try_parse_from(line.split_whitespace()).expect("it is valid");
-        let Command::Acl(AclCommand::Deny { rights, .. }) = parsed.command else { panic!("{parsed:?}") };
+        let Command::Queue(crate::cli::QueueCommand::Acl(AclCommand::Deny { rights, .. })) = parsed.command
+        else {
+            panic!("{parsed:?}")
+        };
         let shown: Vec<Shown> =
             rules(&rights.who, &resources(&rights), &rights, Effect::Deny).iter().map(Shown::of).collect();
         let rule = |operation, resource, name: Option<&str>| {

@@ -24,10 +24,9 @@ pub(super) fn connect(at: &Bootstrap) -> Result<Client, Failure> {
     let (others, last) = at.bootstrap.rsplit_once(',').unwrap_or(("", &at.bootstrap));
     let connected = others
         .split_terminator(',')
-        .map(str::trim)
         .filter(|address| Client::answers(address, PROBE, &at.security()))
         .find_map(|address| connect_to(address, at).ok());
-    Ok(connected.map_or_else(|| connect_to(last.trim(), at), Ok)?)
+    Ok(connected.map_or_else(|| connect_to(last, at), Ok)?)
 }
 
 /// How long the commands for records try again while a partition has no leader.
@@ -36,13 +35,22 @@ pub(super) const PATIENCE: RetryPolicy = RetryPolicy::For(Duration::from_secs(60
 /// Finds a topic through the first broker in the list that answers.
 pub(super) fn find_topic(name: &str, if_absent: IfAbsent, at: &Bootstrap) -> Result<Topic, Failure> {
     check_topic_name(name)?;
-    let bootstrap: Vec<String> = at.bootstrap.split(',').map(|address| address.trim().to_owned()).collect();
+    let bootstrap: Vec<String> = at.bootstrap.split(',').map(str::to_owned).collect();
     Ok(Topic::find(&bootstrap, at.security(), name, if_absent, &PATIENCE)?)
 }
 
 /// Fails with the part of Kafka's rule for names that this one breaks.
 pub(super) fn check_topic_name(name: &str) -> Result<(), Failure> {
     TopicName::new(name).map(drop).map_err(|why| Failure::new(format!("invalid topic {name:?}: {why}")))
+}
+
+/// Fails if the topic does not have this partition.
+pub(super) fn check_partition(topic: &Topic, partition: i32) -> Result<(), Failure> {
+    if topic.partitions().any(|known| known == partition) {
+        return Ok(());
+    }
+    Err(Failure::new(format!("topic '{}' has no partition {partition}", topic.name()))
+        .hint(format!("choose one from 0 to {}", topic.partitions().last().unwrap_or(0))))
 }
 
 /// Connects to one broker, as the user that `at` names.
@@ -78,9 +86,6 @@ pub(super) fn reason(error: ResponseError, message: Option<&str>) -> String {
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         let hint = match &error {
-            ClientError::Unreachable { why, .. } if why.kind() == std::io::ErrorKind::InvalidInput => {
-                "write each address of --bootstrap as HOST:PORT, such as localhost:9092"
-            }
             ClientError::Unreachable { .. } => {
                 "start a broker with `broker dev`, or choose another one with --bootstrap HOST:PORT"
             }

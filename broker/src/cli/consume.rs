@@ -8,17 +8,17 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use broker_core::record::{Content, Isolation};
 use flotilla_ops::note;
 use flotilla_ops::process::StopSignals;
-use serde_json::{Map, Value, json};
 
 use super::args::ConsumeArgs;
 use super::connect::{PATIENCE, find_topic};
 use super::failure::Failure;
+use super::format::write_json;
 use super::group::{Member, Standing};
+use super::start::Range;
 use crate::client::consumer::{Consumer, Fetched};
-use crate::client::topic::{IfAbsent, OffsetSpec};
+use crate::client::topic::IfAbsent;
 
 /// How often to commit the offsets of a group.
 const COMMIT_EVERY: Duration = Duration::from_secs(1);
@@ -53,12 +53,9 @@ pub(super) fn run(args: ConsumeArgs) -> Result<(), Failure> {
 fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result<(), Failure> {
     let mut out = BufWriter::with_capacity(1 << 16, out);
     let mut topic = find_topic(&args.topic, IfAbsent::Fail, &args.at)?;
-    let is_follower = args.follow || !args.from_beginning && args.group.is_none();
-    let end =
-        if args.isolation == Isolation::ReadCommitted { OffsetSpec::LastStable } else { OffsetSpec::End };
-    let from = if args.from_beginning || args.group.is_some() { OffsetSpec::Start } else { end };
-    let mut positions = topic.offsets(from, &PATIENCE)?;
-    let ends = if is_follower { BTreeMap::new() } else { topic.offsets(end, &PATIENCE)? };
+    let Range { mut positions, ends } = Range::of(args, &mut topic)?;
+    let is_follower = ends.is_empty();
+    let (format, is_terminal) = (args.format.clone().unwrap_or_default(), io::stdout().is_terminal());
     let mut share = match &args.group {
         Some(group) => Some(Share::join(Member::new(group, &args.topic, &args.at), &mut positions)?),
         None => None,
@@ -88,7 +85,16 @@ fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result
             };
             for record in batch.records()?.take(usize::try_from(left).unwrap_or(usize::MAX)) {
                 let record = record?;
-                if let Err(why) = write_record(&mut out, batch.partition, &record, args.at.json) {
+                if args.last.is_some()
+                    && ends.get(&batch.partition).is_some_and(|end| record.offset.as_i64() >= *end)
+                {
+                    break;
+                }
+                let written = match args.at.json {
+                    true => write_json(&mut out, batch.partition, &record),
+                    false => format.write(&mut out, is_terminal, (&args.topic, batch.partition), &record),
+                };
+                if let Err(why) = written {
                     return Err(abandon(share, why));
                 }
                 left -= 1;
@@ -172,64 +178,5 @@ impl Share {
     fn leave(mut self) -> Result<(), Failure> {
         self.commit()?;
         self.member.leave()
-    }
-}
-
-fn write_record(out: &mut impl Write, partition: i32, record: &Content, is_json: bool) -> io::Result<()> {
-    if !is_json {
-        out.write_all(record.value.as_deref().unwrap_or_default())?;
-        return out.write_all(b"\n");
-    }
-    let mut shown = json!({"partition": partition, "offset": record.offset.as_i64(),
-                           "timestamp": record.timestamp_ms,
-                           "key": text(record.key.as_deref()), "value": text(record.value.as_deref())});
-    if !record.headers.is_empty() {
-        let headers = record.headers();
-        let headers: Map<String, Value> =
-            headers.map(|(name, value)| (String::from_utf8_lossy(name).into_owned(), text(value))).collect();
-        // An object keeps only the last header of each name.
-        if headers.len() < record.headers().count() {
-            let all =
-                record.headers().map(|(name, value)| json!({"key": text(Some(name)), "value": text(value)}));
-            shown["all_headers"] = all.collect();
-        }
-        shown["headers"] = headers.into();
-    }
-    writeln!(out, "{shown}")
-}
-
-/// Text as a string, and other bytes as a list of numbers.
-fn text(bytes: Option<&[u8]>) -> Value {
-    bytes.map_or(Value::Null, |bytes| {
-        std::str::from_utf8(bytes).map_or_else(|_| json!(bytes.to_vec()), Value::from)
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use broker_core::record::Offset;
-    use bytes::Bytes;
-
-    use super::*;
-
-    #[test]
-    fn a_record_is_a_line_of_text_or_of_json() {
-        let record = Content {
-            offset: Offset::new(3),
-            timestamp_ms: 1000,
-            key: None,
-            value: Some(Bytes::from_static(b"a\"b")),
-            headers: Bytes::from_static(b"\x08kind\x02\xff"),
-        };
-        let written = |is_json| {
-            let mut out = Vec::new();
-            write_record(&mut out, 2, &record, is_json).expect("it writes to memory");
-            out
-        };
-        assert_eq!(written(false), b"a\"b\n");
-        let shown: Value = serde_json::from_slice(&written(true)).expect("it is JSON");
-        let expected = json!({"partition": 2, "offset": 3, "timestamp": 1000, "key": null, "value": "a\"b",
-                              "headers": {"kind": [255]}});
-        assert_eq!(shown, expected);
     }
 }

@@ -6,6 +6,7 @@ use std::{fmt, io};
 use flotilla_ops::input::AmbiguousName;
 use flotilla_ops::note;
 use flotilla_ops::process::SignalError;
+use flotilla_ops::table::is_hidden;
 
 /// Why a command failed.
 #[derive(Debug, PartialEq, Eq)]
@@ -36,16 +37,21 @@ impl Failure {
     }
 
     /// Prints the error and returns the exit code.
-    pub(crate) fn report(self) -> ExitCode {
+    pub fn report(self) -> ExitCode {
         if self.quiet {
             return ExitCode::SUCCESS;
         }
-        note!("Error: {}", self.what);
+        // Names in it may come from other clients.
+        note!("Error: {}", printable(&self.what));
         if let Some(hint) = self.hint {
-            note!("Hint: {hint}");
+            note!("Hint: {}", printable(&hint));
         }
         ExitCode::FAILURE
     }
+}
+
+fn printable(text: &str) -> String {
+    text.replace(|c| c != '\n' && is_hidden(c), "?")
 }
 
 impl fmt::Display for Failure {

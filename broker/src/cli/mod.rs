@@ -8,17 +8,24 @@ mod acl_names;
 mod args;
 mod bench;
 mod compaction;
+mod confirm;
 mod connect;
 mod consume;
+mod describe;
 mod dev;
 mod dump;
 mod failure;
+mod format;
 mod group;
+mod lines;
+mod metadata;
 mod password;
 mod principal;
 mod produce;
 mod quota;
-mod serve;
+mod replication;
+pub mod serve;
+mod start;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -30,54 +37,63 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
+use flotilla_ops::flags::data_dir::{self, BROKER};
 use flotilla_ops::task::ServerRuntime;
 
 pub use args::{
-    AclCommand, BenchArgs, BrokerCli, ClusterArgs, Command, ConsumeArgs, DevArgs, DevCommand, DevNodeArgs,
-    GroupCommand, LogCommand, ProduceArgs, QuotaCommand, RightArgs, ServeArgs, TokenArgs, TopicCommand,
-    TransactionCommand, UserCommand, VerifyArgs, WhoseArgs,
+    AclCommand, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, ClusterArgs, Command, ConsumeArgs, DevArgs,
+    DevCommand, DevNodeArgs, GroupCommand, LogCommand, ProduceArgs, QueueCommand, QuotaCommand, ResetArgs,
+    RightArgs, ServeArgs, Start, Target, TokenArgs, TopicCommand, TransactionCommand, UserCommand,
+    VerifyArgs, WhoseArgs,
 };
 pub use failure::Failure;
 pub use password::{Password, PasswordError};
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
-    let cli = BrokerCli::parse();
-    let verbosity = match &cli.command {
-        Command::Serve(_) => tracing::Level::INFO,
-        _ => tracing::Level::WARN,
-    };
-    flotilla_ops::process::log_to_stderr(verbosity.into());
-    raft_net::open_files::raise_limit();
-    let ended = match cli.command {
-        Command::Serve(args) => on_runtime(serve::run(*args)),
-        Command::Dev(args) => dev::run(args),
-        Command::Produce(args) => produce::run(args, &mut std::io::stdout().lock()),
-        Command::Consume(args) => consume::run(args),
-        Command::Verify(args) => on_runtime(verify::run(args)),
-        Command::Bench(args) => on_runtime(bench::run(args)),
-        Command::Topic(command) => topic::run(command, &mut std::io::stdout().lock()),
-        Command::Group(command) => group::run(command, &mut std::io::stdout().lock()),
-        Command::Transaction(command) => transaction::run(command, &mut std::io::stdout().lock()),
-        Command::User(command) => user::run(command, &mut std::io::stdout().lock()),
-        Command::Acl(command) => acl::run(command, &mut std::io::stdout().lock()),
-        Command::Quota(command) => quota::run(command, &mut std::io::stdout().lock()),
-        Command::Manual(command) => return command.run(BrokerCli::command()),
-        Command::Log(LogCommand::Dump { data_dir, topic, partition }) => {
-            dump::run(&data_dir, &topic, partition, &mut std::io::stdout().lock())
-        }
-        Command::Log(LogCommand::Verify { data_dir, json }) => return raft_net::verify_log(&data_dir, json),
-        Command::Log(LogCommand::Recover(args)) => return recover(args),
-        Command::Log(LogCommand::Migrate { data_dir }) => return crate::migrate::run(&data_dir),
-    };
-    match ended {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(),
+    match BrokerCli::parse().command {
+        Command::Serve(args) => serve::as_server(args.options.log_format, serve::run(*args)),
+        Command::Queue(command) => command.run(),
+        Command::Manual(command) => command.run(BrokerCli::command()),
+    }
+}
+
+impl QueueCommand {
+    /// Runs the command as that of this process, and prints its result or its error.
+    pub fn run(self) -> ExitCode {
+        flotilla_ops::process::log_to_stderr(tracing::Level::WARN.into());
+        raft_net::open_files::raise_limit();
+        let out = || std::io::stdout().lock();
+        let ended = match self {
+            Self::Dev(args) => dev::run(args),
+            Self::Produce(args) => produce::run(args, &mut out()),
+            Self::Consume(args) => consume::run(args),
+            Self::Verify(args) => on_runtime(verify::run(args)),
+            Self::Bench(args) => on_runtime(bench::run(args)),
+            // `consume` locks the output itself, on another thread.
+            Self::Topic(command) => topic::run(command, &mut std::io::stdout()),
+            Self::Group(command) => group::run(command, &mut out()),
+            Self::Transaction(command) => transaction::run(command, &mut out()),
+            Self::User(command) => user::run(command, &mut out()),
+            Self::Acl(command) => acl::run(command, &mut out()),
+            Self::Quota(command) => quota::run(command, &mut out()),
+            Self::Log(LogCommand::Dump { data_dir, topic, partition }) => {
+                dump::run(&data_dir::of(&data_dir, BROKER), &topic, partition, &mut out())
+            }
+            Self::Log(LogCommand::Verify { data_dir, json }) => {
+                return raft_net::verify_log(&data_dir::of(&data_dir, BROKER), json);
+            }
+            Self::Log(LogCommand::Recover(args)) => return recover(args),
+            Self::Log(LogCommand::Migrate { data_dir }) => {
+                return crate::migrate::run(&data_dir::of(&data_dir, BROKER));
+            }
+        };
+        ended.map_or_else(Failure::report, |()| ExitCode::SUCCESS)
     }
 }
 
 fn recover(args: flotilla_ops::flags::recover::RecoverArgs) -> ExitCode {
-    let code = args.run(None);
+    let code = args.run(BROKER, None);
     if code == ExitCode::SUCCESS {
         // The reader of a pipe may have gone.
         let _ = writeln!(

@@ -4,85 +4,153 @@
 //! batches. A batch has up to 1 MB, or one longer line. The leader enforces the topic's `max.message.bytes`, which a producer
 //! may not be authorized to read, so batches shrink when it refuses one as too large.
 
-use std::collections::BTreeMap;
-use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, IsTerminal, Write};
 use std::mem::take;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread::JoinHandle;
 
 use broker_core::record::MAX_BATCH_BYTES;
 use broker_core::record::builder::{MAX_BATCH_SIZE, NewRecord};
 use broker_core::record::partitioner::partition_of;
-use bytes::Bytes;
-use flotilla_ops::input::is_utf16;
 use flotilla_ops::note;
 use flotilla_ops::table::count;
 use kafka_protocol::ResponseError;
 use serde_json::json;
 
 use super::args::ProduceArgs;
-use super::connect::{PATIENCE, find_topic, reason};
+use super::connect::{PATIENCE, check_partition, find_topic, reason};
 use super::failure::Failure;
+use super::lines::{Line, LineError, Lines, Syntax};
 use super::topic::max_message_bytes;
 use crate::client::producer::{Outcome, Producer};
-use crate::client::topic::{IfAbsent, Topic};
+use crate::client::topic::IfAbsent;
 
 /// How many batches may wait to be sent.
 const WAITING: usize = 4;
 
+/// Some lines, or the number of the one that ends the input with an error.
+type Chunk = Result<Vec<Line>, (u64, LineError)>;
+
 /// Sends all records. Returns when each is acknowledged.
 pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Failure> {
     let topic = find_topic(&args.topic, IfAbsent::Create, &args.at)?;
-    let partition = choose(&topic, args.key.as_deref(), args.partition)?;
-    let mut producer = Producer::new(topic, PATIENCE);
-    let (mut batches, reading) = read(take(&mut args.records), args.key.clone().map(Bytes::from));
-    let (mut stored, mut most) = (0, usize::MAX);
-    while let Some(mut unsent) = batches.next() {
-        while !unsent.is_empty() {
-            let length = fitting(&unsent, most);
-            let deliveries = producer.send(BTreeMap::from([(partition, unsent[..length].to_vec())]));
-            match deliveries.first().map(|delivery| delivery.outcome) {
-                Some(Outcome::Acknowledged { .. }) => stored += unsent.drain(..length).len(),
-                Some(Outcome::Refused(ResponseError::MessageTooLarge)) if length > 1 => {
-                    most = size(&unsent[..length]) / 2;
-                }
-                Some(Outcome::Refused(why)) => return Err(refusal(why, producer.refusal(), stored, &args)),
-                Some(Outcome::Unknown) | None => {
-                    let what = format!(
-                        "no leader has acknowledged the last {}: they may be stored or not",
-                        records(length)
-                    );
-                    return Err(Failure::new(what).hint(stored_before(stored)));
-                }
+    args.partition.map_or(Ok(()), |partition| check_partition(&topic, partition))?;
+    let mut chunks = read(take(&mut args.records), Syntax::of(&args));
+    let mut sender = Sender {
+        args: &args,
+        partitions: (topic.partitions().count() as u32).max(1),
+        producer: Producer::new(topic, PATIENCE),
+        random: uuid::Uuid::new_v4().as_fields().0,
+        most: usize::MAX,
+        stored: BTreeMap::new(),
+    };
+    while let Some(chunk) = chunks.next() {
+        let sent = match chunk {
+            Ok(lines) => sender.send(lines),
+            Err((line, LineError::TooLong)) => {
+                let message = format!("no topic accepts more than {MAX_BATCH_BYTES} bytes");
+                Err(refusal(ResponseError::MessageTooLarge, Some(&message), line, &args))
             }
-        }
+            Err((line, LineError::Invalid(why))) => {
+                Err(Failure::new(format!("cannot read line {line}: {why}")))
+            }
+        };
+        sent.map_err(|failure| failure.hint(sender.progress()))?;
     }
-    match reading.join() {
-        Ok(Ok(())) => {}
-        Ok(Err(ReadError::TooLong)) => {
-            let message = format!("no topic accepts more than {MAX_BATCH_BYTES} bytes");
-            return Err(refusal(ResponseError::MessageTooLarge, Some(&message), stored, &args));
-        }
-        Ok(Err(ReadError::Io(why))) => {
-            return Err(
-                Failure::new(format!("cannot read line {}: {why}", stored + 1)).hint(stored_before(stored))
-            );
-        }
-        Err(_) => {
-            return Err(Failure::new("the thread that reads the lines failed").hint(stored_before(stored)));
-        }
-    }
+    let records: usize = sender.stored.values().sum();
+    let first = || sender.partition_of(args.key.as_deref().map(str::as_bytes), None);
+    let only = (sender.stored.len() <= 1).then(|| sender.stored.keys().copied().next().unwrap_or_else(first));
     if args.at.json {
-        writeln!(out, "{}", json!({"topic": args.topic, "partition": partition, "records": stored}))?;
+        writeln!(out, "{}", json!({"topic": args.topic, "partition": only, "records": records}))?;
     } else {
-        writeln!(out, "sent {} to {}, partition {partition}", records(stored), args.topic)?;
+        let place =
+            only.map_or_else(|| count(sender.stored.len(), "partition"), |only| format!("partition {only}"));
+        writeln!(out, "sent {} to {}, {place}", count(records, "record"), args.topic)?;
     }
     Ok(())
 }
 
-/// Why the line after the `stored` ones is not stored. `message` is that of the broker.
-fn refusal(why: ResponseError, message: Option<&str>, stored: usize, args: &ProduceArgs) -> Failure {
-    let (topic, line) = (&args.topic, stored + 1);
+struct Sender<'a> {
+    args: &'a ProduceArgs,
+    producer: Producer,
+    partitions: u32,
+    /// Chooses the partition of the records without a key.
+    random: u32,
+    /// The largest batch that the topic may accept.
+    most: usize,
+    /// How many records each partition has acknowledged.
+    stored: BTreeMap<i32, usize>,
+}
+
+impl Sender<'_> {
+    fn partition_of(&self, key: Option<&[u8]>, named: Option<i32>) -> i32 {
+        let usual =
+            || key.map_or((self.random % self.partitions) as i32, |key| partition_of(key, self.partitions));
+        self.args.partition.or(named).unwrap_or_else(usual)
+    }
+
+    /// Sends lines, with one batch in flight for each partition.
+    fn send(&mut self, lines: Vec<Line>) -> Result<(), Failure> {
+        let (mut unsent, mut ended) = (BTreeMap::<i32, VecDeque<Line>>::new(), Ok(()));
+        for line in lines {
+            let partition = self.partition_of(line.record.key.as_deref(), line.partition);
+            if !(0..self.partitions as i32).contains(&partition) {
+                let (line, topic) = (line.number, &self.args.topic);
+                ended =
+                    Err(Failure::new(format!("line {line}: topic '{topic}' has no partition {partition}")));
+                break;
+            }
+            unsent.entry(partition).or_default().push_back(line);
+        }
+        while !unsent.is_empty() {
+            self.send_once(&mut unsent)?;
+            unsent.retain(|_, lines| !lines.is_empty());
+        }
+        ended
+    }
+
+    fn send_once(&mut self, unsent: &mut BTreeMap<i32, VecDeque<Line>>) -> Result<(), Failure> {
+        let batches = unsent.iter().map(|(partition, lines)| (*partition, fitting(lines, self.most)));
+        let mut failure = None;
+        for delivery in self.producer.send(batches.collect()) {
+            let Some(lines) = unsent.get_mut(&delivery.partition) else { continue };
+            let first = lines.front().map_or(0, |line| line.number);
+            match delivery.outcome {
+                Outcome::Acknowledged { .. } => {
+                    *self.stored.entry(delivery.partition).or_default() +=
+                        lines.drain(..delivery.records).len();
+                }
+                Outcome::Refused(ResponseError::MessageTooLarge) if delivery.records > 1 => {
+                    self.most = self.most.min(size(lines.range(..delivery.records)) / 2);
+                }
+                Outcome::Refused(why) => {
+                    failure.get_or_insert_with(|| refusal(why, self.producer.refusal(), first, self.args));
+                }
+                Outcome::Unknown => {
+                    let records = count(delivery.records, "record");
+                    failure = Some(Failure::new(format!(
+                        "no leader has acknowledged the last {records}, from line {first} on: they may be stored or not"
+                    )));
+                }
+            }
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// What is stored after a failure.
+    fn progress(&self) -> String {
+        let stored: usize = self.stored.values().sum();
+        let (records, are) = (count(stored, "record"), if stored == 1 { "is" } else { "are" });
+        if self.args.partition.is_none() && (self.args.json_lines || self.args.key_separator.is_some()) {
+            return format!("{records} {are} stored, in the order of their lines within each partition");
+        }
+        format!("{records} before it {are} stored")
+    }
+}
+
+/// Why a line is not stored. `message` is that of the broker.
+fn refusal(why: ResponseError, message: Option<&str>, line: u64, args: &ProduceArgs) -> Failure {
+    let topic = &args.topic;
     let what = match why {
         ResponseError::MessageTooLarge => match max_message_bytes(topic, &args.at) {
             Some(limit) => format!(
@@ -102,182 +170,106 @@ fn refusal(why: ResponseError, message: Option<&str>, stored: usize, args: &Prod
                  broker acl allow {user} write --topic {topic}"
             )
         }
-        _ => format!("the brokers refuse a record for topic '{topic}': {}", reason(why, message)),
+        _ => format!("the brokers refuse line {line} for topic '{topic}': {}", reason(why, message)),
     };
-    Failure::new(what).hint(stored_before(stored))
+    Failure::new(what)
 }
 
-fn stored_before(stored: usize) -> String {
-    format!("{} before it {} stored", records(stored), if stored == 1 { "is" } else { "are" })
-}
-
-/// How many of the first records fit into `most` bytes; at least one.
-fn fitting(records: &[NewRecord], most: usize) -> usize {
+/// The first records that fit into `most` bytes; at least one.
+fn fitting(lines: &VecDeque<Line>, most: usize) -> Vec<NewRecord> {
     let mut sum = 0;
-    let fits = |record: &&NewRecord| {
-        sum += record.size();
-        sum <= most
+    let fits = |(position, line): &(usize, &Line)| {
+        sum += line.record.size();
+        sum <= most || *position == 0
     };
-    records.iter().take_while(fits).count().max(1)
+    lines.iter().enumerate().take_while(fits).map(|(_, line)| line.record.clone()).collect()
 }
 
-fn records(number: usize) -> String {
-    count(i32::try_from(number).unwrap_or(i32::MAX), "record")
+fn size<'a>(lines: impl IntoIterator<Item = &'a Line>) -> usize {
+    lines.into_iter().map(|line| line.record.size()).sum()
 }
 
-/// The partition for all records.
-fn choose(topic: &Topic, key: Option<&str>, partition: Option<i32>) -> Result<i32, Failure> {
-    let partitions = topic.partitions().count() as u32;
-    if partitions == 0 {
-        return Err(Failure::new(format!("topic '{}' has no partitions", topic.name())));
-    }
-    match (partition, key) {
-        (Some(partition), _) if topic.partitions().any(|known| known == partition) => Ok(partition),
-        (Some(partition), _) => {
-            Err(Failure::new(format!("topic '{}' has no partition {partition}", topic.name()))
-                .hint(format!("choose one from 0 to {}", partitions - 1)))
-        }
-        (None, Some(key)) => Ok(partition_of(key.as_bytes(), partitions)),
-        (None, None) => Ok((uuid::Uuid::new_v4().as_u128() % u128::from(partitions)) as i32),
-    }
+/// The chunks of the reading thread. Several small ones become a larger one.
+struct Chunks {
+    chunks: Receiver<Chunk>,
+    next: Option<Chunk>,
 }
 
-/// Batches of lines. Several small ones become a larger one.
-struct Batches {
-    lines: Receiver<Vec<NewRecord>>,
-    next: Option<Vec<NewRecord>>,
-}
-
-impl Batches {
-    fn next(&mut self) -> Option<Vec<NewRecord>> {
-        let mut batch = self.next.take().or_else(|| self.lines.recv().ok())?;
-        let mut size = size(&batch);
-        while let Ok(more) = self.lines.try_recv() {
-            size += self::size(&more);
-            if size > MAX_BATCH_SIZE {
-                self.next = Some(more);
-                break;
+impl Chunks {
+    fn next(&mut self) -> Option<Chunk> {
+        let mut chunk = self.next.take().or_else(|| self.chunks.recv().ok())?;
+        let Ok(lines) = &mut chunk else { return Some(chunk) };
+        let mut bytes = size(&*lines);
+        while let Ok(more) = self.chunks.try_recv() {
+            bytes += more.as_ref().map_or(0, size);
+            match more {
+                Ok(more) if bytes <= MAX_BATCH_SIZE => lines.extend(more),
+                other => {
+                    self.next = Some(other);
+                    break;
+                }
             }
-            batch.extend(more);
         }
-        Some(batch)
-    }
-}
-
-fn size(records: &[NewRecord]) -> usize {
-    records.iter().map(NewRecord::size).sum()
-}
-
-/// Why the next line cannot be read.
-#[derive(Debug, PartialEq, Eq)]
-enum ReadError {
-    /// No topic could accept it.
-    TooLong,
-    Io(String),
-}
-
-/// Warns if the first line shows that the input has bytes which are probably not meant for consumers.
-fn warn_of_encoding(first: &[u8]) {
-    if is_utf16(first) {
-        note!(
-            "Warning: the input looks like UTF-16, and is sent byte for byte. Convert it with: iconv -f UTF-16 -t UTF-8"
-        );
-    }
-    if first.starts_with("\u{feff}".as_bytes()) {
-        note!(
-            "Warning: the input starts with a byte order mark (BOM), which becomes part of the first record."
-        );
-    }
-    if first.ends_with(b"\r\n") {
-        note!(
-            "Warning: lines end with CRLF, and the records keep the carriage return. Remove it with: tr -d '\\r'"
-        );
+        Some(chunk)
     }
 }
 
 /// Reads the records from the command line, or else from standard input.
-fn read(records: Vec<String>, key: Option<Bytes>) -> (Batches, JoinHandle<Result<(), ReadError>>) {
-    let (sender, lines) = sync_channel(WAITING);
-    let reading = std::thread::spawn(move || {
-        if !records.is_empty() {
-            let text = records.into_iter().map(|record| record + "\n").collect::<String>();
-            return split(text.as_bytes(), key.as_ref(), &sender);
+fn read(records: Vec<String>, syntax: Syntax) -> Chunks {
+    let (sender, chunks) = sync_channel(WAITING);
+    std::thread::spawn(move || {
+        if records.is_empty() {
+            if io::stdin().is_terminal() {
+                note!("Each line becomes a record. Ctrl-D ends.");
+            }
+            return split(Lines::new(io::stdin().lock(), syntax), &sender);
         }
-        if io::stdin().is_terminal() {
-            note!("Each line becomes a record. Ctrl-D ends.");
+        for (number, record) in (1..).zip(records) {
+            let line = syntax.parse(number, record.into());
+            sender.send(line.map(|line| vec![line]).map_err(|why| (number, why))).ok()?;
         }
-        split(io::stdin().lock(), key.as_ref(), &sender)
+        Some(())
     });
-    (Batches { lines, next: None }, reading)
+    Chunks { chunks, next: None }
 }
 
-/// Splits `input` into lines, and sends those that have arrived as a batch.
-fn split(input: impl Read, key: Option<&Bytes>, to: &SyncSender<Vec<NewRecord>>) -> Result<(), ReadError> {
-    let mut input = BufReader::with_capacity(1 << 16, input);
-    let (mut batch, mut batch_size) = (Vec::new(), 0);
-    for number in 1u64.. {
-        let mut line = Vec::new();
-        let read = (&mut input).take(MAX_BATCH_BYTES as u64 + 1).read_until(b'\n', &mut line);
-        let is_end = read.map_err(|why| ReadError::Io(why.to_string()))? == 0;
-        if number == 1 {
-            warn_of_encoding(&line);
+/// Sends the lines that have arrived as a chunk, until the input ends. `None` if the receiver has gone, and reported why.
+fn split(mut lines: Lines<impl io::Read>, to: &SyncSender<Chunk>) -> Option<()> {
+    let (mut chunk, mut bytes) = (Vec::new(), 0);
+    let flush =
+        |chunk: &mut Vec<Line>| if chunk.is_empty() { Some(()) } else { to.send(Ok(take(chunk))).ok() };
+    loop {
+        let line = match lines.next() {
+            Ok(Some(line)) => line,
+            Ok(None) => return flush(&mut chunk),
+            Err(why) => return flush(&mut chunk).and_then(|()| to.send(Err((lines.number, why))).ok()),
+        };
+        let size = line.record.size();
+        if bytes + size > MAX_BATCH_SIZE {
+            flush(&mut chunk)?;
         }
-        if line.last() == Some(&b'\n') {
-            line.pop();
-        }
-        let record = NewRecord { key: key.cloned(), value: line.into() };
-        let size = record.size();
-        if record.value.len() > MAX_BATCH_BYTES {
-            if !batch.is_empty() {
-                let _ = to.send(batch);
-            }
-            return Err(ReadError::TooLong);
-        }
-        if is_end || batch_size + size > MAX_BATCH_SIZE {
-            // If the receiver is gone, it has reported why.
-            if !batch.is_empty() && to.send(take(&mut batch)).is_err() || is_end {
-                return Ok(());
-            }
-            batch_size = 0;
-        }
-        batch.push(record);
-        batch_size += size;
-        if !input.buffer().contains(&b'\n') {
-            if to.send(take(&mut batch)).is_err() {
-                return Ok(());
-            }
-            batch_size = 0;
+        bytes = if chunk.is_empty() { size } else { bytes + size };
+        chunk.push(line);
+        if !lines.has_more() {
+            flush(&mut chunk)?;
         }
     }
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn lines(input: &[u8]) -> (Vec<Vec<usize>>, Result<(), ReadError>) {
+    #[test]
+    fn chunks_fit_into_a_batch_and_an_error_comes_after_the_lines_before_it() {
+        let input = [b"x\n".repeat(100_000), vec![b'x'; MAX_BATCH_BYTES + 1]].concat();
         let (sender, receiver) = sync_channel(100);
-        let ended = split(input, None, &sender);
+        split(Lines::new(&input[..], Syntax::default()), &sender);
         drop(sender);
-        let lengths = |batch: Vec<NewRecord>| batch.iter().map(|record| record.value.len()).collect();
-        (receiver.iter().map(lengths).collect(), ended)
-    }
-
-    #[test]
-    fn each_line_is_a_record() {
-        assert_eq!(lines(b"one\n\nthree\r\nlast"), (vec![vec![3, 0, 6], vec![4]], Ok(())));
-        assert_eq!(lines(b""), (vec![], Ok(())));
-    }
-
-    #[test]
-    fn batches_and_lines_have_a_largest_size() {
-        let (batches, ended) = lines(&b"twenty bytes of text\n".repeat(100_000));
-        assert_eq!((batches.iter().map(Vec::len).sum::<usize>(), ended), (100_000, Ok(())));
-        assert!(batches.iter().all(|batch| batch.len() * (20 + 28) <= MAX_BATCH_SIZE));
-
-        let (batches, ended) = lines(&[&b"short\n"[..], &vec![b'x'; MAX_BATCH_BYTES + 1]].concat());
-        assert_eq!(batches.concat(), [5]);
-        assert_eq!(ended, Err(ReadError::TooLong));
+        let mut chunks = Chunks { chunks: receiver, next: None };
+        let mut all: Vec<Chunk> = std::iter::from_fn(|| chunks.next()).collect();
+        assert_eq!(all.pop(), Some(Err((100_001, LineError::TooLong))));
+        assert!(all.iter().flatten().all(|lines| size(lines) <= MAX_BATCH_SIZE));
+        assert_eq!(all.iter().flatten().map(Vec::len).sum::<usize>(), 100_000);
     }
 }

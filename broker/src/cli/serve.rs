@@ -1,14 +1,14 @@
-//! `broker serve`: runs one broker until a signal stops it.
+//! Runs one broker until a signal stops it.
 
+use std::process::ExitCode;
 use std::sync::Arc;
 
 use broker_core::group::classic::Settings;
 use broker_kafka::Tokens;
 use broker_server::{
-    Broker, BrokerConfig, DEFAULT_COORDINATORS, DEFAULT_REPLICAS, OutsideListener, StartBrokerError,
-    TopicDefaults,
+    Broker, BrokerConfig, DEFAULT_COORDINATORS, OutsideListener, StartBrokerError, TopicDefaults,
 };
-use flotilla_ops::process::StopSignals;
+use flotilla_ops::process::{LogFormat, StopSignals};
 use manager_metadata::RegisterBrokerRefused;
 use raft_core::NodeId;
 use raft_net::Trust;
@@ -16,29 +16,63 @@ use raft_net::Trust;
 use super::args::ServeArgs;
 use super::failure::Failure;
 
+/// Runs `server` as all that this process does, and prints its error.
+pub fn as_server(log: LogFormat, server: impl Future<Output = Result<(), Failure>>) -> ExitCode {
+    log.start(tracing::Level::INFO.into());
+    raft_net::open_files::raise_limit();
+    super::on_runtime(server).map_or_else(Failure::report, |()| ExitCode::SUCCESS)
+}
+
 /// Runs a broker until SIGINT or SIGTERM, then stops it cleanly.
 pub(super) async fn run(args: ServeArgs) -> Result<(), Failure> {
-    let data = args.data.display().to_string();
     let mut stop = StopSignals::listen()?;
+    let broker = start(args, raft_wal::Options::default()).await?;
+    let ended = tokio::select! {
+        () = stop.next() => Ok(()),
+        ended = ended(&broker) => ended,
+    };
+    finish(broker, ended).await
+}
+
+/// Starts a broker with these flags, and these sizes of its log.
+///
+/// # Errors
+/// If a file cannot be read, or the broker does not start.
+pub async fn start(args: ServeArgs, wal: raft_wal::Options) -> Result<Broker, Failure> {
+    let data = args.data.display().to_string();
     let trust = args.trust.load(NodeId::new(args.id)).map_err(|why| Failure::new(why.to_string()))?;
-    let tokens = args.tokens.load().map_err(|why| Failure::new(why.to_string()))?;
-    let (hosts, cleaner_rate) = (args.allow_host.clone(), u64::from(args.cleaner_rate) << 20);
-    let broker = Broker::start_with_hosts(config(args, trust, tokens), hosts).await?;
+    let tokens = args.options.tokens.load().map_err(|why| Failure::new(why.to_string()))?;
+    let (hosts, cleaner_rate) = (args.options.allow_host.clone(), args.options.cleaner_rate);
+    let broker = Broker::start_with_hosts(config(args, trust, tokens, wal), hosts).await?;
     broker.set_cleaner_rate(cleaner_rate);
     tracing::info!(
         id = %broker.handle().id(), kafka = %broker.kafka(), peer = %broker.peer(), data, "serve: started, joining"
     );
-    let failure = tokio::select! {
-        () = stop.next() => None,
-        refused = broker.refused() => failure_of(&broker, &refused),
-        () = broker.ended() => Some(Failure::new("the broker stopped by itself").hint("its log says why")),
-    };
+    Ok(broker)
+}
+
+/// Waits until a broker cannot continue.
+///
+/// # Errors
+/// Unless that is because it was decommissioned.
+pub async fn ended(broker: &Broker) -> Result<(), Failure> {
+    tokio::select! {
+        refused = broker.refused() => failure_of(broker, &refused).map_or(Ok(()), Err),
+        () = broker.ended() => Err(Failure::new("the broker stopped by itself").hint("its log says why")),
+    }
+}
+
+/// Stops a broker. It hands its partitions over first, unless it has failed.
+///
+/// # Errors
+/// That of `ended`.
+pub async fn finish(broker: Broker, ended: Result<(), Failure>) -> Result<(), Failure> {
     tracing::info!("serve: stopping");
-    if failure.is_none() {
+    if ended.is_ok() {
         broker.hand_over().await;
     }
     broker.stop().await;
-    failure.map_or(Ok(()), Err)
+    ended
 }
 
 /// A decommissioned broker has not failed, so a service manager should not start it again.
@@ -51,36 +85,40 @@ fn failure_of(broker: &Broker, refused: &RegisterBrokerRefused) -> Option<Failur
     Some(Failure::new(refused.to_string()))
 }
 
-fn config(args: ServeArgs, trust: Trust, tokens: Option<Arc<Tokens>>) -> BrokerConfig {
+fn config(
+    args: ServeArgs,
+    trust: Trust,
+    tokens: Option<Arc<Tokens>>,
+    wal: raft_wal::Options,
+) -> BrokerConfig {
+    let options = args.options;
     BrokerConfig {
         id: NodeId::new(args.id),
         listen: args.listen,
         kafka: args.kafka,
         http: args.http,
         advertise: args.advertise,
-        outside: args
+        outside: options
             .outside
-            .zip(args.outside_brokers)
+            .zip(options.outside_brokers)
             .map(|(listen, brokers)| OutsideListener { listen, brokers }),
         advertise_peer: args.advertise_peer,
-        rack: args.rack,
+        rack: options.rack,
         managers: args.managers,
         data: args.data,
         defaults: TopicDefaults {
-            partitions: args.default_partitions,
-            replicas: DEFAULT_REPLICAS,
+            partitions: options.default_partitions,
+            replicas: args.default_replicas,
             coordinators: DEFAULT_COORDINATORS,
             create_on_first_use: args.auto_create_topics,
         },
         groups: Settings::default(),
-        transactions: broker_core::transaction::Settings {
-            timeout_max: std::time::Duration::from_secs(args.transaction_max_timeout),
-        },
+        transactions: broker_core::transaction::Settings { timeout_max: options.transaction_max_timeout },
         trust,
-        plain_kafka: args.plain_kafka,
+        plain_kafka: options.plain_kafka,
         tokens,
         raft: raft_core::Options::default(),
-        wal: raft_wal::Options { moved: args.moved, ..raft_wal::Options::default() },
+        wal: raft_wal::Options { moved: args.moved, ..wal },
     }
 }
 

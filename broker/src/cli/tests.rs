@@ -8,7 +8,7 @@ use clap::Parser;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::{BrokerCli, Command, quota, user};
+use super::{BrokerCli, Command, QueueCommand, quota, user};
 
 /// Runs a command that must fail, and returns its error.
 async fn complaint(broker: &Arc<FakeBroker>, line: &str) -> String {
@@ -19,8 +19,8 @@ async fn complaint(broker: &Arc<FakeBroker>, line: &str) -> String {
         Port::new(Limits::default(), broker.clone(), None).serve(listeners, CancellationToken::new()),
     );
     let ended = tokio::task::spawn_blocking(move || match BrokerCli::parse_from(line.split(' ')).command {
-        Command::User(command) => user::run(command, &mut Vec::new()),
-        Command::Quota(command) => quota::run(command, &mut Vec::new()),
+        Command::Queue(QueueCommand::User(command)) => user::run(command, &mut Vec::new()),
+        Command::Queue(QueueCommand::Quota(command)) => quota::run(command, &mut Vec::new()),
         other => panic!("{other:?}"),
     });
     ended.await.expect("no panic").expect_err("it fails").to_string()

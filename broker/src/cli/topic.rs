@@ -1,10 +1,8 @@
 //! `broker topic`: creates, alters, lists, describes and deletes topics, through the same requests as any Kafka client.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufRead, IsTerminal, Write};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::io::{IsTerminal, Write};
 
-use broker_core::service::COMPACTION_TAG;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
 use kafka_protocol::ResponseError;
@@ -14,23 +12,21 @@ use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::metadata_response::{
-    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
-};
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{
-    BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
-    IncrementalAlterConfigsRequest, MetadataRequest, MetadataResponse, TopicName,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
+    IncrementalAlterConfigsRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 use manager_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
-use serde::Serialize;
 use serde_json::json;
 
 use super::args::{Bootstrap, TopicCommand};
-use super::compaction::{self, Compaction};
-use super::connect::{TIMEOUT, check_topic_name, connect, reason};
+use super::confirm::confirmed;
+use super::connect::{TIMEOUT, connect, reason};
 use super::failure::Failure;
+use super::metadata::{metadata, name_of, topic_name};
+use super::{consume, describe, produce, replication};
 use crate::client::{Client, ClientError};
 
 /// Kafka's number for settings of a topic, as opposed to those of a broker.
@@ -39,12 +35,6 @@ const TOPIC_RESOURCE: i8 = 2;
 const SET: i8 = 0;
 /// Kafka's number for a change that goes back to the default.
 const RESET: i8 = 1;
-/// Kafka's number for a setting that was chosen for a topic.
-const CHOSEN_FOR_TOPIC: i8 = 1;
-/// The version of Metadata requests: the first with tagged fields.
-const METADATA: i16 = 9;
-/// How long each broker may take to report on its replicas.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs one of the commands of `broker topic`.
 pub(super) fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), Failure> {
@@ -64,21 +54,20 @@ pub(super) fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), Fai
         TopicCommand::Alter { name, partitions: Some(partitions), at, .. } => {
             grow(&name, partitions, &at, out)
         }
-        TopicCommand::Alter { name, partitions: None, config, reset, at } => {
-            alter(&name, &config, &reset, &at, out)
+        TopicCommand::Alter { name, replicas: Some(replicas), at, .. } => {
+            replication::set_factor(&name, replicas.into(), &at, out)
         }
+        TopicCommand::Alter { name, config, reset, at, .. } => alter(&name, &config, &reset, &at, out),
         TopicCommand::List { internal, at } => list(internal, &at, out),
-        TopicCommand::Describe { name, at } => describe(&name, &at, out),
+        TopicCommand::Describe { name, all, at } => describe::run(&name, all, &at, out),
+        TopicCommand::Produce(args) => produce::run(args, out),
+        TopicCommand::Consume(args) => consume::run(args),
         TopicCommand::Delete { name, yes, at } => delete(&name, yes, &at, out),
     }
 }
 
-pub(super) fn topic_name(name: &str) -> TopicName {
-    TopicName(StrBytes::from_string(name.to_owned()))
-}
-
 /// The error of a response, if it has one: with the broker's message, or else with the name of the error.
-fn refusal(what: &str, code: i16, message: Option<&str>) -> Option<Failure> {
+pub(super) fn refusal(what: &str, code: i16, message: Option<&str>) -> Option<Failure> {
     let error = ResponseError::try_from_code(code)?;
     let failure = Failure::new(format!("{what}: {}", reason(error, message)));
     Some(match error {
@@ -226,7 +215,10 @@ fn alter(
 }
 
 /// All configs of a topic. Empty if the user may not see them.
-fn configs(name: &str, client: &mut Client) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
+pub(super) fn configs(
+    name: &str,
+    client: &mut Client,
+) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
     let topic = DescribeConfigsResource::default()
         .with_resource_type(TOPIC_RESOURCE)
         .with_resource_name(StrBytes::from_string(name.to_owned()))
@@ -239,30 +231,6 @@ fn configs(name: &str, client: &mut Client) -> Result<Vec<DescribeConfigsResourc
 pub(super) fn max_message_bytes(name: &str, at: &Bootstrap) -> Option<usize> {
     let configs = configs(name, &mut connect(at).ok()?).ok()?;
     configs.into_iter().find(|config| config.name.as_str() == "max.message.bytes")?.value?.trim().parse().ok()
-}
-
-/// The settings that were chosen for a topic.
-fn settings(name: &str, client: &mut Client) -> Result<BTreeMap<String, String>, ClientError> {
-    let chosen = configs(name, client)?.into_iter().filter(|config| config.config_source == CHOSEN_FOR_TOPIC);
-    Ok(chosen.map(|config| (config.name.to_string(), config.value.unwrap_or_default().to_string())).collect())
-}
-
-pub(super) fn metadata(
-    topics: Option<Vec<&str>>,
-    client: &mut Client,
-) -> Result<MetadataResponse, ClientError> {
-    client.call(&metadata_request(topics), METADATA)
-}
-
-fn metadata_request(topics: Option<Vec<&str>>) -> MetadataRequest {
-    let topics = topics.map(|names| {
-        names.iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name)))).collect()
-    });
-    MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false)
-}
-
-pub(super) fn name_of(topic: &MetadataResponseTopic) -> &str {
-    topic.name.as_ref().map_or("", |name| name.as_str())
 }
 
 fn replicas_of(topic: &MetadataResponseTopic) -> usize {
@@ -301,151 +269,6 @@ fn list(internal: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
     Ok(())
 }
 
-fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    check_topic_name(name)?;
-    let mut client = connect(at)?;
-    let MetadataResponse { brokers, topics, .. } = metadata(Some(vec![name]), &mut client)?;
-    let Some(topic) = topics.into_iter().next() else {
-        return Err(Failure::new("the broker's response does not mention the topic"));
-    };
-    if let Some(failure) = refusal(&format!("cannot describe topic '{name}'"), topic.error_code, None) {
-        return Err(failure);
-    }
-    // A broker that is cut off from most others closes the connection after that answer.
-    let settings = settings(name, &mut connect(at)?)?;
-    let reports = Reports::collect(name, &topic, &brokers, at);
-    let live = brokers.iter().map(|broker| broker.node_id.0).collect();
-    let mut partitions: Vec<Described> =
-        topic.partitions.iter().map(|partition| Described::of(partition, &live, &reports)).collect();
-    partitions.sort_by_key(|partition| partition.partition);
-    if at.json {
-        writeln!(out, "{}", json!({"topic": name, "settings": settings, "partitions": partitions}))?;
-        return Ok(());
-    }
-    for (setting, value) in &settings {
-        writeln!(out, "{setting}={value}")?;
-    }
-    let list = |brokers: &[i32]| match brokers {
-        [] => "-".to_owned(),
-        some => some.iter().map(i32::to_string).collect::<Vec<_>>().join(","),
-    };
-    let mut table =
-        Table::new(["PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN-SYNC", "BEHIND", "AWAY", "DAMAGED"]);
-    for partition in &partitions {
-        table.row([
-            partition.partition.to_string(),
-            partition.leader.map_or_else(|| "none".to_owned(), |id| id.to_string()),
-            partition.epoch.to_string(),
-            list(&partition.replicas),
-            // Only a leader can tell.
-            partition.leader.map_or_else(|| "?".to_owned(), |_| list(&partition.in_sync)),
-            list(&partition.behind),
-            list(&partition.away),
-            list(&partition.damaged),
-        ]);
-    }
-    write!(out, "{table}")?;
-    if !reports.compaction.is_empty() {
-        write!(out, "\n{}", compaction::table(reports.compaction.into_iter()))?;
-    }
-    if !reports.damaged.is_empty() {
-        note!(
-            "Hint: the log of that broker says what is wrong, and whether the partition's leader can repair it"
-        );
-    }
-    Ok(())
-}
-
-/// A partition in the output. The field names are those in JSON, which scripts use: add new ones, and don't rename old
-/// ones.
-#[derive(Serialize)]
-#[serde(rename_all = "kebab-case")]
-struct Described {
-    partition: i32,
-    leader: Option<i32>,
-    epoch: i32,
-    /// The brokers that should have a replica. Each one is in exactly one of the next four lists.
-    replicas: Vec<i32>,
-    in_sync: Vec<i32>,
-    /// Brokers that lack records, as after a restart or with a full disk.
-    behind: Vec<i32>,
-    /// Brokers that the queried broker is not connected to.
-    away: Vec<i32>,
-    /// Brokers that report their own replica as damaged.
-    damaged: Vec<i32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    compaction: Option<Compaction>,
-}
-
-impl Described {
-    /// `live` are the brokers that the Metadata response lists.
-    fn of(partition: &MetadataResponsePartition, live: &BTreeSet<i32>, reports: &Reports) -> Self {
-        let index = partition.partition_index;
-        let (damaged, whole): (Vec<i32>, Vec<i32>) = partition
-            .replica_nodes
-            .iter()
-            .map(|node| node.0)
-            .partition(|node| reports.damaged.contains(&(index, *node)));
-        let (away, there): (_, Vec<i32>) = whole
-            .into_iter()
-            .partition(|node| !live.contains(node) || partition.offline_replicas.contains(&BrokerId(*node)));
-        let (in_sync, behind) =
-            there.into_iter().partition(|node| partition.isr_nodes.contains(&BrokerId(*node)));
-        Self {
-            partition: index,
-            leader: (partition.leader_id.0 >= 0).then_some(partition.leader_id.0),
-            epoch: partition.leader_epoch,
-            replicas: partition.replica_nodes.iter().map(|node| node.0).collect(),
-            in_sync,
-            behind,
-            away,
-            damaged,
-            compaction: reports.compaction.get(&index).copied(),
-        }
-    }
-}
-
-/// What each broker reports only of its own replicas.
-#[derive(Default)]
-struct Reports {
-    /// The damaged replicas, as (partition, broker).
-    damaged: BTreeSet<(i32, i32)>,
-    compaction: BTreeMap<i32, Compaction>,
-}
-
-impl Reports {
-    /// Asks all brokers with a replica of the topic. Brokers that do not answer are left out.
-    fn collect(
-        name: &str,
-        topic: &MetadataResponseTopic,
-        brokers: &[MetadataResponseBroker],
-        at: &Bootstrap,
-    ) -> Self {
-        let holds = |broker: &&MetadataResponseBroker| {
-            topic.partitions.iter().any(|partition| partition.replica_nodes.contains(&broker.node_id))
-        };
-        let request =
-            metadata_request(Some(vec![name])).with_unknown_tagged_field(COMPACTION_TAG, Default::default());
-        let (security, mut reports) = (at.security(), Self::default());
-        for broker in brokers.iter().filter(holds) {
-            let address = format!("{}:{}", broker.host, broker.port);
-            let answer = Client::connect_as(&address, REPORT_TIMEOUT, &security)
-                .and_then(|mut client| client.call(&request, METADATA));
-            for partition in
-                answer.into_iter().flat_map(|answer| answer.topics).flat_map(|topic| topic.partitions)
-            {
-                if partition.offline_replicas.contains(&broker.node_id) {
-                    reports.damaged.insert((partition.partition_index, broker.node_id.0));
-                }
-                reports
-                    .compaction
-                    .extend(Compaction::of(&partition).map(|it| (partition.partition_index, it)));
-            }
-        }
-        reports
-    }
-}
-
 fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     if name == CONSUMER_OFFSETS {
         note!(
@@ -480,39 +303,4 @@ fn request_deletion(name: &str, at: &Bootstrap) -> Result<(), Failure> {
     };
     let message = result.error_message.as_deref();
     refusal(&format!("cannot delete topic '{name}'"), result.error_code, message).map_or(Ok(()), Err)
-}
-
-/// Asks in the terminal whether to delete something.
-pub(super) fn confirmed(what: &str) -> Result<bool, Failure> {
-    let _ = write!(std::io::stderr(), "Delete {what} for good? [y/N] ");
-    let mut answer = String::new();
-    std::io::stdin().lock().read_line(&mut answer)?;
-    Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A copy that only caught up was listed as damaged.
-    #[test]
-    fn a_replica_is_in_sync_or_behind_or_away_or_damaged() {
-        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
-        let partition = MetadataResponsePartition::default()
-            .with_partition_index(4)
-            .with_leader_id(BrokerId(1))
-            .with_leader_epoch(7)
-            .with_replica_nodes(ids(&[1, 2, 3, 4, 5]))
-            .with_isr_nodes(ids(&[1, 3]))
-            .with_offline_replicas(ids(&[2]));
-        let described = |damaged: &[(i32, i32)]| {
-            let reports = Reports { damaged: damaged.iter().copied().collect(), ..Reports::default() };
-            let shown = Described::of(&partition, &[1, 2, 3, 4].into(), &reports);
-            serde_json::to_value(shown).expect("it is JSON")
-        };
-        let expected = json!({"partition": 4, "leader": 1, "epoch": 7, "replicas": [1, 2, 3, 4, 5],
-                              "in-sync": [1], "behind": [4], "away": [2, 5], "damaged": [3]});
-        assert_eq!(described(&[(4, 3), (5, 1)]), expected);
-        assert_eq!(described(&[])["in-sync"], json!([1, 3]));
-    }
 }

@@ -15,11 +15,11 @@ use manager_metadata::auth::scram::mechanism_in_kafka;
 use serde_json::json;
 
 use super::args::{Bootstrap, UserCommand};
+use super::confirm::confirmed;
 use super::connect::{check, connect};
 use super::failure::Failure;
 use super::password::{self, Password};
 use super::quota::{self, catch_up};
-use super::topic::confirmed;
 use super::{acl, principal};
 use crate::client::{Client, ClientError};
 

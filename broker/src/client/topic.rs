@@ -69,6 +69,8 @@ pub enum OffsetSpec {
     End,
     /// The first record of its oldest open transaction, or else its end.
     LastStable,
+    /// Its first record with this timestamp or a later one. The offset is -1 if there is none.
+    Time(i64),
 }
 
 /// The partitions of one topic and their leaders.
@@ -80,6 +82,8 @@ pub struct Topic {
     brokers: BTreeMap<BrokerId, String>,
     /// The leader of each partition, as far as it is known.
     leaders: BTreeMap<i32, Option<BrokerId>>,
+    /// The partitions that count. Empty for all.
+    selected: Vec<i32>,
     connections: BTreeMap<BrokerId, Client>,
     /// How often a broker was asked for the leaders. Each time it is another one, since one may be cut off.
     asked: usize,
@@ -103,6 +107,7 @@ impl Topic {
             security,
             brokers: BTreeMap::new(),
             leaders: BTreeMap::new(),
+            selected: Vec::new(),
             connections: BTreeMap::new(),
             asked: 0,
         };
@@ -133,6 +138,7 @@ impl Topic {
             security: self.security.clone(),
             brokers: self.brokers.clone(),
             leaders: self.leaders.clone(),
+            selected: self.selected.clone(),
             connections: BTreeMap::new(),
             asked: 0,
         }
@@ -145,7 +151,15 @@ impl Topic {
 
     /// The numbers of its partitions.
     pub fn partitions(&self) -> impl Iterator<Item = i32> {
-        self.leaders.keys().copied()
+        self.leaders
+            .keys()
+            .copied()
+            .filter(|number| self.selected.is_empty() || self.selected.contains(number))
+    }
+
+    /// Leaves out all other partitions from now on, so that one without a leader does not matter.
+    pub fn select(&mut self, partitions: &[i32]) {
+        self.selected = partitions.to_vec();
     }
 
     pub(super) fn wire_name(&self) -> TopicName {
@@ -257,6 +271,7 @@ impl Topic {
         let timestamp = match spec {
             OffsetSpec::Start => -2,
             OffsetSpec::End | OffsetSpec::LastStable => -1,
+            OffsetSpec::Time(time) => time,
         };
         let mut attempts = retry.begin();
         let mut offsets = BTreeMap::new();
@@ -280,7 +295,13 @@ impl Topic {
             let responses = self.exchange(requests, 5);
             let answered =
                 responses.iter().flat_map(|response| &response.topics).flat_map(|topic| &topic.partitions);
-            offsets.extend(answered.filter(|p| p.error_code == 0).map(|p| (p.partition_index, p.offset)));
+            for partition in answered {
+                match ResponseError::try_from_code(partition.error_code) {
+                    None => drop(offsets.insert(partition.partition_index, partition.offset)),
+                    Some(why @ ResponseError::TopicAuthorizationFailed) => return Err(self.refused(why)),
+                    Some(_) => {}
+                }
+            }
             let Some(partition) = self.partitions().find(|partition| !offsets.contains_key(partition)) else {
                 return Ok(offsets);
             };

@@ -84,6 +84,7 @@ impl DevConfig {
                 .iter()
                 .filter_map(|ports| HostPort::try_from(local(ports.http)).ok())
                 .collect(),
+            console_data: true,
             trust: Trust::default(),
             raft: raft_core::Options::default(),
         })

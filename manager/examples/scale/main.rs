@@ -162,6 +162,7 @@ fn facts(metadata: &Metadata) -> ClusterView {
         foreign: Vec::new(),
         waiting_for: Vec::new(),
         without_vote: Vec::new(),
+        unlisted: Vec::new(),
         metadata: metadata.clone().into(),
         unreadable: None,
         restore: None,

@@ -45,11 +45,19 @@ where
     None
 }
 
-/// Tells the other managers which feature levels this one knows.
+/// Tells the other managers which feature levels this one knows. They forget that of a manager without a vote when they raise
+/// the level, so it then tells them again. Returns when the node stops, or the managers refuse it.
 pub async fn register_manager(client: ManagerClient) {
-    let decided = until_decided(&client, |client| async move { client.register_manager().await }).await;
-    if let Some(Err(refused)) = decided {
-        tracing::error!(%refused, "join: this manager is too old");
+    let (me, mut view) = (client.handle().id(), client.view().clone());
+    loop {
+        match until_decided(&client, |client| async move { client.register_manager().await }).await {
+            Some(Ok(())) => {}
+            Some(Err(refused)) => return tracing::error!(%refused, "join: this manager is too old"),
+            None => return,
+        }
+        if view.wait_for(|metadata| metadata.manager_knows(me).is_none()).await.is_err() {
+            return;
+        }
     }
 }
 

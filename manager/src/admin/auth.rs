@@ -39,6 +39,16 @@ enum Need {
     AclBinding,
 }
 
+/// Who has sent a request. Each request that passes has this as an extension.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Principal {
+    /// It has the token, or the certificate of a node.
+    Admin,
+    User(UserName),
+    /// Clients need not log in.
+    Anyone,
+}
+
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Denied {
@@ -57,26 +67,24 @@ pub(crate) struct AdminAuth {
     audit: Arc<Audit>,
     /// Whether this manager knows if clients must log in. One that has just started knows only what was true before.
     is_current: watch::Receiver<bool>,
-    /// Whether all requests change who may do what.
-    is_for_rules: bool,
+    /// What all requests need, whatever their method.
+    need: Option<Need>,
 }
 
 impl AdminAuth {
     /// Until `is_current` holds true, strangers see nothing.
     pub(crate) fn new(token: AdminToken, view: MetadataView, is_current: watch::Receiver<bool>) -> Self {
-        Self {
-            token,
-            view,
-            passwords: Passwords::default(),
-            audit: Arc::default(),
-            is_current,
-            is_for_rules: false,
-        }
+        Self { token, view, passwords: Passwords::default(), audit: Arc::default(), is_current, need: None }
     }
 
     /// The same gate, for requests that change who may do what.
     pub(super) fn for_rules(&self) -> Self {
-        Self { is_for_rules: true, ..self.clone() }
+        Self { need: Some(Need::AclBinding), ..self.clone() }
+    }
+
+    /// The same gate, for requests that a broker authorizes.
+    pub(super) fn for_relay(&self) -> Self {
+        Self { need: Some(Need::See), ..self.clone() }
     }
 
     async fn authorize(
@@ -85,13 +93,16 @@ impl AdminAuth {
         headers: &HeaderMap,
         from: SocketAddr,
         peer: Peer,
-    ) -> Result<(), Denied> {
+    ) -> Result<Principal, Denied> {
         // In this order: a manager that becomes current learns of the rules first.
         let is_current = *self.is_current.borrow();
         let access = self.view.current().access().clone();
         let is_open = is_current && !access.is_on();
-        if self.token.is_in(headers) || need == Need::See && (is_open || peer.owner == Some(Owner::Node)) {
-            return Ok(());
+        if self.token.is_in(headers) || need == Need::See && peer.owner == Some(Owner::Node) {
+            return Ok(Principal::Admin);
+        }
+        if need == Need::See && is_open {
+            return Ok(Principal::Anyone);
         }
         if !access.is_on() {
             return Err(Denied::Unauthenticated);
@@ -106,7 +117,7 @@ impl AdminAuth {
             self.audit.denied(Some(&user), from, operation, &Resource::Cluster);
             return Err(Denied::Forbidden(user));
         }
-        Ok(())
+        Ok(Principal::User(user))
     }
 
     /// The user of the certificate or, without one, of the login. A wrong login is answered late.
@@ -160,17 +171,16 @@ pub(crate) async fn check(
     State(auth): State<AdminAuth>,
     Extension(from): Extension<SocketAddr>,
     Extension(peer): Extension<Peer>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let is_reading = matches!(*request.method(), Method::GET | Method::HEAD);
-    let need = match is_reading {
-        _ if auth.is_for_rules => Need::AclBinding,
-        true => Need::See,
-        false => Need::Change,
-    };
+    let need = auth.need.unwrap_or(if is_reading { Need::See } else { Need::Change });
     match auth.authorize(need, request.headers(), from, peer.clone()).await {
-        Ok(()) => next.run(request).await,
+        Ok(principal) => {
+            request.extensions_mut().insert(principal);
+            next.run(request).await
+        }
         Err(Denied::Unauthenticated) => auth.refusal(from, &peer),
         Err(Denied::Forbidden(user)) => {
             let needed = match need {

@@ -48,13 +48,14 @@ fn refused(why: String) -> Response {
 }
 
 fn part(uri: &Uri) -> Result<Part, String> {
-    let [prefix, after, limit] = parameters(uri, ["prefix", "after", "limit"])?;
+    let [prefix, contains, after, limit] = parameters(uri, ["prefix", "contains", "after", "limit"])?;
     let limit = number("limit", limit, DEFAULT_ITEMS as u64)?;
     if !(1..=MAX_ITEMS as u64).contains(&limit) {
         return Err(format!("invalid limit '{limit}': use 1 to {MAX_ITEMS}"));
     }
     Ok(Part {
         prefix: prefix.unwrap_or_default().to_owned(),
+        contains: contains.unwrap_or_default().to_ascii_lowercase(),
         after: after.map(str::to_owned),
         limit: limit as usize,
     })
@@ -84,13 +85,18 @@ mod tests {
     #[test]
     fn parameters_are_read_and_unknown_ones_are_refused() {
         let uri = |text: &'static str| Uri::from_static(text);
-        let expected = Part { prefix: "li".to_owned(), after: Some("lines/3".to_owned()), limit: 7 };
-        assert_eq!(part(&uri("/v1/partitions?prefix=li&after=lines/3&limit=7")), Ok(expected));
+        let expected = Part {
+            prefix: "li".to_owned(),
+            contains: "ne".to_owned(),
+            after: Some("lines/3".to_owned()),
+            limit: 7,
+        };
+        assert_eq!(part(&uri("/v1/partitions?prefix=li&contains=Ne&after=lines/3&limit=7")), Ok(expected));
         assert_eq!(part(&uri("/v1/topics")).map(|part| part.limit), Ok(DEFAULT_ITEMS));
         for (query, why) in [
             ("/?limit=0", "invalid limit '0': use 1 to 1000"),
             ("/?limit=x", "invalid limit 'x': use a number"),
-            ("/?prefx=li", "unknown parameter 'prefx': use prefix, after, limit"),
+            ("/?prefx=li", "unknown parameter 'prefx': use prefix, contains, after, limit"),
         ] {
             assert_eq!(part(&uri(query)), Err(why.to_owned()));
         }

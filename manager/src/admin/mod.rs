@@ -1,20 +1,4 @@
-//! What an operator asks of a manager, over HTTP and with the `manager` command.
-//!
-//! | request | command |
-//! |---|---|
-//! | `GET /v1/status` | `manager status`, `manager partitions --problems` |
-//! | `GET /v1/brokers` | `manager brokers` |
-//! | `GET /v1/topics`, `GET /v1/partitions`: `?prefix=`, `?limit=`, `?after=` | |
-//! | `GET /v1/topics/TOPIC/partitions/N` | |
-//! | `GET /v1/events?after=TIME_US` | `manager events` |
-//! | `GET /v1/groups` | |
-//! | `GET /v1/rebalance` | `manager rebalance --dry-run` |
-//! | `PUT /v1/nodes/ID/disk` | `manager replace ID` |
-//! | `PUT /v1/brokers/ID/draining`, then `GET`; `DELETE` | `manager drain ID`; `manager drain ID --undo` |
-//! | `DELETE /v1/brokers/ID` | `manager decommission ID` |
-//! | `PUT /v1/access`, `DELETE` | `manager access on`, `off` |
-//! | `PUT /v1/superusers/NAME`, `DELETE` | `manager superuser NAME`, `manager superuser NAME --undo` |
-//! | `GET /v1/dev`, `POST /v1/dev/nodes/ID/ACTION` | `broker dev kill ID` and others, for its own nodes ([`dev`]) |
+//! The admin API: what an operator asks of a manager over HTTP. `openapi.yaml` describes the requests.
 //!
 //! Any manager takes them. `auth` decides who may ask. Foreign web pages in an operator's browser are refused
 //! ([`flotilla_ops::http::guard`]).
@@ -24,9 +8,10 @@ pub(crate) mod auth;
 mod brokers;
 pub mod client;
 pub mod dev;
-pub(crate) mod groups;
 mod lists;
+pub(crate) mod managers;
 pub mod partition;
+pub(crate) mod relay;
 pub mod replace;
 pub(crate) mod routes;
 pub mod token;
@@ -34,7 +19,7 @@ pub mod token;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
@@ -55,8 +40,8 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) struct Shown {
     pub(crate) view: ViewSource,
     pub(crate) history: History,
-    /// The brokers that know the consumer groups.
-    pub(crate) brokers: groups::Brokers,
+    /// The brokers that know the records and the consumer groups.
+    pub(crate) brokers: relay::Brokers,
     pub(crate) auth: auth::AdminAuth,
     /// Only in `broker dev`.
     pub(crate) control: Option<dev::DevControl>,
@@ -73,7 +58,13 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .route("/v1/rebalance", get(lists::rebalance))
         .with_state(view);
     let events = Router::new().route("/v1/events", get(lists::events)).with_state(history.clone());
-    let groups = Router::new().route("/v1/groups", get(groups::list)).with_state(brokers);
+    let groups = Router::new().route("/v1/groups", get(relay::groups)).with_state(brokers.clone());
+    let relayed = get(relay::data).post(relay::data).put(relay::data).patch(relay::data).delete(relay::data);
+    let data = Router::new()
+        .route("/v1/data/{*path}", relayed)
+        .with_state(brokers)
+        .layer(DefaultBodyLimit::max(relay::MAX_REQUEST_BYTES))
+        .layer(from_fn_with_state(auth.for_relay(), auth::check));
     let partition = Router::new()
         .route("/v1/topics/{topic}/partitions/{partition}", get(partition::show))
         .with_state((client.clone(), history));
@@ -85,6 +76,7 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
     let draining = get(brokers::left).put(brokers::drain).delete(brokers::undrain);
     Router::new()
         .route("/v1/nodes/{id}/disk", put(replace::put_disk))
+        .route("/v1/managers/{id}", put(managers::add).delete(managers::remove))
         .route("/v1/brokers/{id}", delete(brokers::decommission))
         .route("/v1/brokers/{id}/draining", draining)
         .with_state(client)
@@ -94,6 +86,7 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .merge(partition)
         .layer(from_fn_with_state(auth, auth::check))
         .merge(rights)
+        .merge(data)
         .merge(dev::routes(control))
         .layer(from_fn(refuse_foreign))
 }

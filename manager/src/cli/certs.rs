@@ -6,23 +6,29 @@ use std::time::Duration;
 
 use clap::builder::TypedValueParser;
 use clap::{Args, Subcommand};
+use flotilla_ops::input::units::{self, UnitError};
 use flotilla_ops::{input, output};
 use raft_core::NodeId;
 use raft_net::Authority;
 use tokio_rustls::rustls::pki_types::ServerName;
 
+/// Make the certificates with which nodes and clients know each other.
+///
+/// For a small cluster, this is all that you need: an authority of your own, and a certificate for each node. Keep ca.key
+/// away from the nodes. A thief of it can make a certificate for any node and any user.
 #[derive(Subcommand)]
-pub(crate) enum Command {
+pub enum CertsCommand {
     /// Make a new authority: ca.pem, which everyone may have, and ca.key, which signs.
     Init(Place),
     /// Make the certificate of a node: node-ID.pem and node-ID.key. Give the node these two files and ca.pem.
     Node {
-        /// The id of the manager, broker or ATM.
-        #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).map(NodeId::new))]
-        id: NodeId,
+        /// The id of the manager, broker or ATM. A process with a broker and a manager needs both, as in: 1 101.
+        #[arg(value_name = "ID", required = true, value_parser = clap::value_parser!(u64).map(NodeId::new))]
+        id: Vec<NodeId>,
         /// The names and IP addresses at which clients reach the node, or wildcards such as *.example.com. 127.0.0.1 and localhost need not be named.
         #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = host)]
         host: Vec<String>,
+        /// Where it goes, and how long it is valid.
         #[command(flatten)]
         validity: Validity,
     },
@@ -30,31 +36,34 @@ pub(crate) enum Command {
     Client {
         /// The name of the user.
         name: String,
+        /// Where it goes, and how long it is valid.
         #[command(flatten)]
         validity: Validity,
     },
 }
 
+/// The folder of an authority.
 #[derive(Args)]
-pub(crate) struct Place {
+pub struct Place {
     /// The folder with the files.
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
 }
 
+/// The flags for a new certificate.
 #[derive(Args)]
-pub(crate) struct Validity {
+pub struct Validity {
     #[command(flatten)]
     place: Place,
-    /// For how many days the certificate is valid. Nodes read a new one by themselves.
-    #[arg(long, value_name = "N", default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=3650))]
-    days: u32,
+    /// How long the certificate is valid, in days or as in 12h. Nodes read a new one by themselves.
+    #[arg(long, value_name = "N", default_value = "3650", value_parser = validity)]
+    days: Duration,
 }
 
-impl Validity {
-    fn time(&self) -> Duration {
-        Duration::from_secs(u64::from(self.days) * 86_400)
-    }
+fn validity(text: &str) -> Result<Duration, UnitError> {
+    const DAY: Duration = Duration::from_secs(86_400);
+    let time = Some(units::duration(text, Some(DAY))?);
+    time.filter(|time| (DAY / 24..=3650 * DAY).contains(time)).ok_or(UnitError::Range("1 hour to 3650 days"))
 }
 
 /// No client accepts a certificate for anything else, such as `HOST:PORT`.
@@ -64,23 +73,32 @@ fn host(text: &str) -> Result<String, &'static str> {
     name.map(|_| text.to_owned()).map_err(|_| "use a host name or an IP address, without a port")
 }
 
-impl Command {
-    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        let [certificate, key] = match self {
+impl CertsCommand {
+    /// Runs the command, and prints its result or its error.
+    pub fn run(self) -> ExitCode {
+        super::report(self.make().map(|()| ExitCode::SUCCESS))
+    }
+
+    fn make(self) -> anyhow::Result<()> {
+        let print = |[certificate, key]: [PathBuf; 2]| {
+            output::print(format_args!("{} and {}\n", certificate.display(), key.display()))
+        };
+        match self {
             Self::Init(Place { dir }) => {
                 Authority::create(&dir)?;
                 let next = "Next, for each node: manager certs node ID";
                 output::print(format_args!("{} has a new authority. {next}\n", dir.display()))?;
-                return Ok(ExitCode::SUCCESS);
             }
             Self::Node { id, host, validity } => {
-                Authority::open(&validity.place.dir)?.node(id, &host, validity.time())?
+                let authority = Authority::open(&validity.place.dir)?;
+                for id in id {
+                    print(authority.node(id, &host, validity.days)?)?;
+                }
             }
             Self::Client { name, validity } => {
-                Authority::open(&validity.place.dir)?.client(input::user_of(&name), validity.time())?
+                print(Authority::open(&validity.place.dir)?.client(input::user_of(&name), validity.days)?)?;
             }
-        };
-        output::print(format_args!("{} and {}\n", certificate.display(), key.display()))?;
-        Ok(ExitCode::SUCCESS)
+        }
+        Ok(())
     }
 }

@@ -8,21 +8,22 @@ use std::time::Duration;
 
 use anyhow::Context;
 use flotilla_ops::{note, output, progress};
-use manager::admin::client::Managers;
-use manager::events::Event;
-use manager::status::lists::{BrokerDetails, Brokers, MAX_ITEMS, PartitionPage};
-use manager::status::preview::Preview;
-use manager::status::{PartitionStatus, Partitions, Status};
 use raft_core::NodeId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+use crate::admin::client::Managers;
+use crate::events::Event;
+use crate::status::lists::{BrokerDetails, Brokers, MAX_ITEMS, PartitionPage};
+use crate::status::preview::Preview;
+use crate::status::{PartitionStatus, Partitions, Status};
 
 /// How often `drain` looks, and the pause before `events` asks again.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 fn get<T: DeserializeOwned>(managers: &Managers, page: &str) -> anyhow::Result<T> {
     let answer = managers.ask(&format!("GET {page}"))?;
-    serde_json::from_str(&answer).context("the manager runs another version: use its own `manager` program")
+    serde_json::from_str(&answer).context("the manager runs another version: use the program of that version")
 }
 
 /// The status, as the first manager tells it that knows a leader, and that manager. Another one may be cut off, and take all

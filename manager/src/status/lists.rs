@@ -68,6 +68,8 @@ pub struct PartitionPage {
 pub struct Part {
     /// Only topics whose names begin with this.
     pub prefix: String,
+    /// Only topics whose names contain this in any letter case. It is in lower case.
+    pub contains: String,
     /// Only what comes after this: `next` of the last page.
     pub after: Option<String>,
     /// The most items. At least 1, and at most [`MAX_ITEMS`].
@@ -75,10 +77,12 @@ pub struct Part {
 }
 
 impl Part {
-    /// The topics with the right beginning. Their names are sorted.
+    /// The topics with the right names. Their names are sorted.
     fn topics<'a>(&'a self, view: &'a ClusterView) -> impl Iterator<Item = &'a Topic> {
         let topics = view.metadata.topics().map(|topic| &**topic);
-        topics.filter(|topic| topic.name.as_str().starts_with(&self.prefix))
+        topics.filter(|topic| topic.name.as_str().starts_with(&self.prefix)).filter(|topic| {
+            self.contains.is_empty() || topic.name.as_str().to_ascii_lowercase().contains(&self.contains)
+        })
     }
 
     /// Takes one page of the items, and tells whether others follow.
@@ -167,7 +171,7 @@ mod tests {
     use crate::status::view::tests::cluster_view;
 
     fn part(after: Option<&str>, limit: usize) -> Part {
-        Part { prefix: String::new(), after: after.map(str::to_owned), limit }
+        Part { after: after.map(str::to_owned), limit, ..Part::default() }
     }
 
     #[test]
@@ -185,6 +189,7 @@ mod tests {
     fn topics_are_listed_with_the_number_of_their_whole_partitions() {
         let page = topics(&cluster_view(), &Part { prefix: "li".to_owned(), ..part(None, 0) });
         let lines = TopicSummary { name: "lines".to_owned(), partitions: 2, replicas: 2, whole: 0 };
+        assert_eq!(topics(&cluster_view(), &Part { contains: "ine".to_owned(), ..part(None, 0) }), page);
         assert_eq!((page.count, page.topics, page.next), (1, vec![lines], None));
         assert_eq!(topics(&cluster_view(), &Part { prefix: "x".to_owned(), ..part(None, 9) }).count, 0);
         assert!(topics(&cluster_view(), &part(Some("lines"), 9)).topics.is_empty());

@@ -255,14 +255,26 @@ fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
              start it. If its disk is lost, replace that, or drain and decommission the broker"
         ));
     }
-    for manager in view.without_vote.iter().filter(|id| view.live.contains(id)) {
-        problems.push(format!("manager {manager} has no vote: run manager replace {manager}"));
+    for id in &view.without_vote {
+        problems.push(format!(
+            "manager {id} has no vote: {}run manager add-manager {id}. If it was removed, take it out of `managers` on every node",
+            if runs(&id) { "" } else { "start it, and " }
+        ));
     }
-    if 2 * managers_down.len() >= view.managers.len() {
+    for id in &view.unlisted {
+        problems.push(format!(
+            "manager {id} has a vote, but manager {} does not list it: add it to `managers` there, or run manager \
+             remove-manager {id}",
+            view.manager
+        ));
+    }
+    let managers_down: Vec<NodeId> =
+        managers_down.iter().copied().filter(|id| !view.without_vote.contains(id)).collect();
+    if !managers_down.is_empty() && 2 * managers_down.len() >= view.managers.len() - view.without_vote.len() {
         problems.push(format!(
             "most managers are away, so nothing is created or repaired: start or reconnect manager {}. If most of their \
              disks are lost for good, see: manager log recover --help",
-            either(managers_down)
+            either(&managers_down)
         ));
     } else {
         let away =

@@ -44,6 +44,8 @@ pub struct ClusterView {
     pub waiting_for: Vec<NodeId>,
     /// The managers that have no vote, for example because an operator has given up their disks.
     pub without_vote: Vec<NodeId>,
+    /// The managers that have a vote, and are missing in the list of this one.
+    pub unlisted: Vec<NodeId>,
     /// The metadata that this manager has applied.
     pub metadata: Arc<Metadata>,
     /// The entry at which this manager stopped, because a newer version wrote it.
@@ -103,11 +105,15 @@ pub enum Unhealthy {
         /// This manager.
         id: NodeId,
     },
-    /// The managers' group has removed this manager.
+    /// This manager is new, or the managers' group has removed it.
     #[error(
-        "this manager was removed from the managers' group and has no vote: run `manager replace` with its id"
+        "this manager has no vote. To give it one, run: manager add-manager {id} --http HOST:PORT, with the address of \
+         another manager. If it was removed, stop it"
     )]
-    Removed,
+    NoVote {
+        /// This manager.
+        id: NodeId,
+    },
     /// This manager knows no leader of the managers' group.
     #[error("no leader is known: {connected} of {others} other managers are connected")]
     NoLeader {
@@ -234,6 +240,9 @@ impl ClusterView {
             full: node_status.full.clone(),
             waiting_for: node_status.waiting_for.clone(),
             without_vote: managers.ids().filter(|id| !votes(id)).collect(),
+            unlisted: (voters.iter().flat_map(|all| all.voters()).map(|voter| voter.node))
+                .filter(|id| !managers.contains(*id))
+                .collect(),
             metadata: view.current(),
             unreadable: view.unreadable(),
             foreign: Vec::new(),
@@ -255,11 +264,11 @@ impl ClusterView {
         if self.disk_hangs {
             return Err(Unhealthy::DiskHangs { id: self.manager });
         }
-        if self.has_new_disk {
-            return Err(Unhealthy::NewDisk { id: self.manager });
+        if self.without_vote.contains(&self.manager) {
+            return Err(Unhealthy::NoVote { id: self.manager });
         }
-        if self.root.is_some_and(|status| status.removed) {
-            return Err(Unhealthy::Removed);
+        if self.has_new_disk || self.root.is_some_and(|status| status.removed) {
+            return Err(Unhealthy::NewDisk { id: self.manager });
         }
         if !self.foreign.is_empty() && self.metadata.brokers().next().is_none() {
             return Err(Unhealthy::OtherCluster { nodes: self.foreign.clone() });
@@ -479,7 +488,7 @@ pub(crate) mod tests {
         assert_eq!(cluster_view.health().unwrap_err().to_string(), problem);
         cluster_view.root.as_mut().unwrap().fenced = None;
         cluster_view.root.as_mut().unwrap().removed = true;
-        assert_eq!(cluster_view.health(), Err(Unhealthy::Removed));
+        assert_eq!(cluster_view.health(), Err(Unhealthy::NewDisk { id: cluster_view.manager }));
         cluster_view.unreadable = Some(LogIndex::new(17));
         let problem = "this manager stopped at entry 17 of the metadata, which a newer version wrote: upgrade this manager";
         assert_eq!(cluster_view.cluster().problem.as_deref(), Some(problem));

@@ -2,8 +2,14 @@
 //!
 //! `println!` and `eprintln!` panic on a closed pipe, so commands use [`print()`] and [`note!`](crate::note) instead.
 
-use std::fmt::Display;
+use std::fmt::{Arguments, Display};
 use std::io::{self, ErrorKind, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The target of notes in a log.
+pub(crate) const NOTES: &str = "flotilla::note";
+
+static ARE_NOTES_LOGGED: AtomicBool = AtomicBool::new(false);
 
 /// Writes a result to standard output. A closed pipe is not an error.
 ///
@@ -17,10 +23,27 @@ pub fn print(text: impl Display) -> io::Result<()> {
     }
 }
 
+/// Sends notes to the log from now on, so that every line on standard error has the log's format.
+pub(crate) fn log_notes() {
+    ARE_NOTES_LOGGED.store(true, Ordering::Relaxed);
+}
+
+/// See [`note!`](crate::note).
+pub fn note(line: Arguments<'_>) {
+    let line = line.to_string();
+    if !ARE_NOTES_LOGGED.load(Ordering::Relaxed) {
+        let _ = io::stderr().write_all((line + "\n").as_bytes());
+    } else if let Some(error) = ["Error: ", "error: "].iter().find_map(|label| line.strip_prefix(label)) {
+        tracing::error!(target: NOTES, "{error}");
+    } else {
+        tracing::info!(target: NOTES, "{line}");
+    }
+}
+
 /// Writes a line to standard error like `eprintln!`, but ignores errors: there is nowhere left to report them.
 #[macro_export]
 macro_rules! note {
-    ($($format:tt)*) => {{
-        let _ = ::std::io::Write::write_fmt(&mut ::std::io::stderr(), format_args!("{}\n", format_args!($($format)*)));
-    }};
+    ($($format:tt)*) => {
+        $crate::output::note(format_args!($($format)*))
+    };
 }

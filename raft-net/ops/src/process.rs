@@ -2,9 +2,12 @@
 
 use std::io::{self, IsTerminal};
 
+use clap::ValueEnum;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
+
+use crate::output;
 
 /// SIGINT and SIGTERM, which stop the process.
 #[derive(Debug)]
@@ -37,6 +40,33 @@ impl StopSignals {
     }
 }
 
+/// The format of a server's log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum LogFormat {
+    /// Lines for people.
+    #[default]
+    Text,
+    /// One JSON object on each line.
+    Json,
+}
+
+impl LogFormat {
+    /// Like [`log_to_stderr`], in this format.
+    ///
+    /// # Panics
+    /// When called twice.
+    pub fn start(self, level: LevelFilter) {
+        if self == Self::Text {
+            return log_to_stderr(level);
+        }
+        output::log_notes();
+        let lines = tracing_subscriber::fmt::layer().json().flatten_event(true).with_current_span(false);
+        // Notes say why the process ends, so RUST_LOG does not hide them.
+        let filter = filter(level).with_target(output::NOTES, LevelFilter::INFO);
+        tracing_subscriber::registry().with(lines.with_writer(io::stderr).with_filter(filter)).init();
+    }
+}
+
 /// Writes logs to standard error, from `level` up; `RUST_LOG` overrides the level. Uses colours only on a terminal, and
 /// not if `NO_COLOR` is set or `TERM` is `dumb`.
 ///
@@ -56,7 +86,10 @@ pub fn log_through<W: io::Write + 'static>(writer: fn() -> W, level: LevelFilter
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(writer)
         .with_ansi(io::stderr().is_terminal() && !no_color && !is_dumb);
+    tracing_subscriber::registry().with(lines.with_filter(filter(level))).init();
+}
+
+fn filter(level: LevelFilter) -> Targets {
     let wanted = std::env::var("RUST_LOG").ok().and_then(|filter| filter.parse().ok());
-    let filter = wanted.unwrap_or_else(|| Targets::new().with_default(level));
-    tracing_subscriber::registry().with(lines.with_filter(filter)).init();
+    wanted.unwrap_or_else(|| Targets::new().with_default(level))
 }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use unicode_width::UnicodeWidthStr;
+
 /// A table with a heading.
 #[derive(Clone, Debug)]
 pub struct Table {
@@ -30,8 +32,7 @@ impl Table {
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
-        let cell =
-            |row: &'_ Vec<String>, column: usize| row.get(column).map_or(0, |cell| cell.chars().count());
+        let cell = |row: &'_ Vec<String>, column: usize| row.get(column).map_or(0, |cell| cell.width());
         let widths: Vec<usize> = (0..columns)
             .map(|column| self.rows.iter().map(|row| cell(row, column)).max().unwrap_or(0))
             .collect();
@@ -48,11 +49,8 @@ impl fmt::Display for Table {
                 } else {
                     text.bytes().all(|byte| byte.is_ascii_digit())
                 };
-                if numeric {
-                    line.push_str(&format!("{text:>width$}  "));
-                } else {
-                    line.push_str(&format!("{text:<width$}  "));
-                }
+                let padding = " ".repeat(width - text.width());
+                line.extend(if numeric { [&padding, text, "  "] } else { [text, &padding, "  "] });
             }
             writeln!(f, "{}", line.trim_end())?;
         }
@@ -63,12 +61,13 @@ impl fmt::Display for Table {
 /// A name as it can be shown in a terminal. Control characters, and those that are invisible or change the direction of
 /// text, become `?`. A name with surrounding spaces is quoted, so that it differs from the one without.
 pub fn printable(name: &str) -> String {
-    let is_hidden = |c: char| {
-        c.is_control()
-            || matches!(c, '\u{200b}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
-    };
     let name = name.replace(is_hidden, "?");
     if name.trim() == name { name } else { format!("'{name}'") }
+}
+
+/// Whether a character controls a terminal, is invisible, or changes the direction of text.
+pub fn is_hidden(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{200b}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
 }
 
 /// A number with its noun, such as "1 replica" or "3 replicas".
@@ -106,6 +105,14 @@ mod tests {
         let mut table = Table::new(["GROUP"]);
         table.row(["a\x1b[2J\nb".to_owned()]);
         assert_eq!(table.to_string(), "GROUP\na?[2J?b\n");
+    }
+
+    #[test]
+    fn a_cell_is_as_wide_as_a_terminal_shows_it() {
+        let mut table = Table::new(["GROUP", "LAG"]);
+        table.row(["订单组", "x"].map(str::to_owned));
+        table.row(["e\u{301}", "y"].map(str::to_owned));
+        assert_eq!(table.to_string(), "GROUP   LAG\n订单组  x\ne\u{301}       y\n");
     }
 
     #[test]

@@ -37,6 +37,7 @@ pub struct NodeBuilder {
     pub(super) limits: Limits,
     pub(super) advertised: Option<HostPort>,
     pub(super) has_address_book: bool,
+    pub(super) may_join_late: bool,
 }
 
 impl std::fmt::Debug for NodeBuilder {
@@ -54,6 +55,7 @@ impl NodeBuilder {
             limits: Limits::default(),
             advertised: None,
             has_address_book: true,
+            may_join_late: false,
         }
     }
 
@@ -92,6 +94,14 @@ impl NodeBuilder {
     /// to the founders, and to those that you name with [`NodeHandle::add_peer`].
     pub fn address_book(mut self, is_on: bool) -> Self {
         self.has_address_book = is_on;
+        self
+    }
+
+    /// Whether a founder with an empty disk joins a cluster that was formed without it. Default `false`: it waits, and logs why.
+    ///
+    /// With this, the list of founders may grow. The new founder has no vote until [`NodeHandle::add_voter`].
+    pub fn join_late(mut self, is_on: bool) -> Self {
+        self.may_join_late = is_on;
         self
     }
 

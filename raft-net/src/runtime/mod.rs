@@ -195,7 +195,7 @@ async fn set_up(
     schema: Option<Schema>,
     ended: CancellationToken,
 ) -> Result<(NodeHandle, LogIndex, impl Future<Output = ()>), StartError> {
-    let NodeBuilder { config, disk, limits, advertised, has_address_book } = builder;
+    let NodeBuilder { config, disk, limits, advertised, has_address_book, may_join_late } = builder;
     config.validate()?;
     let (mut wal, recovered) = open_log(&config, &disk).await?;
     let bind_error = |why| StartError::Bind { address: config.listen, why };
@@ -208,7 +208,7 @@ async fn set_up(
     }
     let on_disk =
         recovered.iter().find(|state| state.group == GroupId::ROOT).map(|state| state.genesis.clone());
-    let (me, policy, formation) = introduce(&config, &mut wal, on_disk.as_ref())?;
+    let (me, policy, formation) = introduce(&config, &mut wal, on_disk.as_ref(), may_join_late)?;
     let founders = config.founders.ids().collect();
     let ((events, event_queue), (inbox, requests)) = (mpsc::channel(EVENTS), Inbox::new());
     let inputs = Inputs { requests, events: event_queue, inline: Arc::default() };
@@ -302,6 +302,7 @@ fn introduce(
     config: &NodeConfig,
     wal: &mut Wal,
     on_disk: Option<&Configuration>,
+    may_join_late: bool,
 ) -> Result<(Hello, Policy, Option<Formation>), StartError> {
     let mine = ReplicaId::new(config.id, wal.identity().disk);
     let genesis = on_disk.filter(|genesis| !genesis.voters().is_empty());
@@ -313,7 +314,9 @@ fn introduce(
     let founders: BTreeSet<NodeId> = config.founders.ids().collect();
     let formation = match config.role {
         ClusterRole::Founder if cluster.is_some() && on_disk.is_some() => None,
-        ClusterRole::Founder => Some(Formation::founder(mine, cluster, founders.clone())),
+        ClusterRole::Founder => {
+            Some(Formation::founder(mine, cluster, founders.clone()).or_late(may_join_late))
+        }
         ClusterRole::Learner if cluster.is_some() => None,
         ClusterRole::Learner => Some(Formation::learner(mine, founders.clone())),
     };

@@ -99,7 +99,8 @@ impl Authority {
         };
         let invalid = |why: String| AuthorityError::Invalid { dir: dir.to_owned(), why };
         let (certificates, key) = (read(AUTHORITY_FILE)?, read(AUTHORITY_KEY_FILE)?);
-        let key = KeyPair::from_pem(&key).map_err(|why| invalid(why.to_string()))?;
+        let key =
+            KeyPair::from_pem(key.trim_start_matches('\u{feff}')).map_err(|why| invalid(why.to_string()))?;
         let has_key = |der: &CertificateDer<'_>| {
             X509Certificate::from_der(der)
                 .is_ok_and(|(_, it)| it.public_key().subject_public_key.data == key.public_key_raw())

@@ -11,6 +11,10 @@ use crate::error::OpenError;
 
 /// A block of 4 KiB for each of 12,288 logs.
 const BLOCKS_BYTES: u64 = 48 << 20;
+/// A program that chooses a journal below the default 16 MiB has fewer logs, and gets a smaller ballast.
+const BYTES_PER_JOURNAL_BYTE: u64 = 4;
+/// A block for each of 2,048 logs, however small the journal is.
+const LEAST_BOUND: u64 = 8 << 20;
 /// A disk of this size needs its room for records.
 const SMALL_DISK: u64 = 64 << 20;
 
@@ -44,7 +48,8 @@ pub(crate) fn keep(fs: &dyn Fs, dir: &Path, journal_bytes: u64) -> Result<(), Op
 /// Each of these may need a further block, however few bytes it gets. A small disk cannot spare that for so many.
 fn bytes(space: Space, journal_bytes: u64) -> u64 {
     let blocks = BLOCKS_BYTES.min(space.total.saturating_sub(SMALL_DISK) / 6);
-    blocks.max(space.reserve() / 4) + 2 * journal_bytes
+    let most = (BYTES_PER_JOURNAL_BYTE * journal_bytes).max(LEAST_BOUND);
+    blocks.max(space.reserve() / 4).min(most) + 2 * journal_bytes
 }
 
 fn space(fs: &dyn Fs, dir: &Path) -> Result<Option<Space>, OpenError> {

@@ -8,22 +8,40 @@ use crate::record::{DEFAULT_MAX_BATCH_BYTES, HEADER_BYTES, MAGIC, now_ms};
 /// The largest sum of [`NewRecord::size`] that fits into a batch. A batch takes at most 1,048,588 bytes with its
 /// header.
 pub const MAX_BATCH_SIZE: usize = DEFAULT_MAX_BATCH_BYTES - HEADER_BYTES;
-/// The most bytes that the length, the numbers and the lengths of one record take.
-const OVERHEAD: usize = 28;
+/// The most bytes that the length, the attributes, the deltas and the number of headers of one record take.
+const OVERHEAD: usize = 26;
 
 /// A record to send.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewRecord {
     /// Its key.
     pub key: Option<Bytes>,
-    /// Its value.
-    pub value: Bytes,
+    /// Its value. `None` makes it a tombstone.
+    pub value: Option<Bytes>,
+    /// Its headers.
+    pub headers: Vec<Header>,
+    /// Its timestamp, from 0. `None` means now.
+    pub timestamp_ms: Option<i64>,
 }
 
+/// The key and the value of a record header.
+pub type Header = (String, Option<Vec<u8>>);
+
 impl NewRecord {
+    /// A record with only a value.
+    pub fn of(value: impl Into<Bytes>) -> Self {
+        Self { value: Some(value.into()), ..Self::default() }
+    }
+
     /// An upper bound of the bytes that the record takes in a batch.
     pub fn size(&self) -> usize {
-        self.key.as_ref().map_or(0, Bytes::len) + self.value.len() + OVERHEAD
+        self.fields().map(|field| field.map_or(0, <[u8]>::len) + 5).sum::<usize>() + OVERHEAD
+    }
+
+    /// The key and the value, and then those of each header.
+    fn fields(&self) -> impl Iterator<Item = Option<&[u8]>> {
+        let headers = self.headers.iter().flat_map(|(key, value)| [Some(key.as_bytes()), value.as_deref()]);
+        [self.key.as_deref(), self.value.as_deref()].into_iter().chain(headers)
     }
 }
 
@@ -38,20 +56,13 @@ pub struct Sequence {
     pub first: i32,
 }
 
-/// Encodes records as one uncompressed batch with the current time.
+/// Encodes records as one uncompressed batch.
 pub fn encode(sequence: Sequence, records: &[NewRecord]) -> Bytes {
-    encode_with_headers(sequence, records, &[])
-}
-
-/// The key and the value of a record header.
-pub type Header = (String, Option<Vec<u8>>);
-
-/// Like [`encode`]. Each record gets these headers.
-pub fn encode_with_headers(sequence: Sequence, records: &[NewRecord], headers: &[Header]) -> Bytes {
-    let headers = encode_headers(headers);
     let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
-    let size = HEADER_BYTES + records.iter().map(|record| record.size() + headers.len()).sum::<usize>();
+    let size = HEADER_BYTES + records.iter().map(NewRecord::size).sum::<usize>();
     let now = now_ms();
+    let time = |record: &NewRecord| record.timestamp_ms.unwrap_or(now);
+    let (first, newest) = (records.first().map_or(now, time), records.iter().map(time).max().unwrap_or(now));
     let mut bytes = BytesMut::with_capacity(size);
     bytes.put_i64(0); // The broker sets the offset.
     bytes.put_i32(0);
@@ -60,14 +71,14 @@ pub fn encode_with_headers(sequence: Sequence, records: &[NewRecord], headers: &
     bytes.put_u32(0);
     bytes.put_i16(0);
     bytes.put_i32(count - 1);
-    bytes.put_i64(now);
-    bytes.put_i64(now);
+    bytes.put_i64(first);
+    bytes.put_i64(newest);
     bytes.put_i64(sequence.producer);
     bytes.put_i16(sequence.epoch);
     bytes.put_i32(sequence.first);
     bytes.put_i32(count);
     for (delta, record) in records.iter().enumerate() {
-        put_record(&mut bytes, delta as i64, record, &headers);
+        put_record(&mut bytes, time(record).wrapping_sub(first), delta as i64, record);
     }
     let length = i32::try_from(bytes.len() - 12).unwrap_or(i32::MAX);
     bytes[8..12].copy_from_slice(&length.to_be_bytes());
@@ -76,34 +87,21 @@ pub fn encode_with_headers(sequence: Sequence, records: &[NewRecord], headers: &
     bytes.freeze()
 }
 
-/// The end of a record: the number of headers, and each of them.
-fn encode_headers(headers: &[Header]) -> BytesMut {
-    let mut bytes = BytesMut::new();
-    put_varint(&mut bytes, headers.len() as i64);
-    for (key, value) in headers {
-        put_varint(&mut bytes, key.len() as i64);
-        bytes.put_slice(key.as_bytes());
-        put_varint(&mut bytes, value.as_ref().map_or(-1, |value| value.len() as i64));
-        bytes.put_slice(value.as_deref().unwrap_or_default());
-    }
-    bytes
-}
-
-fn put_record(bytes: &mut BytesMut, delta: i64, record: &NewRecord, headers: &[u8]) {
-    let key = record.key.as_ref().map_or(-1, |key| key.len() as i64);
-    let value = record.value.len() as i64;
-    let width = |number| varint_bytes(number) as i64;
-    // Attributes and timestamp take a byte each.
-    let length = 2 + width(delta) + width(key) + width(value) + key.max(0) + value + headers.len() as i64;
-    put_varint(bytes, length);
+fn put_record(bytes: &mut BytesMut, time_delta: i64, offset_delta: i64, record: &NewRecord) {
+    let length = |field: Option<&[u8]>| field.map_or(-1, |field| field.len() as i64);
+    let (width, headers) = (|number| varint_bytes(number) as i64, record.headers.len() as i64);
+    let fields: i64 = record.fields().map(length).map(|length| width(length) + length.max(0)).sum();
+    put_varint(bytes, 1 + width(time_delta) + width(offset_delta) + width(headers) + fields);
     bytes.put_u8(0);
-    put_varint(bytes, 0);
-    put_varint(bytes, delta);
-    put_varint(bytes, key);
-    bytes.put_slice(record.key.as_deref().unwrap_or_default());
-    put_varint(bytes, value);
-    bytes.put_slice(&record.value);
-    bytes.put_slice(headers);
+    put_varint(bytes, time_delta);
+    put_varint(bytes, offset_delta);
+    for (position, field) in record.fields().enumerate() {
+        put_varint(bytes, length(field));
+        bytes.put_slice(field.unwrap_or_default());
+        if position == 1 {
+            put_varint(bytes, headers);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -122,7 +120,7 @@ mod tests {
     }
 
     fn record(key: Option<&'static str>, value: Vec<u8>) -> NewRecord {
-        NewRecord { key: key.map(|key| Bytes::from_static(key.as_bytes())), value: value.into() }
+        NewRecord { key: key.map(|key| Bytes::from_static(key.as_bytes())), ..NewRecord::of(value) }
     }
 
     #[test]
@@ -132,13 +130,25 @@ mod tests {
         let bytes = encode(SEQUENCE, &records);
         let read = RecordBatchDecoder::decode(&mut bytes.clone()).expect("the crate decodes it").records;
         CheckedBatch::parse(bytes.clone(), DEFAULT_MAX_BATCH_BYTES).expect("the broker accepts it");
-        let pairs = |key: &Option<Bytes>, value: &Bytes| (key.clone(), value.clone());
+        let pairs = |key: &Option<Bytes>, value: &Option<Bytes>| (key.clone(), value.clone());
         let sent: Vec<_> = records.iter().map(|record| pairs(&record.key, &record.value)).collect();
-        let found: Vec<_> =
-            read.iter().map(|record| pairs(&record.key, record.value.as_ref().expect("a value"))).collect();
+        let found: Vec<_> = read.iter().map(|record| pairs(&record.key, &record.value)).collect();
         assert_eq!(found, sent);
         assert_eq!((read[2].producer_id, read[2].producer_epoch, read[2].sequence), (7, 1, 42));
         assert!(bytes.len() <= HEADER_BYTES + records.iter().map(NewRecord::size).sum::<usize>());
+    }
+
+    #[test]
+    fn each_record_has_its_own_headers_and_time() {
+        let headers = vec![("a".to_owned(), Some(b"1".to_vec())), ("b".to_owned(), None)];
+        let tombstone = NewRecord { headers, timestamp_ms: Some(5), ..NewRecord::default() };
+        let bytes =
+            encode(SEQUENCE, &[NewRecord { timestamp_ms: Some(1 << 40), ..NewRecord::of("x") }, tombstone]);
+        CheckedBatch::parse(bytes.clone(), DEFAULT_MAX_BATCH_BYTES).expect("the broker accepts it");
+        let read = RecordBatchDecoder::decode(&mut bytes.clone()).expect("the crate decodes it").records;
+        let seen: Vec<_> =
+            read.iter().map(|it| (it.timestamp, it.value.is_some(), it.headers.len())).collect();
+        assert_eq!(seen, [(1 << 40, true, 0), (5, false, 2)]);
     }
 
     proptest! {
@@ -148,7 +158,7 @@ mod tests {
             let read = decoded(encode(SEQUENCE, &records));
             prop_assert_eq!(read.len(), records.len());
             for (at, (read, sent)) in read.iter().zip(&records).enumerate() {
-                prop_assert_eq!((read.offset.as_i64(), read.value.as_ref()), (at as i64, Some(&sent.value)));
+                prop_assert_eq!((read.offset.as_i64(), read.value.as_ref()), (at as i64, sent.value.as_ref()));
             }
         }
     }

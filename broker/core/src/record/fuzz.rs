@@ -104,7 +104,7 @@ fn read(batch: &Batch) -> Vec<i64> {
 
 /// Two records with keys. Their time is fixed, so that an input means the same in every run.
 fn good() -> Bytes {
-    let record = NewRecord { key: Some("key".into()), value: "value".into() };
+    let record = NewRecord { key: Some("key".into()), ..NewRecord::of("value") };
     let mut batch = encode(Sequence { producer: 9, epoch: 0, first: 0 }, &[record.clone(), record]).to_vec();
     batch[27..43].copy_from_slice(&1_700_000_000_000_i64.to_be_bytes().repeat(2));
     sample::seal(&mut batch);

@@ -23,6 +23,7 @@ use manager_metadata::auth::scram::{SaltedPassword, mechanism_in_kafka};
 use super::call::{ADMIN_TIMEOUT, CHANGED_AT_ONCE, Call, CallError};
 use crate::need::Need;
 use crate::response_budget::Response;
+use crate::sasl::client::Credentials;
 use crate::session::Session;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};
@@ -92,6 +93,33 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     });
     let results = results.await;
     call.answer(&AlterUserScramCredentialsResponse::default().with_results(results))
+}
+
+/// Gives a user a password for each mechanism or, with `None`, takes them away, by the rules of this API. The caller checks that
+/// `session` may alter the cluster.
+///
+/// # Errors
+/// The reason as a sentence, and the error of the managers if it is theirs.
+pub async fn set_password(
+    backend: &dyn Backend,
+    session: &Session,
+    user: &UserName,
+    password: Option<&str>,
+) -> Result<(), (String, Option<SecurityError>)> {
+    let mut changes = Ok(Changes::new());
+    for mechanism in Mechanism::ALL {
+        let change =
+            match password.map(|password| Credentials::new(user.as_str(), password).upsertion(mechanism)) {
+                Some(request) => upsertion(&request.map_err(|why| (why.to_string(), None))?),
+                None if backend.access().credential(user, mechanism).is_some() => Ok((mechanism, None)),
+                None => continue,
+            };
+        add(&mut changes, change).map_err(|why| (why.to_string(), None))?;
+    }
+    change(backend, session, user.as_str(), changes).await.map_err(|why| match why {
+        Refused::Security(error) => (error.to_string(), Some(error)),
+        other => (other.to_string(), None),
+    })
 }
 
 type Change = (Mechanism, Option<ScramCredential>);

@@ -20,7 +20,7 @@ pub(super) const BROKER: i8 = 4;
 ///
 /// # Errors
 /// [`TopicError::Setting`]
-pub(super) fn of_new_topic<'a>(
+pub fn of_new_topic<'a>(
     configs: impl Iterator<Item = (&'a str, Option<&'a str>)>,
 ) -> Result<TopicSettings, TopicError> {
     let change = |(name, value): (&str, Option<&str>)| match (value, table::find(table::TOPIC_CONFIGS, name))
@@ -34,7 +34,7 @@ pub(super) fn of_new_topic<'a>(
 }
 
 /// Refuses a valid value that promises what this broker does not do.
-fn check_promise(change: &ConfigChange) -> Result<(), SettingError> {
+pub fn check_promise(change: &ConfigChange) -> Result<(), SettingError> {
     let ConfigOperation::Set(value) = &change.operation else { return Ok(()) };
     let (tiers, batches) = (&table::REMOTE_STORAGE_ENABLE, &table::MAX_MESSAGE_BYTES);
     if change.name == tiers.name && tiers.normalize(value)? == "true" {

@@ -149,7 +149,11 @@ async fn response(broker: &Arc<FakeBroker>, session: &Session, sample: &Sample, 
     let answer = match call.request.api.key {
         ApiKey::Produce => {
             let started = produce::start(call).await.expect("well formed");
-            produce::finish(started).await.answer(&mut request, &*context.backend, session)
+            produce::finish(started, &Default::default()).await.answer(
+                &mut request,
+                &*context.backend,
+                session,
+            )
         }
         _ => apis::answer(call).await.expect("an answer"),
     };

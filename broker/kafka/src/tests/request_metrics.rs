@@ -53,6 +53,7 @@ async fn requests_errors_and_records_are_counted() {
 
     let mut page = MetricsText::default();
     server.port.add_metrics(&mut page);
+    server.port.add_topic_metrics(&mut page, |_| true);
     let value = |name: &str| {
         let line = page.as_str().lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         line.unwrap_or_else(|| panic!("{name}: {}", page.as_str())).parse::<u64>().expect("a number")
@@ -72,5 +73,8 @@ async fn requests_errors_and_records_are_counted() {
     assert_eq!(value("flotilla_fetched_bytes_total"), 2 * size);
     assert_eq!(value("flotilla_kafka_request_seconds_count{api=\"Produce\"}"), 2);
     assert_eq!(value("flotilla_kafka_request_seconds_count{api=\"other\"}"), 3);
+    assert_eq!(value("flotilla_kafka_api_seconds_count{api=\"Metadata\"}"), 2);
+    assert_eq!(value("flotilla_topic_produced_bytes_total{topic=\"lines\"}"), 2 * size);
+    assert_eq!(value("flotilla_topic_fetched_records_total{topic=\"lines\"}"), 6);
     assert!(server.port.queues().iter().all(|queue| queue.length < queue.limit));
 }

@@ -13,16 +13,28 @@ use super::ClusterBackend;
 /// How long to wait for connected nodes.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
+impl ClusterBackend {
+    /// The managers that have a vote. A broker's log does not name the first voters, so until they change, these are the
+    /// configured managers.
+    pub(crate) fn voters(&self) -> Vec<NodeId> {
+        match self.handle().membership(GroupId::ROOT).filter(|root| !root.voters().voters().is_empty()) {
+            Some(root) => root.voters().voters().iter().map(|voter| voter.node).collect(),
+            None => self.managers.iter().map(|(id, _)| *id).collect(),
+        }
+    }
+}
+
 #[async_trait]
 impl Quorum for ClusterBackend {
     async fn quorum(&self) -> Option<QuorumState> {
         // A broker's own log does not name the first voters, so it knows only the disks of connected managers.
-        let connected = self.handle().peers(self.managers.iter().map(|(id, _)| *id).collect()).await;
-        let voter = |(id, _): &(NodeId, _)| {
+        let managers = self.voters();
+        let connected = self.handle().peers(managers.clone()).await;
+        let voter = |id: &NodeId| {
             let known = connected.iter().find(|replica| replica.node == *id);
             known.copied().unwrap_or(ReplicaId::new(*id, DiskId::new(0)))
         };
-        let voters: Vec<ReplicaId> = self.managers.iter().map(voter).collect();
+        let voters: Vec<ReplicaId> = managers.iter().map(voter).collect();
         let observers: Vec<ReplicaId> = self.metadata().brokers().map(|broker| broker.replica).collect();
         let all = voters.iter().chain(&observers).map(|replica| (GroupId::ROOT, replica.node));
         let progress = self.handle().ask_replicas(all.collect(), TIMEOUT).await;

@@ -11,10 +11,12 @@ use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use broker_kafka::acl::operation_name;
 use broker_kafka::sasl::Authenticator;
 use broker_kafka::session::Session;
 use flotilla_ops::http::Peer;
-use manager_metadata::access::{Operation, Resource};
+use flotilla_ops::http::relay::Caller;
+use manager_metadata::access::{Operation, Resource, UserName};
 use manager_metadata::auth::{Audit, Decoys, FAILED_LOGIN, LoginError, PlainLogin};
 use raft_net::Owner;
 use tokio::time::{Instant, sleep_until};
@@ -46,6 +48,15 @@ pub(super) enum Principal {
 }
 
 impl Principal {
+    /// The client for which a manager asks. The manager has authenticated it.
+    fn relayed(Caller { user, from }: Caller) -> Self {
+        let session = Session::new((from, 0).into(), (from, 0).into());
+        if let Some(user) = user.and_then(|user| UserName::new(&user).ok()) {
+            session.log_in(user);
+        }
+        Self::Client(Arc::new(session))
+    }
+
     /// Whose share of the limits the request uses.
     pub(super) fn client(&self) -> ClientKey {
         let Self::Client(session) = self else { return ClientKey::Node };
@@ -78,7 +89,19 @@ impl Gateway {
         if let Principal::Client(session) = principal {
             self.auth.audit.denied(session.user(), session.peer, operation, &resource);
         }
-        Err(HttpError::new(StatusCode::FORBIDDEN, "you lack the right to do this"))
+        let kind = match resource {
+            Resource::Cluster => "cluster",
+            Resource::Topic(_) => "topic",
+            Resource::Group(_) => "group",
+            Resource::TransactionalId(_) => "transactional id",
+        };
+        Err(HttpError::new(
+            StatusCode::FORBIDDEN,
+            format!(
+                "you lack the right to do this: it needs an ACL that allows {} on the {kind}",
+                operation_name(operation)
+            ),
+        ))
     }
 
     /// Checks the right to a producer id, as InitProducerId does: the right to write to some topic is enough.
@@ -93,7 +116,8 @@ impl Gateway {
         if writes { Ok(()) } else { self.check(principal, Operation::IdempotentWrite, Resource::Cluster) }
     }
 
-    async fn principal(
+    /// Authenticates a request.
+    pub(super) async fn principal(
         &self,
         headers: &HeaderMap,
         from: SocketAddr,
@@ -157,6 +181,8 @@ pub(super) async fn identify(
     let accepts_tokens = gateway.auth.authenticator.tokens.is_some();
     match gateway.principal(request.headers(), from, peer).await {
         Ok(principal) => {
+            let caller = matches!(principal, Principal::Node).then(|| Caller::take_from(request.uri_mut()));
+            let principal = caller.flatten().map_or(principal, Principal::relayed);
             // The server limits the connections of each address, but a principal can use many addresses.
             let client = principal.client();
             let lease = gateway.requests.try_acquire(&client, 1);

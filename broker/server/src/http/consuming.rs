@@ -50,7 +50,7 @@ const ANSWER_BYTES: usize = 4 << 20;
 /// Bytes that each leader is asked for. It returns at least one batch.
 const FETCH_BYTES: usize = 1 << 20;
 /// How much of a compressed batch is decompressed.
-const PLAIN_BYTES: u64 = 16 << 20;
+pub(super) const PLAIN_BYTES: u64 = 16 << 20;
 /// The largest response, in bytes. As JSON, values can be 6 times as long, and headers 12 times.
 const RESPONSE_BYTES: usize = UNSENT_BYTES as usize / 2;
 /// The version of Fetch requests.
@@ -170,12 +170,12 @@ fn isolation(query: &Query) -> Result<Isolation, HttpError> {
 
 /// What a GET reads.
 #[derive(Clone, Copy)]
-struct Reading<'a> {
-    client: &'a ClientKey,
-    topic: &'a TopicInfo,
-    isolation: Isolation,
+pub(super) struct Reading<'a> {
+    pub(super) client: &'a ClientKey,
+    pub(super) topic: &'a TopicInfo,
+    pub(super) isolation: Isolation,
     /// The largest number of messages.
-    most: usize,
+    pub(super) most: usize,
 }
 
 impl Gateway {
@@ -325,7 +325,7 @@ impl Gateway {
     }
 
     /// Fetches batches from the leaders of these partitions: about `bytes` from each leader, and at least one batch.
-    async fn fetch(
+    pub(super) async fn fetch(
         &self,
         reading: Reading<'_>,
         positions: &Positions,

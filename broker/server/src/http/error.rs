@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use broker_core::service::TopicError;
+use broker_core::service::{SecurityError, TopicError};
 use serde::Serialize;
 
 /// Why a request failed. Nothing has changed, except perhaps after status 504.
@@ -49,6 +49,18 @@ impl From<TopicError> for HttpError {
             | TopicError::Stopping => StatusCode::SERVICE_UNAVAILABLE,
             TopicError::Unknown { .. } => StatusCode::GATEWAY_TIMEOUT,
             _ => StatusCode::BAD_REQUEST,
+        };
+        Self::new(status, error)
+    }
+}
+
+impl From<SecurityError> for HttpError {
+    fn from(error: SecurityError) -> Self {
+        let status = match error {
+            SecurityError::Denied(_) => StatusCode::FORBIDDEN,
+            SecurityError::Refused(_) | SecurityError::TooNew(_) => StatusCode::CONFLICT,
+            SecurityError::NoManagers => StatusCode::SERVICE_UNAVAILABLE,
+            SecurityError::Unknown { .. } => StatusCode::GATEWAY_TIMEOUT,
         };
         Self::new(status, error)
     }

@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::auth::HttpAuth;
 use super::error::HttpError;
+use super::metrics::Lag;
 use super::shares::Pool;
 
 /// How long a request is repeated while its partition has no leader. An election takes less than a second.
@@ -61,6 +62,8 @@ pub(crate) struct Gateway {
     pub(super) unsent: Pool,
     /// Bytes of request bodies.
     pub(super) bodies: Pool,
+    /// The groups that this broker coordinates, as a scrape has found them.
+    pub(super) scraped_groups: tokio::sync::Mutex<Option<(Instant, Arc<Vec<Lag>>)>>,
 }
 
 /// Why an attempt failed.
@@ -175,7 +178,13 @@ impl Gateway {
             reading: Pool::new(READING_MAX, READING_MAX / 2),
             unsent: Pool::new(UNSENT_BYTES, UNSENT_BYTES / 4),
             bodies: Pool::new(BODY_BYTES, BODY_BYTES / 4),
+            scraped_groups: Default::default(),
         }
+    }
+
+    /// Whether [`Gateway::ready`] returns at once.
+    pub(super) fn is_ready(&self) -> bool {
+        *self.is_serving.borrow()
     }
 
     /// Waits until this broker knows the topics. Otherwise it would deny that they exist.

@@ -33,21 +33,23 @@ const WITHIN: Duration = Duration::from_secs(2);
 /// How many topics are measured at the same time.
 const TOPICS_AT_ONCE: usize = 16;
 const LIST_GROUPS: i16 = 4;
-const DESCRIBE_GROUPS: i16 = 5;
+pub(super) const DESCRIBE_GROUPS: i16 = 5;
 /// The first version that asks for several groups.
-const OFFSET_FETCH: i16 = 8;
+pub(super) const OFFSET_FETCH: i16 = 8;
 
 /// A partition of a topic.
-type Place = (String, i32);
+pub(super) type Place = (String, i32);
 
 #[derive(Serialize)]
-struct Group {
-    group: String,
+pub(super) struct Group {
+    pub(super) group: String,
     /// As in Kafka: `Stable`, `Empty` and so on.
     state: String,
-    members: usize,
+    pub(super) members: usize,
     /// The records after the committed offsets. `None` if a partition has no leader now, or none that answers.
     lag: Option<i64>,
+    /// The same for each topic in which it has offsets.
+    pub(super) topics: BTreeMap<String, Option<i64>>,
     #[serde(skip)]
     committed: BTreeMap<Place, i64>,
 }
@@ -71,7 +73,9 @@ pub(super) async fn list(
     let mut asked = JoinSet::new();
     for broker in gateway.backend.cluster().brokers {
         let gateway = gateway.clone();
-        asked.spawn(task::isolated(async move { (broker.id, gateway.coordinated_by(broker.id).await) }));
+        asked.spawn(task::isolated(async move {
+            (broker.id, gateway.coordinated_by(broker.id, MAX_GROUPS).await)
+        }));
     }
     let (mut groups, mut whole) = (Vec::new(), BTreeSet::new());
     for (broker, listed) in asked.join_all().await {
@@ -100,12 +104,15 @@ impl Gateway {
         partitions.map(|partition| partition.leader.map(|(leader, _)| leader)).collect()
     }
 
-    /// The groups that a broker coordinates, without their lag, and whether these are all of them.
-    async fn coordinated_by(&self, broker: NodeId) -> Result<(Vec<Group>, bool), Failed> {
+    /// The first groups that a broker coordinates, without their lag, and whether these are all of them.
+    pub(super) async fn coordinated_by(
+        &self,
+        broker: NodeId,
+        most: usize,
+    ) -> Result<(Vec<Group>, bool), Failed> {
         let listed = self.call(broker, &ListGroupsRequest::default(), LIST_GROUPS, WITHIN).await?;
         let (count, is_loaded) = (listed.groups.len(), listed.error_code == 0);
-        let names: Vec<GroupId> =
-            listed.groups.into_iter().map(|group| group.group_id).take(MAX_GROUPS).collect();
+        let names: Vec<GroupId> = listed.groups.into_iter().map(|group| group.group_id).take(most).collect();
         if names.is_empty() {
             return Ok((Vec::new(), is_loaded));
         }
@@ -130,6 +137,7 @@ impl Gateway {
                 state: group.group_state.to_string(),
                 members: group.members.len(),
                 lag: None,
+                topics: BTreeMap::new(),
                 committed: committed.remove(&name).unwrap_or_default(),
                 group: name,
             }
@@ -140,7 +148,7 @@ impl Gateway {
     }
 
     /// Fills in the lag. Each topic is asked once, however many groups read it.
-    async fn measure(&self, groups: &mut [Group]) {
+    pub(super) async fn measure(&self, groups: &mut [Group]) {
         let mut topics: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
         for (topic, partition) in groups.iter().flat_map(|group| group.committed.keys()) {
             topics.entry(topic.clone()).or_default().insert(*partition);
@@ -159,11 +167,11 @@ impl Gateway {
             known.extend(bounds.map(|(number, bounds)| ((topic.clone(), number), bounds)));
         }
         for group in groups {
-            let lag = group.committed.iter().map(|(place, offset)| {
-                // Retention may have deleted records that the group has not read.
-                known.get(place).map(|bounds| (bounds.end - offset.max(&bounds.start)).max(0))
-            });
-            group.lag = lag.sum();
+            for (place, offset) in &group.committed {
+                let sum = group.topics.entry(place.0.clone()).or_insert(Some(0));
+                *sum = sum.zip(known.get(place)).map(|(sum, bounds)| sum + bounds.lag(*offset));
+            }
+            group.lag = group.topics.values().copied().sum();
         }
     }
 }

@@ -7,27 +7,34 @@
 //! A consumer is a consumer group without members. Its position in the topic is the group's committed offset. A GET does
 //! not move it. The consumer confirms messages with the `ack` of their answer, so a lost answer loses no message.
 //!
-//! - `topics`, `producing`, `consuming`, `groups`: the pages.
-//! - `principal`: who sends a request, and what it may do.
+//! - `topics`, `producing`, `consuming`, `groups`: the endpoints of the queue. `openapi.yaml` describes all endpoints.
+//! - `topic`, `search`, `group`, `cluster`, `access`: those for operators, which the console uses.
+//! - `metrics`: the series that name a topic or a group.
+//! - `auth`: who sends a request, and what it may do.
 //! - `gateway`: finds topics and leaders, and repeats what is safe to repeat.
 //! - `shares`, `body`, `response`: keep one client from taking the memory of all.
-//! - `peers`: sends one request to one broker.
 
+mod access;
 mod ack;
 mod auth;
 mod body;
+mod cluster;
 mod consuming;
 mod error;
 mod gateway;
+mod group;
 mod groups;
 mod message;
+mod metrics;
 mod offsets;
 mod producing;
 mod query;
 mod response;
+mod search;
 mod shares;
 #[cfg(test)]
 mod tests;
+mod topic;
 mod topics;
 
 use std::io;
@@ -40,9 +47,9 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{delete, get, post};
+use axum::routing::{get, post, put};
 use flotilla_ops::http::guard::{self, AllowedHost};
-use flotilla_ops::http::{ConnectionLimits, HttpServer};
+use flotilla_ops::http::{ConnectionLimits, HttpServer, openapi};
 use raft_net::Certificates;
 
 use self::error::HttpError;
@@ -66,6 +73,12 @@ GET    /groups
 
 For operators:
 
+GET    /topics/TOPIC                 its partitions, offsets and configs. PATCH changes it
+POST   /topics/TOPIC/search          {\"from\": \"1h\", \"filter\": \"ann\"}
+GET    /groups/GROUP                 its members and its lag. DELETE deletes it
+POST   /groups/GROUP/offsets         {\"to\": \"earliest\", \"dry_run\": true}
+GET    /brokers, /transactions, /users, /acls
+GET    /openapi.yaml                 all endpoints, with their parameters and responses
 GET    /healthz                      whether this broker can serve clients, and if not, why
 GET    /readyz                       whether it has also caught up in all its partitions
 GET    /metrics                      for Prometheus
@@ -77,12 +90,12 @@ GET    /metrics                      for Prometheus
 /// If it cannot listen on the address.
 pub(crate) async fn serve(
     address: SocketAddr,
-    gateway: Gateway,
+    gateway: Arc<Gateway>,
     probes: Router,
     certificates: Option<Arc<Certificates>>,
     hosts: Vec<AllowedHost>,
 ) -> io::Result<HttpServer> {
-    let routes = guard::with_hosts(routes(Arc::new(gateway)).merge(probes), hosts, certificates.clone());
+    let routes = guard::with_hosts(routes(gateway).merge(probes), hosts, certificates.clone());
     HttpServer::serve(address, routes, LIMITS, certificates).await
 }
 
@@ -97,14 +110,23 @@ async fn refuse_foreign(request: Request, next: Next) -> Response {
 fn routes(gateway: Arc<Gateway>) -> Router {
     Router::new()
         .route("/topics", get(topics::list).post(topics::create))
-        .route("/topics/{topic}", delete(topics::delete))
+        .route("/topics/{topic}", get(topic::describe).patch(topic::alter).delete(topics::delete))
+        .route("/topics/{topic}/search", post(search::search))
         .route("/topics/{topic}/messages", get(consuming::messages).post(producing::produce))
         .route("/topics/{topic}/size", get(consuming::size))
         .route("/groups", get(groups::list))
+        .route("/groups/{group}", get(group::describe).delete(group::delete))
+        .route("/groups/{group}/offsets", post(group::reset))
+        .route("/brokers", get(cluster::brokers))
+        .route("/transactions", get(cluster::transactions))
+        .route("/users", get(access::users))
+        .route("/users/{name}", put(access::put_user).delete(access::delete_user))
+        .route("/acls", get(access::acls).patch(access::alter_acls))
         .route("/producers", post(producing::register))
         .route("/consumers", post(consuming::register))
         .layer(from_fn_with_state(gateway.clone(), auth::identify))
         .route("/", get(async || INDEX))
+        .route("/openapi.yaml", get(async || openapi(include_str!("openapi.yaml"))))
         .with_state(gateway)
         .method_not_allowed_fallback(async || {
             HttpError::new(StatusCode::METHOD_NOT_ALLOWED, "this page has other methods: GET / lists them")

@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use broker_core::record::Isolation;
 use broker_core::service::TopicInfo;
 use broker_core::service::group::{GroupError, GroupName, NAME_BYTES_MAX};
+use broker_kafka::gather;
 use kafka_protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
@@ -21,13 +22,17 @@ use super::error::HttpError;
 use super::gateway::{Failed, Gateway, persist, persist_change, repeatable, unavailable};
 
 /// How long a broker may take to look up or commit offsets.
-const WITHIN: Duration = Duration::from_secs(5);
+pub(super) const WITHIN: Duration = Duration::from_secs(5);
 const OFFSET_FETCH: i16 = 5;
 const OFFSET_COMMIT: i16 = 7;
 const LIST_OFFSETS: i16 = 5;
+/// How long a description waits for a leader. It is most needed when one does not answer.
+pub(super) const GLANCE: Duration = Duration::from_millis(1500);
+/// How many brokers a description asks at the same time.
+pub(super) const BROKERS_AT_ONCE: usize = 16;
 /// The special timestamps of ListOffsets.
-const START: i64 = -2;
-const END: i64 = -1;
+pub(super) const START: i64 = -2;
+pub(super) const END: i64 = -1;
 
 /// An offset for each partition: that of the next message to read.
 pub(super) type Positions = BTreeMap<i32, i64>;
@@ -39,7 +44,40 @@ pub(super) struct Bounds {
     pub(super) end: i64,
 }
 
-fn text(text: &str) -> StrBytes {
+impl Bounds {
+    /// The records after an offset. Retention may have deleted some that a group has not read.
+    pub(super) fn lag(&self, offset: i64) -> i64 {
+        (self.end - offset.max(self.start)).max(0)
+    }
+}
+
+/// A place in each partition, as people write it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Seek {
+    Earliest,
+    Latest,
+    Offset(i64),
+    BeforeEnd(i64),
+    Time(i64),
+}
+
+impl Seek {
+    pub(super) fn parse(text: &str) -> Result<Self, HttpError> {
+        Ok(match (text.trim().to_ascii_lowercase().as_str(), text.trim().parse::<i64>()) {
+            ("earliest", _) => Self::Earliest,
+            ("latest", _) => Self::Latest,
+            (_, Ok(offset @ 0..)) => Self::Offset(offset),
+            (_, Ok(count)) => Self::BeforeEnd(count.saturating_neg()),
+            (text, Err(_)) => Self::Time(flotilla_ops::input::time::parse(text).map_err(|_| {
+                HttpError::invalid(
+                    "use earliest, latest, an offset, -N, or a time such as 2026-03-01T14:30Z or 1h",
+                )
+            })?),
+        })
+    }
+}
+
+pub(super) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
@@ -138,9 +176,88 @@ impl Gateway {
         }
     }
 
-    async fn coordinator(&self, consumer: &str) -> Result<NodeId, Failed> {
+    pub(super) async fn coordinator(&self, consumer: &str) -> Result<NodeId, Failed> {
         let found = self.backend.coordinator(GroupName::new(consumer)).await;
         found.map_err(|why: GroupError| Failed::Again(why.to_string()))
+    }
+
+    /// The offset that ListOffsets finds for `timestamp`, in those of the partitions whose leaders answer in time.
+    pub(super) async fn offsets_at(
+        &self,
+        topic: &TopicInfo,
+        partitions: impl IntoIterator<Item = i32>,
+        timestamp: i64,
+        isolation: Isolation,
+    ) -> Positions {
+        let mut leaders: BTreeMap<NodeId, Vec<ListOffsetsPartition>> = BTreeMap::new();
+        for number in partitions {
+            if let Some((leader, _)) =
+                topic.partitions.get(number as usize).and_then(|partition| partition.leader)
+            {
+                let partition = ListOffsetsPartition::default()
+                    .with_partition_index(number)
+                    .with_current_leader_epoch(-1);
+                leaders.entry(leader).or_default().push(partition.with_timestamp(timestamp));
+            }
+        }
+        let leaders = Vec::from_iter(leaders);
+        let responses = gather::each(&leaders, BROKERS_AT_ONCE, |(leader, partitions)| async move {
+            let topic = ListOffsetsTopic::default()
+                .with_name(text(&topic.name).into())
+                .with_partitions(partitions.clone());
+            let request = ListOffsetsRequest::default()
+                .with_replica_id((-1).into())
+                .with_isolation_level(isolation as i8);
+            self.call(*leader, &request.with_topics(vec![topic]), LIST_OFFSETS, GLANCE).await.ok()
+        });
+        let found =
+            responses.await.into_iter().flatten().flat_map(|it| it.topics).flat_map(|it| it.partitions);
+        found.filter(|it| it.error_code == 0).map(|it| (it.partition_index, it.offset)).collect()
+    }
+
+    /// Like [`Gateway::bounds`], but leaves out the partitions whose leaders do not answer in time.
+    pub(super) async fn known_bounds(
+        &self,
+        topic: &TopicInfo,
+        partitions: &[i32],
+        isolation: Isolation,
+    ) -> BTreeMap<i32, Bounds> {
+        let at = |timestamp| self.offsets_at(topic, partitions.iter().copied(), timestamp, isolation);
+        let (starts, ends) = tokio::join!(at(START), at(END));
+        let bounds =
+            |(number, end): (i32, i64)| Some((number, Bounds { start: end.min(*starts.get(&number)?), end }));
+        ends.into_iter().filter_map(bounds).collect()
+    }
+
+    /// The offset of `seek` in each partition of `bounds`, or its nearest one.
+    ///
+    /// # Errors
+    /// Status 503 if a leader does not look up a time.
+    pub(super) async fn seek(
+        &self,
+        topic: &TopicInfo,
+        bounds: &BTreeMap<i32, Bounds>,
+        seek: Seek,
+    ) -> Result<Positions, HttpError> {
+        let times = match seek {
+            Seek::Time(time) => {
+                self.offsets_at(topic, bounds.keys().copied(), time, Isolation::ReadUncommitted).await
+            }
+            _ => Positions::new(),
+        };
+        let position = |(number, Bounds { start, end }): (&i32, &Bounds)| {
+            let offset = match (seek, times.get(number)) {
+                (Seek::Earliest, _) => *start,
+                (Seek::Latest, _) | (Seek::Time(_), Some(..0)) => *end,
+                (Seek::Offset(offset), _) | (Seek::Time(_), Some(&offset)) => offset,
+                (Seek::BeforeEnd(count), _) => end.saturating_sub(count),
+                (Seek::Time(_), None) => {
+                    return Err(unavailable(&format!("the leader of partition {number} does not answer")));
+                }
+            };
+            Ok((*number, offset.min(*end).max(*start)))
+        };
+        bounds.iter().map(position).collect()
     }
 
     /// Where the given partitions begin and end.

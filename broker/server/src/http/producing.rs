@@ -157,7 +157,7 @@ pub(super) async fn produce(
             }
         },
     } as i32;
-    let batch = encode(NewRecord { key, value }, &headers, numbered);
+    let batch = encode(NewRecord { key, headers, ..NewRecord::of(value) }, numbered);
     if batch.len() > limit {
         return Err(too_large(&name, limit));
     }
@@ -222,10 +222,10 @@ impl Gateway {
 }
 
 /// A batch with one record.
-fn encode(record: NewRecord, headers: &[Header], numbered: Option<Numbered>) -> Bytes {
+fn encode(record: NewRecord, numbered: Option<Numbered>) -> Bytes {
     let sequence = match numbered {
         Some(Numbered { producer, sequence }) => Sequence { producer, epoch: 0, first: sequence },
         None => Sequence { producer: -1, epoch: -1, first: -1 },
     };
-    builder::encode_with_headers(sequence, &[record], headers)
+    builder::encode(sequence, &[record])
 }

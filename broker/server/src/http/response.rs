@@ -53,7 +53,12 @@ impl Page {
 pub(super) fn body(page: &Page, length: usize, lease: Option<Lease>) -> Result<Bytes, HttpError> {
     let mut json = Vec::with_capacity(length);
     page.write(&mut json)?;
-    Ok(Bytes::from_owner(Unsent { json, _lease: lease }))
+    Ok(leased(json, lease))
+}
+
+/// A body that keeps its lease until it is dropped.
+pub(super) fn leased(json: Vec<u8>, lease: Option<Lease>) -> Bytes {
+    Bytes::from_owner(Unsent { json, _lease: lease })
 }
 
 struct Unsent {

@@ -58,7 +58,7 @@ impl Server {
             Gateway::new(broker_in_memory.clone(), broker(1), kafka, certificates, authenticator, is_serving);
         let http = serve(
             SocketAddr::from(([127, 0, 0, 1], 0)),
-            gateway,
+            gateway.into(),
             Router::new(),
             None,
             vec!["*.allowed.example".parse().expect("a domain")],

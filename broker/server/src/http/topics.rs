@@ -1,5 +1,6 @@
 //! Creating, listing and deleting topics.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,9 +9,12 @@ use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_core::service::{Intent, NewTopic, TopicInfo};
+use broker_kafka::of_new_topic;
+use flotilla_ops::input::units;
 use manager_metadata::access::{Operation, Resource};
-use manager_metadata::{TopicName, TopicRef, TopicSettings};
+use manager_metadata::{TopicName, TopicRef};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::auth::Principal;
 use super::error::{HttpError, json};
@@ -18,7 +22,7 @@ use super::gateway::Gateway;
 use super::query::Query;
 
 /// How long the managers may take for a change.
-const CHANGE_WITHIN: Duration = Duration::from_secs(20);
+pub(super) const CHANGE_WITHIN: Duration = Duration::from_secs(20);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -26,6 +30,29 @@ struct Wanted {
     name: String,
     partitions: Option<u32>,
     replicas: Option<u16>,
+    #[serde(default)]
+    configs: Configs,
+}
+
+/// Topic configs by name. A value is text, a number or a boolean; null stands for the default.
+#[derive(Default, Deserialize)]
+pub(super) struct Configs(BTreeMap<String, Value>);
+
+impl Configs {
+    /// The values as Kafka wants them, with durations and sizes as numbers.
+    pub(super) fn values(&self) -> Result<Vec<(&str, Option<String>)>, HttpError> {
+        let convert = |name: &str, text: &str| {
+            units::config_value(name, text)
+                .map(Some)
+                .map_err(|why| HttpError::invalid(format!("invalid {name}: {why}")))
+        };
+        let values = self.0.iter().map(|(name, value)| match value {
+            Value::Null => Ok((name.as_str(), None)),
+            Value::String(text) => Ok((name.as_str(), convert(name, text)?)),
+            other => Ok((name.as_str(), Some(other.to_string()))),
+        });
+        values.collect()
+    }
 }
 
 #[derive(Serialize)]
@@ -68,17 +95,20 @@ pub(super) async fn create(
     request: Request,
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
-    let Wanted { name, partitions, replicas } =
+    let Wanted { name, partitions, replicas, configs } =
         gateway.receive_json(&principal, request, r#"{"name": "lines", "partitions": 6}"#).await?;
     if !gateway.may(&principal, Operation::Create, &Resource::Cluster) {
         gateway.check(&principal, Operation::Create, Resource::Topic(&name))?;
     }
     gateway.ready().await?;
+    let configs = configs.values()?;
     let topic = NewTopic {
         name: TopicName::new(name.as_str()).map_err(HttpError::invalid)?,
         partitions,
         replicas,
-        settings: TopicSettings::default(),
+        settings: of_new_topic(
+            configs.iter().filter_map(|(name, value)| Some((*name, Some(value.as_deref()?)))),
+        )?,
     };
     let created = gateway.backend.create_topic(topic, Intent::Do, CHANGE_WITHIN).await?;
     let created =

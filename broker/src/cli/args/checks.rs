@@ -1,6 +1,9 @@
 //! The flags of the commands that test a cluster.
 
+use std::time::Duration;
+
 use clap::Args;
+use flotilla_ops::input::units::{self, UnitError};
 
 use super::Bootstrap;
 
@@ -10,9 +13,9 @@ pub struct VerifyArgs {
     /// Use this topic, and keep it. Default: a new one, which is deleted at the end unless a record is missing.
     #[arg(long)]
     pub topic: Option<String>,
-    /// End after this time. Default: run until Ctrl-C.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    pub seconds: Option<u32>,
+    /// End after this time, in seconds or as in 5m. Default: run until Ctrl-C.
+    #[arg(long, value_name = "N", visible_alias = "duration", value_parser = units::seconds)]
+    pub seconds: Option<Duration>,
     /// The brokers to connect to.
     #[command(flatten)]
     pub at: Bootstrap,
@@ -21,11 +24,11 @@ pub struct VerifyArgs {
 /// The flags of `broker bench`.
 #[derive(Clone, Debug, Args)]
 pub struct BenchArgs {
-    /// How long to measure.
-    #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=86_400))]
-    pub seconds: u32,
+    /// How long to measure, in seconds or as in 5m.
+    #[arg(long, value_name = "N", visible_alias = "duration", default_value = "10", value_parser = units::seconds)]
+    pub seconds: Duration,
     /// Size of each record.
-    #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long, value_name = "BYTES", visible_alias = "record-size", default_value_t = 1024, value_parser = record_size)]
     pub records_of: u32,
     /// Partitions of the topic that the test creates, and deletes at the end. Each gets one batch at a time.
     #[arg(long, value_name = "N", default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..=64))]
@@ -33,4 +36,9 @@ pub struct BenchArgs {
     /// The brokers to connect to.
     #[command(flatten)]
     pub at: Bootstrap,
+}
+
+fn record_size(text: &str) -> Result<u32, UnitError> {
+    let bytes = u32::try_from(units::size(text, 1)?).ok();
+    bytes.filter(|bytes| (1..=1_000_000).contains(bytes)).ok_or(UnitError::Range("1 byte to 1 MB"))
 }

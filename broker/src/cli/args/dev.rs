@@ -5,8 +5,9 @@ use std::path::PathBuf;
 
 use clap::builder::RangedI64ValueParser;
 use clap::{Args, Subcommand};
+use flotilla_ops::flags::data_dir;
 use flotilla_ops::http::guard::AllowedHost;
-use flotilla_ops::input::http_address;
+use flotilla_ops::input::address::{self, MANAGER_HTTP_PORT};
 use raft_net::HostPort;
 
 use crate::dev::MAX_BROKERS;
@@ -61,7 +62,7 @@ pub struct DevNodeArgs {
     /// Brokers have the ids 1, 2 and so on, managers 101 to 103.
     pub id: u64,
     /// The HTTP addresses of the managers, if `broker dev` does not use its usual ports.
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = http_address, default_value = DEFAULT_HTTP)]
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address::remote::<MANAGER_HTTP_PORT>, default_value = DEFAULT_HTTP)]
     pub http: Vec<HostPort>,
 }
 
@@ -70,7 +71,7 @@ pub struct DevNodeArgs {
 pub struct ClusterArgs {
     /// Keep the data in this directory. Without it, the data is in a temporary directory, which is removed at the end.
     /// A later run on the same directory may have more brokers, but not fewer.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = data_dir::parse)]
     pub data: Option<PathBuf>,
     /// Number of brokers. With one broker, topics have one replica unless you choose another number; otherwise three.
     #[arg(long, value_name = "N", default_value_t = 3,
@@ -146,7 +147,7 @@ mod tests {
 
     fn parse(words: impl IntoIterator<Item = OsString>) -> DevArgs {
         match BrokerCli::try_parse_from(words).expect("valid flags").command {
-            Command::Dev(args) => args,
+            Command::Queue(crate::cli::QueueCommand::Dev(args)) => args,
             other => panic!("{other:?}"),
         }
     }

@@ -1,6 +1,7 @@
 //! The commands of `broker quota`.
 
 use clap::{Args, Subcommand};
+use flotilla_ops::input::units::{self, UnitError};
 use manager_metadata::access::{
     ByteRate, ClientId, ClientIdError, EntityName, QuotaEntity, UserName, UserNameError,
 };
@@ -77,33 +78,7 @@ fn client_id(text: &str) -> Result<EntityName<ClientId>, ClientIdError> {
     if text == "*" { Ok(EntityName::Default) } else { ClientId::new(text).map(EntityName::Exactly) }
 }
 
-fn rate(text: &str) -> Result<ByteRate, String> {
-    let text = text.trim().to_ascii_lowercase();
-    let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len()));
-    let unit = match unit.strip_suffix('b').unwrap_or(unit) {
-        "" => Some(1),
-        "k" => Some(1_000),
-        "m" => Some(1_000_000),
-        "g" => Some(1_000_000_000),
-        "ki" => Some(1 << 10),
-        "mi" => Some(1 << 20),
-        "gi" => Some(1 << 30),
-        _ => None,
-    };
-    let bytes = number.trim_end().parse().ok().and_then(|number: u64| number.checked_mul(unit?));
-    let rate = bytes.filter(|bytes| *bytes <= 1 << 62).and_then(ByteRate::new);
-    rate.ok_or_else(|| "use a whole number of bytes a second, such as 500k, 10M or 1G".to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rates_have_units() {
-        let bytes = |text| rate(text).map(ByteRate::as_u64).ok();
-        assert_eq!(["7", "500k", "10M", "1G"].map(bytes), [7, 500_000, 10_000_000, 1_000_000_000].map(Some));
-        assert_eq!(["1MB", "1 mb", "1MiB"].map(bytes), [1_000_000, 1_000_000, 1 << 20].map(Some));
-        assert_eq!(["0", "", "k", "-1", "1.5M", "5T", "99999999999999G"].map(bytes), [None; 7]);
-    }
+fn rate(text: &str) -> Result<ByteRate, UnitError> {
+    let bytes = Some(units::rate(text, 1)?).filter(|bytes| *bytes <= 1 << 62);
+    bytes.and_then(ByteRate::new).ok_or(UnitError::Range("a rate above zero, such as 500k, 10M or 1G"))
 }

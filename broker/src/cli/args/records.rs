@@ -1,23 +1,41 @@
 //! The flags of the commands that send and read records.
 
-use clap::Args;
+use std::str::FromStr;
 
-use super::Bootstrap;
+use broker_core::record::builder::Header;
+use clap::Args;
+use flotilla_ops::input::{time, trim};
+
+use super::{Bootstrap, Target};
+use crate::cli::format::{Format, unescape};
 
 /// The flags of `broker produce`.
 #[derive(Clone, Debug, Args)]
 pub struct ProduceArgs {
     /// The topic. If it does not exist, the broker creates it, unless it runs without --auto-create-topics.
     pub topic: String,
-    /// The records. Without any, each line of standard input is a record.
+    /// The records. Without any, each line of standard input is a record. A byte order mark, the carriage returns of CRLF and empty
+    /// lines are dropped.
     #[arg(value_name = "RECORD")]
     pub records: Vec<String>,
     /// The key of all records. Records with the same key go to the same partition.
-    #[arg(long)]
+    #[arg(long, short)]
     pub key: Option<String>,
-    /// The partition. Default: that of the key, or any one. All records of a run go to the same partition, so they keep
-    /// their order.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
+    /// Each line is a key, this separator and a value. \t stands for a tab.
+    #[arg(long, short = 'K', value_name = "TEXT", conflicts_with = "key", value_parser = separator)]
+    pub key_separator: Option<String>,
+    /// A header of all records. May be repeated.
+    #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
+    pub header: Vec<Header>,
+    /// Each line is an object as `consume --json` prints it: {"key": "k", "value": "v", "headers": {"a": "b"}}. It may also have
+    /// a partition and a timestamp. A null value is a tombstone, a list holds bytes, and an object is sent as its JSON.
+    #[arg(long, conflicts_with_all = ["key_separator", "raw"])]
+    pub json_lines: bool,
+    /// Send each line byte for byte, also an empty one.
+    #[arg(long)]
+    pub raw: bool,
+    /// The partition. Default: that of the key. Records without a key all go to one partition, so they keep their order.
+    #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
     /// The broker to connect to.
     #[command(flatten)]
@@ -31,22 +49,84 @@ pub struct ConsumeArgs {
     pub topic: String,
     /// Print all records that the topic has, and end. With --group, this applies only to partitions in which the group has no
     /// offset; `broker group reset-offsets` moves a group back.
-    #[arg(long)]
+    #[arg(long, group = "start")]
     pub from_beginning: bool,
+    /// Print each partition from this offset on, and end: a number, start, end, or -N for N offsets before the end.
+    #[arg(
+        long,
+        short,
+        value_name = "OFFSET",
+        group = "start",
+        conflicts_with = "group",
+        allow_negative_numbers = true
+    )]
+    pub offset: Option<Start>,
+    /// Print the records from this time on, and end: 2026-03-01T14:30 (UTC), or 1h for an hour ago.
+    #[arg(long, value_name = "TIME", group = "start", conflicts_with = "group", allow_hyphen_values = true,
+          value_parser = time::parse)]
+    pub since: Option<i64>,
+    /// Print the newest N records of all partitions together, and end.
+    #[arg(long, value_name = "N", group = "start", conflicts_with = "group",
+          value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub last: Option<u32>,
+    /// Read only these partitions.
+    #[arg(long, short, visible_alias = "partitions", value_name = "N,...", value_delimiter = ',', conflicts_with = "group",
+          value_parser = |text: &str| trim(text).parse::<i32>())]
+    pub partition: Vec<i32>,
     /// Share the partitions with the other consumers of this group, and continue where the group has stopped. A new
     /// group begins with the first record.
-    #[arg(long)]
+    #[arg(long, short)]
     pub group: Option<String>,
-    /// Wait for new records after the last one. Without --from-beginning and --group, this is the default.
+    /// Wait for new records after the last one. This is the default if no flag says where to begin.
     #[arg(long)]
     pub follow: bool,
     /// End after this many records.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, short = 'n', visible_aliases = ["num", "max-messages"], value_name = "N",
+          value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
+    /// How to print a record, as in '%p:%o %k=%v\n'. %k key, %v value, %h headers, %K and %V their lengths, %t topic, %p
+    /// partition, %o offset, %T timestamp in milliseconds, %D the same as a date.
+    #[arg(long, short, value_name = "FORMAT", conflicts_with = "json")]
+    pub format: Option<Format>,
     /// read_committed, or read_uncommitted to print the records of open and aborted transactions, too.
-    #[arg(long, value_name = "LEVEL", default_value = "read_committed")]
+    #[arg(long, visible_alias = "isolation-level", value_name = "LEVEL", default_value = "read_committed")]
     pub isolation: broker_core::record::Isolation,
     /// The broker to connect to.
     #[command(flatten)]
     pub at: Bootstrap,
+}
+
+/// Where a consumer begins in each partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// At an edge, an offset or a time.
+    At(Target),
+    /// This many offsets before the end.
+    BeforeEnd(i64),
+}
+
+impl FromStr for Start {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match trim(text).parse::<i64>() {
+            Ok(number) if number < 0 => Ok(Self::BeforeEnd(number.saturating_neg())),
+            _ => text.parse().map(Self::At).map_err(|_| "use an offset, start, end, -N, or @TIME"),
+        }
+    }
+}
+
+/// Splits `NAME=VALUE`, or rpk's `NAME:VALUE`. A name alone has a null value.
+fn header(text: &str) -> Result<Header, &'static str> {
+    let split = text.split_once('=').or_else(|| text.split_once(':'));
+    match split.map_or((text, None), |(name, value)| (name, Some(value.into()))) {
+        ("", _) => Err("write NAME=VALUE"),
+        (name, value) => Ok((name.to_owned(), value)),
+    }
+}
+
+fn separator(text: &str) -> Result<String, &'static str> {
+    Some(unescape(text))
+        .filter(|text| !text.is_empty() && !text.contains('\n'))
+        .ok_or("use some text within a line")
 }

@@ -14,7 +14,6 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use broker_core::record::builder::NewRecord;
-use bytes::Bytes;
 use flotilla_ops::process::StopSignals;
 use flotilla_ops::progress;
 use serde_json::json;
@@ -57,7 +56,7 @@ async fn measure(
     args: &BenchArgs,
     stop: &mut StopSignals,
 ) -> Result<(Latencies, Duration), Failure> {
-    let (began, planned) = (Instant::now(), Duration::from_secs(args.seconds.into()));
+    let (began, planned) = (Instant::now(), args.seconds);
     let mut ticks = tokio::time::interval(SHOW_EVERY);
     while began.elapsed() < planned && !senders.has_ended() {
         tokio::select! {
@@ -93,7 +92,7 @@ impl Senders {
         create_new(name, i32::try_from(args.partitions).unwrap_or(i32::MAX), at)?;
         let topic = find_topic(name, IfAbsent::Fail, at)?;
         let size = args.records_of as usize;
-        let record = NewRecord { key: None, value: Bytes::from(vec![b'x'; size]) };
+        let record = NewRecord::of(vec![b'x'; size]);
         let batch = vec![record; (BATCH_BYTES / size).max(1)];
         let (is_stopping, acknowledged) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let ready = Arc::new(Barrier::new(topic.partitions().count() + 1));

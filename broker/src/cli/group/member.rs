@@ -25,7 +25,7 @@ use kafka_protocol::protocol::{Encodable, Request, StrBytes};
 use super::super::args::Bootstrap;
 use super::super::connect::PATIENCE;
 use super::super::failure::Failure;
-use super::super::topic::topic_name;
+use super::super::metadata::topic_name;
 use super::requests::{Cluster, is_moving};
 use super::{assigned, committed, group_id};
 

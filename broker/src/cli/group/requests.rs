@@ -14,15 +14,18 @@ use manager_metadata::CONSUMER_OFFSETS;
 use super::super::args::Bootstrap;
 use super::super::connect::{TIMEOUT, connect, connect_to, reason};
 use super::super::failure::Failure;
-use super::super::topic::{metadata, name_of, topic_name};
+use super::super::metadata::{metadata, name_of, topic_name};
 use crate::client::retry::RetryPolicy;
 use crate::client::{Client, ClientError};
 
 /// The pause before the next attempt, while a group has no coordinator.
 const RETRY: Duration = Duration::from_millis(100);
 
+/// How long a leader may take to look up offsets.
+const OFFSETS_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A topic and the number of one of its partitions.
-pub(super) type Place = (String, i32);
+pub(in crate::cli) type Place = (String, i32);
 
 /// A connection to any broker, and the addresses of all.
 pub(in crate::cli) struct Cluster {
@@ -116,7 +119,7 @@ impl Cluster {
         }
     }
 
-    /// Finds an offset of each partition: -1 stands for the end, -2 for the first record. Follows leaders that change.
+    /// Finds an offset of each partition: -1 stands for the end, -2 for the first record, and any other number is a timestamp. Follows leaders that change.
     /// The result lacks the partitions that do not exist or are refused, and those without a leader when it is time to give up.
     pub(super) fn offsets(
         &mut self,
@@ -148,7 +151,7 @@ impl Cluster {
     }
 
     /// Asks each leader once. Leaves out the partitions of a broker that does not answer.
-    fn ask_leaders(
+    pub(in crate::cli) fn ask_leaders(
         &self,
         places: &BTreeSet<Place>,
         which: i64,
@@ -170,7 +173,8 @@ impl Cluster {
             });
             let request =
                 ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
-            let response = match connect_to(address, &self.at).and_then(|mut leader| leader.call(&request, 5))
+            let response = match Client::connect_as(address, OFFSETS_TIMEOUT, &self.at.security())
+                .and_then(|mut leader| leader.call(&request, 5))
             {
                 Err(ClientError::Unreachable { .. } | ClientError::Broken { .. }) => continue,
                 answered => answered?,

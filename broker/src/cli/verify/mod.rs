@@ -75,7 +75,8 @@ pub(super) async fn run(args: VerifyArgs) -> Result<(), Failure> {
     note!(
         "Sending to {name} and reading it: {}. Break things now. The test ends {}.",
         count(i32::try_from(run.ledgers().len()).unwrap_or(i32::MAX), "partition"),
-        args.seconds.map_or_else(|| "with Ctrl-C".to_owned(), |seconds| format!("after {seconds} s")),
+        args.seconds
+            .map_or_else(|| "with Ctrl-C".to_owned(), |time| format!("after {} s", time.as_secs_f64())),
     );
     watch(&threads, args.seconds, &mut stop).await;
 
@@ -102,9 +103,9 @@ pub(super) async fn run(args: VerifyArgs) -> Result<(), Failure> {
 }
 
 /// Shows the progress until the time is over, a signal comes or a thread has failed.
-async fn watch(threads: &Threads, seconds: Option<u32>, stop: &mut StopSignals) {
+async fn watch(threads: &Threads, longest: Option<Duration>, stop: &mut StopSignals) {
     let run = &threads.run;
-    let longest = seconds.map_or(Duration::MAX, |seconds| Duration::from_secs(seconds.into()));
+    let longest = longest.unwrap_or(Duration::MAX);
     let mut ticks = tokio::time::interval(SHOW_EVERY);
     let mut screen = Screen { shown: 0 };
     while run.began.elapsed() < longest && !threads.has_ended() {
@@ -160,7 +161,7 @@ impl Run {
         let mut producer = Producer::new(topic, self.retry());
         let mut next = 0;
         while !self.is_stopping.load(Relaxed) {
-            let record = |number| NewRecord { key: None, value: self.value(partition, number).into() };
+            let record = |number| NewRecord::of(self.value(partition, number));
             let batch = BTreeMap::from([(partition, (next..next + BATCH).map(record).collect())]);
             match producer.send(batch).first().map(|delivery| delivery.outcome) {
                 Some(Outcome::Acknowledged { offset }) => {

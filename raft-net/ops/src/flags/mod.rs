@@ -1,5 +1,6 @@
 //! Commands and flags that several programs have.
 
+pub mod data_dir;
 pub mod manual;
 pub mod recover;
 pub mod trust;

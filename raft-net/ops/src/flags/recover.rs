@@ -4,9 +4,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use clap::builder::TypedValueParser;
 use raft_core::{GroupId, NodeId};
 use raft_net::{Recovery, recover_log};
+
+use super::data_dir;
 
 const THEN: &str =
     "Start this node. Then start each lost one with an empty data directory, and run: manager replace ID";
@@ -18,10 +19,10 @@ pub struct RecoverArgs {
     pub data_dir: PathBuf,
     /// The nodes whose disks are lost for good.
     #[arg(long, value_name = "ID,...", value_delimiter = ',', required = true,
-          value_parser = clap::value_parser!(u64).map(NodeId::new))]
+          value_parser = |id: &str| id.trim().parse().map(NodeId::new))]
     pub lost: Vec<NodeId>,
     /// Recover only these groups. You must name those of which another disk has a copy, too.
-    #[arg(long, value_name = "GROUP,...", value_delimiter = ',')]
+    #[arg(long, value_name = "GROUP,...", value_delimiter = ',', value_parser = |id: &str| id.trim().parse::<GroupId>())]
     pub group: Vec<GroupId>,
     /// Only the logs of the named groups are damaged on the lost nodes. Their disks stay in the cluster.
     #[arg(long, requires = "group")]
@@ -35,11 +36,12 @@ pub struct RecoverArgs {
 }
 
 impl RecoverArgs {
-    /// Runs the command. `follower` is the directory of a stopped broker whose metadata may be newer.
-    pub fn run(self, follower: Option<PathBuf>) -> ExitCode {
+    /// Runs the command for a [role](data_dir::of). `follower` is the directory of a stopped broker whose metadata may be newer.
+    pub fn run(self, role: &str, follower: Option<PathBuf>) -> ExitCode {
         let Self { data_dir, lost, group, keep_disks, moved, yes } = self;
         let (lost, groups) = (lost.into_iter().collect(), group.into_iter().collect());
+        let follower = follower.map(|dir| data_dir::of(&dir, data_dir::BROKER));
         let recovery = Recovery { lost, groups, follower, keeps_disks: keep_disks, moved, yes };
-        recover_log(&data_dir, &recovery, THEN)
+        recover_log(&data_dir::of(&data_dir, role), &recovery, THEN)
     }
 }

@@ -1,11 +1,11 @@
-//! An HTTP client for requests without a body. Each request has a connection of its own.
+//! An HTTP client for small requests. Each request has a connection of its own.
 
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use http_body_util::{BodyExt, Empty};
+use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
@@ -89,13 +89,29 @@ impl HttpClient {
         target: &str,
         token: Option<&str>,
     ) -> Result<Response, SendError> {
+        self.send_body(server, method, target, token, Bytes::new()).await
+    }
+
+    /// Like [`HttpClient::send`], with a body.
+    ///
+    /// # Errors
+    /// See [`SendError`].
+    pub async fn send_body(
+        &self,
+        server: &HostPort,
+        method: &str,
+        target: &str,
+        token: Option<&str>,
+        body: Bytes,
+    ) -> Result<Response, SendError> {
         let (stream, from) = connect(server).await?;
         // Our servers may refuse a name with a dot, but never an IP address.
         let mut request = Request::builder().method(method).uri(target).header(HOST, from.to_string());
         if let Some(token) = token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
-        let request = request.header(CONTENT_LENGTH, "0").body(Empty::new()).map_err(io::Error::other)?;
+        let request =
+            request.header(CONTENT_LENGTH, body.len()).body(Full::new(body)).map_err(io::Error::other)?;
         let encrypted = match &self.tls {
             Tls::Off => return self.exchange(stream, from, request).await,
             Tls::Client(config) => {
@@ -132,7 +148,7 @@ impl HttpClient {
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin,
         from: SocketAddr,
-        request: Request<Empty<Bytes>>,
+        request: Request<Full<Bytes>>,
     ) -> Result<Response, SendError> {
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         let response = sender.send_request(request);

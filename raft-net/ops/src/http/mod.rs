@@ -6,3 +6,9 @@ pub mod query;
 mod server;
 
 pub use server::{CONNECTION_TIME, ConnectionLimits, HttpServer, MAX_CONNECTIONS, Peer};
+pub mod relay;
+
+/// The response with an OpenAPI document.
+pub fn openapi(document: &'static str) -> impl axum::response::IntoResponse {
+    ([(axum::http::header::CONTENT_TYPE, "application/yaml")], document)
+}

@@ -1,13 +1,14 @@
 //! `GET /metrics`, for Prometheus: the text format, and what every node measures.
 //!
-//! A page has about 300 lines, however many topics, partitions and clients there are. Its labels are words of ours and
-//! name no topic, client or address. So anyone who reaches the port may read it, also by a host name with a dot, which
-//! `http::guard` refuses elsewhere. Only requests that a foreign web page sends are refused here, too.
+//! The number of series has a bound, however many topics, partitions and clients there are. Anyone who reaches the port may
+//! read those that name no topic or group, also by a host name with a dot, which `http::guard` refuses elsewhere. Only requests
+//! that a foreign web page sends are refused here, too.
 //!
 //! The counters are in raft-net and in the broker. The text is written here, because a metrics library wants to own
 //! the counters, and the text is simple.
 
 mod node;
+mod process;
 mod text;
 
 use std::time::Duration;

@@ -17,6 +17,7 @@ pub fn add_node(page: &mut MetricsText, handle: &NodeHandle, load: Option<&Load>
     let counts = handle.counts();
     add_replicas(page, &counts);
     add_peers(page, handle, &counts);
+    super::process::add(page);
 }
 
 fn add_replicas(page: &mut MetricsText, counts: &Counts) {

@@ -63,6 +63,12 @@ impl MetricsText {
         values.into_iter().for_each(|(labels, value)| self.sample(name, &labels, value));
     }
 
+    /// Adds a number with a fraction. It is a counter if its name ends with `_total`.
+    pub(super) fn float(&mut self, name: &str, help: &str, value: f64) {
+        self.family(if name.ends_with("_total") { "counter" } else { "gauge" }, name, help);
+        self.sample(name, &[], value);
+    }
+
     /// Adds a histogram of times. Its name ends with `_seconds`.
     pub fn histogram(&mut self, name: &str, help: &str, times: &Times) {
         self.family("histogram", name, help);
@@ -87,7 +93,7 @@ impl MetricsText {
 
     fn family(&mut self, kind: &str, name: &str, help: &str) {
         debug_assert_eq!(kind == "counter", name.ends_with("_total"), "{name}");
-        debug_assert_eq!(kind == "histogram", name.ends_with("_seconds"), "{name}");
+        debug_assert!(kind != "histogram" || name.ends_with("_seconds"), "{name}");
         // Writing into a string cannot fail.
         let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
     }

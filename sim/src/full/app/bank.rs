@@ -16,6 +16,13 @@ use crate::full::mutant::Mutant;
 use crate::invariant::Invariant;
 use crate::rng::Rng;
 
+/// What precedes each answer of a state machine of version 1. The customers send orders of version 0, which the bank upgrades.
+const ANSWER_PREFIX: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80FV\x01\0\0\0";
+
+fn applied(answer: &[u8]) -> Result<Applied, String> {
+    decode(answer.strip_prefix(ANSWER_PREFIX).unwrap_or_default())
+}
+
 /// How many of the newest operations a customer may repeat.
 const REPEATABLE: usize = 30;
 
@@ -118,7 +125,7 @@ impl Model for Customers {
 
     fn applied(&mut self, effect: &Effect) -> Verdict {
         let at = *self.attempts.get(&effect.number).ok_or("applies what no customer has sent")?;
-        let applied: Applied = decode(&effect.answer)?;
+        let applied = applied(&effect.answer)?;
         let operation = self.intents[at].operation.clone();
         match &self.intents[at].applied {
             Some(first) => demand!(*first == applied, "repeats {first:?}, as {applied:?}"),
@@ -145,7 +152,7 @@ impl Model for Customers {
     }
 
     fn answered(&mut self, number: u64, answer: &[u8]) -> Verdict {
-        let applied: Applied = decode(answer)?;
+        let applied = applied(answer)?;
         let intent = self.attempts.get(&number).map(|at| &self.intents[*at]);
         let known = intent.and_then(|intent| intent.applied.as_ref());
         demand!(known == Some(&applied), "answers with {applied:?}; the log has {known:?}");
@@ -175,7 +182,8 @@ mod tests {
         let Operation::Deposit { account, amount } = operation.clone() else { panic!("it was a deposit") };
         let balances = vec![(account, Cents::new(amount.as_u64().saturating_add_signed(kept)))];
         let result = Ok(Receipt { balances: balances.clone() });
-        let answer = encode(&Applied { number: OperationNumber::new(1), id, operation, result });
+        let applied = Applied { number: OperationNumber::new(1), id, operation, result };
+        let answer = [ANSWER_PREFIX, &encode(&applied)].concat().into();
         let view = encode(&AccountsPage { accounts: balances, total: 1 });
         customers.applied(&Effect { number, change, answer, view })
     }

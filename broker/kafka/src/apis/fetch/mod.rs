@@ -34,9 +34,9 @@ use self::slot::Slot;
 use super::call::{Call, CallError};
 use super::leader_hint::LeaderHint;
 use crate::need::Need;
-use crate::request_metrics::Volume;
 use crate::response_budget::{Reserved, Response};
 use crate::throttle::ClientQuota;
+use crate::traffic::{Direction, Volume};
 use crate::wire::{Api, Field, Shape};
 
 pub(super) const API: Api = Api {
@@ -118,8 +118,17 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     }
     let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
     let mut fetched = Volume::default();
-    partitions().for_each(|partition| fetched += partition.volume());
-    context.request_metrics.fetched(fetched);
+    for FetchedTopic { topic, partitions } in &topics {
+        let mut volume = Volume::default();
+        partitions.iter().for_each(|partition| volume += partition.volume());
+        fetched += volume;
+        let name = match topic {
+            _ if volume.bytes == 0 => None,
+            RequestedTopic::Name(name) => Some(name.clone()),
+            RequestedTopic::Id(id) => backend.topic_name(*id),
+        };
+        name.inspect(|name| context.request_metrics.traffic.add(name, Direction::Fetched, volume));
+    }
     let throttled = quota.map_or(Duration::ZERO, |quota| quota.take(fetched.bytes));
     let has_error = partitions().any(|partition| partition.error.is_some());
     let brokers = if version >= HINTS_FROM { add_hints(backend, &mut topics) } else { Vec::new() };

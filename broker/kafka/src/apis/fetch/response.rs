@@ -12,7 +12,7 @@ use manager_metadata::TopicId;
 use uuid::Uuid;
 
 use crate::apis::leader_hint::LeaderHint;
-use crate::request_metrics::Volume;
+use crate::traffic::Volume;
 use crate::wire::{Reply, ReplyWriter, Request};
 
 /// The first version that names topics by their ids (KIP-516).

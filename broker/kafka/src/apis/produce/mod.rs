@@ -26,9 +26,9 @@ use super::leader_hint::LeaderHint;
 use crate::context::ServerContext;
 use crate::error_code;
 use crate::need::Need;
-use crate::request_metrics::Volume;
 use crate::response_budget::{Reserved, Response};
 use crate::session::Session;
+use crate::traffic::{Direction, Traffic, Volume};
 use crate::wire::{Api, Request};
 
 /// Versions 0 to 2 are listed like the others, but answered with UNSUPPORTED_VERSION, as in Kafka 4. If the lowest
@@ -78,7 +78,6 @@ struct Appending {
 pub(crate) struct Finished {
     acks: Acks,
     response: ProduceResponse,
-    committed: Volume,
     throttled: Duration,
     elements: Reserved,
 }
@@ -87,11 +86,6 @@ impl Finished {
     /// Whether the client waits for a response (acks is not 0).
     pub(crate) fn is_response_wanted(&self) -> bool {
         self.acks != Acks::NONE
-    }
-
-    /// The records that are committed.
-    pub(crate) fn committed(&self) -> Volume {
-        self.committed
     }
 
     /// The first failure. If the client wants no response, a closed connection tells it, as in Kafka.
@@ -171,10 +165,10 @@ pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
 }
 
 /// Waits until every batch is committed or refused.
-pub(crate) async fn finish(started: Started) -> Finished {
+pub(crate) async fn finish(started: Started, traffic: &Traffic) -> Finished {
     let mut response = Vec::with_capacity(started.topics.len());
-    let mut committed = Volume::default();
     for ProduceTopic { name, partitions } in started.topics {
+        let mut committed = Volume::default();
         let mut outcomes = Vec::with_capacity(partitions.len());
         for (index, started) in partitions {
             let outcome = match started {
@@ -189,10 +183,11 @@ pub(crate) async fn finish(started: Started) -> Finished {
             };
             outcomes.push((index, outcome));
         }
+        traffic.add(&name, Direction::Produced, committed);
         response.push(ProduceTopic { name, partitions: outcomes });
     }
     let Started { acks, throttled, elements, .. } = started;
-    Finished { acks, response, committed, throttled, elements }
+    Finished { acks, response, throttled, elements }
 }
 
 /// Why all batches of a request are refused, if they are.

@@ -1,8 +1,13 @@
-//! Normalizes what people type or save, for the commands of `manager` and `broker`.
+//! Normalizes what people type or save, for all commands and config files.
 //!
 //! Nothing here applies to stored names or to requests of Kafka clients, which are always taken as they are.
 
-use raft_net::{AddressError, HostPort};
+pub mod address;
+pub mod time;
+pub mod units;
+
+use std::io::{self, Read};
+use std::path::Path;
 
 /// The byte order mark (BOM), which Windows tools put at the start of text files.
 const BOM: char = '\u{feff}';
@@ -87,15 +92,30 @@ pub fn check_user(name: &str) -> Result<(), AmbiguousName> {
     Err(AmbiguousName { name: name.to_owned(), problem })
 }
 
-/// Parses the address of an HTTP server: `HOST:PORT`, or a URL as `broker dev` prints it.
+/// Reads a text file of at most `limit` bytes, and [`decode`]s it.
 ///
 /// # Errors
-/// See [`AddressError`].
-pub fn http_address(text: &str) -> Result<HostPort, AddressError> {
-    let text = trim(text);
-    let is_http = |scheme: &str| ["http", "https"].iter().any(|known| scheme.eq_ignore_ascii_case(known));
-    let address = text.split_once("://").filter(|(scheme, _)| is_http(scheme)).map_or(text, |(_, rest)| rest);
-    address.trim_end_matches('/').parse()
+/// If it cannot be read, is longer, or is not text.
+pub fn read_text(file: &Path, limit: u64) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(file)?.take(limit + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > limit {
+        return Err(io::Error::other(format!("it has more than {limit} bytes")));
+    }
+    decode(&bytes).map_err(io::Error::other)
+}
+
+/// The known word that is most like `typed`, with the number of edits between the two.
+pub fn nearest<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<(&'a str, usize)> {
+    let typed: String = typed.to_lowercase().chars().take(64).collect();
+    let edits = |word| (word, strsim::damerau_levenshtein(&typed, word));
+    let likeness = |word| strsim::jaro_winkler(&typed, word);
+    // A prefix or a longer form of a word is many edits away, but is still the best guess.
+    let cost = |(word, edits): &(&'a str, usize)| (*edits.min(&3), -likeness(word));
+    known.into_iter().map(edits).min_by(|one, other| {
+        let (one, other) = (cost(one), cost(other));
+        one.0.cmp(&other.0).then(one.1.total_cmp(&other.1))
+    })
 }
 
 #[cfg(test)]
@@ -138,10 +158,10 @@ mod tests {
     }
 
     #[test]
-    fn an_http_address_may_be_a_url() {
-        for text in ["[::1]:8101", " [::1]:8101", "http://[::1]:8101", "HTTPS://[::1]:8101/"] {
-            assert_eq!(http_address(text), HostPort::new("::1", 8101));
-        }
-        assert!(http_address("ftp://a:1").is_err());
+    fn the_nearest_word_is_found_for_a_typo_and_for_a_part() {
+        let known = ["data", "managers", "default-partitions", "default-replicas"];
+        assert_eq!(nearest("Mangers", known), Some(("managers", 1)));
+        assert_eq!(nearest("default-replication-factor", known).map(|it| it.0), Some("default-replicas"));
+        assert_eq!(nearest("data", []), None);
     }
 }

@@ -1,0 +1,120 @@
+//! Reads a TOML file as keys with text, each with its line, so that the parsers of flags can read the values.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use flotilla_ops::input;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+const MAX_BYTES: u64 = 1 << 20;
+
+/// Where a value was written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    file: PathBuf,
+    line: usize,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}, line {}", self.file.display(), self.line)
+    }
+}
+
+impl Place {
+    /// A path that was written here. A relative one starts at the folder of the file, and `~/` at the user's home.
+    pub(crate) fn resolve(&self, path: &str) -> String {
+        let in_home = path.strip_prefix("~/").and_then(|rest| Some(std::env::home_dir()?.join(rest)));
+        in_home.unwrap_or_else(|| self.file.with_file_name(path)).display().to_string()
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Entry {
+    /// As it was written.
+    pub(crate) key: String,
+    pub(crate) place: Place,
+    pub(crate) value: Value,
+}
+
+#[derive(Debug)]
+pub(crate) enum Value {
+    /// A string, a number or a boolean. The items of a list are joined with commas.
+    Text(String),
+    Table(Vec<Entry>),
+}
+
+impl Entry {
+    /// Which of the `known` keys this is. Letter case does not matter, and `_` counts as `-`.
+    pub(crate) fn known<'a>(&self, known: impl Iterator<Item = &'a str> + Clone) -> Result<&'a str, String> {
+        let typed = self.key.to_ascii_lowercase().replace('_', "-");
+        known.clone().find(|key| *key == typed).ok_or_else(|| {
+            let nearest = input::nearest(&typed, known).map_or("", |(key, _)| key);
+            format!(
+                "{}: unknown key '{}'. The nearest one is '{nearest}'",
+                self.place,
+                self.key.escape_debug()
+            )
+        })
+    }
+
+    /// The value, unless it is a table.
+    pub(crate) fn text(&self) -> Result<&str, String> {
+        match &self.value {
+            Value::Text(text) => Ok(text),
+            Value::Table(_) => {
+                Err(format!("{}: '{}' is a table: write KEY = VALUE", self.place, self.key.escape_debug()))
+            }
+        }
+    }
+}
+
+/// The entries of a file, in the order of their lines.
+pub(crate) fn read(file: &Path) -> Result<Vec<Entry>, String> {
+    let text =
+        input::read_text(file, MAX_BYTES).map_err(|why| format!("cannot read {}: {why}", file.display()))?;
+    let source = Source { file, text: &text };
+    let table = DeTable::parse(&text).map_err(|why| {
+        format!("{}: {}", source.place(why.span().map_or(0, |span| span.start)), why.message().trim_end())
+    })?;
+    source.entries(table.get_ref())
+}
+
+struct Source<'a> {
+    file: &'a Path,
+    text: &'a str,
+}
+
+impl Source<'_> {
+    fn place(&self, offset: usize) -> Place {
+        let line = 1 + self.text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
+        Place { file: self.file.to_owned(), line }
+    }
+
+    fn entries(&self, table: &DeTable<'_>) -> Result<Vec<Entry>, String> {
+        let entries = table.iter().map(|(key, value)| {
+            let value = match value.get_ref() {
+                DeValue::Table(table) => Value::Table(self.entries(table)?),
+                DeValue::Array(items) => Value::Text(
+                    items.iter().map(|item| self.scalar(item)).collect::<Result<Vec<_>, _>>()?.join(","),
+                ),
+                _ => Value::Text(self.scalar(value)?),
+            };
+            Ok(Entry { key: key.get_ref().to_string(), place: self.place(key.span().start), value })
+        });
+        let mut entries = entries.collect::<Result<Vec<_>, String>>()?;
+        entries.sort_by_key(|entry| entry.place.line);
+        Ok(entries)
+    }
+
+    fn scalar(&self, value: &Spanned<DeValue<'_>>) -> Result<String, String> {
+        match value.get_ref() {
+            DeValue::String(text) => Ok(text.to_string()),
+            DeValue::Table(_) | DeValue::Array(_) => {
+                Err(format!("{}: a list holds strings or numbers", self.place(value.span().start)))
+            }
+            _ => Ok(self.text.get(value.span()).unwrap_or_default().replace('_', "")),
+        }
+    }
+}

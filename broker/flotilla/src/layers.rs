@@ -1,0 +1,314 @@
+//! The settings from the config file, the environment and the flags. Each layer overrides the ones before.
+//!
+//! All values stay text until clap parses them together, as if they had been flags.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::fmt::{self, Write};
+use std::path::PathBuf;
+
+use clap::builder::Resettable;
+use clap::error::{ContextKind, ErrorKind};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use flotilla_ops::{input, note};
+use serde_json::{Map, Value, json};
+
+use crate::file::{self, Place};
+use crate::profile;
+use crate::settings::{Settings, boolean};
+
+/// The `FLOTILLA_*` variables that are not empty, under the names of their flags.
+pub(crate) type Environment = BTreeMap<String, String>;
+
+pub(crate) fn environment() -> Environment {
+    let variables = std::env::vars_os().filter_map(|(name, value)| {
+        let key = name.to_str()?.strip_prefix("FLOTILLA_")?.to_ascii_lowercase().replace('_', "-");
+        Some((key, input::trim(&value.to_string_lossy()).to_owned()))
+    });
+    variables.filter(|(_, value)| !value.is_empty()).collect()
+}
+
+pub(crate) fn variable(key: &str) -> String {
+    format!("FLOTILLA_{}", key.to_ascii_uppercase().replace('-', "_"))
+}
+
+/// `--config` and all settings. Their rules are checked only once all layers are known, because a flag may need a key of the file.
+pub(crate) struct ConfigArgs {
+    file: Option<PathBuf>,
+}
+
+impl FromArgMatches for ConfigArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self { file: matches.get_one::<PathBuf>("config").cloned() })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|new| *self = new)
+    }
+}
+
+impl Args for ConfigArgs {
+    fn augment_args(command: Command) -> Command {
+        let file = Arg::new("config").long("config").short('c').value_name("FILE");
+        let file = file
+            .value_parser(clap::value_parser!(PathBuf))
+            .help("The config file, in TOML. Default: FLOTILLA_CONFIG");
+        command
+            .arg(file)
+            .args(definition().get_arguments().map(|arg| arg.clone().requires(Resettable::Reset)))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+fn definition() -> Command {
+    Settings::augment_args(Command::new("settings").no_binary_name(true))
+}
+
+/// Where a value comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Source {
+    Default,
+    File(Place),
+    Variable(String),
+    Flag(String),
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Default => f.write_str("default"),
+            Self::File(place) => place.fmt(f),
+            Self::Variable(key) => f.write_str(&variable(key)),
+            Self::Flag(key) => write!(f, "--{key}"),
+        }
+    }
+}
+
+/// The value of each key that has one.
+pub(crate) struct Layers {
+    definition: Command,
+    values: BTreeMap<String, (String, Source)>,
+}
+
+impl Layers {
+    /// `flags` are the matches of a command with [`ConfigArgs`].
+    pub(crate) fn read(
+        args: &ConfigArgs,
+        flags: &ArgMatches,
+        environment: &Environment,
+    ) -> Result<Self, String> {
+        let (definition, mut values) = (definition(), BTreeMap::new());
+        let keys: BTreeMap<&str, &Arg> = definition.get_arguments().map(|arg| (key_of(arg), arg)).collect();
+        let file = args.file.clone().or_else(|| environment.get("config").map(PathBuf::from));
+        for entry in file.map(|file| file::read(&file)).transpose()?.into_iter().flatten() {
+            let (key, text) = (entry.known(keys.keys().copied())?, entry.text()?);
+            let is_path =
+                keys[key].get_value_names().is_some_and(|names| ["DIR", "FILE"].contains(&names[0].as_str()));
+            let text = if is_path && !text.is_empty() { entry.place.resolve(text) } else { text.to_owned() };
+            if let Some((_, first)) = values.insert(key.to_owned(), (text, Source::File(entry.place.clone())))
+            {
+                return Err(format!("{}: '{key}' is also set in {first}", entry.place));
+            }
+        }
+        for (key, text) in environment {
+            if keys.contains_key(key.as_str()) {
+                values.insert(key.clone(), (text.clone(), Source::Variable(key.clone())));
+            } else if !profile::is_key(key) && key != "config" {
+                // This is no error, because Kubernetes sets FLOTILLA_PORT and others for a service of that name.
+                if let Some((nearest, ..=2)) =
+                    input::nearest(key, keys.keys().copied()).filter(|_| key != "port")
+                {
+                    note!("Warning: {} is no setting. Did you mean {}?", variable(key), variable(nearest));
+                }
+            }
+        }
+        for (key, arg) in keys {
+            let id = arg.get_id().as_str();
+            let raw: Vec<_> =
+                flags.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy()).collect();
+            match flags.value_source(id) {
+                Some(ValueSource::CommandLine) => {
+                    values.insert(key.to_owned(), (raw.join(","), Source::Flag(key.to_owned())));
+                }
+                Some(_) => drop(values.entry(key.to_owned()).or_insert((raw.join(","), Source::Default))),
+                None => {}
+            }
+        }
+        Ok(Self { definition, values })
+    }
+
+    /// Parses all values. An error names the line, the variable or the flag.
+    pub(crate) fn settings(&self) -> Result<Settings, String> {
+        let mut flags = Vec::new();
+        for (arg, text, source) in self.iter().filter(|(.., source)| **source != Source::Default) {
+            let key = key_of(arg);
+            if is_switch(arg) {
+                let is_on =
+                    boolean(text).map_err(|why| format!("{source}: invalid {key} {text:?}: {why}"))?;
+                flags.extend(is_on.then(|| format!("--{key}")));
+            } else if arg.get_value_delimiter().is_some() {
+                let items = text.split(',').map(input::trim).filter(|item| !item.is_empty());
+                flags.extend(items.map(|item| format!("--{key}={item}")));
+            } else {
+                flags.push(format!("--{key}={text}"));
+            }
+        }
+        let matches = self.definition.clone().try_get_matches_from(flags);
+        matches.and_then(|matches| Settings::from_arg_matches(&matches)).map_err(|error| self.explain(&error))
+    }
+
+    /// Says what clap has found in the terms of the file.
+    fn explain(&self, error: &clap::Error) -> String {
+        let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+        let keys = |kind| -> Vec<String> {
+            let flags = context(kind);
+            flags
+                .split([' ', ',', '['])
+                .filter_map(|word| word.strip_prefix("--"))
+                .map(str::to_owned)
+                .collect()
+        };
+        let (invalid, prior) = (keys(ContextKind::InvalidArg), keys(ContextKind::PriorArg));
+        let set = invalid.first().and_then(|key| Some((key, self.values.get(key)?)));
+        match (error.kind(), set) {
+            (ErrorKind::MissingRequiredArgument, _) => {
+                format!("other settings need {}", invalid.join(" and "))
+            }
+            (ErrorKind::ArgumentConflict, Some((key, (_, source)))) => {
+                format!("{source}: {key} cannot be used with {}", prior.join(" or "))
+            }
+            (_, Some((key, (text, source)))) => {
+                let valid = || format!("use one of: {}", context(ContextKind::ValidValue));
+                format!(
+                    "{source}: invalid {key} {text:?}: {}",
+                    error.source().map_or_else(valid, ToString::to_string)
+                )
+            }
+            (_, None) => error.to_string(),
+        }
+    }
+
+    /// Adds the defaults that depend on other settings.
+    pub(crate) fn add_defaults(&mut self, derived: Vec<(&str, String)>) {
+        for (key, text) in derived {
+            self.values.entry(key.to_owned()).or_insert((text, Source::Default));
+        }
+    }
+
+    /// A config file with the same effect, and the source of each value as a comment.
+    pub(crate) fn to_toml(&self) -> String {
+        self.iter().fold(String::new(), |mut toml, (arg, text, source)| {
+            let _ = writeln!(toml, "{:<47} # {source}", format!("{} = {}", key_of(arg), typed(arg, text)));
+            toml
+        })
+    }
+
+    pub(crate) fn to_json(&self) -> String {
+        let entry = |(arg, text, source): (&Arg, &str, &Source)| {
+            (key_of(arg).to_owned(), json!({"value": typed(arg, text), "source": source.to_string()}))
+        };
+        format!("{}\n", Value::Object(self.iter().map(entry).collect::<Map<_, _>>()))
+    }
+
+    /// In the order of the definition.
+    fn iter(&self) -> impl Iterator<Item = (&Arg, &str, &Source)> {
+        let set = |arg| self.values.get(key_of(arg)).map(|(text, source)| (arg, text.as_str(), source));
+        self.definition.get_arguments().filter_map(set)
+    }
+}
+
+fn key_of(arg: &Arg) -> &str {
+    arg.get_long().unwrap_or_default()
+}
+
+fn is_switch(arg: &Arg) -> bool {
+    !arg.get_action().takes_values()
+}
+
+/// The value with its type. For these types, JSON is valid TOML.
+fn typed(arg: &Arg, text: &str) -> Value {
+    match arg.get_value_names().map_or("", |names| names[0].as_str()) {
+        name if is_switch(arg) || name == "BOOL" => json!(boolean(text) == Ok(true)),
+        name if name.ends_with(",...") => {
+            text.split(',').map(input::trim).filter(|item| !item.is_empty()).collect()
+        }
+        "DIR" | "FILE" => {
+            json!(std::path::absolute(text).map_or(text.to_owned(), |path| path.display().to_string()))
+        }
+        "ID" | "N" | "SECONDS" | "MIB" => text.parse::<u64>().map_or_else(|_| json!(text), Value::from),
+        _ => json!(text),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) fn layers(
+        file: impl AsRef<[u8]>,
+        variables: &[(&str, &str)],
+        flags: &str,
+    ) -> Result<Layers, String> {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("f.toml");
+        std::fs::write(&path, file).unwrap();
+        let command = ConfigArgs::augment_args(Command::new("serve").no_binary_name(true));
+        let matches =
+            command.try_get_matches_from(flags.split_whitespace()).map_err(|error| error.to_string())?;
+        let environment = variables.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+        Layers::read(&ConfigArgs { file: Some(path) }, &matches, &environment)
+    }
+
+    fn error(file: &str) -> String {
+        layers(file, &[], "").and_then(|layers| layers.settings()).unwrap_err()
+    }
+
+    #[test]
+    fn a_flag_overrides_a_variable_and_that_overrides_the_file() {
+        let file = "id = 1\nrack = 'a'\ndefault-partitions = 4\ninsecure-listen = true";
+        let variables =
+            [("id", "2"), ("rack", "b"), ("insecure-listen", "no"), ("port", "tcp://10.0.0.1:9092")];
+        let settings = layers(file, &variables, "--id 3").unwrap().settings().unwrap();
+        let rack = settings.broker.rack.unwrap().to_string();
+        assert_eq!((settings.id, rack.as_str(), settings.broker.default_partitions), (3, "b", 4));
+        assert!(!settings.trust.insecure_listen);
+    }
+
+    #[test]
+    fn a_file_is_read_as_people_save_it() {
+        let text = "\u{feff}# note\r\nRestore_After = '5m'\r\nmanagers = [\r\n'101=a',\r\n'102=b:7',\r\n]\r\ndata = 'd'";
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), &utf16] {
+            let settings = layers(bytes, &[], "").unwrap().settings().unwrap();
+            assert_eq!(settings.restore_after.as_secs(), 300);
+            assert_eq!(settings.managers.unwrap().to_string(), "101=a:7101,102=b:7");
+            assert!(settings.data.is_absolute() && settings.data.ends_with("d"), "relative to the file");
+        }
+    }
+
+    #[test]
+    fn an_error_names_its_line() {
+        for (file, expected) in [
+            ("id = 1\n\nmangers = []", "line 3: unknown key 'mangers'. The nearest one is 'managers'"),
+            ("\nrestore-after = '5x'", "line 2: invalid restore-after \"5x\": use a duration"),
+            ("role = 'all'", "line 1: invalid role \"all\": use one of: broker, manager, both"),
+            ("moved = 'perhaps'", "line 1: invalid moved \"perhaps\": use true or false"),
+            ("certs = 'c'\ninsecure-listen = true", "line 1: certs cannot be used with insecure-listen"),
+            ("id = 1\n[kafka]\nport = 1", "line 2: 'kafka' is a table"),
+            ("id = 1\nID = 2", "line 2: 'id' is also set in"),
+            ("id = 1\nhost = a.example", "line 2: "),
+            ("plain-kafka = true", "other settings need certs"),
+        ] {
+            assert!(error(file).contains(expected), "{file}: {}", error(file));
+        }
+    }
+
+    #[test]
+    fn a_flag_may_need_a_key_of_the_file() {
+        assert!(layers("certs = 'c'", &[], "--plain-kafka").unwrap().settings().unwrap().broker.plain_kafka);
+    }
+}

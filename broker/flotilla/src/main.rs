@@ -1,0 +1,153 @@
+//! `flotilla`: the server and all commands in one program.
+//!
+//! The commands for the queue are those of [`broker::cli`], and the ones under `cluster` those of [`manager::cli`]. This crate
+//! adds what only the one program has:
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`settings`] | each setting of a server once, as its flag, its variable and its key in the config file |
+//! | [`layers`] | file, environment and flags, in this order |
+//! | [`plan`] | the nodes that the settings describe, with all derived defaults |
+//! | [`serve`] | runs them |
+//! | [`profile`] | addresses and credentials for the commands that are clients |
+#![forbid(unsafe_code)]
+
+mod file;
+mod layers;
+mod plan;
+mod profile;
+mod serve;
+mod settings;
+
+use std::process::ExitCode;
+
+use broker::cli::QueueCommand;
+use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use flotilla_ops::flags::manual::ManualCommand;
+use flotilla_ops::{note, output};
+use manager::cli::{CertsCommand, ClusterCommand, LogCommand};
+
+use crate::layers::{ConfigArgs, Layers};
+use crate::plan::Plan;
+
+#[global_allocator]
+static ALLOCATOR: broker::allocator::Allocator = broker::allocator::Allocator;
+
+const EXAMPLES: &str = "\
+Examples:
+  flotilla dev                                     a cluster to try things out, and to kill nodes in
+  flotilla serve                                   a durable single node on 127.0.0.1:9092
+  flotilla serve --config flotilla.toml            a node of a cluster
+  flotilla topic create orders -p 6 -c retention.ms=7d
+  echo 'ann:paid' | flotilla produce orders -K :
+  flotilla consume orders --last 10 -f '%D %k=%v\\n'
+  flotilla group list                              consumer groups and their lag
+  flotilla cluster status                          whether the cluster is healthy, and what to do";
+
+/// The exit code for wrong usage, as in clap.
+const USAGE: u8 = 2;
+
+/// A durable, replicated queue for Kafka clients.
+#[derive(Parser)]
+#[command(name = "flotilla", version, before_help = EXAMPLES)]
+struct Cli {
+    /// Take the addresses and credentials of a cluster from this table of ~/.config/flotilla/profiles.toml. Default:
+    /// FLOTILLA_PROFILE, or else the table `default`.
+    #[arg(long, value_name = "NAME", global = true, display_order = 1000)]
+    profile: Option<String>,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Run a broker, a manager or both, until SIGTERM or Ctrl-C. Without settings: a single node on this machine.
+    ///
+    /// Each flag is also a key of the config file and a variable: --default-replicas is default-replicas and
+    /// FLOTILLA_DEFAULT_REPLICAS. A variable overrides the file, and a flag overrides both.
+    Serve(ConfigArgs),
+    /// Check the settings of `serve`.
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    #[command(flatten)]
+    Queue(QueueCommand),
+    /// Show the health of the cluster, and add, replace and remove its nodes, through any manager.
+    #[command(subcommand)]
+    Cluster(Cluster),
+    #[command(subcommand)]
+    Certs(CertsCommand),
+    #[command(flatten)]
+    Manual(ManualCommand),
+}
+
+#[derive(Subcommand)]
+enum ConfigCommand {
+    /// Print the settings that `serve` would use with the same flags, and where each comes from. Starts nothing.
+    ///
+    /// Exit codes: 0 valid, 2 not valid.
+    Check(Check),
+}
+
+#[derive(Args)]
+struct Check {
+    #[command(flatten)]
+    config: ConfigArgs,
+    /// Print JSON instead of TOML.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Subcommand)]
+enum Cluster {
+    #[command(flatten)]
+    Running(ClusterCommand),
+    #[command(subcommand)]
+    Log(LogCommand),
+}
+
+fn main() -> ExitCode {
+    broker::allocator::allow_requested_huge_pages();
+    run().unwrap_or_else(|why| {
+        note!("error: {why}");
+        ExitCode::from(USAGE)
+    })
+}
+
+/// The error is that of a setting or a profile.
+fn run() -> Result<ExitCode, String> {
+    let environment = layers::environment();
+    let matches = profile::apply(Cli::command(), std::env::args_os(), &environment)?.get_matches();
+    Ok(match Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command {
+        Command::Serve(args) => {
+            serve::run(Plan::new(Layers::read(&args, leaf(&matches), &environment)?.settings()?)?)
+        }
+        Command::Config(ConfigCommand::Check(Check { config, json })) => {
+            let mut layers = Layers::read(&config, leaf(&matches), &environment)?;
+            let plan = Plan::new(layers.settings()?)?;
+            layers.add_defaults(plan.derived());
+            output::print(if json { layers.to_json() } else { layers.to_toml() })
+                .map_err(|why| why.to_string())?;
+            ExitCode::SUCCESS
+        }
+        Command::Queue(command) => command.run(),
+        Command::Cluster(Cluster::Running(command)) => command.run(),
+        Command::Cluster(Cluster::Log(command)) => command.run(),
+        Command::Certs(command) => command.run(),
+        Command::Manual(command) => command.run(Cli::command()),
+    })
+}
+
+/// The matches of the innermost command.
+fn leaf(matches: &ArgMatches) -> &ArgMatches {
+    matches.subcommand().map_or(matches, |(_, inner)| leaf(inner))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_commands_are_consistent() {
+        Cli::command().debug_assert();
+    }
+}

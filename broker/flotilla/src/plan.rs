@@ -1,0 +1,327 @@
+//! The broker and the manager that the settings describe.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use broker::cli::ServeArgs;
+use broker_server::DEFAULT_REPLICAS;
+use flotilla_ops::flags::data_dir::{self, BROKER, MANAGER};
+use flotilla_ops::http::guard::AllowedHost;
+use flotilla_ops::input::address::{
+    BROKER_HTTP_PORT, BROKER_PEER_PORT, KAFKA_PORT, MANAGER_HTTP_PORT, MANAGER_PEER_PORT,
+};
+use flotilla_ops::process::LogFormat;
+use manager::serve::ManagerConfig;
+use raft_core::NodeId;
+use raft_net::{Founders, HostPort};
+
+use crate::settings::{Listen, Role, Settings};
+
+/// In a process with both nodes, the manager's id is this much higher than the broker's.
+const MANAGER_OFFSET: u64 = 100;
+/// The journal of a broker that starts as a cluster of its own. It keeps the node's files below 100 MB.
+const SINGLE_NODE_JOURNAL_BYTES: u64 = 8 << 20;
+
+/// What `serve` starts.
+pub(crate) struct Plan {
+    pub(crate) broker: Option<(ServeArgs, raft_wal::Options)>,
+    pub(crate) manager: Option<ManagerConfig>,
+    pub(crate) allowed_hosts: Vec<AllowedHost>,
+    pub(crate) log_format: LogFormat,
+    pub(crate) machine: Machine,
+    managers: Founders,
+}
+
+/// The names and addresses of this machine.
+pub(crate) struct Machine {
+    pub(crate) host: String,
+    bind: IpAddr,
+}
+
+impl Machine {
+    fn listen(&self, chosen: Option<Listen>, port: u16) -> SocketAddr {
+        match chosen.unwrap_or(Listen::Port(port)) {
+            Listen::Port(port) => SocketAddr::new(self.bind, port),
+            Listen::Address(address) => address,
+        }
+    }
+
+    /// The address at which others reach a listener.
+    pub(crate) fn reach(&self, listener: SocketAddr) -> HostPort {
+        let is_elsewhere =
+            listener.ip() != self.bind && !listener.ip().is_unspecified() && loopback(&self.host).is_some();
+        let host = if is_elsewhere { listener.ip().to_string() } else { self.host.clone() };
+        HostPort::new(host, listener.port()).expect("the settings hold only valid hosts and ports")
+    }
+}
+
+impl Plan {
+    /// Derives the defaults, and checks all that can be checked without a start. Reads certificates and keys.
+    pub(crate) fn new(settings: Settings) -> Result<Self, String> {
+        let (role, manager_id) = role(&settings)?;
+        let host = host(&settings, role, manager_id)?;
+        let all =
+            if host.contains(':') { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+        let machine = Machine { bind: settings.bind.or_else(|| loopback(&host)).unwrap_or(all), host };
+        let listed = settings.managers.as_ref().and_then(|managers| managers.address(manager_id));
+        let manager_listen =
+            machine.listen(settings.manager_listen, listed.map_or(MANAGER_PEER_PORT, HostPort::port));
+        let managers = match settings.managers.clone() {
+            Some(managers) => managers,
+            None => {
+                Founders::new([(manager_id, machine.reach(manager_listen))]).map_err(|why| why.to_string())?
+            }
+        };
+        let mut allowed_hosts = settings.broker.allow_host.clone();
+        allowed_hosts.extend(machine.host.parse::<AllowedHost>());
+        let log_format = settings.broker.log_format;
+        let mut plan = Self { broker: None, manager: None, allowed_hosts, log_format, machine, managers };
+        if role != Role::Manager {
+            plan.broker = Some(plan.plan_broker(&settings, role)?);
+        }
+        if role != Role::Broker {
+            plan.manager = Some(plan.plan_manager(&settings, role, manager_id, manager_listen)?);
+        }
+        Ok(plan)
+    }
+
+    fn plan_broker(&self, settings: &Settings, role: Role) -> Result<(ServeArgs, raft_wal::Options), String> {
+        let is_alone = role == Role::Both && self.managers.len() == 1;
+        let kafka = self.machine.listen(settings.kafka, KAFKA_PORT);
+        let listen = self.machine.listen(settings.listen, BROKER_PEER_PORT);
+        check_trust(settings, NodeId::new(settings.id), &[listen])?;
+        settings.broker.tokens.load().map_err(|why| why.to_string())?;
+        let mut options = settings.broker.clone();
+        options.allow_host.clone_from(&self.allowed_hosts);
+        let args = ServeArgs {
+            id: settings.id,
+            listen,
+            kafka,
+            http: Some(self.machine.listen(settings.http, BROKER_HTTP_PORT)),
+            advertise: Some(settings.advertise.clone().unwrap_or_else(|| self.machine.reach(kafka))),
+            advertise_peer: Some(
+                settings.advertise_peer.clone().unwrap_or_else(|| self.machine.reach(listen)),
+            ),
+            managers: self.managers.clone(),
+            data: node_dir(&settings.data, role, BROKER)?,
+            moved: settings.moved,
+            auto_create_topics: settings.auto_create_topics,
+            default_replicas: settings.default_replicas.unwrap_or(if is_alone {
+                1
+            } else {
+                DEFAULT_REPLICAS
+            }),
+            trust: settings.trust.clone(),
+            options,
+        };
+        let usual = raft_wal::Options::default();
+        let journal_bytes = if is_alone { SINGLE_NODE_JOURNAL_BYTES } else { usual.journal_bytes };
+        Ok((args, raft_wal::Options { journal_bytes, ..usual }))
+    }
+
+    fn plan_manager(
+        &self,
+        settings: &Settings,
+        role: Role,
+        id: NodeId,
+        listen: SocketAddr,
+    ) -> Result<ManagerConfig, String> {
+        let http = self.machine.listen(settings.manager_http, MANAGER_HTTP_PORT);
+        let mut broker_http = settings.broker_http.clone();
+        if let Some(own) =
+            self.broker.as_ref().and_then(|(args, _)| args.http).filter(|_| broker_http.is_empty())
+        {
+            let others = self.managers.iter().filter(|(_, address)| address.host() != self.machine.host);
+            broker_http.push(self.machine.reach(own));
+            broker_http
+                .extend(others.filter_map(|(_, address)| HostPort::new(address.host(), own.port()).ok()));
+        }
+        Ok(ManagerConfig {
+            id,
+            listen,
+            http,
+            managers: self.managers.clone(),
+            dir: node_dir(&settings.data, role, MANAGER)?,
+            moved: settings.moved,
+            restore_after: settings.restore_after,
+            token_file: settings.token_file.clone(),
+            broker_http,
+            console_data: settings.console_data,
+            trust: check_trust(settings, id, &[listen, http])?,
+            raft: raft_core::Options::default(),
+        })
+    }
+
+    /// The values of the settings whose defaults depend on others.
+    pub(crate) fn derived(&self) -> Vec<(&'static str, String)> {
+        let role = match (&self.broker, &self.manager) {
+            (Some(_), Some(_)) => "both",
+            (Some(_), None) => BROKER,
+            (None, _) => MANAGER,
+        };
+        let mut values = vec![
+            ("role", role.to_owned()),
+            ("managers", self.managers.to_string()),
+            ("host", self.machine.host.clone()),
+            ("bind", self.machine.bind.to_string()),
+        ];
+        if let Some((broker, _)) = &self.broker {
+            values.extend([("kafka", broker.kafka.to_string()), ("listen", broker.listen.to_string())]);
+            values.extend(broker.http.map(|address| ("http", address.to_string())));
+            values.extend(broker.advertise.as_ref().map(|address| ("advertise", address.to_string())));
+            values.extend(
+                broker.advertise_peer.as_ref().map(|address| ("advertise-peer", address.to_string())),
+            );
+            values.push(("default-replicas", broker.default_replicas.to_string()));
+        }
+        if let Some(manager) = &self.manager {
+            let brokers: Vec<String> = manager.broker_http.iter().map(HostPort::to_string).collect();
+            values.extend([
+                ("manager-listen", manager.listen.to_string()),
+                ("manager-http", manager.http.to_string()),
+            ]);
+            values.push(("broker-http", brokers.join(",")));
+        }
+        values
+    }
+}
+
+/// The role, and the id that the manager has if there is one.
+fn role(settings: &Settings) -> Result<(Role, NodeId), String> {
+    let (id, beside) = (NodeId::new(settings.id), NodeId::new(settings.id + MANAGER_OFFSET));
+    let Some(managers) = &settings.managers else {
+        return match settings.role.unwrap_or(Role::Both) {
+            Role::Broker => Err("a broker needs the managers of its cluster: set managers".to_owned()),
+            Role::Manager => Ok((Role::Manager, id)),
+            Role::Both => Ok((Role::Both, beside)),
+        };
+    };
+    match (settings.role, managers.contains(id), managers.contains(beside)) {
+        (None | Some(Role::Manager), true, _) => Ok((Role::Manager, id)),
+        (None | Some(Role::Both), false, true) => Ok((Role::Both, beside)),
+        (None | Some(Role::Broker), false, _) => Ok((Role::Broker, beside)),
+        (Some(Role::Manager), false, _) => Err(format!("managers does not list this manager: add {id}=HOST")),
+        (Some(Role::Both), false, false) => {
+            Err(format!("managers does not list the manager of node {id}: add {beside}=HOST"))
+        }
+        (Some(Role::Broker | Role::Both), true, _) => Err(format!(
+            "managers lists {id}, which is the id of this broker. A manager needs an id of its own: beside this broker, {beside}"
+        )),
+    }
+}
+
+fn host(settings: &Settings, role: Role, manager: NodeId) -> Result<String, String> {
+    let listed = || settings.managers.iter().flat_map(Founders::iter);
+    let own = listed().find(|(id, _)| *id == manager && role != Role::Broker).map(|(_, address)| address);
+    let named = own.or(settings.advertise_peer.as_ref()).map(|address| address.host().to_owned());
+    let is_local = listed().all(|(_, address)| loopback(address.host()).is_some());
+    let local = is_local.then(|| Ipv4Addr::LOCALHOST.to_string());
+    settings.host.clone().or(named).or(local).ok_or_else(|| {
+        format!(
+            "node {} runs no manager, so its address is not known: set host to the name at which others reach this machine. To \
+             run a manager, add {manager}=HOST to managers",
+            settings.id
+        )
+    })
+}
+
+fn loopback(host: &str) -> Option<IpAddr> {
+    let ip = if host.eq_ignore_ascii_case("localhost") {
+        Some(Ipv4Addr::LOCALHOST.into())
+    } else {
+        host.parse().ok()
+    };
+    ip.filter(IpAddr::is_loopback)
+}
+
+/// Loads a node's certificate, and checks that the node may listen on these addresses.
+fn check_trust(settings: &Settings, id: NodeId, listeners: &[SocketAddr]) -> Result<raft_net::Trust, String> {
+    let trust = settings.trust.load(id).map_err(|why| why.to_string())?;
+    match listeners.iter().find(|address| !trust.allows(**address)) {
+        Some(address) => Err(format!(
+            "anyone who reaches {address} could change everything: set certs (see `flotilla certs --help`). On a network that \
+             you trust, set insecure-listen instead"
+        )),
+        None => Ok(trust),
+    }
+}
+
+/// The directory of one node. That of `broker serve` or `manager serve` stays in use as it is.
+fn node_dir(data: &Path, role: Role, folder: &str) -> Result<PathBuf, String> {
+    match (data_dir::holds_node(data), role) {
+        (false, _) => Ok(data.join(folder)),
+        (true, Role::Both) => Err(format!(
+            "{} holds a single broker or manager, and this process runs both: set role. Or rename it to broker or manager \
+             within a new directory, and use that one",
+            data.display()
+        )),
+        (true, _) => Ok(data.to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::layers::tests::layers;
+
+    const CLUSTER: &str =
+        "insecure-listen = true\nmanagers = ['101=a.example', '102=b.example', '103=c.example']";
+
+    fn derived(file: &str, flags: &str) -> Result<BTreeMap<&'static str, String>, String> {
+        Ok(Plan::new(layers(file, &[], flags)?.settings()?)?.derived().into_iter().collect())
+    }
+
+    #[test]
+    fn without_settings_it_is_a_single_node_on_loopback() {
+        let values = derived("", "").unwrap();
+        let chosen =
+            ["role", "managers", "kafka", "manager-http", "default-replicas"].map(|key| values[key].as_str());
+        assert_eq!(chosen, ["both", "101=127.0.0.1:7101", "127.0.0.1:9092", "127.0.0.1:8101", "1"]);
+    }
+
+    #[test]
+    fn the_id_alone_tells_the_machines_of_a_cluster_apart() {
+        let values = derived(CLUSTER, "--id 2 --kafka 9093").unwrap();
+        let chosen = ["role", "kafka", "advertise", "advertise-peer", "default-replicas"]
+            .map(|key| values[key].as_str());
+        assert_eq!(chosen, ["both", "0.0.0.0:9093", "b.example:9093", "b.example:7001", "3"]);
+        assert_eq!(values["broker-http"], "b.example:8001,a.example:8001,c.example:8001");
+        assert_eq!(derived(CLUSTER, "--id 103").unwrap()["role"], "manager");
+        assert_eq!(derived(CLUSTER, "--id 4 --host d.example").unwrap()["role"], "broker");
+    }
+
+    #[test]
+    fn settings_that_cannot_work_are_refused() {
+        for (file, flags, expected) in [
+            (CLUSTER, "--id 4", "set host"),
+            (CLUSTER, "--id 4 --role both", "add 104=HOST"),
+            (CLUSTER, "--id 101 --role both", "an id of its own"),
+            ("", "--role broker", "set managers"),
+            ("", "--host a.example", "set certs"),
+            ("", "--host a.example:9092", "without a port"),
+            ("", "--host 0.0.0.0", "cannot connect"),
+        ] {
+            let error = derived(file, flags).unwrap_err();
+            assert!(error.contains(expected), "{flags}: {error}");
+        }
+    }
+
+    #[test]
+    fn the_output_of_check_is_a_config_file_with_the_same_effect() {
+        let effective = |file: &str, flags| {
+            let mut layers = layers(file, &[], flags).unwrap();
+            layers.add_defaults(Plan::new(layers.settings().unwrap()).unwrap().derived());
+            let toml = layers.to_toml();
+            toml.lines().map(|line| line.split('#').next().unwrap().to_owned() + "\n").collect::<String>()
+        };
+        let first =
+            effective(CLUSTER, "--id 2 --auto-create-topics false --allow-host a.b,c.d --restore-after 1m");
+        assert!(
+            first.contains("auto-create-topics = false") && first.contains(r#"["a.b","c.d"]"#),
+            "{first}"
+        );
+        assert_eq!(effective(&first, ""), first);
+    }
+}

@@ -1,0 +1,153 @@
+//! The addresses and credentials of client commands, from a profile and the environment.
+//!
+//! They become the defaults of the commands' flags. So a flag overrides a variable, and that overrides the profile.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::Command;
+
+use crate::file::{self, Value};
+use crate::layers::{Environment, variable};
+
+/// Each key, and the id of the flag that it stands for.
+const KEYS: [(&str, &str); 6] = [
+    ("bootstrap", "bootstrap"),
+    ("admin", "http"),
+    ("certs", "certs"),
+    ("user", "user"),
+    ("password-file", "password_file"),
+    ("token-file", "token_file"),
+];
+/// The commands that ask no running cluster, and so work with a broken profile.
+const LOCAL: [&str; 8] = ["serve", "config", "dev", "log", "certs", "completions", "man", "help"];
+
+/// Whether a variable with this key is for client commands.
+pub(crate) fn is_key(key: &str) -> bool {
+    key == "profile" || key == "profiles" || KEYS.iter().any(|(known, _)| *known == key)
+}
+
+/// Sets the defaults of the command that `args` name.
+pub(crate) fn apply(
+    program: Command,
+    args: impl IntoIterator<Item = OsString>,
+    environment: &Environment,
+) -> Result<Command, String> {
+    // clap cannot parse the flags before it has their defaults.
+    let args = args.into_iter().skip(1).map(|arg| arg.to_string_lossy().into_owned());
+    let mut args = args.take_while(|arg| arg != "--");
+    let (mut name, mut words) = (environment.get("profile").cloned(), Vec::new());
+    while let Some(arg) = args.next() {
+        match arg.strip_prefix("--profile") {
+            Some("") => name = args.next(),
+            Some(rest) if rest.starts_with('=') => name = Some(rest[1..].to_owned()),
+            _ => words.push(arg),
+        }
+    }
+    let is_client =
+        |word: &&String| !LOCAL.contains(&word.as_str()) && program.find_subcommand(word).is_some();
+    let Some(subject) = words.first().filter(is_client) else { return Ok(program) };
+    let mut values = read(name.as_deref(), environment)?;
+    values.extend(KEYS.iter().filter_map(|(key, _)| Some((*key, environment.get(*key)?.clone()))));
+    if values.contains_key("user") != values.contains_key("password-file") {
+        let (user, password) = (variable("user"), variable("password-file"));
+        return Err(format!("set both user and password-file in the profile, or both {user} and {password}"));
+    }
+    Ok(program.mut_subcommand(subject, |command| with_defaults(command, &values)))
+}
+
+fn with_defaults(command: Command, values: &BTreeMap<&str, String>) -> Command {
+    let value_of = |id: &str| KEYS.iter().find(|(_, flag)| *flag == id).and_then(|(key, _)| values.get(key));
+    command.mut_subcommands(|inner| with_defaults(inner, values)).mut_args(|arg| {
+        match value_of(arg.get_id().as_str()).filter(|_| !arg.is_positional()) {
+            Some(value) => arg.default_value(value),
+            None => arg,
+        }
+    })
+}
+
+/// The values of a profile. Only one that was named must exist.
+fn read(name: Option<&str>, environment: &Environment) -> Result<BTreeMap<&'static str, String>, String> {
+    let home = || std::env::home_dir().unwrap_or_default().join(".config");
+    let configs =
+        std::env::var_os("XDG_CONFIG_HOME").filter(|dir| !dir.is_empty()).map_or_else(home, PathBuf::from);
+    let chosen = environment.get("profiles").map(PathBuf::from);
+    let path = chosen.clone().unwrap_or_else(|| configs.join("flotilla/profiles.toml"));
+    if name.is_none() && chosen.is_none() && !path.exists() {
+        return Ok(BTreeMap::new());
+    }
+    let mut profiles = BTreeMap::new();
+    for profile in file::read(&path)? {
+        let Value::Table(entries) = profile.value else {
+            return Err(format!("{}: put this key into a table, such as [default]", profile.place));
+        };
+        let values = entries.iter().map(|entry| {
+            let (key, text) = (entry.known(KEYS.iter().map(|(key, _)| *key))?, entry.text()?);
+            Ok((
+                key,
+                if key == "certs" || key.ends_with("-file") {
+                    entry.place.resolve(text)
+                } else {
+                    text.to_owned()
+                },
+            ))
+        });
+        profiles.insert(profile.key, values.collect::<Result<BTreeMap<_, _>, String>>()?);
+    }
+    match (profiles.remove(name.unwrap_or("default")), name) {
+        (None, Some(name)) => {
+            let known = profiles.into_keys().collect::<Vec<_>>().join(", ");
+            Err(format!("{} has no profile '{name}'. It has: {known}", path.display()))
+        }
+        (values, _) => Ok(values.unwrap_or_default()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+    use crate::{Cli, leaf};
+
+    const PROFILES: &str =
+        "\u{feff}[default]\r\nbootstrap = ['a', 'b:1']\r\n[prod]\r\nbootstrap = 'p'\r\nadmin = 'm,n'";
+
+    /// The values of a flag.
+    fn flag(id: &str, file: &str, variables: &[(&str, &str)], line: &str) -> Result<String, String> {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("profiles.toml");
+        std::fs::write(&path, file).unwrap();
+        let variables = variables.iter().copied().chain([("profiles", path.to_str().unwrap())]);
+        let environment = variables.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let args = || line.split(' ').map(OsString::from);
+        let matches = apply(Cli::command(), args(), &environment)?.try_get_matches_from(args()).unwrap();
+        Ok(leaf(&matches)
+            .get_raw(id)
+            .unwrap()
+            .map(|value| value.to_str().unwrap())
+            .collect::<Vec<_>>()
+            .join(" "))
+    }
+
+    #[test]
+    fn a_flag_overrides_a_variable_and_that_overrides_the_profile() {
+        let bootstrap = |variables, line| flag("bootstrap", PROFILES, variables, line).unwrap();
+        assert_eq!(bootstrap(&[], "f topic list"), "a,b:1");
+        assert_eq!(bootstrap(&[], "f --profile prod topic list"), "p");
+        assert_eq!(bootstrap(&[("profile", "prod")], "f consume t"), "p");
+        assert_eq!(bootstrap(&[("bootstrap", "v")], "f topic list --profile=prod"), "v");
+        assert_eq!(bootstrap(&[("bootstrap", "v")], "f topic list -b x"), "x");
+        assert_eq!(flag("http", PROFILES, &[], "f cluster status --profile prod").unwrap(), "m n");
+    }
+
+    #[test]
+    fn a_mistake_in_a_profile_stops_only_client_commands() {
+        let error = |file, line| flag("bootstrap", file, &[], line).unwrap_err();
+        assert!(error(PROFILES, "f topic list --profile test").ends_with("It has: default, prod"));
+        assert!(error("[a]\nbootsrap = 'x'", "f topic list").contains("line 2: unknown key 'bootsrap'"));
+        assert!(error("[default]\nuser = 'ann'", "f topic list").contains("password-file"));
+        assert_eq!(flag("id", "nonsense", &[], "f serve").unwrap(), "1");
+    }
+}

@@ -1,0 +1,97 @@
+//! Runs a broker, a manager or both, until a signal stops them.
+//!
+//! They remain two nodes, with their own ids, ports and directories. If one fails, the process ends, so that a service manager
+//! restarts it.
+
+use std::future::pending;
+use std::process::ExitCode;
+
+use broker::cli::Failure;
+use broker::cli::serve::{self as broker_node, as_server};
+use broker_server::Broker;
+use flotilla_ops::note;
+use flotilla_ops::process::StopSignals;
+use manager::serve::{Manager, run_with_hosts};
+
+use crate::plan::Plan;
+
+pub(crate) fn run(plan: Plan) -> ExitCode {
+    as_server(plan.log_format, async {
+        let mut stop = StopSignals::listen()?;
+        let (mut manager, mut broker) = (None, None);
+        let ended = tokio::select! {
+            ended = serve(plan, &mut manager, &mut broker) => ended,
+            () = stop.next() => Ok(()),
+        };
+        let stopping = async {
+            // The broker goes first, so that it reaches the managers while it answers its last requests.
+            let ended = match broker {
+                Some(broker) => broker_node::finish(broker, ended).await,
+                None => ended,
+            };
+            if let Some(manager) = manager {
+                manager.hand_over().await;
+                manager.stop().await;
+            }
+            ended
+        };
+        tokio::select! {
+            ended = stopping => ended,
+            () = stop.next() => Err(Failure::new("a second signal ended the process before it had stopped")),
+        }
+    })
+}
+
+/// Starts the nodes, and returns when the process should end. The caller stops those that are left.
+async fn serve(
+    plan: Plan,
+    manager: &mut Option<Manager>,
+    broker: &mut Option<Broker>,
+) -> Result<(), Failure> {
+    let mut addresses = Vec::new();
+    if let Some(config) = plan.manager {
+        let scheme = if config.trust.certificates().is_some() { "https" } else { "http" };
+        addresses.push(format!("console on {scheme}://{}", plan.machine.reach(config.http)));
+        addresses.push(format!("manager {} in {}", config.id, config.dir.display()));
+        let started = run_with_hosts(config, plan.allowed_hosts, None).await;
+        *manager = Some(started.map_err(|why| Failure::new(why.to_string()))?);
+    }
+    if let Some((args, wal)) = plan.broker {
+        addresses.splice(..0, args.advertise.iter().map(|address| format!("Kafka on {address}")));
+        addresses.push(format!("broker {} in {}", args.id, args.data.display()));
+        *broker = Some(broker_node::start(args, wal).await?);
+    }
+    let announce = || note!("Flotilla is ready: {}", addresses.join(", "));
+    let broker_ends = async {
+        let Some(running) = broker else {
+            announce();
+            return pending().await;
+        };
+        let ready = async {
+            if running.serving().await.is_ok() {
+                announce();
+            }
+            pending().await
+        };
+        tokio::select! {
+            ended = broker_node::ended(running) => ended?,
+            () = ready => {}
+        }
+        // The broker was decommissioned. A manager beside it still votes.
+        if let Some(retired) = broker.take_if(|_| manager.is_some()) {
+            retired.stop().await;
+            note!("The manager goes on alone. Set its id and the role manager before the next start.");
+            pending::<()>().await;
+        }
+        Ok(())
+    };
+    let manager_ends = async {
+        let Some(manager) = &manager else { return pending().await };
+        manager.ended().await;
+        Err(Failure::new("the manager stopped by itself").hint("its log says why"))
+    };
+    tokio::select! {
+        ended = broker_ends => ended,
+        ended = manager_ends => ended,
+    }
+}

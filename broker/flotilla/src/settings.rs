@@ -1,0 +1,143 @@
+//! The settings of `flotilla serve`.
+//!
+//! This is their only definition. The name of a flag is its key in the config file and, in capitals, its variable. Its help is
+//! its line in `docs/reference/configuration.md`. A setting whose default depends on others is an `Option`: see [`crate::plan`].
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use broker::cli::BrokerOptions;
+use clap::{Args, ValueEnum};
+use flotilla_ops::flags::data_dir;
+use flotilla_ops::flags::trust::TrustArgs;
+use flotilla_ops::input::address::{
+    self, AddressError, BROKER_HTTP_PORT, BROKER_PEER_PORT, KAFKA_PORT, MANAGER_HTTP_PORT, MANAGER_PEER_PORT,
+};
+use flotilla_ops::input::{trim, units};
+use manager::controller::reassign::DEFAULT_RESTORE_AFTER;
+use raft_net::{Founders, HostPort};
+
+/// What a process runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Role {
+    Broker,
+    Manager,
+    Both,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Settings {
+    /// The id of this node, unique over brokers and managers. It belongs to the data directory and never changes. In a process
+    /// with both, it is the broker's id, and the manager's is 100 higher.
+    #[arg(long, value_name = "ID", default_value_t = 1,
+          value_parser = clap::value_parser!(u64).range(..=manager_metadata::MAX_BROKER_ID))]
+    pub(crate) id: u64,
+    /// What this process runs. Default: manager if --managers lists the id, both if it lists the id plus 100, or else broker.
+    #[arg(long, value_name = "ROLE", ignore_case = true)]
+    pub(crate) role: Option<Role>,
+    /// All managers of the cluster, the same on every node. The port is 7101 unless you name one. Default: only this node's.
+    #[arg(long, value_name = "ID=HOST,...", value_parser = address::nodes::<Founders, MANAGER_PEER_PORT>)]
+    pub(crate) managers: Option<Founders>,
+    /// The data directory. It is created if it does not exist.
+    #[arg(long, value_name = "DIR", default_value = "flotilla-data", value_parser = data_dir::parse)]
+    pub(crate) data: PathBuf,
+    /// The name or IP address at which clients and other nodes reach this machine. Default: that of its manager in --managers,
+    /// or 127.0.0.1 if all managers are on this machine.
+    #[arg(long, value_name = "HOST", value_parser = host)]
+    pub(crate) host: Option<String>,
+    /// The IP address to listen on. Default: --host if that is a loopback address, or else all interfaces.
+    #[arg(long, value_name = "IP", value_parser = |text: &str| address::listen::<1>(text).map(|address| address.ip()))]
+    pub(crate) bind: Option<IpAddr>,
+    #[command(flatten)]
+    pub(crate) trust: TrustArgs,
+    /// Where the broker listens for Kafka clients. Default: port 9092 of --bind.
+    #[arg(long, value_name = "HOST:PORT", value_parser = listen::<KAFKA_PORT>)]
+    pub(crate) kafka: Option<Listen>,
+    /// Where the broker listens for other nodes. Default: port 7001 of --bind.
+    #[arg(long, value_name = "HOST:PORT", value_parser = listen::<BROKER_PEER_PORT>)]
+    pub(crate) listen: Option<Listen>,
+    /// Where the broker serves its HTTP API and its metrics. Default: port 8001 of --bind.
+    #[arg(long, value_name = "HOST:PORT", value_parser = listen::<BROKER_HTTP_PORT>)]
+    pub(crate) http: Option<Listen>,
+    /// The address that Kafka clients connect to. Default: --host with the port of --kafka.
+    #[arg(long, value_name = "HOST:PORT", value_parser = address::advertised::<KAFKA_PORT>)]
+    pub(crate) advertise: Option<HostPort>,
+    /// The address at which other nodes connect to the broker. Default: --host with the port of --listen.
+    #[arg(long, value_name = "HOST:PORT", value_parser = address::advertised::<BROKER_PEER_PORT>)]
+    pub(crate) advertise_peer: Option<HostPort>,
+    /// Where the manager listens for other nodes. Default: --bind with its port in --managers.
+    #[arg(long, value_name = "HOST:PORT", value_parser = listen::<MANAGER_PEER_PORT>)]
+    pub(crate) manager_listen: Option<Listen>,
+    /// Where the manager serves the console, the admin API and its metrics. Default: port 8101 of --bind.
+    #[arg(long, value_name = "HOST:PORT", value_parser = listen::<MANAGER_HTTP_PORT>)]
+    pub(crate) manager_http: Option<Listen>,
+    /// Create a topic when a client first asks for it, as Kafka does.
+    #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1,
+          default_missing_value = "true", value_parser = boolean)]
+    pub(crate) auto_create_topics: bool,
+    /// Replicas of each partition of a topic whose creator does not choose a number. Default: 3, or 1 if --managers has only
+    /// this node's manager.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=7))]
+    pub(crate) default_replicas: Option<u16>,
+    #[command(flatten)]
+    pub(crate) broker: BrokerOptions,
+    /// A broker that is away for this long, in seconds or as in 5m, loses its replicas to other brokers. Use the same on all
+    /// managers.
+    #[arg(long, value_name = "SECONDS", default_value = DEFAULT_RESTORE_AFTER.as_secs().to_string(),
+          value_parser = units::seconds)]
+    pub(crate) restore_after: Duration,
+    /// The file with the token that changes over the admin API need. It is created if it does not exist. Default: admin-token
+    /// in the manager's directory.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) token_file: Option<PathBuf>,
+    /// The HTTP addresses of brokers, through which the console reaches topics and groups. Default: the brokers beside the
+    /// managers, if this process runs both.
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address::remote::<BROKER_HTTP_PORT>)]
+    pub(crate) broker_http: Vec<HostPort>,
+    /// Let anyone who reaches the console read, send and delete data while clients need not log in, as they can on the broker's
+    /// ports. Once they must log in, the console acts with the ACLs of its user.
+    #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1,
+          default_missing_value = "true", value_parser = boolean)]
+    pub(crate) console_data: bool,
+    /// Accept a data directory that was copied to another place. Use it only for the newest copy, and never start the original
+    /// again.
+    #[arg(long)]
+    pub(crate) moved: bool,
+}
+
+/// An address to listen on.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Listen {
+    /// This port of `bind`.
+    Port(u16),
+    Address(SocketAddr),
+}
+
+fn listen<const PORT: u16>(text: &str) -> Result<Listen, String> {
+    let address = address::listen::<PORT>(text).map_err(|why| why.to_string())?;
+    match trim(text).parse() {
+        _ if address.port() == 0 => Err("use a port from 1 to 65535".to_owned()),
+        Ok(port) => Ok(Listen::Port(port)),
+        Err(_) => Ok(Listen::Address(address)),
+    }
+}
+
+fn host(text: &str) -> Result<String, String> {
+    let parse =
+        |parser: fn(&str) -> Result<HostPort, AddressError>| parser(text).map_err(|why| why.to_string());
+    // Only a text without a port takes both defaults.
+    match (parse(address::advertised::<1>)?, parse(address::advertised::<2>)?) {
+        (one, other) if one == other => Err("name the host without a port: see --advertise".to_owned()),
+        (address, _) => Ok(address.host().to_owned()),
+    }
+}
+
+/// Reads a flag's value as people write it in files and variables.
+pub(crate) fn boolean(text: &str) -> Result<bool, &'static str> {
+    match trim(text).to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => Ok(true),
+        "false" | "no" | "off" | "0" => Ok(false),
+        _ => Err("use true or false"),
+    }
+}

@@ -1,0 +1,131 @@
+//! What only each broker knows of itself: its disk, and the transactions that it coordinates.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use broker_core::service::TopicInfo;
+use broker_core::service::transaction::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
+use broker_kafka::gather;
+use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use kafka_protocol::messages::describe_transactions_response::TransactionState;
+use kafka_protocol::messages::{
+    DescribeLogDirsRequest, DescribeTransactionsRequest, ListTransactionsRequest,
+};
+use manager_metadata::access::{Operation, Resource};
+use raft_core::NodeId;
+use serde_json::{Value, json};
+
+use super::auth::Principal;
+use super::error::{HttpError, json};
+use super::gateway::Gateway;
+use super::offsets::{BROKERS_AT_ONCE, GLANCE, text};
+use super::query::Query;
+
+/// The most transactions of one broker in a response.
+const MAX_TRANSACTIONS: usize = 200;
+
+/// The data directory of a broker.
+pub(super) struct LogDir {
+    /// The size of its file system and the free part, if the broker knows them.
+    space: Option<(i64, i64)>,
+    /// The size of each partition of each topic.
+    pub(super) bytes: BTreeMap<String, BTreeMap<i32, i64>>,
+}
+
+impl Gateway {
+    /// The directories of the brokers that answer, with one topic or all. As in Kafka, it takes `describe` on the cluster.
+    pub(super) async fn log_dirs(
+        &self,
+        principal: &Principal,
+        topic: Option<&TopicInfo>,
+    ) -> BTreeMap<NodeId, LogDir> {
+        if !self.may(principal, Operation::Describe, &Resource::Cluster) {
+            return BTreeMap::new();
+        }
+        let wanted = topic.map(|topic| {
+            let partitions = (0..topic.partitions.len() as i32).collect();
+            vec![
+                DescribableLogDirTopic::default()
+                    .with_topic(text(&topic.name).into())
+                    .with_partitions(partitions),
+            ]
+        });
+        let (request, brokers) =
+            (&DescribeLogDirsRequest::default().with_topics(wanted), self.backend.cluster().brokers);
+        let dirs = gather::each(&brokers, BROKERS_AT_ONCE, |broker| async move {
+            let dir = self.call(broker.id, request, 4, GLANCE).await.ok()?.results.pop()?;
+            let bytes = dir.topics.into_iter().map(|topic| {
+                (
+                    topic.name.to_string(),
+                    topic.partitions.iter().map(|it| (it.partition_index, it.partition_size)).collect(),
+                )
+            });
+            let space = (dir.total_bytes >= 0).then_some((dir.total_bytes, dir.usable_bytes));
+            Some((broker.id, LogDir { space, bytes: bytes.collect() }))
+        });
+        dirs.await.into_iter().flatten().collect()
+    }
+
+    /// The open transactions that a broker coordinates, and whether these are all of them.
+    async fn open_transactions(&self, broker: NodeId) -> Option<(Vec<TransactionState>, bool)> {
+        let states = [Ongoing, PrepareCommit, PrepareAbort].map(|state| text(state.name()));
+        let request = ListTransactionsRequest::default().with_state_filters(states.to_vec());
+        let listed = self.call(broker, &request, 0, GLANCE).await.ok()?;
+        let is_whole = listed.error_code == 0 && listed.transaction_states.len() <= MAX_TRANSACTIONS;
+        let ids = listed.transaction_states.into_iter().take(MAX_TRANSACTIONS).map(|it| it.transactional_id);
+        let request = DescribeTransactionsRequest::default().with_transactional_ids(ids.collect());
+        let mut described = self.call(broker, &request, 0, GLANCE).await.ok()?.transaction_states;
+        described.retain(|it| it.error_code == 0 && states.contains(&it.transaction_state));
+        Some((described, is_whole))
+    }
+}
+
+pub(super) async fn brokers(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    gateway.check(&principal, Operation::Describe, Resource::Cluster)?;
+    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+    let brokers = gateway.log_dirs(&principal, None).await.into_iter().map(|(id, LogDir { space, bytes })| {
+        let mut topics: BTreeMap<_, i64> = bytes.into_iter().map(|(name, sizes)| (name, sizes.values().sum())).collect();
+        let log_bytes: i64 = topics.values().sum();
+        topics.retain(|name, _| gateway.may(&principal, Operation::Describe, &Resource::Topic(name)));
+        json!({
+            "id": id, "disk_bytes": space.map(|(total, _)| total), "disk_free_bytes": space.map(|(_, free)| free),
+            "log_bytes": log_bytes, "topics": topics,
+        })
+    });
+    Ok(json(StatusCode::OK, &json!({"brokers": brokers.collect::<Value>()})))
+}
+
+pub(super) async fn transactions(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+    let brokers = gateway.backend.cluster().brokers;
+    let found = gather::each(&brokers, BROKERS_AT_ONCE, |broker| gateway.open_transactions(broker.id)).await;
+    let complete = found.iter().all(|found| matches!(found, Some((_, true))));
+    let mut all: Vec<_> = found.into_iter().flatten().flat_map(|(transactions, _)| transactions).collect();
+    all.retain(|it| {
+        gateway.may(&principal, Operation::Describe, &Resource::TransactionalId(&it.transactional_id))
+    });
+    all.sort_by_key(|it| it.transaction_start_time_ms);
+    let transactions = all.iter().map(|it| {
+        let topics = it.topics.iter().filter(|it| gateway.may(&principal, Operation::Describe, &Resource::Topic(&it.topic)));
+        json!({
+            "id": it.transactional_id.as_str(), "state": it.transaction_state.as_str(), "producer": it.producer_id.0,
+            "timeout_ms": it.transaction_timeout_ms, "start_time_ms": it.transaction_start_time_ms,
+            "topics": topics.map(|it| (it.topic.as_str(), &it.partitions)).collect::<BTreeMap<_, _>>(),
+        })
+    });
+    Ok(json(StatusCode::OK, &json!({"transactions": transactions.collect::<Value>(), "complete": complete})))
+}

@@ -1,0 +1,106 @@
+//! One topic: its partitions and configs, and changes to them.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use broker_core::record::Isolation;
+use broker_core::service::{ConfigTarget, Intent, TopicConfigs};
+use broker_kafka::check_promise;
+use manager_metadata::TopicName;
+use manager_metadata::access::{Operation, Resource};
+use manager_metadata::configs::ConfigChange;
+use manager_metadata::configs::table::TOPIC_CONFIGS;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::auth::Principal;
+use super::error::{HttpError, json};
+use super::gateway::Gateway;
+use super::query::Query;
+use super::topics::{CHANGE_WITHIN, Configs};
+
+pub(super) async fn describe(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    gateway.check(&principal, Operation::Describe, Resource::Topic(&name))?;
+    let topic = gateway.topic(&name).await?;
+    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+    let numbers: Vec<i32> = (0..topic.partitions.len() as i32).collect();
+    let (bounds, dirs) = tokio::join!(
+        gateway.known_bounds(&topic, &numbers, Isolation::ReadUncommitted),
+        gateway.log_dirs(&principal, Some(&topic))
+    );
+    let partitions = numbers.iter().zip(&topic.partitions).map(|(number, partition)| {
+        let (leader, bounds) = (partition.leader.map(|(leader, _)| leader), bounds.get(number));
+        json!({
+            "partition": number, "leader": leader, "replicas": partition.replicas, "in_sync": partition.in_sync,
+            "start": bounds.map(|bounds| bounds.start), "end": bounds.map(|bounds| bounds.end),
+            "bytes": leader.and_then(|leader| dirs.get(&leader)?.bytes.get(&name)?.get(number)),
+        })
+    });
+    let may_see_configs = gateway.may(&principal, Operation::DescribeConfigs, &Resource::Topic(&name));
+    let configs =
+        gateway.backend.topic_configs(&name).filter(|_| may_see_configs).map(|configs| described(&configs));
+    Ok(json(
+        StatusCode::OK,
+        &json!({"name": name, "partitions": partitions.collect::<Value>(), "configs": configs}),
+    ))
+}
+
+fn described(configs: &TopicConfigs) -> Value {
+    let all = TOPIC_CONFIGS.iter().map(|config| {
+        let set = configs.set.get(config);
+        let value = set.map_or_else(|| configs.default_value(config), str::to_owned);
+        json!({"name": config.name, "value": value, "is_default": set.is_none(), "documentation": config.documentation})
+    });
+    all.collect()
+}
+
+pub(super) async fn alter(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+    request: Request,
+) -> Result<Response, HttpError> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Wanted {
+        partitions: Option<u32>,
+        configs: Option<Configs>,
+    }
+    Query::parse(&uri, &[])?;
+    let wanted: Wanted =
+        gateway.receive_json(&principal, request, r#"{"configs": {"retention.ms": "7d"}}"#).await?;
+    let operation = if wanted.partitions.is_some() { Operation::Alter } else { Operation::AlterConfigs };
+    gateway.check(&principal, operation, Resource::Topic(&name))?;
+    gateway.topic(&name).await?;
+    let topic = TopicName::new(name.as_str()).map_err(HttpError::invalid)?;
+    match (wanted.partitions, wanted.configs) {
+        (Some(partitions), None) => {
+            gateway.backend.grow_topic(topic, partitions, Intent::Do, CHANGE_WITHIN).await?
+        }
+        (None, Some(configs)) => {
+            let change = |(name, value): (&str, Option<String>)| match value {
+                Some(value) => ConfigChange::set(name, &value),
+                None => ConfigChange::delete(name),
+            };
+            let changes: Vec<_> = configs.values()?.into_iter().map(change).collect();
+            changes.iter().try_for_each(check_promise).map_err(HttpError::invalid)?;
+            gateway
+                .backend
+                .alter_configs(ConfigTarget::Topic(topic), changes, Intent::Do, CHANGE_WITHIN)
+                .await?;
+        }
+        // They are two changes, and one could fail after the other is made.
+        _ => return Err(HttpError::invalid("name either partitions or configs")),
+    }
+    Ok(json(StatusCode::OK, &json!({"name": name})))
+}

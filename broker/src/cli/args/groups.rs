@@ -1,0 +1,134 @@
+//! The commands about consumer groups.
+
+use std::str::FromStr;
+
+use clap::{ArgGroup, Args, Subcommand};
+use flotilla_ops::input::{time, trim};
+
+use super::Bootstrap;
+
+/// The commands of `broker group`.
+#[derive(Debug, Subcommand)]
+pub enum GroupCommand {
+    /// List the consumer groups, with their lag.
+    List {
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Show how far a group has read each partition, how many records are left, and which member reads it.
+    Describe {
+        /// The group's name: the `group.id` of its consumers.
+        name: String,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Let a group continue elsewhere: at the earliest or latest record, at an offset or a time. Stop its consumers first.
+    #[command(visible_alias = "seek")]
+    ResetOffsets(ResetArgs),
+    /// Delete a group and its offsets for good. Stop its consumers first. Asks for confirmation in a terminal.
+    Delete {
+        /// The group's name.
+        name: String,
+        /// Delete without confirmation.
+        #[arg(long)]
+        yes: bool,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+}
+
+/// The flags of `broker group reset-offsets`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("target").required(true))]
+pub struct ResetArgs {
+    /// The group's name. It need not exist yet.
+    pub name: String,
+    /// Where to continue: also at a time such as 2026-03-01T14:30 (UTC), or 1h for an hour ago. An offset that a partition does
+    /// not have becomes its nearest one. Takes effect at once, unless you add --dry-run.
+    #[arg(long, value_name = "earliest|latest|OFFSET", group = "target")]
+    to: Option<Target>,
+    /// Move by this many records, as in -100. As in Kafka, this and the next flags change nothing without --execute.
+    #[arg(long, value_name = "N", group = "target", allow_negative_numbers = true)]
+    shift_by: Option<i64>,
+    /// Kafka's spelling of --to earliest.
+    #[arg(long, group = "target")]
+    to_earliest: bool,
+    /// Kafka's spelling of --to latest.
+    #[arg(long, group = "target")]
+    to_latest: bool,
+    /// Kafka's spelling of --to OFFSET.
+    #[arg(long, value_name = "OFFSET", group = "target", value_parser = clap::value_parser!(i64).range(0..))]
+    to_offset: Option<i64>,
+    /// Kafka's spelling of --to TIME.
+    #[arg(long, value_name = "TIME", group = "target", value_parser = time::parse)]
+    to_datetime: Option<i64>,
+    /// Only show the new offsets.
+    #[arg(long)]
+    dry_run: bool,
+    /// Commit the new offsets.
+    #[arg(long, conflicts_with = "dry_run")]
+    execute: bool,
+    /// Reset only this topic. Default: all topics that the group has read.
+    #[arg(long)]
+    pub topic: Option<String>,
+    /// Reset only this partition of the topic.
+    #[arg(long, short, value_name = "N", requires = "topic")]
+    pub partition: Option<i32>,
+    /// The broker to connect to.
+    #[command(flatten)]
+    pub at: Bootstrap,
+}
+
+impl ResetArgs {
+    /// Where the group continues.
+    pub fn target(&self) -> Target {
+        let edge = if self.to_earliest { Target::Earliest } else { Target::Latest };
+        let numbers = [
+            self.shift_by.map(Target::Shift),
+            self.to_offset.map(Target::Offset),
+            self.to_datetime.map(Target::Time),
+        ];
+        numbers.into_iter().flatten().chain(self.to).next().unwrap_or(edge)
+    }
+
+    /// Whether to change nothing.
+    pub fn is_dry_run(&self) -> bool {
+        self.dry_run || self.to.is_none() && !self.execute
+    }
+}
+
+/// Where a group continues to read a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// At its first record.
+    Earliest,
+    /// After its last record.
+    Latest,
+    /// At this offset.
+    Offset(i64),
+    /// At the first record with this timestamp or a later one.
+    Time(i64),
+    /// This far from its committed offset.
+    Shift(i64),
+}
+
+impl FromStr for Target {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        const USAGE: &str = "use earliest, latest, an offset from 0, a time such as 2026-03-01T14:30 or 1h, or @UNIX_TIME. \
+                             To move by a number of records, use --shift-by";
+        match trim(text).to_ascii_lowercase().as_str() {
+            "earliest" | "start" | "beginning" => Ok(Self::Earliest),
+            "latest" | "end" => Ok(Self::Latest),
+            text => match text.parse() {
+                Ok(offset) if offset >= 0 && !text.starts_with('+') => Ok(Self::Offset(offset)),
+                Ok(_) => Err(USAGE),
+                Err(_) => time::parse(text).map(Self::Time).map_err(|_| USAGE),
+            },
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The commands about topics.
+
+use clap::Subcommand;
+use flotilla_ops::input::{trim, units};
+
+use super::{Bootstrap, ConsumeArgs, ProduceArgs};
+
+/// The commands of `broker topic`.
+#[derive(Debug, Subcommand)]
+pub enum TopicCommand {
+    /// Create a topic. Returns when every partition has a leader.
+    Create {
+        /// The topic's name.
+        name: String,
+        /// Number of partitions. Default: the broker's --default-partitions.
+        #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        partitions: Option<u32>,
+        /// Replicas of each partition. Default: the broker's --default-replicas.
+        #[arg(long, short, visible_alias = "replication-factor", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=7))]
+        replicas: Option<u16>,
+        /// A topic config under Kafka's name, such as retention.ms=7d or retention.bytes=1G. May be repeated.
+        #[arg(long, short, visible_alias = "topic-config", value_name = "NAME=VALUE", value_parser = setting)]
+        config: Vec<(String, String)>,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Change the configs or the replication factor of a topic, or add partitions to it.
+    Alter {
+        /// The topic's name.
+        name: String,
+        /// How many partitions it should have. Records with the same key may go to another partition afterwards.
+        #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000),
+              required_unless_present_any = ["config", "reset", "replicas"], conflicts_with_all = ["config", "reset", "replicas"])]
+        partitions: Option<u32>,
+        /// Its new replication factor. The partitions copy their records in the background, and are pinned to their brokers.
+        #[arg(long, short, visible_alias = "replication-factor", value_name = "N",
+              value_parser = clap::value_parser!(u16).range(1..=7), conflicts_with_all = ["config", "reset"])]
+        replicas: Option<u16>,
+        /// A topic config to change, such as retention.ms=7d. May be repeated.
+        #[arg(long, short, visible_alias = "topic-config", value_name = "NAME=VALUE", value_parser = setting)]
+        config: Vec<(String, String)>,
+        /// A setting that should have its default again. May be repeated.
+        #[arg(long, value_name = "NAME")]
+        reset: Vec<String>,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// List the topics.
+    List {
+        /// List internal topics, too.
+        #[arg(long)]
+        internal: bool,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Show the configs and the partitions of a topic: their offsets, sizes and leaders, and which replicas are behind, away or
+    /// damaged.
+    Describe {
+        /// The topic's name.
+        name: String,
+        /// Also show the configs that have their defaults.
+        #[arg(long, short)]
+        all: bool,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Delete a topic and all its records for good. Asks for confirmation in a terminal.
+    Delete {
+        /// The topic's name.
+        name: String,
+        /// Delete without confirmation.
+        #[arg(long)]
+        yes: bool,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// The same as the command `produce`.
+    Produce(ProduceArgs),
+    /// The same as the command `consume`.
+    Consume(ConsumeArgs),
+}
+
+/// Splits NAME=VALUE, and converts a duration or a size to Kafka's number.
+fn setting(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
+    Ok((trim(name).to_owned(), units::config_value(trim(name), value).map_err(|why| why.to_string())?))
+}

@@ -1,0 +1,133 @@
+//! `topic alter --replicas`: changes the replication factor with a reassignment of each partition.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use flotilla_ops::table::count;
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
+use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId};
+use serde_json::json;
+
+use super::args::Bootstrap;
+use super::connect::{TIMEOUT, check_topic_name, connect};
+use super::failure::Failure;
+use super::metadata::{metadata, topic_name};
+use super::topic::refusal;
+
+/// The live brokers with their racks.
+type Racks<'a> = BTreeMap<BrokerId, Option<&'a str>>;
+
+pub(super) fn set_factor(
+    name: &str,
+    factor: usize,
+    at: &Bootstrap,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    check_topic_name(name)?;
+    let mut client = connect(at)?;
+    let known = metadata(Some(vec![name]), &mut client)?;
+    let check =
+        |code, message| refusal(&format!("cannot alter topic '{name}'"), code, message).map_or(Ok(()), Err);
+    known.topics.iter().try_for_each(|topic| check(topic.error_code, None))?;
+    let racks: Racks<'_> =
+        known.brokers.iter().map(|broker| (broker.node_id, broker.rack.as_deref())).collect();
+    if racks.len() < factor {
+        let (replicas, live) = (count(factor, "replica"), racks.len());
+        return Err(Failure::new(format!(
+            "{replicas} need as many live brokers, and the cluster has {live}"
+        )));
+    }
+    let partitions: Vec<_> = known.topics.iter().flat_map(|topic| topic.partitions.clone()).collect();
+    let changed = plan(&partitions, factor, &racks).into_iter().map(|(partition, replicas)| {
+        ReassignablePartition::default().with_partition_index(partition).with_replicas(Some(replicas))
+    });
+    let topic = ReassignableTopic::default().with_name(topic_name(name)).with_partitions(changed.collect());
+    let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(TIMEOUT.as_millis() as i32);
+    let response = client.call(&request.with_topics(vec![topic]), 0)?;
+    check(response.error_code, response.error_message.as_deref())?;
+    for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
+        check(partition.error_code, partition.error_message.as_deref())?;
+    }
+    if at.json {
+        writeln!(out, "{}", json!({"topic": name, "replicas": factor}))?;
+    } else {
+        writeln!(
+            out,
+            "altered topic {name}: {}. `topic describe` shows when they are in sync",
+            count(factor, "replica")
+        )?;
+    }
+    Ok(())
+}
+
+/// The new replicas of each partition that changes. It keeps its in-sync replicas first, and gets new ones on the brokers with
+/// the fewest of its replicas in their racks, and then with the fewest of the topic's.
+fn plan(
+    partitions: &[MetadataResponsePartition],
+    factor: usize,
+    racks: &Racks<'_>,
+) -> Vec<(i32, Vec<BrokerId>)> {
+    let mut loads = BTreeMap::<BrokerId, usize>::new();
+    partitions
+        .iter()
+        .flat_map(|it| &it.replica_nodes)
+        .for_each(|broker| *loads.entry(*broker).or_default() += 1);
+    let changing = partitions.iter().filter(|partition| partition.replica_nodes.len() != factor);
+    let planned = changing.map(|partition| {
+        let mut replicas = partition.replica_nodes.clone();
+        replicas
+            .sort_by_key(|broker| (*broker != partition.leader_id, !partition.isr_nodes.contains(broker)));
+        replicas.truncate(factor);
+        while replicas.len() < factor {
+            let free = racks.iter().filter(|(broker, _)| !replicas.contains(broker));
+            let best = free.min_by_key(|(broker, rack)| {
+                let neighbours =
+                    replicas.iter().filter(|other| rack.is_some() && racks.get(*other) == Some(rack));
+                (neighbours.count(), loads.get(*broker))
+            });
+            let Some((&broker, _)) = best else { break };
+            *loads.entry(broker).or_default() += 1;
+            replicas.push(broker);
+        }
+        // A topic that grows from one broker would leave that one with all its leaders.
+        let turn = if partition.replica_nodes.len() == 1 { partition.partition_index as usize } else { 0 };
+        let count = replicas.len().max(1);
+        replicas.rotate_left(turn % count);
+        (partition.partition_index, replicas)
+    });
+    planned.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn planned(replicas: &[&[i32]], factor: usize) -> Vec<Vec<i32>> {
+        let partition = |(number, brokers): (i32, &&[i32])| {
+            let brokers: Vec<_> = brokers.iter().copied().map(BrokerId).collect();
+            MetadataResponsePartition::default()
+                .with_partition_index(number)
+                .with_leader_id(*brokers.last().unwrap())
+                .with_isr_nodes(brokers.clone())
+                .with_replica_nodes(brokers)
+        };
+        let partitions: Vec<_> = (0..).zip(replicas).map(partition).collect();
+        let racks =
+            [(1, "a"), (2, "a"), (3, "b"), (4, "b")].map(|(id, rack)| (BrokerId(id), Some(rack))).into();
+        let ids = |(_, brokers): (i32, Vec<BrokerId>)| brokers.iter().map(|broker| broker.0).collect();
+        plan(&partitions, factor, &racks).into_iter().map(ids).collect()
+    }
+
+    #[test]
+    fn new_replicas_spread_over_racks_and_brokers() {
+        assert_eq!(planned(&[&[1], &[1], &[2, 3]], 2), [[1, 4], [3, 1]]);
+    }
+
+    #[test]
+    fn a_partition_that_shrinks_keeps_its_leader() {
+        assert_eq!(planned(&[&[1, 2, 3]], 1), [[3]]);
+    }
+}

@@ -1,0 +1,141 @@
+//! `add-manager` and `remove-manager`: change the voters of the managers' group.
+//!
+//! Nodes connect only to the managers in their configured list. A manager that some of them do not list must get no vote,
+//! because it could lead, and they would not hear of any change. So a manager without a vote reports whom it is connected to.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use flotilla_ops::rounds;
+use manager_metadata::{FeatureLevel, ManagerClient};
+use raft_core::{GroupId, NodeId};
+use raft_net::{NodeHandle, RequestError};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+/// How often a manager without a vote reports.
+const REPORT_EVERY: Duration = Duration::from_millis(500);
+/// How long a new manager has to connect. Together with the change itself, it fits into the time of one HTTP request.
+const CONNECT_TIME: Duration = Duration::from_secs(4);
+
+#[derive(Serialize, Deserialize)]
+struct Report {
+    connected: BTreeSet<NodeId>,
+}
+
+/// Why the voters were not changed.
+#[derive(Debug, thiserror::Error)]
+enum ChangeError {
+    #[error("this manager does not list manager {0}: add it to `managers` on every node, and restart them")]
+    NotListed(NodeId),
+    #[error("manager {0} is the one that you ask: use the HTTP address of another manager")]
+    Itself(NodeId),
+    #[error("manager {0} has a vote with another disk. If that disk is lost, run: manager replace {0}")]
+    OtherDisk(NodeId),
+    #[error(
+        "manager {0} has not joined: start it with the same `managers` and the same version, and see its log"
+    )]
+    Absent(NodeId),
+    #[error("node {1} is not connected to manager {0}: add that manager to its `managers`, and restart it")]
+    Unconnected(NodeId, NodeId),
+    #[error("no manager has the id {0}: manager status lists them")]
+    Unknown(NodeId),
+    #[error("{0}")]
+    Change(#[from] RequestError),
+}
+
+impl IntoResponse for ChangeError {
+    fn into_response(self) -> Response {
+        let status = match self {
+            Self::Itself(_) => StatusCode::MISDIRECTED_REQUEST,
+            Self::Unknown(_) => StatusCode::NOT_FOUND,
+            Self::Change(RequestError::Refused(raft_net::Refusal::Change(_))) => StatusCode::CONFLICT,
+            Self::Change(_) => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::CONFLICT,
+        };
+        (status, format!("{self}\n")).into_response()
+    }
+}
+
+/// Serves `PUT /v1/managers/ID`.
+pub(super) async fn add(State(client): State<ManagerClient>, Path(id): Path<u64>) -> Response {
+    let added = add_voter(&client, NodeId::new(id)).await;
+    added.map(|()| format!("manager {id} has a vote. {}\n", quorum(client.handle()))).into_response()
+}
+
+/// Serves `DELETE /v1/managers/ID`.
+pub(super) async fn remove(State(client): State<ManagerClient>, Path(id): Path<u64>) -> Response {
+    let (handle, node) = (client.handle(), NodeId::new(id));
+    if !handle.is_founder(node) && !voters(handle).contains(&node) {
+        return ChangeError::Unknown(node).into_response();
+    }
+    let removed = handle.remove_voter(GroupId::ROOT, node, client.timeout()).await.map_err(ChangeError::from);
+    let next = "stop it, and take it out of `managers` on every node";
+    removed.map(|()| format!("manager {id} has no vote: {next}. {}\n", quorum(handle))).into_response()
+}
+
+async fn add_voter(client: &ManagerClient, node: NodeId) -> Result<(), ChangeError> {
+    let handle = client.handle();
+    let voter = handle.membership(GroupId::ROOT).and_then(|root| root.voters().voter_on(node));
+    let running = if node == handle.id() { Some(handle.replica()) } else { handle.peer(node).await };
+    match voter {
+        Some(voter) if running.is_some_and(|running| running != voter) => {
+            return Err(ChangeError::OtherDisk(node));
+        }
+        Some(_) => return Ok(()),
+        None if node == handle.id() => return Err(ChangeError::Itself(node)),
+        None if !handle.is_founder(node) => return Err(ChangeError::NotListed(node)),
+        None => {}
+    }
+    let deadline = Instant::now() + CONNECT_TIME;
+    while let Err(why) = check_joined(client, node) {
+        if Instant::now() >= deadline {
+            return Err(why);
+        }
+        sleep(REPORT_EVERY / 5).await;
+    }
+    Ok(handle.add_voter(GroupId::ROOT, node, None, client.timeout()).await?)
+}
+
+/// Checks that a manager knows the cluster's feature level, and is connected to all nodes that this one is connected to.
+fn check_joined(client: &ManagerClient, node: NodeId) -> Result<(), ChangeError> {
+    let (handle, metadata) = (client.handle(), client.view().current());
+    let report = handle.peer_reports().get(&node).and_then(|report| serde_json::from_slice(report).ok());
+    let Some(Report { connected }) = report.filter(|_| metadata.manager_knows(node).is_some()) else {
+        return Err(ChangeError::Absent(node));
+    };
+    let voters = voters(handle);
+    let needs_it = |other: &NodeId| metadata.broker(*other).is_some() || voters.contains(other);
+    match handle.live().into_iter().find(|other| needs_it(other) && !connected.contains(other)) {
+        Some(other) => Err(ChangeError::Unconnected(node, other)),
+        None => Ok(()),
+    }
+}
+
+fn voters(handle: &NodeHandle) -> BTreeSet<NodeId> {
+    let root = handle.membership(GroupId::ROOT);
+    root.iter().flat_map(|root| root.voters().voters()).map(|voter| voter.node).collect()
+}
+
+fn quorum(handle: &NodeHandle) -> String {
+    let voters: Vec<String> = voters(handle).iter().map(NodeId::to_string).collect();
+    let warning = if voters.len() == 2 { " Two managers survive no failure: add a third." } else { "" };
+    format!("Voters: {}.{warning}", voters.join(", "))
+}
+
+/// Reports this manager's connections whenever it has no vote, as long as it is polled.
+pub(crate) async fn report_connections(client: ManagerClient) {
+    let (handle, mut ticks) = (client.handle(), rounds::every(REPORT_EVERY));
+    loop {
+        ticks.tick().await;
+        if !voters(handle).contains(&handle.id())
+            && client.view().current().level() >= FeatureLevel::KAFKA_PARITY
+        {
+            let report = Report { connected: handle.live().into_iter().collect() };
+            handle.report_to_founders(serde_json::to_vec(&report).unwrap_or_default().into()).await;
+        }
+    }
+}

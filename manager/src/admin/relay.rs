@@ -1,0 +1,189 @@
+//! Relays requests to a broker's HTTP API. Managers hold no records and know no groups, but they serve the console.
+//!
+//! `/v1/data/PATH` is a broker's `/PATH`. The manager authenticates the user, and the broker checks that user's ACLs.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{Method, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use flotilla_ops::http::client::{self, HttpClient, SendError, Tls};
+use flotilla_ops::http::relay::Caller;
+use raft_net::{Certificates, HostPort};
+use tokio::time::{Instant, timeout_at};
+
+use super::auth::Principal;
+
+/// How long one broker may take for a request that another one could answer, too. It asks others itself.
+const ONE_WITHIN: Duration = Duration::from_secs(5);
+/// How long all brokers may take. The response must be on its way before the connection is closed.
+const ALL_WITHIN: Duration = Duration::from_secs(9);
+/// The largest request that is passed on: a message of the default size, or the ranges of a search.
+pub(super) const MAX_REQUEST_BYTES: usize = 2 << 20;
+/// The longest response that is passed on.
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
+
+/// The HTTP addresses of brokers.
+#[derive(Clone)]
+pub(crate) struct Brokers {
+    addresses: Arc<[HostPort]>,
+    client: HttpClient,
+    /// Whether brokers take this manager for a node, which may do everything.
+    is_node: bool,
+    /// Whether clients that have not logged in reach the data.
+    is_open: bool,
+    /// The one that has answered last.
+    first: Arc<AtomicUsize>,
+}
+
+impl Brokers {
+    pub(crate) fn new(
+        addresses: Vec<HostPort>,
+        certificates: Option<Arc<Certificates>>,
+        is_open: bool,
+    ) -> Self {
+        let is_node = certificates.is_some();
+        let client = HttpClient::new(certificates.map_or(Tls::Off, Tls::Node), MAX_RESPONSE_BYTES);
+        Self { addresses: addresses.into(), client, is_node, is_open, first: Arc::default() }
+    }
+
+    /// The response of the first broker that answers. A change goes to a second broker only if the first has not got it.
+    async fn send(
+        &self,
+        method: &Method,
+        target: &str,
+        body: Bytes,
+    ) -> Result<client::Response, (StatusCode, &'static str)> {
+        if self.addresses.is_empty() {
+            return Err((
+                StatusCode::NOT_FOUND,
+                "this manager knows no HTTP address of a broker: start it with --broker-http\n",
+            ));
+        }
+        let path = target.split('?').next().unwrap_or_default();
+        let only_reads = method.is_safe() || method == Method::POST && path.ends_with("/search");
+        let deadline = Instant::now() + ALL_WITHIN;
+        let (count, first) = (self.addresses.len(), self.first.load(Ordering::Relaxed));
+        for place in
+            (first..first + count).map(|place| place % count).take_while(|_| Instant::now() < deadline)
+        {
+            let deadline = if only_reads { deadline.min(Instant::now() + ONE_WITHIN) } else { deadline };
+            let sending =
+                self.client.send_body(&self.addresses[place], method.as_str(), target, None, body.clone());
+            let sent = timeout_at(deadline, sending).await;
+            if !sent
+                .as_ref()
+                .is_ok_and(|sent| sent.as_ref().is_ok_and(|it| it.status != StatusCode::SERVICE_UNAVAILABLE))
+            {
+                self.first.store((place + 1) % count, Ordering::Relaxed);
+            }
+            match sent {
+                Ok(Ok(response)) if response.body.len() >= MAX_RESPONSE_BYTES => {
+                    return Err((
+                        StatusCode::BAD_GATEWAY,
+                        "the response is too large to relay: ask a broker directly\n",
+                    ));
+                }
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(SendError::Io(why))) if why.kind() == ErrorKind::ConnectionRefused => {}
+                _ if only_reads => {}
+                _ => {
+                    return Err((
+                        StatusCode::GATEWAY_TIMEOUT,
+                        "the broker did not answer, so the change may have been made\n",
+                    ));
+                }
+            }
+        }
+        Err((StatusCode::BAD_GATEWAY, "no broker in --broker-http answers: start one\n"))
+    }
+}
+
+/// Serves `GET /v1/groups`, with all groups for anyone who may see the cluster.
+pub(super) async fn groups(State(brokers): State<Brokers>) -> Response {
+    match brokers.send(&Method::GET, "/groups", Bytes::new()).await {
+        Ok(response) if response.status != StatusCode::OK => {
+            (StatusCode::BAD_GATEWAY, response.body).into_response()
+        }
+        sent => sent.map(passed_on).into_response(),
+    }
+}
+
+/// Serves `/v1/data/PATH`.
+pub(super) async fn data(
+    State(brokers): State<Brokers>,
+    Extension(principal): Extension<Principal>,
+    Extension(from): Extension<SocketAddr>,
+    method: Method,
+    uri: Uri,
+    body: Bytes,
+) -> Response {
+    let target =
+        uri.path_and_query().and_then(|target| target.as_str().strip_prefix("/v1/data")).unwrap_or("/");
+    let user = match principal {
+        Principal::Anyone if !brokers.is_open => {
+            let why = "this console shows data only to users who log in: turn access on, or start the manager with --console-data\n";
+            return (StatusCode::FORBIDDEN, why).into_response();
+        }
+        Principal::Anyone => Some(None),
+        Principal::User(user) => Some(Some(user.as_str().to_owned())),
+        Principal::Admin => None,
+    };
+    // Also without a user: this manager may not know yet that clients must log in.
+    let caller = user.filter(|_| brokers.is_node).map(|user| Caller { user, from: from.ip() });
+    let target = caller.map_or_else(|| target.to_owned(), |caller| caller.add_to(target));
+    brokers.send(&method, &target, body).await.map(passed_on).into_response()
+}
+
+fn passed_on(response: client::Response) -> Response {
+    let is_json = response.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
+    let kind = if is_json { "application/json" } else { "text/plain; charset=utf-8" };
+    let headers = [(CONTENT_TYPE, kind), (X_CONTENT_TYPE_OPTIONS, "nosniff"), (CACHE_CONTROL, "no-store")];
+    (response.status, headers, response.body).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::Router;
+    use axum::routing::get;
+    use flotilla_ops::http::{ConnectionLimits, HttpServer};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn another_broker_is_asked_unless_the_first_may_have_made_a_change() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let closing = HostPort::try_from(listener.local_addr().unwrap()).unwrap();
+        tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+        let routes = Router::new().route("/topics", get(async || "{}").post(async |body: String| body));
+        let limits = ConnectionLimits::default();
+        let answering = HttpServer::serve(([127, 0, 0, 1], 0).into(), routes, limits, None).await.unwrap();
+        let new = || {
+            Brokers::new(vec![closing.clone(), HostPort::try_from(answering.address()).unwrap()], None, true)
+        };
+        let send = async |brokers: &Brokers, method| {
+            brokers
+                .send(&method, "/topics", "sent".into())
+                .await
+                .map(|it| it.body)
+                .map_err(|(status, _)| status)
+        };
+        assert_eq!(send(&new(), Method::GET).await.as_deref(), Ok("{}"));
+        let brokers = new();
+        assert_eq!(send(&brokers, Method::POST).await, Err(StatusCode::GATEWAY_TIMEOUT));
+        assert_eq!(
+            send(&brokers, Method::POST).await.as_deref(),
+            Ok("sent"),
+            "the other one is asked first now"
+        );
+        answering.stop().await;
+        assert_eq!(send(&brokers, Method::GET).await, Err(StatusCode::BAD_GATEWAY));
+    }
+}

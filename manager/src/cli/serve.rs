@@ -1,0 +1,133 @@
+//! `manager serve`: runs one manager until a signal stops it.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::Args;
+use clap::builder::TypedValueParser;
+use flotilla_ops::flags::data_dir;
+use flotilla_ops::flags::trust::TrustArgs;
+use flotilla_ops::http::guard::AllowedHost;
+use flotilla_ops::input::address::{self, BROKER_HTTP_PORT, MANAGER_HTTP_PORT, MANAGER_PEER_PORT};
+use flotilla_ops::input::units;
+use flotilla_ops::note;
+use flotilla_ops::process::{LogFormat, StopSignals};
+use flotilla_ops::task::ServerRuntime;
+use raft_core::NodeId;
+use raft_net::{Founders, HostPort};
+
+use crate::controller::reassign::DEFAULT_RESTORE_AFTER;
+use crate::serve::{self, Manager, ManagerConfig};
+
+#[derive(Args)]
+pub(super) struct Serve {
+    /// The node id of this manager. No other manager or broker has it, and --managers lists it.
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).map(NodeId::new))]
+    id: NodeId,
+    /// The address to listen on for other nodes.
+    #[arg(long, value_name = "HOST:PORT", value_parser = address::listen::<MANAGER_PEER_PORT>)]
+    listen: SocketAddr,
+    /// The address to listen on for HTTP: the console, and the commands of operators. Anyone who reaches it can read.
+    #[arg(long, value_name = "HOST:PORT", value_parser = address::listen::<MANAGER_HTTP_PORT>, default_value = "127.0.0.1:8101")]
+    http: SocketAddr,
+    /// A file with the token that changes over HTTP need. It is created if it does not exist. Without this flag it is
+    /// admin-token in the data directory.
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// All managers, including this one. Pass the same list to each of them.
+    #[arg(long, value_name = "ID=HOST:PORT,...", value_parser = address::nodes::<Founders, MANAGER_PEER_PORT>)]
+    managers: Founders,
+    /// The data directory. It is created if it does not exist.
+    #[arg(long, value_name = "DIR", value_parser = data_dir::parse)]
+    data: PathBuf,
+    /// Accept a data directory that was copied. Use this once, for the newest copy, when the original will never run
+    /// again.
+    #[arg(long)]
+    moved: bool,
+    /// A broker that is away for this long, in seconds or as in 5m, loses its replicas to other brokers. Use the same on all managers.
+    #[arg(long, value_name = "SECONDS", default_value = DEFAULT_RESTORE_AFTER.as_secs().to_string(), value_parser = units::seconds)]
+    restore_after: Duration,
+    /// HTTP addresses of brokers (`broker serve --http`). The console then shows consumer groups.
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address::remote::<BROKER_HTTP_PORT>)]
+    broker_http: Vec<HostPort>,
+    /// Let the console read, send and delete data through those brokers, even while clients need not log in. Anyone who reaches
+    /// --http can then do so. Once they must log in, the console always can, with the ACLs of its user.
+    #[arg(long, requires = "broker_http")]
+    console_data: bool,
+    /// Also accept HTTP requests for these host names, or for all names in a domain, as in *.example.com. IP addresses, names
+    /// without a dot and the names in the certificate are always accepted.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    allow_host: Vec<AllowedHost>,
+    /// The format of the log.
+    #[arg(long, value_name = "FORMAT", default_value = "text", ignore_case = true)]
+    log_format: LogFormat,
+    #[command(flatten)]
+    trust: TrustArgs,
+}
+
+pub(super) fn serve(flags: Serve) -> ExitCode {
+    flags.log_format.start(tracing::Level::INFO.into());
+    raft_net::open_files::raise_limit();
+    match ServerRuntime::new().context("cannot start threads").and_then(|runtime| runtime.run(run(flags))) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            note!("error: {error:#}");
+            let usage = error.downcast_ref::<serve::ServeError>().is_some_and(|e| e.is_usage());
+            ExitCode::from(if usage { 2 } else { 1 })
+        }
+    }
+}
+
+async fn run(flags: Serve) -> anyhow::Result<()> {
+    let mut stop = StopSignals::listen()?;
+    let Serve {
+        id,
+        listen,
+        http,
+        managers,
+        data,
+        moved,
+        restore_after,
+        token_file,
+        broker_http,
+        console_data,
+        allow_host,
+        log_format: _,
+        trust,
+    } = flags;
+    let (trust, scheme) = (trust.load(id)?, if trust.certs.is_some() { "https" } else { "http" });
+    let raft = raft_core::Options::default();
+    let config = ManagerConfig {
+        id,
+        listen,
+        http,
+        managers,
+        dir: data.clone(),
+        moved,
+        restore_after,
+        token_file,
+        broker_http,
+        console_data,
+        trust,
+        raft,
+    };
+    let manager = tokio::select! {
+        started = serve::run_with_hosts(config, allow_host, None) => started?,
+        () = stop.next() => return Ok(()),
+    };
+    let Manager { peer_addr, http_addr, .. } = &manager;
+    note!("manager {id} is ready: peers on {peer_addr}, {scheme}://{http_addr}, data in {}", data.display());
+    tokio::select! {
+        () = stop.next() => {}
+        () = manager.ended() => anyhow::bail!("manager {id} stopped by itself: the log above says why"),
+    }
+    note!("manager {id} is stopping");
+    manager.hand_over().await;
+    tokio::select! {
+        () = manager.stop() => Ok(()),
+        () = stop.next() => anyhow::bail!("a second signal ended manager {id} before it had stopped"),
+    }
+}
