@@ -30,7 +30,7 @@ class HeldTopics:
         until("the cluster can compact", lambda: compacted.feature_level(cluster) >= COMPACTION_LEVEL, WITHIN)
         until("`manager status` names the held topics", lambda: self._named() == [*POLICIES], WITHIN, ignoring=NOT_YET)
         status = cluster.manager("status")
-        lines = [line for line in status.stdout.splitlines() if "broker topic alter" in line]
+        lines = [line for line in status.stdout.splitlines() if "flotilla topic alter" in line]
         is_named = len(lines) == 1 and all(word in lines[0] for word in (*POLICIES, "--config cleanup.policy=compact"))
         report.check("it names them with the command, and is healthy", is_named and not status.returncode, str(lines))
 

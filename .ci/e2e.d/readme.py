@@ -36,7 +36,7 @@ GUIDES = (
     "docs/testing.md",
 )
 NOT_RUN = ("text", "json", "rust", "")
-SERVERS = ("--bin broker -- dev", "--bin atm -- 1", "--bin atm -- 2", "--bin atm -- 3")
+SERVERS = ("--release -- dev", "flotilla serve", "--bin atm -- 1", "--bin atm -- 2", "--bin atm -- 3")
 # These take minutes, and a step of .ci/run or .ci/long runs each of them.
 STEPS = {
     "cargo test --workspace": "cargo test --workspace",
@@ -92,7 +92,7 @@ def make_clone(clone):
 def build(report, clone):
     begin = time.monotonic()
     environment = {name: value for name, value in os.environ.items() if name != "CARGO_TARGET_DIR"}
-    first = ["cargo", "build", "--release", "--bin", "broker"]
+    first = ["cargo", "build", "--release", "--bin", "flotilla"]
     subprocess.run(first, cwd=clone, env=environment, check=True)
     report.figure("the build for the README's first command", time.monotonic() - begin, COLD_BUILD_GOAL_SECONDS)
     subprocess.run(["cargo", "build", "--release"], cwd=clone, env=environment, check=True)
@@ -126,6 +126,7 @@ def prebuilt(command: str) -> str:
 
     command = re.sub(r"cargo build --release((?: --bin \w+)+)", exist, command)
     command = re.sub(r"cargo run --release --bin (\w+) --", r"target/release/\1", command)
+    command = command.replace("cargo run --release --", "target/release/flotilla")
     command = re.sub(r"cargo run -p [\w-]+ --example (\w+)", r"target/debug/examples/\1", command)
     if re.search(r"\bcargo ", command):
         raise ValueError(f"`{command}` would compile: add it to STEPS, or to prebuilt()")

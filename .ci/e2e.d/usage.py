@@ -9,7 +9,7 @@ import re
 import pages
 from stage import binary, run
 
-PROGRAMS = ("broker", "manager", "atm", "sim")
+PROGRAMS = ("flotilla", "broker", "manager", "atm", "sim")
 PROGRAM = rf"(?:\S*/)?({'|'.join(PROGRAMS)})"
 PLACEHOLDER = re.compile(r"[A-Z$]|\.\.\.")
 
@@ -26,6 +26,7 @@ def command_lines(page):
         line = re.sub(r"'[^']*'|\"[^\"]*\"|\$\(\(.*?\)\)", "TEXT", line)
         line = re.sub(r"(^| )#.*", "", line)
         line = re.sub(rf"cargo run .*?(?:--bin|-p) {PROGRAM} --(?= )", r"\1", line)
+        line = line.replace("cargo run --release -- ", "flotilla ")
         for command in re.split(r" [\\|]+ | \d?[<>]|[;&()]", line):
             command = re.sub(r"^.*\bkubectl .*?( -- |$)", "", command)
             found = re.search(rf"(?:^|\s){PROGRAM} (.+)", command)

@@ -70,7 +70,7 @@ struct Flags {
     /// Accept a copied data directory. Safe only for the newest copy, and only if the original never runs again
     #[arg(long)]
     moved: bool,
-    /// The folder with the certificate of this ATM, which `manager certs` makes. All ATMs need one
+    /// The folder with the certificate of this ATM, which `flotilla certs` makes. All ATMs need one
     #[arg(long, value_name = "DIR")]
     certs: Option<PathBuf>,
     /// Without certificates, let anyone who reaches this ATM join the bank. Otherwise it works on this machine only

@@ -14,7 +14,7 @@ impl Convert for BankLog {
     fn note(&self, group: GroupId, genesis: &Configuration, note: Bytes) -> Result<Bytes, String> {
         match group == GroupId::ROOT && !genesis.voters().is_empty() {
             true => Ok(note),
-            false => Err("it belongs to a broker, so use `broker log migrate`".to_owned()),
+            false => Err("it belongs to a broker, so use `flotilla log migrate`".to_owned()),
         }
     }
 

@@ -1,4 +1,4 @@
-//! `broker log migrate`: converts the data directory of a broker, or those of all nodes of `broker dev`.
+//! `flotilla log migrate`: converts the data directory of a broker, or those of all nodes of `flotilla dev`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -15,7 +15,7 @@ pub(crate) fn run(data_dir: &Path) -> ExitCode {
     codes.find(|code| *code != ExitCode::SUCCESS).unwrap_or(ExitCode::SUCCESS)
 }
 
-/// The directories that `broker dev --data` has made in `dir`, sorted.
+/// The directories that `flotilla dev --data` has made in `dir`, sorted.
 fn dev_nodes(dir: &Path) -> Vec<(PathBuf, Role)> {
     let node = |entry: std::fs::DirEntry| {
         let name = entry.file_name();

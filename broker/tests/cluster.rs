@@ -712,7 +712,7 @@ fn the_command_line_creates_lists_describes_and_deletes_topics() {
 
     let (code, _, err) = broker(&["topic", "describe", "other", "--bootstrap", &at]);
     assert_eq!(code, Some(1));
-    assert!(err.contains("Hint: `broker topic list`"), "{err}");
+    assert!(err.contains("Hint: `flotilla topic list`"), "{err}");
 
     let (code, out, err) = broker(&["topic", "delete", "lines", "--bootstrap", &at]);
     assert_eq!((code, out.as_str()), (Some(0), "deleted topic lines\n"), "{err}");

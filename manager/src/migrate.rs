@@ -115,7 +115,7 @@ impl Convert for Converter {
             self.has_root.set(true);
             return match (self.role, genesis.voters().is_empty()) {
                 (Role::Manager, true) => {
-                    Err("it belongs to a broker, so use `broker log migrate`".to_owned())
+                    Err("it belongs to a broker, so use `flotilla log migrate`".to_owned())
                 }
                 (Role::Broker, false) => Err(
                     "it belongs to a manager or an ATM, so use `manager log migrate` or `atm log migrate`"
@@ -216,7 +216,7 @@ mod tests {
         let refusal =
             |role, group, genesis| Converter::new(role).note(group, genesis, Bytes::new()).unwrap_err();
         let none = Configuration::none();
-        assert!(refusal(Role::Manager, GroupId::ROOT, &none).contains("broker log migrate"));
+        assert!(refusal(Role::Manager, GroupId::ROOT, &none).contains("flotilla log migrate"));
         assert!(refusal(Role::Broker, GroupId::ROOT, &voters).contains("manager log migrate"));
         assert!(refusal(Role::Broker, GroupId::new(1, 1), &voters).contains("metadata is missing"));
         let deposit = b"\x00\x01\x02\x00\x03bob\x64";

@@ -151,7 +151,7 @@ pub async fn run(config: ManagerConfig) -> Result<Manager, ServeError> {
     run_with_hosts(config, Vec::new(), None).await
 }
 
-/// Like [`run`], for a manager of `broker dev`. Its HTTP clients can also break and repair nodes: see
+/// Like [`run`], for a manager of `flotilla dev`. Its HTTP clients can also break and repair nodes: see
 /// [`crate::admin::dev`].
 ///
 /// # Errors

@@ -95,7 +95,7 @@ fn a_manager_says_when_it_is_ready_and_stops_cleanly_on_sigterm() {
     assert!(rest.contains("manager 101 is stopping"), "{rest}");
 }
 
-/// `manager partitions --problems | head` ended with a panic in a large cluster.
+/// `flotilla cluster partitions --problems | head` ended with a panic in a large cluster.
 #[test]
 fn a_reader_that_has_seen_enough_is_no_error() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");

@@ -386,7 +386,7 @@ async fn an_old_manager_stops_at_an_entry_that_it_cannot_read_and_the_others_go_
     cluster.stop().await;
 }
 
-/// Sends `manager replace`, which blocks.
+/// Sends `flotilla cluster replace`, which blocks.
 async fn replace_disk(manager: SocketAddr, node: u64) -> Result<String, String> {
     let (manager, node) = (HostPort::try_from(manager).unwrap(), NodeId::new(node));
     let asked = tokio::task::spawn_blocking(move || {
@@ -438,7 +438,7 @@ async fn a_manager_that_has_lost_its_disk_votes_again_when_an_operator_says_so()
     let (other, returned) = (&cluster.running[&NodeId::new(101)], &cluster.running[&wiped]);
     until(&other.handle, |handle| handle.live().contains(&wiped).then_some(())).await;
     let health = http_get(returned.http_addr, "/healthz").await;
-    assert!(health.contains("manager replace 103"), "{health}");
+    assert!(health.contains("flotilla cluster replace 103"), "{health}");
     let itself = replace_disk(returned.http_addr, 103).await.unwrap_err();
     assert!(itself.contains("use the HTTP address of another manager"), "{itself}");
     let done = replace_disk(other.http_addr, 103).await.unwrap();

@@ -43,7 +43,7 @@ def _lose_brokers(cluster, report):
     broker = cluster.brokers[LEFT]
     busy = _recover("broker", cluster.data(LEFT), LOST)
     report.check("a broker that runs is not touched", busy.returncode == 2, busy.stderr.strip())
-    said = until("the status names the command", lambda: _advice(cluster, "broker log recover"), 60)
+    said = until("the status names the command", lambda: _advice(cluster, "flotilla log recover"), 60)
     report.check("`manager status` names the command", bool(said), said)
     broker.terminate(30)
     before = [cluster.dump(LEFT, TOPIC, part) for part in range(PARTITIONS)]

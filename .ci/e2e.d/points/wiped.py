@@ -40,7 +40,7 @@ def play(stage, report):
     report.check("a broker that does not run gets no new disk", refused.returncode == 1, refused.stderr.strip())
     broker.start()
     until("the broker says what it waits for", lambda: WAITING in broker.log_since(begin), 60)
-    report.check("its log names the command", f"manager replace {WIPED}" in broker.log_since(begin))
+    report.check("its log names the command", f"flotilla cluster replace {WIPED}" in broker.log_since(begin))
     healthy = _replace(cluster, good[0])
     report.check("a healthy broker keeps its disk", "already" in healthy.stdout, healthy.stdout.strip())
     done = _replace(cluster, WIPED)

@@ -1,5 +1,5 @@
 //! `GET /healthz`, `/readyz` and `/metrics`: how this broker is, for load balancers, operators and Prometheus. Also the alerts
-//! that it sends to the managers for `manager status`.
+//! that it sends to the managers for `flotilla cluster status`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +56,7 @@ enum Unhealthy {
     )]
     FewManagers { connected: usize, all: usize },
     #[error(
-        "this broker does not follow the managers any more: {0}. If `manager log recover` was used, keep its disk, and \
+        "this broker does not follow the managers any more: {0}. If `flotilla cluster log recover` was used, keep its disk, and \
          see \"A majority is lost\" in docs/operate/recover.md. Otherwise restart this broker. If that does not help, replace its \
          disk"
     )]

@@ -1,4 +1,4 @@
-//! `broker acl`: lists, adds and removes rules for users, through the same requests as any Kafka client.
+//! `flotilla acl`: lists, adds and removes rules for users, through the same requests as any Kafka client.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -23,7 +23,7 @@ use crate::client::Client;
 /// The version of the requests.
 const VERSION: i16 = 3;
 
-/// Runs one of the commands of `broker acl`.
+/// Runs one of the commands of `flotilla acl`.
 pub(super) fn run(command: AclCommand, out: &mut impl Write) -> Result<(), Failure> {
     match command {
         AclCommand::List { at } => list(&at, out),
@@ -205,7 +205,7 @@ fn remove(rights: &RightArgs, at: &Bootstrap, out: &mut impl Write) -> Result<()
     }
     if removed.is_empty() {
         return Err(Failure::new("there is no such rule, so nothing was removed")
-            .hint("`broker acl list` shows all rules"));
+            .hint("`flotilla acl list` shows all rules"));
     }
     for Shown { user, operation, resource, name, .. } in absent.iter().map(Shown::of) {
         let name = name.map_or_else(String::new, |name| format!(" '{name}'"));
@@ -325,7 +325,7 @@ mod tests {
 
     #[test]
     fn a_line_makes_a_rule_for_each_operation_on_each_resource() {
-        let line = "broker acl deny ann read,describe-configs --topic team-* --group * --cluster --from ::ffff:10.0.0.1";
+        let line = "flotilla acl deny ann read,describe-configs --topic team-* --group * --cluster --from ::ffff:10.0.0.1";
         let parsed = BrokerCli::try_parse_from(line.split_whitespace()).expect("it is valid");
         let Command::Queue(crate::cli::QueueCommand::Acl(AclCommand::Deny { rights, .. })) = parsed.command
         else {

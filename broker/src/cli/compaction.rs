@@ -1,4 +1,4 @@
-//! What `broker topic describe` shows of a compacted topic.
+//! What `flotilla topic describe` shows of a compacted topic.
 
 use broker_core::record::now_ms;
 use broker_core::service::{COMPACTION_TAG, CompactionStatus};

@@ -69,15 +69,15 @@ pub(super) fn check(what: &str, code: i16, message: Option<&str>) -> Result<(), 
 pub(super) fn reason(error: ResponseError, message: Option<&str>) -> String {
     let meaning = match error {
         ResponseError::TopicAuthorizationFailed => {
-            "this user is not authorized for the topic: see `broker acl`"
+            "this user is not authorized for the topic: see `flotilla acl`"
         }
         ResponseError::ClusterAuthorizationFailed => {
-            "this user is not authorized for the cluster: see `broker acl`"
+            "this user is not authorized for the cluster: see `flotilla acl`"
         }
         ResponseError::UnknownTopicOrPartition => "the topic or the partition does not exist",
         ResponseError::InvalidTopicException => "the topic is internal, or its name is invalid",
         ResponseError::LeaderNotAvailable => "the topic has no leaders yet",
-        ResponseError::CoordinatorNotAvailable => "no coordinator is available: see `manager status`",
+        ResponseError::CoordinatorNotAvailable => "no coordinator is available: see `flotilla cluster status`",
         _ => &error.to_string(),
     };
     message.filter(|message| !message.is_empty()).unwrap_or(meaning).to_owned()
@@ -87,13 +87,13 @@ impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         let hint = match &error {
             ClientError::Unreachable { .. } => {
-                "start a broker with `broker dev`, or choose another one with --bootstrap HOST:PORT"
+                "start a broker with `flotilla dev`, or choose another one with --bootstrap HOST:PORT"
             }
             ClientError::Broken { .. } => {
                 "choose another broker with --bootstrap. If this was a change, it may have been made: check first"
             }
             ClientError::LoginRequired { .. } => "add --user NAME --password-file FILE",
-            ClientError::Login { .. } => "`broker user create NAME` gives a user another password",
+            ClientError::Login { .. } => "`flotilla user create NAME` gives a user another password",
             ClientError::InvalidResponse { .. } => {
                 "--bootstrap must be the Kafka port of a broker, not its peer or HTTP port"
             }
@@ -108,14 +108,14 @@ impl From<TopicError> for Failure {
         match error {
             TopicError::Client(error) => error.into(),
             TopicError::Absent { topic } => {
-                Failure::new(text).hint(format!("create it with `broker topic create {topic}`"))
+                Failure::new(text).hint(format!("create it with `flotilla topic create {topic}`"))
             }
             TopicError::Leaderless { .. } => {
                 Failure::new(text).hint("start the missing brokers: a majority of its replicas must run")
             }
             TopicError::Refused { topic, why: ResponseError::TopicAuthorizationFailed } => {
                 Failure::new(format!("you lack the right to do this with topic '{topic}'"))
-                    .hint("a superuser gives it to you with `broker acl allow`")
+                    .hint("a superuser gives it to you with `flotilla acl allow`")
             }
             TopicError::Refused { topic, why } => {
                 Failure::new(format!("topic '{topic}': {}", reason(why, None)))

@@ -1,4 +1,4 @@
-//! `broker consume`: prints records.
+//! `flotilla consume`: prints records.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, IsTerminal, Write};

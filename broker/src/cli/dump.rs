@@ -1,4 +1,4 @@
-//! `broker log dump`: prints the Raft log of a partition as text.
+//! `flotilla log dump`: prints the Raft log of a partition as text.
 //!
 //! The data directory of every broker also has the managers' log. This command replays it to find the Raft group of the
 //! partition. It only reads, and takes no lock. Replicas with the same entries print the same text: there is no path,
@@ -27,7 +27,7 @@ pub(super) fn run(data_dir: &Path, topic: &str, partition: u32, out: &mut impl W
     let entries = dump(&fs, data_dir, group).map_err(|error| match error {
         InspectError::UnknownGroup { .. } => {
             Failure::new(format!("this broker holds no replica of partition {partition} of topic '{topic}'"))
-                .hint(format!("`broker topic describe {topic}` shows which brokers do"))
+                .hint(format!("`flotilla topic describe {topic}` shows which brokers do"))
         }
         other => unreadable(other),
     })?;
@@ -51,7 +51,7 @@ fn unreadable(error: InspectError) -> Failure {
 /// Replays the managers' log in this directory, including entries at its end that may not be committed.
 fn replay(fs: &RealFs, data_dir: &Path) -> Result<Metadata, Failure> {
     let hint = "use the directory of `broker serve --data`; \
-                under `broker dev --data DIR` it is one of DIR's";
+                under `flotilla dev --data DIR` it is one of DIR's";
     let entries = dump(fs, data_dir, GroupId::ROOT).map_err(|error| match error {
         InspectError::UnknownGroup { .. } => {
             Failure::new("this broker has never joined a cluster").hint(hint)
@@ -89,7 +89,7 @@ fn replay(fs: &RealFs, data_dir: &Path) -> Result<Metadata, Failure> {
 fn find(metadata: &Metadata, topic: &str, partition: u32) -> Result<GroupId, Failure> {
     let Some(found) = metadata.topic(topic) else {
         return Err(Failure::new(format!("topic '{topic}' does not exist, as far as this broker knows"))
-            .hint("`broker topic list` shows all topics"));
+            .hint("`flotilla topic list` shows all topics"));
     };
     match found.partition(PartitionId::new(partition)) {
         Some(found) => Ok(found.group),

@@ -1,4 +1,4 @@
-//! Finds the user that a typed name stands for, for `broker acl`, `broker quota` and `broker user`.
+//! Finds the user that a typed name stands for, for `flotilla acl`, `flotilla quota` and `flotilla user`.
 //!
 //! `User:ann` and `ann ` stand for `ann`, unless a user with exactly the typed name exists. Such a user stays manageable.
 

@@ -1,4 +1,4 @@
-//! `broker produce`: sends lines as records.
+//! `flotilla produce`: sends lines as records.
 //!
 //! A thread reads the lines, so that the next batch fills while the last one is on its way. Memory holds at most eight
 //! batches. A batch has up to 1 MB, or one longer line. The leader enforces the topic's `max.message.bytes`, which a producer
@@ -167,7 +167,7 @@ fn refusal(why: ResponseError, message: Option<&str>, line: u64, args: &ProduceA
             let user = args.at.user.as_ref().map_or("USER", |user| user.as_str());
             format!(
                 "this user is not authorized to write to topic '{topic}'. An admin can give it the right: \
-                 broker acl allow {user} write --topic {topic}"
+                 flotilla acl allow {user} write --topic {topic}"
             )
         }
         _ => format!("the brokers refuse line {line} for topic '{topic}': {}", reason(why, message)),

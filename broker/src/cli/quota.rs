@@ -1,4 +1,4 @@
-//! `broker quota`: lists and changes quotas, through the same requests as any Kafka client.
+//! `flotilla quota`: lists and changes quotas, through the same requests as any Kafka client.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -23,7 +23,7 @@ use crate::client::Client;
 /// The version of the requests.
 const VERSION: i16 = 1;
 
-/// Runs one of the commands of `broker quota`.
+/// Runs one of the commands of `flotilla quota`.
 pub(super) fn run(command: QuotaCommand, out: &mut impl Write) -> Result<(), Failure> {
     match command {
         QuotaCommand::List { at } => {
@@ -71,7 +71,7 @@ fn to_remove(whose: WhoseArgs, client: &mut Client) -> Result<QuotaEntity, Failu
         entity = normalized(entity, principal::normalized)?;
     }
     if !exists(&entity, client)? {
-        return Err(Failure::new("there is no such quota").hint("`broker quota list` shows all quotas"));
+        return Err(Failure::new("there is no such quota").hint("`flotilla quota list` shows all quotas"));
     }
     Ok(entity)
 }

@@ -1,4 +1,4 @@
-//! `broker topic`: creates, alters, lists, describes and deletes topics, through the same requests as any Kafka client.
+//! `flotilla topic`: creates, alters, lists, describes and deletes topics, through the same requests as any Kafka client.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
@@ -36,7 +36,7 @@ const SET: i8 = 0;
 /// Kafka's number for a change that goes back to the default.
 const RESET: i8 = 1;
 
-/// Runs one of the commands of `broker topic`.
+/// Runs one of the commands of `flotilla topic`.
 pub(super) fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), Failure> {
     match command {
         TopicCommand::Create { name, partitions, replicas, config, at } => {
@@ -72,10 +72,10 @@ pub(super) fn refusal(what: &str, code: i16, message: Option<&str>) -> Option<Fa
     let failure = Failure::new(format!("{what}: {}", reason(error, message)));
     Some(match error {
         ResponseError::TopicAlreadyExists => {
-            failure.hint("choose another name, or delete it first: broker topic delete NAME")
+            failure.hint("choose another name, or delete it first: flotilla topic delete NAME")
         }
         ResponseError::UnknownTopicOrPartition => {
-            failure.hint("`broker topic list` shows all topics")
+            failure.hint("`flotilla topic list` shows all topics")
         }
         ResponseError::InvalidReplicationFactor => failure.hint(
             "start the missing brokers, or choose another number with --replicas N; 3 replicas survive the loss of one \
@@ -85,7 +85,7 @@ pub(super) fn refusal(what: &str, code: i16, message: Option<&str>) -> Option<Fa
             failure.hint("choose another name: 1 to 249 letters, digits, '.', '_' and '-'")
         }
         ResponseError::RequestTimedOut => {
-            failure.hint("check with `broker topic describe NAME` before you try again")
+            failure.hint("check with `flotilla topic describe NAME` before you try again")
         }
         _ if error.is_retriable() => failure.hint("try again in a moment"),
         _ => failure,

@@ -1,4 +1,4 @@
-//! `broker transaction`: lists, describes and aborts transactions, through the same requests as any Kafka client.
+//! `flotilla transaction`: lists, describes and aborts transactions, through the same requests as any Kafka client.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -23,7 +23,7 @@ use super::group::Cluster;
 /// The key type of FindCoordinator for a transactional id.
 const TRANSACTION: i8 = 1;
 
-/// Runs one of the commands of `broker transaction`.
+/// Runs one of the commands of `flotilla transaction`.
 pub(super) fn run(command: TransactionCommand, out: &mut impl Write) -> Result<(), Failure> {
     match command {
         TransactionCommand::List { open, at } => list(open, &at, out),
@@ -36,7 +36,7 @@ pub(super) fn run(command: TransactionCommand, out: &mut impl Write) -> Result<(
 fn list(only_open: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     let unknown = |why: String| {
         Failure::new(format!("cannot list all transactions: {why}"))
-            .hint("try again in a moment. `manager status` says whether brokers must be started")
+            .hint("try again in a moment. `flotilla cluster status` says whether brokers must be started")
     };
     let states = [Ongoing, PrepareCommit, PrepareAbort].map(|state| StrBytes::from(state.name()));
     let request = ListTransactionsRequest::default().with_state_filters(if only_open {
@@ -160,13 +160,13 @@ fn abort(id: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> 
 fn refusal(id: &str, code: i16) -> Failure {
     match ResponseError::try_from_code(code).unwrap_or(ResponseError::UnknownServerError) {
         ResponseError::TransactionalIdNotFound => {
-            Failure::new(format!("transactional id '{id}' does not exist")).hint("`broker transaction list` shows all of them")
+            Failure::new(format!("transactional id '{id}' does not exist")).hint("`flotilla transaction list` shows all of them")
         }
         ResponseError::TransactionalIdAuthorizationFailed => Failure::new(format!("this user has no right to transactional id '{id}'"))
-            .hint(format!("an admin can give it: broker acl allow USER write --transactional-id '{id}'. The cluster also needs feature level 7")),
+            .hint(format!("an admin can give it: flotilla acl allow USER write --transactional-id '{id}'. The cluster also needs feature level 7")),
         ResponseError::ProducerFenced => Failure::new(format!("the transaction of '{id}' has ended meanwhile")),
         ResponseError::ConcurrentTransactions => Failure::new(format!("the transaction of '{id}' has ended, but some partitions lack its marker"))
-            .hint("they get it once they have a leader: see `manager status`"),
+            .hint("they get it once they have a leader: see `flotilla cluster status`"),
         error => Failure::new(format!("transactional id '{id}': {}", reason(error, None))),
     }
 }

@@ -1,4 +1,4 @@
-//! `broker user`: creates, lists and deletes users, through the same requests as any Kafka client.
+//! `flotilla user`: creates, lists and deletes users, through the same requests as any Kafka client.
 
 use std::io::{IsTerminal, Write};
 
@@ -23,7 +23,7 @@ use super::quota::{self, catch_up};
 use super::{acl, principal};
 use crate::client::{Client, ClientError};
 
-/// Runs one of the commands of `broker user`.
+/// Runs one of the commands of `flotilla user`.
 pub(super) fn run(command: UserCommand, out: &mut impl Write) -> Result<(), Failure> {
     match command {
         UserCommand::Create { name, new_password_file, at } => {
@@ -73,7 +73,7 @@ fn delete(typed: &UserName, yes: bool, at: &Bootstrap, out: &mut impl Write) -> 
     let mechanisms = mechanisms(name, &mut client)?;
     if mechanisms.is_empty() {
         return Err(
-            Failure::new(format!("there is no user '{name}'")).hint("`broker user list` shows all users")
+            Failure::new(format!("there is no user '{name}'")).hint("`flotilla user list` shows all users")
         );
     }
     // A user that deletes itself may not be able to ask afterwards.
@@ -101,13 +101,13 @@ fn left_behind(name: &UserName, client: &mut Client) -> Vec<String> {
         quota::exists(&QuotaEntity::User(EntityName::Exactly(name.clone())), client).unwrap_or(false);
     let acls = (acls > 0).then(|| {
         format!(
-            "{name} still has {} (rules), which a new user, certificate or token with this name gets: see `broker acl list` \
-             and `broker acl remove`",
+            "{name} still has {} (rules), which a new user, certificate or token with this name gets: see `flotilla acl list` \
+             and `flotilla acl remove`",
             count(acls, "ACL")
         )
     });
     acls.into_iter()
-        .chain(has_quota.then(|| format!("{name} still has a quota: see `broker quota remove`")))
+        .chain(has_quota.then(|| format!("{name} still has a quota: see `flotilla quota remove`")))
         .collect()
 }
 

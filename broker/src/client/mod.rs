@@ -152,7 +152,7 @@ impl Client {
         }
         client = Self::open(address, timeout, tls)?;
         match (client.log_in(credentials, Mechanism::ScramSha256), credentials.normalized()) {
-            // `broker user create` drops `User:` and spaces, so the same typed name must work here.
+            // `flotilla user create` drops `User:` and spaces, so the same typed name must work here.
             (Err(ClientError::Login { why: LoginError::Refused(_), .. }), login @ Some(_)) => {
                 Self::connect_as(address, timeout, &Security { tls: security.tls.clone(), login })
             }

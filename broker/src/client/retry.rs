@@ -48,7 +48,7 @@ impl Attempts {
         let has_end = matches!(self.retry, RetryPolicy::For(_));
         if has_end && !self.has_told && self.began.elapsed() >= TOLD_AFTER {
             note!(
-                "waiting: a majority of brokers or managers may be down, or disks may be full. See: manager status"
+                "waiting: a majority of brokers or managers may be down, or disks may be full. See: flotilla cluster status"
             );
             self.has_told = true;
         }

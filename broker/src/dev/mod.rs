@@ -1,9 +1,9 @@
-//! A whole cluster on this machine: three managers and some brokers, for `broker dev` and for tests.
+//! A whole cluster on this machine: three managers and some brokers, for `flotilla dev` and for tests.
 //!
 //! Each node has its own ports, node id and data directory ([`DevConfig`]), as it would on a machine of its own. So
 //! everything that a real cluster does happens here too, elections included.
 //!
-//! `broker dev` runs each node as a process, so that a person can kill one:
+//! `flotilla dev` runs each node as a process, so that a person can kill one:
 //!
 //! ```text
 //!   supervisor            starts the nodes, and does with them what a person asks for

@@ -44,7 +44,7 @@ pub struct PortTaken {
     pub port: u16,
     /// The node that needs it, and for what.
     pub purpose: String,
-    /// The flag of `broker dev` that chooses another port.
+    /// The flag of `flotilla dev` that chooses another port.
     pub flag: &'static str,
     /// The system's reason.
     pub why: std::io::Error,

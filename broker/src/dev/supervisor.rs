@@ -1,4 +1,4 @@
-//! Starts the nodes of `broker dev` as processes, and does with them what a person asks for.
+//! Starts the nodes of `flotilla dev` as processes, and does with them what a person asks for.
 //!
 //! HTTP clients ask a manager, and the manager passes it on: see [`manager::admin::dev`].
 
@@ -25,7 +25,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// How long a manager that is to be killed or paused has to tell its client so.
 const LAST_ANSWER: Duration = Duration::from_millis(200);
 
-/// The nodes of `broker dev`, each a process. Create and use it on the main thread: the nodes are killed when the thread
+/// The nodes of `flotilla dev`, each a process. Create and use it on the main thread: the nodes are killed when the thread
 /// ends that started them.
 pub(crate) struct Supervisor<F> {
     config: DevConfig,

@@ -74,7 +74,7 @@ pub enum PlacementError {
     },
     /// The managers were recovered, and a broker has not said yet that it follows them.
     #[error(
-        "the managers were recovered, and broker {broker} may have newer metadata: start it, or see: manager status"
+        "the managers were recovered, and broker {broker} may have newer metadata: start it, or see: flotilla cluster status"
     )]
     Unconfirmed {
         /// The first such broker.
@@ -91,7 +91,7 @@ pub enum PlacementError {
     /// A broker no longer follows the metadata. If the managers were restored without its newest topics, new partitions would
     /// get the numbers of these, and share their logs.
     #[error(
-        "broker {broker} no longer follows the metadata, so new partitions could take over its logs: see `manager status`, \
+        "broker {broker} no longer follows the metadata, so new partitions could take over its logs: see `flotilla cluster status`, \
          and repair that first"
     )]
     Stopped {

@@ -1,4 +1,4 @@
-//! `manager access` and `manager superuser`: who must log in, and who may do everything then.
+//! `flotilla cluster access` and `flotilla cluster superuser`: who must log in, and who may do everything then.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use manager_metadata::access::{Access, AccessChange, UserName};
 use manager_metadata::client::RequestError;
 
 pub(super) async fn require(State(client): State<ManagerClient>) -> Response {
-    let text = "clients must log in from now on, and may do only what rules allow: see `broker acl`\n";
+    let text = "clients must log in from now on, and may do only what rules allow: see `flotilla acl`\n";
     change(&client, AccessChange::Required(true), text.to_owned()).await
 }
 

@@ -1,4 +1,4 @@
-//! `manager drain` and `manager decommission`: take a broker out of service without a missing copy.
+//! `flotilla cluster drain` and `flotilla cluster decommission`: take a broker out of service without a missing copy.
 //!
 //! A draining broker hands over what it leads, and its replicas move to the others ([`crate::controller::reassign`]). Then it can be
 //! decommissioned: the cluster forgets it, and its disk can never return.
@@ -38,7 +38,7 @@ pub(super) async fn decommission(State(client): State<ManagerClient>, Path(id): 
         Ok(partitions) => {
             let partitions = table::count(partitions, "partition");
             let why = format!(
-                "broker {id} is still needed for {partitions}: run `manager drain {id}` first, and wait for it\n"
+                "broker {id} is still needed for {partitions}: run `flotilla cluster drain {id}` first, and wait for it\n"
             );
             return (StatusCode::CONFLICT, why).into_response();
         }

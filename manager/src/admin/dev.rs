@@ -1,6 +1,6 @@
-//! How a person breaks and repairs the nodes of `broker dev`, to see what that does.
+//! How a person breaks and repairs the nodes of `flotilla dev`, to see what that does.
 //!
-//! `broker dev` runs each node as a process. Its managers pass these requests on to the process that started them, their
+//! `flotilla dev` runs each node as a process. Its managers pass these requests on to the process that started them, their
 //! supervisor. The managers of any other cluster do not have these pages.
 //!
 //! | request | answer |
@@ -65,7 +65,7 @@ pub enum NodeState {
     Stopped,
 }
 
-/// One node of `broker dev`.
+/// One node of `flotilla dev`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DevNode {
     /// Its id.
@@ -80,17 +80,17 @@ pub struct DevNode {
     pub http: SocketAddr,
 }
 
-/// All nodes of `broker dev`, and what a test beside them has found.
+/// All nodes of `flotilla dev`, and what a test beside them has found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DevStatus {
     /// The nodes, first the brokers.
     pub nodes: Vec<DevNode>,
-    /// Only with `broker dev --verify`, once records are sent.
+    /// Only with `flotilla dev --verify`, once records are sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify: Option<DevVerify>,
 }
 
-/// What `broker dev --verify` has found since it began to send records.
+/// What `flotilla dev --verify` has found since it began to send records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DevVerify {
     /// Records that the brokers have acknowledged.
@@ -144,7 +144,7 @@ impl DevControl {
             Err(_) => None,
         };
         answer.map_or_else(
-            || (StatusCode::SERVICE_UNAVAILABLE, "`broker dev` does not answer\n").into_response(),
+            || (StatusCode::SERVICE_UNAVAILABLE, "`flotilla dev` does not answer\n").into_response(),
             DevAnswer::into_response,
         )
     }
@@ -247,6 +247,6 @@ mod tests {
         drop(requests);
         let (_server, manager) = server(Some(control)).await;
         let why = asked(&manager, "GET /v1/dev").await.unwrap_err();
-        assert_eq!(why.to_string(), "`broker dev` does not answer");
+        assert_eq!(why.to_string(), "`flotilla dev` does not answer");
     }
 }

@@ -33,7 +33,7 @@ enum ChangeError {
     NotListed(NodeId),
     #[error("manager {0} is the one that you ask: use the HTTP address of another manager")]
     Itself(NodeId),
-    #[error("manager {0} has a vote with another disk. If that disk is lost, run: manager replace {0}")]
+    #[error("manager {0} has a vote with another disk. If that disk is lost, run: flotilla cluster replace {0}")]
     OtherDisk(NodeId),
     #[error(
         "manager {0} has not joined: start it with the same `managers` and the same version, and see its log"
@@ -41,7 +41,7 @@ enum ChangeError {
     Absent(NodeId),
     #[error("node {1} is not connected to manager {0}: add that manager to its `managers`, and restart it")]
     Unconnected(NodeId, NodeId),
-    #[error("no manager has the id {0}: manager status lists them")]
+    #[error("no manager has the id {0}: flotilla cluster status lists them")]
     Unknown(NodeId),
     #[error("{0}")]
     Change(#[from] RequestError),

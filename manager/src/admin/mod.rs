@@ -43,7 +43,7 @@ pub(crate) struct Shown {
     /// The brokers that know the records and the consumer groups.
     pub(crate) brokers: relay::Brokers,
     pub(crate) auth: auth::AdminAuth,
-    /// Only in `broker dev`.
+    /// Only in `flotilla dev`.
     pub(crate) control: Option<dev::DevControl>,
 }
 

@@ -1,4 +1,4 @@
-//! `manager replace ID`: gives a broker or a manager that has lost its disk its place again.
+//! `flotilla cluster replace ID`: gives a broker or a manager that has lost its disk its place again.
 //!
 //! The node runs with an empty data directory, and so with a new disk. Nothing counts on that disk yet, because only an
 //! operator knows that the old one is gone for good. This command says so. From then on the old disk can never return.

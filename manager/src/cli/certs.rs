@@ -1,4 +1,4 @@
-//! `manager certs`: an authority for a small cluster.
+//! `flotilla certs`: an authority for a small cluster.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -86,7 +86,7 @@ impl CertsCommand {
         match self {
             Self::Init(Place { dir }) => {
                 Authority::create(&dir)?;
-                let next = "Next, for each node: manager certs node ID";
+                let next = "Next, for each node: flotilla certs node ID";
                 output::print(format_args!("{} has a new authority. {next}\n", dir.display()))?;
             }
             Self::Node { id, host, validity } => {

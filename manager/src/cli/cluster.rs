@@ -68,7 +68,7 @@ pub enum ClusterCommand {
     RemoveManager(Node),
     /// Say whether clients of the queue must log in.
     ///
-    /// With `on`, a client without a login can do nothing, and a user only what rules allow (`broker acl`). This needs a
+    /// With `on`, a client without a login can do nothing, and a user only what rules allow (`flotilla acl`). This needs a
     /// superuser, who may do everything.
     Access {
         /// Whether they must.
@@ -79,7 +79,7 @@ pub enum ClusterCommand {
     },
     /// Let a user do everything, whatever the rules say.
     Superuser {
-        /// The user: see `broker user create`. The name in a client's certificate is one, too.
+        /// The user: see `flotilla user create`. The name in a client's certificate is one, too.
         name: String,
         /// The user may do only what rules allow again.
         #[arg(long)]

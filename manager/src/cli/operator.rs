@@ -41,7 +41,7 @@ fn read(managers: &Managers) -> anyhow::Result<(Status, Managers)> {
     first
 }
 
-/// Prints a result. The reader may have enough, as in `manager partitions | head`.
+/// Prints a result. The reader may have enough, as in `flotilla cluster partitions | head`.
 fn print(json: bool, result: &impl Serialize, text: &impl Display) -> anyhow::Result<()> {
     match json {
         true => output::print(serde_json::to_string(result)? + "\n")?,
@@ -115,7 +115,7 @@ pub(crate) fn events(managers: &Managers, json: bool, follows: bool) -> anyhow::
         };
         for event in &events {
             let line = if json { serde_json::to_string(event)? } else { event.to_string() };
-            // The reader may have enough, as in `manager events --follow | head`.
+            // The reader may have enough, as in `flotilla cluster events --follow | head`.
             match writeln!(stdout(), "{line}") {
                 Err(why) if why.kind() == ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
                 printed => printed.context("cannot print the result")?,
@@ -149,7 +149,7 @@ pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow:
         show(all - left, all);
         if left == 0 {
             output::print(format_args!(
-                "broker {broker} holds no partition. Stop it for a while, or run: manager decommission {broker}\n"
+                "broker {broker} holds no partition. Stop it for a while, or run: flotilla cluster decommission {broker}\n"
             ))?;
             return Ok(ExitCode::SUCCESS);
         }

@@ -1,4 +1,4 @@
-//! What has happened in the cluster, in plain words: `manager events`, and the console.
+//! What has happened in the cluster, in plain words: `flotilla cluster events`, and the console.
 //!
 //! Each manager tells what it has seen itself since it started, and keeps the last events in memory. [`changes`] derives
 //! them from two looks at the cluster, without I/O.

@@ -1,4 +1,4 @@
-//! Whether the cluster is healthy, why not, and what to do: `manager status`.
+//! Whether the cluster is healthy, why not, and what to do: `flotilla cluster status`.
 //!
 //! Any manager can tell. It sees itself which brokers are away, and the leaders of the partitions tell all nodes which
 //! copies are behind. [`Status::of`] computes the page from [`ClusterView`], without I/O. Brokers add what only they know

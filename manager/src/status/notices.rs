@@ -17,7 +17,7 @@ pub(super) fn notices(metadata: &Metadata) -> Vec<String> {
     };
     vec![format!(
         "these topics were `compact` before the upgrade, and still keep every record: {}{others}. To compact one, set its \
-         policy again: broker topic alter NAME --config cleanup.policy=compact (or compact,delete, if it has that)",
+         policy again: flotilla topic alter NAME --config cleanup.policy=compact (or compact,delete, if it has that)",
         names.join(", ")
     )]
 }

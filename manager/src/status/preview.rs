@@ -1,4 +1,4 @@
-//! What the leading manager would move now, and why it moves nothing: `manager rebalance --dry-run`. No I/O.
+//! What the leading manager would move now, and why it moves nothing: `flotilla cluster rebalance --dry-run`. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

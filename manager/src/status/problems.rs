@@ -70,7 +70,7 @@ pub(super) fn problems(
     match behind.count() {
         0 => {}
         count => problems.push(format!("{} not all copies yet: wait. If that lasts, check the logs and the network of the brokers that are not in sync \
-             in: manager partitions --problems", partitions_have(count))),
+             in: flotilla cluster partitions --problems", partitions_have(count))),
     }
     problems
 }
@@ -96,7 +96,7 @@ fn stopped_replicas(
     let stopped = first_of(&alerts.stopped_replicas, partitions)?;
     Some(format!(
         "broker {broker} has stopped its replica of {stopped}, which will not catch up: look for `this replica stops` in its \
-         log, remove the cause, and restart it. If its disk is damaged, see: manager replace --help"
+         log, remove the cause, and restart it. If its disk is damaged, see: flotilla cluster replace --help"
     ))
 }
 
@@ -179,7 +179,7 @@ fn without_leader(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) 
     for (away, count) in stopped {
         problems.push(format!(
             "{} no majority, so no records are taken: restart broker {}. If most of their disks are lost for good, see: \
-             broker log recover --help. If they run, check their network to manager {}",
+             flotilla log recover --help. If they run, check their network to manager {}",
             partitions_have(count),
             either(&away),
             view.manager
@@ -190,10 +190,10 @@ fn without_leader(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) 
     match leaderless.count() {
         0 => {}
         count => problems.push(format!(
-            "{} no leader: wait. If that lasts, check the logs of the brokers in `manager partitions --problems`, and \
+            "{} no leader: wait. If that lasts, check the logs of the brokers in `flotilla cluster partitions --problems`, and \
              whether they reach each other. A partition that is moving also needs its former brokers. If most of their \
              disks were replaced, or most of their logs are damaged, recover only these partitions: see --group and \
-             --keep-disks in broker log recover --help. If no copy is left, delete the topic",
+             --keep-disks in flotilla log recover --help. If no copy is left, delete the topic",
             partitions_have(count)
         )),
     }
@@ -228,7 +228,7 @@ fn broker_away(view: &ClusterView, broker: &BrokerStatus, is_settled: bool) -> S
              decommission {id}"
         ),
         _ => {
-            format!("broker {id} is away{since}: start it. If its disk is lost, see: manager replace --help")
+            format!("broker {id} is away{since}: start it. If its disk is lost, see: flotilla cluster replace --help")
         }
     }
 }
@@ -238,7 +238,7 @@ fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
     let runs = |id: &&NodeId| **id == view.manager || view.live.contains(id);
     for id in view.behind.get(&GroupId::ROOT).into_iter().flatten().filter(runs) {
         problems.push(if view.managers.contains(*id) {
-            format!("manager {id} lacks metadata: wait, and check its network. If it has a new disk, run: manager replace {id}")
+            format!("manager {id} lacks metadata: wait, and check its network. If it has a new disk, run: flotilla cluster replace {id}")
         } else {
             format!(
                 "broker {id} no longer follows the metadata, so no topic is created and retention waits: its \
@@ -257,7 +257,7 @@ fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
     }
     for id in &view.without_vote {
         problems.push(format!(
-            "manager {id} has no vote: {}run manager add-manager {id}. If it was removed, take it out of `managers` on every node",
+            "manager {id} has no vote: {}run flotilla cluster add-manager {id}. If it was removed, take it out of `managers` on every node",
             if runs(&id) { "" } else { "start it, and " }
         ));
     }
@@ -273,7 +273,7 @@ fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
     if !managers_down.is_empty() && 2 * managers_down.len() >= view.managers.len() - view.without_vote.len() {
         problems.push(format!(
             "most managers are away, so nothing is created or repaired: start or reconnect manager {}. If most of their \
-             disks are lost for good, see: manager log recover --help",
+             disks are lost for good, see: flotilla cluster log recover --help",
             either(&managers_down)
         ));
     } else {

@@ -103,7 +103,7 @@ fn a_broker_that_is_away_and_holds_nothing_can_be_decommissioned() {
     view.metadata = apply_all(&[register(1), register(2)]).into();
     view.live.remove(&NodeId::new(2));
     let problems = Status::of(&view).problems;
-    assert!(problems[0].ends_with("run: manager decommission 2"), "{problems:?}");
+    assert!(problems[0].ends_with("run: flotilla cluster decommission 2"), "{problems:?}");
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn a_lost_majority_of_the_managers_is_shown_with_what_recovers_it() {
     view.live.remove(&NodeId::new(102));
     let problems = Status::of(&view).problems.join("\n");
     assert!(
-        problems.contains("manager 102 or 103") && problems.contains("manager log recover"),
+        problems.contains("manager 102 or 103") && problems.contains("flotilla cluster log recover"),
         "{problems}"
     );
 }
@@ -176,8 +176,8 @@ fn nodes_with_a_new_disk_are_a_problem() {
     let problems = status.problems.join("\n");
     assert!(
         problems.contains("broker 3 is away for 7 s: its process runs")
-            && problems.contains("manager replace 3")
-            && problems.contains("manager replace 103"),
+            && problems.contains("flotilla cluster replace 3")
+            && problems.contains("flotilla cluster replace 103"),
         "{problems}"
     );
 }
@@ -186,7 +186,7 @@ fn nodes_with_a_new_disk_are_a_problem() {
 #[test]
 fn managers_without_a_vote_are_a_problem() {
     let view = ClusterView { without_vote: vec![NodeId::new(103)], ..cluster_view() };
-    assert_eq!(Status::of(&view).problems, ["manager 103 has no vote: run manager replace 103"]);
+    assert_eq!(Status::of(&view).problems, ["manager 103 has no vote: run flotilla cluster replace 103"]);
 }
 
 /// The status said that the broker holds no partition, and that the empty disk of the next one is in sync.
@@ -243,13 +243,13 @@ fn a_node_of_another_cluster_is_named_but_a_manager_with_brokers_stays_in_servic
     assert!(Status::of(&view).problems[0].starts_with("node 7 belongs to another cluster"));
 }
 
-/// The advice was to start it, although it ran and waited for `manager replace`.
+/// The advice was to start it, although it ran and waited for `flotilla cluster replace`.
 #[test]
 fn a_running_broker_with_a_new_disk_and_no_partition_needs_no_start() {
     let restore = super::reassignments::ReassignmentReport { away: [(1, 7)].into(), ..Default::default() };
     let view =
         ClusterView { metadata: apply_all(&[register(1)]).into(), restore: Some(restore), ..cluster_view() };
-    assert!(Status::of(&view).problems[0].ends_with("manager replace 1"));
+    assert!(Status::of(&view).problems[0].ends_with("flotilla cluster replace 1"));
 }
 
 /// All disks were full and took no record, and the cluster was "healthy".

@@ -67,7 +67,7 @@ pub enum Unhealthy {
     /// This cluster has no brokers, and nodes of another one call this manager.
     #[error(
         "these managers have formed a new cluster, but node {} belongs to another one. Stop the managers, and start them \
-         with their old data directories. If those are lost, restore the backup: see manager log recover --help. Keep the \
+         with their old data directories. If those are lost, restore the backup: see flotilla cluster log recover --help. Keep the \
          data of the brokers", list(.nodes)
     )]
     OtherCluster {
@@ -98,7 +98,7 @@ pub enum Unhealthy {
     },
     /// This manager has a new disk, which has no vote yet.
     #[error(
-        "this manager has a new disk and no vote. If its old disk is lost, run: manager replace {id} --http HOST:PORT, \
+        "this manager has a new disk and no vote. If its old disk is lost, run: flotilla cluster replace {id} --http HOST:PORT, \
          with the address of another manager. Otherwise start it with its old data directory"
     )]
     NewDisk {
@@ -107,7 +107,7 @@ pub enum Unhealthy {
     },
     /// This manager is new, or the managers' group has removed it.
     #[error(
-        "this manager has no vote. To give it one, run: manager add-manager {id} --http HOST:PORT, with the address of \
+        "this manager has no vote. To give it one, run: flotilla cluster add-manager {id} --http HOST:PORT, with the address of \
          another manager. If it was removed, stop it"
     )]
     NoVote {
@@ -449,7 +449,7 @@ pub(crate) mod tests {
         assert!(ClusterView::gather(manager(2), &managers, &without, &view).has_new_disk);
         let problem =
             ClusterView::gather(manager(2), &managers, &status, &view).health().unwrap_err().to_string();
-        assert!(problem.contains("manager replace 101 --http HOST:PORT"), "{problem}");
+        assert!(problem.contains("flotilla cluster replace 101 --http HOST:PORT"), "{problem}");
     }
 
     #[test]

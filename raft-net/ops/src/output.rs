@@ -1,4 +1,4 @@
-//! Output of commands whose reader may have gone, as in `manager partitions 2>&1 | head -1`.
+//! Output of commands whose reader may have gone, as in `flotilla cluster partitions 2>&1 | head -1`.
 //!
 //! `println!` and `eprintln!` panic on a closed pipe, so commands use [`print()`] and [`note!`](crate::note) instead.
 

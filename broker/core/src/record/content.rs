@@ -120,7 +120,7 @@ mod tests {
         }
     }
 
-    /// `broker consume` showed the producer's time in a topic with LogAppendTime.
+    /// `flotilla consume` showed the producer's time in a topic with LogAppendTime.
     #[test]
     fn the_time_of_the_broker_replaces_that_of_the_producer() {
         let batch = CheckedBatch::parse(sample::batch(&Sample::default()), 1000).expect("valid");
@@ -128,7 +128,7 @@ mod tests {
         assert_eq!(found.iter().map(|record| record.timestamp_ms).collect::<Vec<_>>(), [7; 3]);
     }
 
-    /// The broker took such a record, and `broker consume` never got past it.
+    /// The broker took such a record, and `flotilla consume` never got past it.
     #[test]
     fn a_timestamp_that_overflows_does_not_stop_a_reader() {
         let mut batch =

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// response, with a [`CompactionStatus`] in JSON.
 pub const COMPACTION_TAG: i32 = 10_000;
 
-/// The same on all replicas. The field names are those of `broker topic describe --json`.
+/// The same on all replicas. The field names are those of `flotilla topic describe --json`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub struct CompactionStatus {

@@ -49,7 +49,7 @@ const UPSERTION: &[Field] = &[
 /// Why a user keeps its passwords.
 #[derive(Clone, Debug, thiserror::Error)]
 enum Refused {
-    #[error("it is a superuser: end that first, with `manager superuser NAME --undo`")]
+    #[error("it is a superuser: end that first, with `flotilla cluster superuser NAME --undo`")]
     LastPassword,
     #[error(transparent)]
     Name(#[from] UserNameError),

@@ -200,7 +200,7 @@ fn found(backend: &dyn Backend, topic: &TopicInfo) -> MetadataResponseTopic {
         .with_partitions(partitions.collect())
 }
 
-/// Adds how far compaction has come in the partitions that this broker leads, for `broker topic describe`.
+/// Adds how far compaction has come in the partitions that this broker leads, for `flotilla topic describe`.
 fn add_compaction(backend: &dyn Backend, topic: &mut MetadataResponseTopic) {
     let Some(name) = topic.name.as_ref().map(|name| name.as_str().into()) else { return };
     if !backend.record_rules(name).needs_key {

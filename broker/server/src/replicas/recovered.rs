@@ -91,12 +91,12 @@ fn tell(log: &PartitionLog, verdict: &Verdict) {
         Verdict::HasLeaderElsewhere => tracing::error!(
             %group, partition = label,
             "this log was recovered, but its other replicas are a majority and go on without it, so it stays closed. Give \
-             this broker an empty data directory, and run: manager replace"
+             this broker an empty data directory, and run: flotilla cluster replace"
         ),
         Verdict::WaitsFor(brokers) => tracing::warn!(
             %group, partition = label, ?brokers,
             "this log was recovered, and opens when these brokers have said that they do not go on without it. Start them. \
-             If a disk is lost, start that broker with an empty data directory, and run: manager replace"
+             If a disk is lost, start that broker with an empty data directory, and run: flotilla cluster replace"
         ),
     }
 }

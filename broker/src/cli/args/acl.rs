@@ -1,4 +1,4 @@
-//! The commands of `broker acl`.
+//! The commands of `flotilla acl`.
 
 use std::ffi::OsStr;
 use std::net::{AddrParseError, IpAddr};
@@ -11,7 +11,7 @@ use manager_metadata::access::{Operation, Pattern, PatternError, UserName, UserN
 
 use super::Bootstrap;
 
-/// The commands of `broker acl`.
+/// The commands of `flotilla acl`.
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
     /// List the rules.

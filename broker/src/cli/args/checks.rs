@@ -7,7 +7,7 @@ use flotilla_ops::input::units::{self, UnitError};
 
 use super::Bootstrap;
 
-/// The flags of `broker verify`.
+/// The flags of `flotilla verify`.
 #[derive(Clone, Debug, Args)]
 pub struct VerifyArgs {
     /// Use this topic, and keep it. Default: a new one, which is deleted at the end unless a record is missing.
@@ -21,7 +21,7 @@ pub struct VerifyArgs {
     pub at: Bootstrap,
 }
 
-/// The flags of `broker bench`.
+/// The flags of `flotilla bench`.
 #[derive(Clone, Debug, Args)]
 pub struct BenchArgs {
     /// How long to measure, in seconds or as in 5m.

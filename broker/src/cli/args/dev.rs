@@ -1,4 +1,4 @@
-//! The commands and flags of `broker dev`.
+//! The commands and flags of `flotilla dev`.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use crate::dev::MAX_BROKERS;
 /// The HTTP addresses of the managers, unless flags choose others.
 pub(crate) const DEFAULT_HTTP: &str = "127.0.0.1:8101,127.0.0.1:8102,127.0.0.1:8103";
 
-/// The flags of `broker dev`, or a command for the cluster that it runs.
+/// The flags of `flotilla dev`, or a command for the cluster that it runs.
 #[derive(Clone, Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct DevArgs {
@@ -30,7 +30,7 @@ pub struct DevArgs {
     pub command: Option<DevCommand>,
 }
 
-/// What can be done with a node of `broker dev`.
+/// What can be done with a node of `flotilla dev`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum DevCommand {
     /// Kill a broker or manager with SIGKILL.
@@ -45,7 +45,7 @@ pub enum DevCommand {
     Cut(DevNodeArgs),
     /// Connect it again.
     Heal(DevNodeArgs),
-    /// Run one node. `broker dev` starts each of its nodes in this way.
+    /// Run one node. `flotilla dev` starts each of its nodes in this way.
     #[command(hide = true)]
     Node {
         /// Its id.
@@ -56,17 +56,17 @@ pub enum DevCommand {
     },
 }
 
-/// One node of a running `broker dev`.
+/// One node of a running `flotilla dev`.
 #[derive(Clone, Debug, Args)]
 pub struct DevNodeArgs {
     /// Brokers have the ids 1, 2 and so on, managers 101 to 103.
     pub id: u64,
-    /// The HTTP addresses of the managers, if `broker dev` does not use its usual ports.
+    /// The HTTP addresses of the managers, if `flotilla dev` does not use its usual ports.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address::remote::<MANAGER_HTTP_PORT>, default_value = DEFAULT_HTTP)]
     pub http: Vec<HostPort>,
 }
 
-/// The flags of `broker dev`.
+/// The flags of `flotilla dev`.
 #[derive(Clone, Debug, Args)]
 pub struct ClusterArgs {
     /// Keep the data in this directory. Without it, the data is in a temporary directory, which is removed at the end.
@@ -156,9 +156,9 @@ mod tests {
     #[test]
     fn a_node_gets_the_flags_of_its_cluster() {
         for line in [
-            "broker dev",
-            "broker dev --data DIR --brokers 5 --default-partitions 1 --kafka-port 1000 --http-port 2000",
-            "broker dev --base-port 20000 --allow-host a.example,*.b.example",
+            "flotilla dev",
+            "flotilla dev --data DIR --brokers 5 --default-partitions 1 --kafka-port 1000 --http-port 2000",
+            "flotilla dev --base-port 20000 --allow-host a.example,*.b.example",
         ] {
             let cluster = parse(line.split(' ').map(OsString::from)).cluster;
             let words =

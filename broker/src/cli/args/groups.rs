@@ -7,7 +7,7 @@ use flotilla_ops::input::{time, trim};
 
 use super::Bootstrap;
 
-/// The commands of `broker group`.
+/// The commands of `flotilla group`.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
     /// List the consumer groups, with their lag.
@@ -40,7 +40,7 @@ pub enum GroupCommand {
     },
 }
 
-/// The flags of `broker group reset-offsets`.
+/// The flags of `flotilla group reset-offsets`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("target").required(true))]
 pub struct ResetArgs {

@@ -1,4 +1,4 @@
-//! The commands of `broker quota`.
+//! The commands of `flotilla quota`.
 
 use clap::{Args, Subcommand};
 use flotilla_ops::input::units::{self, UnitError};
@@ -8,7 +8,7 @@ use manager_metadata::access::{
 
 use super::Bootstrap;
 
-/// The commands of `broker quota`.
+/// The commands of `flotilla quota`.
 #[derive(Debug, Subcommand)]
 pub enum QuotaCommand {
     /// List the quotas.

@@ -9,7 +9,7 @@ use flotilla_ops::input::{time, trim};
 use super::{Bootstrap, Target};
 use crate::cli::format::{Format, unescape};
 
-/// The flags of `broker produce`.
+/// The flags of `flotilla produce`.
 #[derive(Clone, Debug, Args)]
 pub struct ProduceArgs {
     /// The topic. If it does not exist, the broker creates it, unless it runs without --auto-create-topics.
@@ -42,13 +42,13 @@ pub struct ProduceArgs {
     pub at: Bootstrap,
 }
 
-/// The flags of `broker consume`.
+/// The flags of `flotilla consume`.
 #[derive(Clone, Debug, Args)]
 pub struct ConsumeArgs {
     /// The topic.
     pub topic: String,
     /// Print all records that the topic has, and end. With --group, this applies only to partitions in which the group has no
-    /// offset; `broker group reset-offsets` moves a group back.
+    /// offset; `flotilla group reset-offsets` moves a group back.
     #[arg(long, group = "start")]
     pub from_beginning: bool,
     /// Print each partition from this offset on, and end: a number, start, end, or -N for N offsets before the end.

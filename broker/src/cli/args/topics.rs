@@ -5,7 +5,7 @@ use flotilla_ops::input::{trim, units};
 
 use super::{Bootstrap, ConsumeArgs, ProduceArgs};
 
-/// The commands of `broker topic`.
+/// The commands of `flotilla topic`.
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {
     /// Create a topic. Returns when every partition has a leader.

@@ -1,10 +1,10 @@
-//! The commands of `broker transaction`.
+//! The commands of `flotilla transaction`.
 
 use clap::Subcommand;
 
 use super::Bootstrap;
 
-/// The commands of `broker transaction`.
+/// The commands of `flotilla transaction`.
 #[derive(Debug, Subcommand)]
 pub enum TransactionCommand {
     /// List the transactional ids with their states.

@@ -6,7 +6,7 @@ use manager_metadata::access::UserName;
 use super::Bootstrap;
 use crate::cli::password::Password;
 
-/// The commands of `broker user`.
+/// The commands of `flotilla user`.
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
     /// Create a user that can log in, or give it another password. Asks for the password in a terminal, and reads it from

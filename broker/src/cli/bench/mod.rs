@@ -1,4 +1,4 @@
-//! `broker bench`: measures how many records the cluster acknowledges, and how long each waits for that.
+//! `flotilla bench`: measures how many records the cluster acknowledges, and how long each waits for that.
 //!
 //! One thread for each partition sends batches of about 64 KiB, the next one when the last one is acknowledged. The
 //! records are not compressed. The client needs processor time too, so its place matters: say where it ran.

@@ -1,4 +1,4 @@
-//! `broker dev kill 2` and others: ask a running `broker dev` to break or repair one of its nodes.
+//! `flotilla dev kill 2` and others: ask a running `flotilla dev` to break or repair one of its nodes.
 
 use std::io::Write;
 use std::sync::mpsc;
@@ -43,8 +43,8 @@ fn answering(managers: &[HostPort], node: u64) -> Result<HostPort, Failure> {
                 continue;
             }
             Err(why @ AskError::NoAnswer { .. }) => Failure::new(why.to_string())
-                .hint("start `broker dev` first. If it uses other ports, name its managers with --http HOST:PORT,..."),
-            Err(_) => Failure::new("this cluster was not started with `broker dev`").hint("kill its processes yourself"),
+                .hint("start `flotilla dev` first. If it uses other ports, name its managers with --http HOST:PORT,..."),
+            Err(_) => Failure::new("this cluster was not started with `flotilla dev`").hint("kill its processes yourself"),
         };
     }
     itself.ok_or(failure)

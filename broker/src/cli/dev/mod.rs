@@ -1,4 +1,4 @@
-//! `broker dev`: runs a whole cluster on this machine, to try things out. `broker dev kill 2` and others break it.
+//! `flotilla dev`: runs a whole cluster on this machine, to try things out. `flotilla dev kill 2` and others break it.
 
 mod control;
 mod welcome;
@@ -135,10 +135,10 @@ impl From<DevError> for Failure {
                 failure.hint(format!("use --brokers {held} or more, or another directory with --data"))
             }
             DevError::Refused(_) => {
-                failure.hint("use a --data directory that only `broker dev` has written to")
+                failure.hint("use a --data directory that only `flotilla dev` has written to")
             }
             DevError::Ended(_) => failure.hint("the lines above may say more"),
-            DevError::NotReady(_) => failure.hint("run `RUST_LOG=info broker dev` to see why"),
+            DevError::NotReady(_) => failure.hint("run `RUST_LOG=info flotilla dev` to see why"),
             _ => failure,
         }
     }

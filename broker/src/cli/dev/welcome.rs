@@ -1,4 +1,4 @@
-//! What `broker dev` prints when the cluster is ready.
+//! What `flotilla dev` prints when the cluster is ready.
 
 use std::fmt::Write;
 

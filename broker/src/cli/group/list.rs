@@ -27,7 +27,7 @@ const GROUPS_AT_ONCE: usize = 200;
 pub(super) fn run(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     let unknown = |why: String| {
         Failure::new(format!("cannot list all groups: {why}"))
-            .hint("try again in a moment. `manager status` says whether brokers must be started")
+            .hint("try again in a moment. `flotilla cluster status` says whether brokers must be started")
     };
     let (mut cluster, mut groups) = (Cluster::connect(at)?, BTreeMap::new());
     // A user needs a right to see the topic of the groups. Without it, any broker may be a coordinator, or none.

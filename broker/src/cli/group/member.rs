@@ -1,4 +1,4 @@
-//! Membership in a consumer group, for `broker consume --group`.
+//! Membership in a consumer group, for `flotilla consume --group`.
 //!
 //! The members share the partitions of their topics with Kafka's strategy "range", which all clients know. One member,
 //! the group's leader, computes the shares.
@@ -340,7 +340,7 @@ mod tests {
         assert_eq!(read, [("x".to_owned(), 2), ("x".to_owned(), 3)]);
     }
 
-    /// Six bytes of one member ended `broker group describe` with a failed allocation.
+    /// Six bytes of one member ended `flotilla group describe` with a failed allocation.
     #[test]
     fn a_count_that_another_member_chose_allocates_nothing() {
         let huge = Bytes::from_static(b"\0\0\x7f\xff\xff\xff");

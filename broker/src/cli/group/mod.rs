@@ -1,4 +1,4 @@
-//! `broker group`: lists, describes, resets and deletes consumer groups, through the same requests as any Kafka client.
+//! `flotilla group`: lists, describes, resets and deletes consumer groups, through the same requests as any Kafka client.
 
 mod list;
 mod member;
@@ -36,7 +36,7 @@ const DESCRIBE_PATIENCE: RetryPolicy = RetryPolicy::For(Duration::from_secs(2));
 pub(super) const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
 
-/// Runs one of the commands of `broker group`.
+/// Runs one of the commands of `flotilla group`.
 pub(super) fn run(command: GroupCommand, out: &mut impl Write) -> Result<(), Failure> {
     match command {
         GroupCommand::List { at } => list::run(&at, out),
@@ -92,7 +92,7 @@ fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
     let group = described(name, &mut cluster)?;
     if group.group_state.as_str() == GroupState::Dead.as_str() {
         return Err(Failure::new(format!("group '{name}' does not exist"))
-            .hint("`broker group list` shows all groups"));
+            .hint("`flotilla group list` shows all groups"));
     }
     let committed = committed(name, &mut cluster)?;
     let readers: BTreeMap<Place, String> = group

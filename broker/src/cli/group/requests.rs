@@ -205,15 +205,15 @@ fn refusal(group: &str, code: i16) -> Failure {
     let error = ResponseError::try_from_code(code).unwrap_or(ResponseError::UnknownServerError);
     match error {
         ResponseError::GroupIdNotFound => Failure::new(format!("group '{group}' does not exist"))
-            .hint("`broker group list` shows all groups"),
+            .hint("`flotilla group list` shows all groups"),
         ResponseError::NonEmptyGroup | ResponseError::UnknownMemberId => {
             Failure::new(format!("group '{group}' has members")).hint("stop its consumers first")
         }
         ResponseError::CoordinatorNotAvailable => Failure::new(format!("group '{group}' has no coordinator"))
-            .hint("its partition of __consumer_offsets needs a majority of its brokers, and the first group needs the managers: see `manager status`"),
+            .hint("its partition of __consumer_offsets needs a majority of its brokers, and the first group needs the managers: see `flotilla cluster status`"),
         ResponseError::GroupAuthorizationFailed => {
             Failure::new(format!("this user has no right to group '{group}'"))
-                .hint(format!("an admin can give it: broker acl allow USER read --group '{group}'"))
+                .hint(format!("an admin can give it: flotilla acl allow USER read --group '{group}'"))
                 .lasting()
         }
         _ => Failure::new(format!("group '{group}': {}", reason(error, None))),

@@ -39,7 +39,7 @@ pub(super) fn run(args: &ResetArgs, out: &mut impl Write) -> Result<(), Failure>
     if places.is_empty() {
         return Err(match topic {
             Some(_) => Failure::new("there is no such topic or partition")
-                .hint("`broker topic list` shows all topics"),
+                .hint("`flotilla topic list` shows all topics"),
             None => Failure::new(format!("group '{name}' has no offsets"))
                 .hint("choose a topic with --topic NAME"),
         });
@@ -57,7 +57,7 @@ pub(super) fn run(args: &ResetArgs, out: &mut impl Write) -> Result<(), Failure>
         else {
             let (topic, number) = place;
             return Err(Failure::new(format!("no leader answers for partition {number} of topic '{topic}'"))
-                .hint("nothing was changed; `broker topic describe` shows what is missing"));
+                .hint("nothing was changed; `flotilla topic describe` shows what is missing"));
         };
         let offset = match to {
             Target::Earliest => *first,

@@ -1,4 +1,4 @@
-//! `broker dev --verify`: the same test beside a cluster of one's own, until that ends.
+//! `flotilla dev --verify`: the same test beside a cluster of one's own, until that ends.
 
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,4 +1,4 @@
-//! `broker verify`: sends numbered records and reads them, while you kill brokers or pull cables.
+//! `flotilla verify`: sends numbered records and reads them, while you kill brokers or pull cables.
 //!
 //! One thread for each partition sends, and one thread reads all partitions. Both try again until the run ends. Then
 //! the senders have [`LAST_ATTEMPTS`] for their last batches, and the reader for the rest of the log.

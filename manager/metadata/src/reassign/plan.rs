@@ -225,7 +225,7 @@ impl Plan {
                 format!(
                     "broker {broker} is away, and no other broker can take {count} of its partitions: start a broker with \
                      a new id, or restart broker {broker}. If its disk is lost, start it with an empty one, and run: \
-                     manager replace {broker}"
+                     flotilla cluster replace {broker}"
                 )
             } else {
                 format!(

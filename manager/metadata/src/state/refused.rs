@@ -31,7 +31,7 @@ pub enum RegisterBrokerRefused {
     /// The broker is registered with another disk.
     #[error(
         "broker {broker} is registered with disk {registered}, but now has disk {offered}: its data directory was \
-         wiped or replaced. Start it with the old data directory. If that is lost, run: manager replace {broker}"
+         wiped or replaced. Start it with the old data directory. If that is lost, run: flotilla cluster replace {broker}"
     )]
     OtherDisk {
         /// The broker.
@@ -353,7 +353,7 @@ pub enum AccessRefused {
     #[error("there would be more than {MAX_RULES} rules: use prefixes and '*'")]
     TooManyRules,
     /// No user could undo it.
-    #[error("no superuser would be left: name one first, with `manager superuser NAME`")]
+    #[error("no superuser would be left: name one first, with `flotilla cluster superuser NAME`")]
     NoSuperuser,
     /// There are as many quotas as possible.
     #[error("there would be more than {MAX_QUOTAS} quotas: use defaults")]

@@ -10,7 +10,7 @@ use raft_net::{CertificateError, Certificates, Trust};
 /// Whom a node takes for a node of its cluster.
 #[derive(Args, Clone, Debug, Default)]
 pub struct TrustArgs {
-    /// The folder with the certificate of this node, which `manager certs` makes. All nodes of a cluster need one.
+    /// The folder with the certificate of this node, which `flotilla certs` makes. All nodes of a cluster need one.
     ///
     /// Without it, the node listens for other nodes only on this machine.
     #[arg(long, value_name = "DIR")]

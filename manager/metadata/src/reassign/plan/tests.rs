@@ -103,7 +103,7 @@ fn without_a_spare_broker_the_operator_is_told_what_to_do() {
     assert!(plan.moves.is_empty());
     let advice = plan.advice(&away).join("\n");
     assert!(
-        advice.contains("start a broker with a new id") && advice.contains("manager replace 2"),
+        advice.contains("start a broker with a new id") && advice.contains("flotilla cluster replace 2"),
         "{advice}"
     );
 }
