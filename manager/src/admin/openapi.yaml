@@ -1,0 +1,753 @@
+# The source of docs/reference/endpoints.md. `.ci/e2e interface` checks it against the routes and their responses.
+openapi: 3.1.0
+info:
+  title: Flotilla manager
+  version: '1'
+  description: |-
+    Any manager serves these on its `--manager-http` address. Errors and the results of changes are plain text. A change
+    that is refused gets 409, and one that the managers cannot decide now gets 503. Later releases may add keys to a
+    response.
+
+    The admin token permits everything. Send it as `Authorization: Bearer TOKEN`; it is in the manager's `--token-file`,
+    by default `admin-token` in its data directory. Users authenticate over TLS, with a certificate or a password
+    (Basic). A request without valid credentials gets 401, and a user without authorization gets 403.
+
+    | caller | until `flotilla cluster access on` | from then on |
+    |---|---|---|
+    | reader | anyone | the token, a node's certificate, or `describe` on the cluster |
+    | operator | the token | the token, or `alter` on the cluster |
+    | superuser | the token | the token, or a superuser |
+servers: [{url: /}]
+security: [{}, {password: []}, {token: []}, {certificate: []}]
+paths:
+  /:
+    get:
+      operationId: getIndex
+      summary: Serves the console to a browser, and a list of endpoints to other clients
+      x-access: reader
+      responses:
+        '200': {description: OK, content: {text/html: {}, text/plain: {}}}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+  /cluster:
+    get:
+      operationId: getCluster
+      summary: Returns all nodes, topics and partitions as this manager knows them
+      x-access: reader
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [cluster, manager, problem, leader, term, commit, applied, feature_level, managers, brokers,
+                  topics, restore]
+                properties:
+                  cluster: {type: [string, 'null'], description: The cluster's id. Null until it is formed}
+                  manager: {type: integer, description: The manager that responds}
+                  problem: {type: [string, 'null'], description: The reason that `/healthz` gives}
+                  leader: {type: [integer, 'null'], description: The leading manager}
+                  term: {type: integer}
+                  commit: {type: integer}
+                  applied: {type: integer, description: The log entry after which `brokers` and `topics` show the state}
+                  feature_level: {type: integer}
+                  managers:
+                    type: array
+                    items:
+                      type: object
+                      required: [id, address, connected, feature_level]
+                      properties:
+                        id: {type: integer}
+                        address: {type: string}
+                        connected: {type: boolean}
+                        feature_level: {type: [integer, 'null']}
+                  brokers:
+                    type: array
+                    items:
+                      type: object
+                      required: [id, disk, kafka, peer, rack, state, feature_level, live]
+                      properties:
+                        id: {type: integer}
+                        disk: {type: string}
+                        kafka: {type: string}
+                        peer: {type: string}
+                        rack: {type: [string, 'null']}
+                        state: {type: string, enum: [in-service, draining]}
+                        feature_level: {type: integer}
+                        live: {type: boolean}
+                  topics:
+                    type: array
+                    items:
+                      type: object
+                      required: [name, id, settings, partitions]
+                      properties:
+                        name: {type: string}
+                        id: {type: string}
+                        settings:
+                          type: object
+                          additionalProperties: {type: string}
+                          description: The configs that were set
+                        partitions:
+                          type: array
+                          items:
+                            type: object
+                            required: [partition, group, replicas, leader, term]
+                            properties:
+                              partition: {type: integer}
+                              group: {type: string}
+                              replicas: {type: array, items: {type: integer}}
+                              leader: {type: [integer, 'null']}
+                              term: {type: [integer, 'null']}
+                  restore:
+                    type: [object, 'null']
+                    required: [away, after_seconds, moving, next, advice]
+                    properties:
+                      away:
+                        type: object
+                        additionalProperties: {type: integer}
+                        description: For how many seconds each absent broker has been away
+                      after_seconds: {type: integer, description: When an absent broker loses its replicas}
+                      moving: {type: [integer, 'null']}
+                      next:
+                        type: array
+                        items:
+                          type: object
+                          required: [group, from, to]
+                          properties:
+                            group: {type: string}
+                            from: {type: integer}
+                            to: {type: integer}
+                      advice: {type: array, items: {type: string}}
+                    description: >-
+                      What the leading manager does about lost and draining brokers. Null if no leader is known
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+  /v1/status:
+    get:
+      operationId: getStatus
+      summary: Lists the cluster's problems, and says which brokers may stop (`flotilla cluster status`)
+      x-access: reader
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [problems, notices, manager, leader, managers_up, managers_down, brokers, partition_count,
+                  moving, partitions]
+                properties:
+                  problems:
+                    type: array
+                    items: {type: string}
+                    description: The worst first. Empty if the cluster is healthy
+                  notices: {type: array, items: {type: string}}
+                  manager: {type: integer, description: The manager that responds}
+                  leader: {type: [integer, 'null']}
+                  managers_up: {type: array, items: {type: integer}}
+                  managers_down: {type: array, items: {type: integer}}
+                  brokers: {type: array, items: {$ref: '#/components/schemas/Broker'}}
+                  partition_count: {type: integer}
+                  moving:
+                    type: [integer, 'null']
+                    description: The partitions that are being copied. Null if another manager leads
+                  partitions:
+                    type: array
+                    items: {$ref: '#/components/schemas/Partition'}
+                    description: Up to 1000 that lack a leader or in-sync replicas
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+  /v1/brokers:
+    get:
+      operationId: listBrokers
+      summary: Lists the brokers with their addresses and load (`flotilla cluster brokers`)
+      x-access: reader
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  allOf: [{$ref: '#/components/schemas/Broker'}]
+                  required: [kafka, peer, rack, feature_level]
+                  properties:
+                    kafka: {type: string}
+                    peer: {type: string}
+                    rack: {type: [string, 'null']}
+                    feature_level: {type: integer}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+  /v1/topics:
+    get:
+      operationId: listTopics
+      summary: Lists the topics, a page at a time
+      x-access: reader
+      parameters:
+        - {$ref: '#/components/parameters/prefix'}
+        - {$ref: '#/components/parameters/limit'}
+        - {$ref: '#/components/parameters/after'}
+        - {$ref: '#/components/parameters/contains'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [count, topics, next]
+                properties:
+                  count: {type: integer, description: The matches on all pages}
+                  topics:
+                    type: array
+                    items:
+                      type: object
+                      required: [name, partitions, replicas, whole]
+                      properties:
+                        name: {type: string}
+                        partitions: {type: integer}
+                        replicas: {type: integer}
+                        whole: {type: integer, description: The partitions with a leader and all replicas in sync}
+                  next: {type: [string, 'null'], description: Null on the last page}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+  /v1/partitions:
+    get:
+      operationId: listPartitions
+      summary: Lists the partitions with leaders and in-sync replicas, a page at a time (`flotilla cluster partitions`)
+      x-access: reader
+      parameters:
+        - {$ref: '#/components/parameters/prefix'}
+        - {$ref: '#/components/parameters/limit'}
+        - {$ref: '#/components/parameters/after'}
+        - {$ref: '#/components/parameters/contains'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [count, partitions, next]
+                properties:
+                  count: {type: integer, description: The matches on all pages}
+                  partitions: {type: array, items: {$ref: '#/components/schemas/Partition'}}
+                  next: {type: [string, 'null'], description: Null on the last page}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+  /v1/topics/{topic}/partitions/{partition}:
+    parameters: [{$ref: '#/components/parameters/topic'}, {$ref: '#/components/parameters/partition'}]
+    get:
+      operationId: describePartition
+      summary: Asks each replica of a partition for its role and progress, and lists recent elections
+      x-access: reader
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [topic, partition, group, term, leader, commit, replicas, elections]
+                properties:
+                  topic: {type: string}
+                  partition: {type: integer}
+                  group: {type: string}
+                  term: {type: integer}
+                  leader: {type: [integer, 'null']}
+                  commit: {type: integer}
+                  replicas:
+                    type: array
+                    items:
+                      type: object
+                      required: [broker, progress]
+                      properties:
+                        broker: {type: integer}
+                        progress:
+                          type: [object, 'null']
+                          required: [role, term, last, commit, behind, votes]
+                          properties:
+                            role: {type: string}
+                            term: {type: integer}
+                            last: {type: integer}
+                            commit: {type: integer}
+                            behind: {type: integer, description: The committed entries that it lacks}
+                            votes: {type: boolean}
+                          description: Null if the replica does not respond
+                  elections:
+                    type: array
+                    items:
+                      type: object
+                      required: [time_us, term, leader]
+                      properties:
+                        time_us: {type: integer}
+                        term: {type: integer}
+                        leader: {type: integer}
+                    description: The oldest first
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+  /v1/events:
+    get:
+      operationId: listEvents
+      summary: Lists what this manager has seen happen. Waits up to 5 s if there is no event (`flotilla cluster events`)
+      x-access: reader
+      parameters:
+        - name: after
+          in: query
+          schema: {type: integer, minimum: 0, default: 0}
+          description: Only events after this `time_us`
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required: [time_us, kind, text]
+                  properties:
+                    time_us: {type: integer, description: "Microseconds since 1970, unique among this manager's events"}
+                    kind: {type: string, enum: [start, away, back, leader, topic, replicas, broker, access]}
+                    text: {type: string}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+  /v1/groups:
+    get:
+      operationId: listGroups
+      summary: Relays a broker's `GET /groups`. 404 without `--broker-http`, and 502 if no broker responds
+      x-access: reader
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [groups, complete]
+                properties:
+                  groups:
+                    type: array
+                    items:
+                      type: object
+                      required: [group, state, members, lag, topics]
+                      properties:
+                        group: {type: string}
+                        state: {type: string, description: 'As in Kafka: `Stable`, `Empty` and so on'}
+                        members: {type: integer}
+                        lag:
+                          type: [integer, 'null']
+                          description: >-
+                            The records after the committed offsets. Null if a partition has no leader that responds
+                        topics:
+                          type: object
+                          additionalProperties: {type: [integer, 'null']}
+                          description: The lag in each topic in which the group has offsets
+                  complete: {type: boolean, description: False if some groups may be missing}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '502': {$ref: '#/components/responses/NoBroker'}
+  /v1/rebalance:
+    get:
+      operationId: getRebalance
+      summary: Lists the replicas and leaders that move next, or why none do (`flotilla cluster rebalance --dry-run`)
+      x-access: reader
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [replicas, leaders, copying, reasons]
+                properties:
+                  replicas: {type: array, items: {$ref: '#/components/schemas/Move'}}
+                  leaders: {type: array, items: {$ref: '#/components/schemas/Move'}}
+                  copying: {type: integer, description: The partitions that are being copied}
+                  reasons:
+                    type: array
+                    items: {type: string}
+                    description: Why nothing moves, or not all that should
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+  /v1/brokers/{id}/draining:
+    parameters: [{$ref: '#/components/parameters/id'}]
+    put:
+      operationId: drainBroker
+      summary: Starts moving all replicas off a broker (`flotilla cluster drain`)
+      x-access: operator
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    get:
+      operationId: getDraining
+      summary: Returns the number of partitions that still need the broker, as text
+      x-access: reader
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    delete:
+      operationId: undrainBroker
+      summary: Lets the broker take replicas again (`flotilla cluster drain --undo`)
+      x-access: operator
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/brokers/{id}:
+    parameters: [{$ref: '#/components/parameters/id'}]
+    delete:
+      operationId: decommissionBroker
+      summary: >-
+        Removes a broker, whose disk can never return. 409 while a partition needs it (`flotilla cluster decommission`)
+      x-access: operator
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/nodes/{id}/disk:
+    parameters: [{$ref: '#/components/parameters/id'}]
+    put:
+      operationId: replaceDisk
+      summary: >-
+        Accepts the new disk of a running node in place of its lost one. 421 from a manager that is asked to replace its
+        own (`flotilla cluster replace`)
+      x-access: operator
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '421': {$ref: '#/components/responses/Misdirected'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/managers/{id}:
+    parameters: [{$ref: '#/components/parameters/id'}]
+    put:
+      operationId: addManager
+      summary: >-
+        Gives a vote to a running manager that all nodes list. 421 from that manager itself (`flotilla cluster
+        add-manager`)
+      x-access: operator
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '421': {$ref: '#/components/responses/Misdirected'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    delete:
+      operationId: removeManager
+      summary: Takes the vote of a manager away (`flotilla cluster remove-manager`)
+      x-access: operator
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/access:
+    put:
+      operationId: turnAccessOn
+      summary: Turns on authentication and ACLs. A superuser must exist (`flotilla cluster access on`)
+      x-access: superuser
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    delete:
+      operationId: turnAccessOff
+      summary: Turns them off (`flotilla cluster access off`)
+      x-access: superuser
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/superusers/{name}:
+    parameters: [{$ref: '#/components/parameters/name'}]
+    put:
+      operationId: addSuperuser
+      summary: Makes a user a superuser (`flotilla cluster superuser`)
+      x-access: superuser
+      parameters: [{$ref: '#/components/parameters/literal'}]
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    delete:
+      operationId: removeSuperuser
+      summary: Makes a superuser an ordinary user (`flotilla cluster superuser --undo`)
+      x-access: superuser
+      parameters: [{$ref: '#/components/parameters/literal'}]
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/data/{path}:
+    parameters: [{$ref: '#/components/parameters/path'}]
+    get:
+      operationId: relayGet
+      summary: >-
+        Relays the request, with its query and body, to `/{path}` of a broker. 404 without `--broker-http`, and 502 if
+        no broker responds
+      x-access: reader, with the ACLs that the broker demands. Anonymous only with `--console-data`
+      responses:
+        2XX: {$ref: '#/components/responses/Relayed'}
+        4XX: {$ref: '#/components/responses/Relayed'}
+        5XX: {$ref: '#/components/responses/Relayed'}
+    post:
+      operationId: relayPost
+      summary: >-
+        Relays the request, with its query and body, to `/{path}` of a broker. 404 without `--broker-http`, and 502 if
+        no broker responds
+      x-access: reader, with the ACLs that the broker demands. Anonymous only with `--console-data`
+      requestBody: {content: {'*/*': {}}}
+      responses:
+        2XX: {$ref: '#/components/responses/Relayed'}
+        4XX: {$ref: '#/components/responses/Relayed'}
+        5XX: {$ref: '#/components/responses/Relayed'}
+    put:
+      operationId: relayPut
+      summary: >-
+        Relays the request, with its query and body, to `/{path}` of a broker. 404 without `--broker-http`, and 502 if
+        no broker responds
+      x-access: reader, with the ACLs that the broker demands. Anonymous only with `--console-data`
+      requestBody: {content: {'*/*': {}}}
+      responses:
+        2XX: {$ref: '#/components/responses/Relayed'}
+        4XX: {$ref: '#/components/responses/Relayed'}
+        5XX: {$ref: '#/components/responses/Relayed'}
+    patch:
+      operationId: relayPatch
+      summary: >-
+        Relays the request, with its query and body, to `/{path}` of a broker. 404 without `--broker-http`, and 502 if
+        no broker responds
+      x-access: reader, with the ACLs that the broker demands. Anonymous only with `--console-data`
+      requestBody: {content: {'*/*': {}}}
+      responses:
+        2XX: {$ref: '#/components/responses/Relayed'}
+        4XX: {$ref: '#/components/responses/Relayed'}
+        5XX: {$ref: '#/components/responses/Relayed'}
+    delete:
+      operationId: relayDelete
+      summary: >-
+        Relays the request, with its query and body, to `/{path}` of a broker. 404 without `--broker-http`, and 502 if
+        no broker responds
+      x-access: reader, with the ACLs that the broker demands. Anonymous only with `--console-data`
+      responses:
+        2XX: {$ref: '#/components/responses/Relayed'}
+        4XX: {$ref: '#/components/responses/Relayed'}
+        5XX: {$ref: '#/components/responses/Relayed'}
+  /v1/dev:
+    get:
+      operationId: getDev
+      summary: 'Only in `flotilla dev`: lists the nodes with their states, and the findings of `--verify`'
+      x-access: anyone
+      security: []
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [nodes]
+                properties:
+                  nodes:
+                    type: array
+                    items:
+                      type: object
+                      required: [id, role, state, cut, http]
+                      properties:
+                        id: {type: integer}
+                        role: {type: string, enum: [broker, manager]}
+                        state: {type: string, enum: [running, paused, stopped]}
+                        cut: {type: boolean}
+                        http: {type: string}
+                  verify:
+                    type: object
+                    required: [acknowledged, lost, longest_wait_ms]
+                    properties:
+                      acknowledged: {type: integer}
+                      lost: {type: integer}
+                      longest_wait_ms: {type: integer}
+                    description: Only with `--verify`
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/dev/nodes/{id}/{action}:
+    parameters: [{$ref: '#/components/parameters/id'}, {$ref: '#/components/parameters/action'}]
+    post:
+      operationId: actOnNode
+      summary: 'Only in `flotilla dev`: applies `kill`, `start`, `pause`, `resume`, `cut` or `heal` to a node'
+      x-access: anyone
+      security: []
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /healthz:
+    get:
+      operationId: getHealth
+      summary: 200 if this manager knows a leader, or else 503 with the reason
+      x-access: anyone
+      security: []
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '403': {$ref: '#/components/responses/Text'}
+        '503': {$ref: '#/components/responses/Text'}
+  /readyz:
+    get:
+      operationId: getReadiness
+      summary: The same, but also 503 until it has caught up
+      x-access: anyone
+      security: []
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '403': {$ref: '#/components/responses/Text'}
+        '503': {$ref: '#/components/responses/Text'}
+  /metrics:
+    get:
+      operationId: getMetrics
+      summary: Returns the metrics in Prometheus's text format
+      x-access: anyone
+      security: []
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '403': {$ref: '#/components/responses/Text'}
+  /openapi.yaml:
+    get:
+      operationId: getOpenApi
+      summary: Returns the OpenAPI document of this API
+      x-access: anyone
+      security: []
+      responses:
+        '200': {description: OK, content: {application/yaml: {}}}
+components:
+  securitySchemes:
+    password: {type: http, scheme: basic, description: A user and its password. Only over TLS}
+    token: {type: http, scheme: bearer, description: The admin token}
+    certificate: {type: mutualTLS, description: A certificate of the cluster's authority}
+  parameters:
+    id: {name: id, in: path, required: true, schema: {type: integer}, description: The node's id}
+    topic: {name: topic, in: path, required: true, schema: {type: string}}
+    partition: {name: partition, in: path, required: true, schema: {type: integer}}
+    name: {name: name, in: path, required: true, schema: {type: string}, description: The user's name}
+    action:
+      name: action
+      in: path
+      required: true
+      schema: {type: string, enum: [kill, start, pause, resume, cut, heal]}
+    path:
+      name: path
+      in: path
+      required: true
+      schema: {type: string}
+      description: A path of the broker's API, without its first slash. Do not escape the other slashes
+    prefix: {name: prefix, in: query, schema: {type: string}, description: Only topics whose names begin with this}
+    limit:
+      name: limit
+      in: query
+      schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+      description: The size of a page, up to 1000
+    after: {name: after, in: query, schema: {type: string}, description: The `next` of the previous page}
+    contains:
+      name: contains
+      in: query
+      schema: {type: string}
+      description: Only topics whose names contain this, in any letter case
+    literal:
+      name: literal
+      in: query
+      schema: {type: string}
+      description: Without a value. Takes the name as it is, even if it looks like a list or begins with `User:`
+  responses:
+    Text: {description: Plain text, content: {text/plain: {schema: {type: string}}}}
+    Relayed:
+      description: The broker's response as its own document describes it, or the manager's error as text
+      content:
+        application/json: {schema: {type: object, additionalProperties: true}}
+        text/plain: {schema: {type: string}}
+    Invalid: {description: A parameter is invalid, content: {text/plain: {schema: {type: string}}}}
+    Unauthenticated:
+      description: The credentials are missing or wrong
+      content: {text/plain: {schema: {type: string}}}
+    Forbidden:
+      description: The user lacks the right, or the request has a foreign origin or an unknown host name
+      content: {text/plain: {schema: {type: string}}}
+    NotFound: {description: What the request names does not exist, content: {text/plain: {schema: {type: string}}}}
+    Conflict: {description: The change is refused, content: {text/plain: {schema: {type: string}}}}
+    Misdirected: {description: Ask another manager, content: {text/plain: {schema: {type: string}}}}
+    NoBroker: {description: No broker responds, content: {text/plain: {schema: {type: string}}}}
+    Unavailable:
+      description: The managers cannot decide now. A change may still take effect
+      content: {text/plain: {schema: {type: string}}}
+  schemas:
+    Broker:
+      type: object
+      required: [id, state, away_seconds, partitions, leads, may_stop]
+      properties:
+        id: {type: integer}
+        state: {type: string, enum: [up, draining, away]}
+        away_seconds: {type: [integer, 'null']}
+        partitions: {type: integer, description: The partitions that it should hold}
+        leads: {type: integer}
+        may_stop: {type: boolean, description: Whether every partition keeps a majority in sync without it}
+    Partition:
+      type: object
+      required: [topic, partition, leader, replicas, in_sync, is_stopped]
+      properties:
+        topic: {type: string}
+        partition: {type: integer}
+        leader: {type: [integer, 'null']}
+        replicas: {type: array, items: {type: integer}}
+        in_sync: {type: array, items: {type: integer}, description: Empty without a leader}
+        is_stopped: {type: boolean, description: Whether too few replicas run to elect a leader}
+    Move:
+      type: object
+      required: [partition, from, to]
+      properties:
+        partition: {type: string, description: '`TOPIC/NUMBER`'}
+        from: {type: integer}
+        to: {type: integer}

@@ -1,0 +1,856 @@
+# The source of docs/reference/endpoints.md. `.ci/e2e interface` checks it against the routes and their responses.
+openapi: 3.1.0
+info:
+  title: Flotilla broker
+  version: '1'
+  description: |-
+    A broker serves these on its `--http` address, for all partitions of the cluster. Errors are JSON:
+    `{"error": "..."}`. Until `flotilla cluster access on`, anyone may call every endpoint. From then on a client
+    authenticates over TLS, with a certificate, a password (Basic) or a token (Bearer), and needs the ACL that the
+    endpoint names. Later releases may add keys to a response.
+servers: [{url: /}]
+security: [{}, {password: []}, {token: []}, {certificate: []}]
+paths:
+  /:
+    get:
+      operationId: getIndex
+      summary: Lists the endpoints, as text
+      x-access: anyone
+      security: []
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+  /topics:
+    get:
+      operationId: listTopics
+      summary: Lists the topics, without internal ones
+      x-access: any user; shows what it may `describe`
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [topics]
+                properties: {topics: {type: array, items: {$ref: '#/components/schemas/Topic'}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    post:
+      operationId: createTopic
+      summary: Creates a topic
+      x-access: '`create` on the topic or the cluster'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [name]
+              additionalProperties: false
+              properties:
+                name: {type: string, description: The topic's name}
+                partitions: {type: integer, description: The number of partitions}
+                replicas: {type: integer, description: The replication factor}
+                configs:
+                  $ref: '#/components/schemas/Configs'
+                  description: 'Topic configs by name, such as `{"retention.ms": "7d"}`'
+      responses:
+        '201': {description: Created, content: {application/json: {schema: {$ref: '#/components/schemas/Topic'}}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /topics/{topic}:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    get:
+      operationId: describeTopic
+      summary: Returns the configs of a topic, and its partitions with replicas, offsets and sizes
+      x-access: '`describe` on the topic. Configs need `describe-configs`, and sizes `describe` on the cluster'
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [name, partitions, configs]
+                properties:
+                  name: {type: string}
+                  partitions:
+                    type: array
+                    items:
+                      type: object
+                      required: [partition, leader, replicas, in_sync, start, end, bytes]
+                      properties:
+                        partition: {type: integer}
+                        leader: {type: [integer, 'null']}
+                        replicas: {type: array, items: {type: integer}}
+                        in_sync: {type: array, items: {type: integer}}
+                        start: {type: [integer, 'null'], description: The first offset. Null if no leader responds}
+                        end: {type: [integer, 'null'], description: The offset after the last record}
+                        bytes:
+                          type: [integer, 'null']
+                          description: The size on the leader. Null if unknown, or without `describe` on the cluster
+                  configs:
+                    type: [array, 'null']
+                    items:
+                      type: object
+                      required: [name, value, is_default, documentation]
+                      properties:
+                        name: {type: string}
+                        value: {type: string}
+                        is_default: {type: boolean}
+                        documentation: {type: string}
+                    description: Null without `describe-configs` on the topic
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    patch:
+      operationId: alterTopic
+      summary: Either adds partitions to a topic or changes its configs
+      x-access: '`alter` on the topic for partitions, `alter-configs` for configs'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                partitions: {type: integer, description: The new number of partitions}
+                configs:
+                  $ref: '#/components/schemas/Configs'
+                  description: The configs to change. Null restores a default
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, required: [name], properties: {name: {type: string}}}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+    delete:
+      operationId: deleteTopic
+      summary: Deletes a topic and its messages
+      x-access: '`delete` on the topic'
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Topic'}}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /topics/{topic}/messages:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    post:
+      operationId: produce
+      summary: Writes the body as one message, and responds when a majority has it on disk
+      x-access: '`write` on the topic'
+      parameters:
+        - name: partition
+          in: query
+          schema: {type: integer, minimum: 0}
+          description: "Default: the key's partition, or else each in turn. Required with `sequence`"
+        - {name: key, in: query, schema: {type: string}, description: 'The key, percent-encoded'}
+        - {name: key_base64, in: query, schema: {type: string}, description: The key in base64}
+        - name: header
+          in: query
+          schema: {type: array, items: {type: string}}
+          description: '`NAME=VALUE`, percent-encoded. `NAME` alone has a null value. May be repeated'
+        - name: header_base64
+          in: query
+          schema: {type: array, items: {type: string}}
+          description: The same, with the value in base64
+        - name: producer
+          in: query
+          schema: {type: integer, minimum: 0}
+          description: An id from `POST /producers`. With `sequence`, it makes the request safe to repeat
+        - name: sequence
+          in: query
+          schema: {type: integer, minimum: 0, maximum: 2147483647}
+          description: >-
+            The producer's number for this message in its partition, from 0. After 2147483647 comes 0. A reused number
+            counts as a retry
+      requestBody: {description: "The message's value, byte for byte", content: {'*/*': {}}}
+      responses:
+        '201':
+          description: Created
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [partition, offset]
+                properties: {partition: {type: integer}, offset: {type: integer}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+    get:
+      operationId: consume
+      summary: Returns messages from the consumer's position on, and an `ack` for them
+      x-access: '`read` on the topic and the group'
+      parameters:
+        - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
+        - name: ack
+          in: query
+          schema: {type: string}
+          description: The `ack` of the previous response, which commits its messages
+        - name: wait_ms
+          in: query
+          schema: {type: integer, minimum: 0, maximum: 30000, default: 0}
+          description: How long to wait if there is no message, up to 30000
+        - {name: partition, in: query, schema: {type: integer, minimum: 0}, description: Reads only this partition}
+        - name: max
+          in: query
+          schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+          description: The most messages to return, up to 1000
+        - name: isolation
+          in: query
+          schema: {type: string, enum: [read_committed, read_uncommitted], default: read_committed}
+          description: '`read_uncommitted` also returns the messages of open and aborted transactions'
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [messages, ack]
+                properties:
+                  messages: {type: array, items: {$ref: '#/components/schemas/Message'}}
+                  ack: {type: string, description: Send it with the next request to commit these messages}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /topics/{topic}/size:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    get:
+      operationId: getBacklog
+      summary: Returns how many messages the consumer has not acknowledged
+      x-access: '`read` on the topic and the group'
+      parameters:
+        - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
+        - name: isolation
+          in: query
+          schema: {type: string, enum: [read_committed, read_uncommitted], default: read_committed}
+          description: '`read_uncommitted` counts beyond the start of an open transaction'
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, required: [size], properties: {size: {type: integer}}}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /topics/{topic}/search:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    post:
+      operationId: search
+      summary: >-
+        Reads and filters committed messages without a consumer group, one short step per request. Repeat it with `next`
+        until that is empty
+      x-access: '`read` on the topic'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                from:
+                  type: string
+                  description: >-
+                    Where to start in each partition: `earliest`, `latest`, an offset, `-N` for N before the end, or a
+                    time such as `2026-03-01T14:30Z` or `1h`. Default: `earliest`
+                partition: {type: integer, description: Reads only this partition}
+                filter:
+                  type: string
+                  description: Only messages whose key, value or headers contain this text, in any letter case
+                max:
+                  type: integer
+                  minimum: 1
+                  maximum: 1000
+                  default: 100
+                  description: The most messages to return, up to 1000
+                next:
+                  $ref: '#/components/schemas/Ranges'
+                  description: The `next` of the previous response. It replaces `from` and `partition`
+                follow:
+                  type: boolean
+                  description: Keeps finished partitions in `next`, so that later requests return new messages
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [messages, next, scanned, remaining, skipped, unavailable]
+                properties:
+                  messages:
+                    type: array
+                    items:
+                      allOf: [{$ref: '#/components/schemas/Message'}]
+                      required: [bytes, truncated]
+                      properties:
+                        bytes: {type: integer, description: 'The size of the whole key, value and headers'}
+                        truncated:
+                          type: boolean
+                          description: Whether a key or value was cut at 64 KiB, or longer headers were left out
+                    description: Ordered by timestamp
+                  next: {$ref: '#/components/schemas/Ranges'}
+                  scanned: {type: integer, description: The offsets that this request has passed}
+                  remaining: {type: integer, description: The offsets that are left in `next`}
+                  skipped: {type: integer, description: The batches that were too large to be read completely}
+                  unavailable:
+                    type: array
+                    items: {type: integer}
+                    description: The partitions for which no leader responds
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /producers:
+    post:
+      operationId: createProducer
+      summary: Returns a new producer id
+      x-access: '`write` on any topic, or `idempotent-write` on the cluster'
+      responses:
+        '201':
+          description: Created
+          content:
+            application/json: {schema: {type: object, required: [producer], properties: {producer: {type: integer}}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /consumers:
+    post:
+      operationId: registerConsumer
+      summary: Registers a consumer at the first message of a topic. One that is already registered keeps its position
+      x-access: '`read` on the topic and the group'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [topic]
+              additionalProperties: false
+              properties:
+                topic: {type: string, description: The topic's name}
+                consumer:
+                  type: string
+                  description: "The consumer's name, which is that of its consumer group. Default: a new one"
+      responses:
+        '201':
+          description: Created
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [consumer, topic]
+                properties: {consumer: {type: string}, topic: {type: string}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /groups:
+    get:
+      operationId: listGroups
+      summary: >-
+        Lists the consumer groups with state, members and lag per topic, at most 200 per broker. `complete` is false if
+        some may be missing
+      x-access: any user; shows what it may `describe`
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [groups, complete]
+                properties:
+                  groups:
+                    type: array
+                    items:
+                      type: object
+                      required: [group, state, members, lag, topics]
+                      properties:
+                        group: {type: string}
+                        state: {type: string, description: 'As in Kafka: `Stable`, `Empty` and so on'}
+                        members: {type: integer}
+                        lag:
+                          type: [integer, 'null']
+                          description: >-
+                            The records after the committed offsets. Null if a partition has no leader that responds
+                        topics:
+                          type: object
+                          additionalProperties: {type: [integer, 'null']}
+                          description: The lag in each topic in which the group has offsets
+                  complete: {type: boolean, description: False if some groups may be missing}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /groups/{group}:
+    parameters: [{$ref: '#/components/parameters/group'}]
+    get:
+      operationId: describeGroup
+      summary: Returns the members of a group, and the member, committed offset and lag of each partition
+      x-access: '`describe` on the group; shows the topics that it may `describe`'
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [group, state, assignor, members, partitions]
+                properties:
+                  group: {type: string}
+                  state: {type: string}
+                  assignor: {type: string}
+                  members:
+                    type: array
+                    items:
+                      type: object
+                      required: [member, instance, client, host]
+                      properties:
+                        member: {type: string}
+                        instance: {type: [string, 'null']}
+                        client: {type: string}
+                        host: {type: string}
+                  partitions:
+                    type: array
+                    items:
+                      type: object
+                      required: [topic, partition, member, committed, end, lag]
+                      properties:
+                        topic: {type: string}
+                        partition: {type: integer}
+                        member: {type: [string, 'null']}
+                        committed: {type: [integer, 'null']}
+                        end: {type: [integer, 'null']}
+                        lag: {type: [integer, 'null']}
+                    description: Those that have a member or a committed offset
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+    delete:
+      operationId: deleteGroup
+      summary: Deletes a group and its offsets. 409 while it has members
+      x-access: '`delete` on the group'
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, required: [group], properties: {group: {type: string}}}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /groups/{group}/offsets:
+    parameters: [{$ref: '#/components/parameters/group'}]
+    post:
+      operationId: resetOffsets
+      summary: Resets the offsets of a group. 409 while it has members, except in a dry run
+      x-access: '`read` on the group and the topics'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                to:
+                  type: string
+                  description: >-
+                    `earliest`, `latest`, an offset, `-N` for N before the end, or a time such as `2026-03-01T14:30Z` or
+                    `1h`
+                shift_by: {type: integer, description: 'In place of `to`: moves each committed offset by this number'}
+                topic: {type: string, description: 'Default: all topics in which the group has offsets'}
+                partition: {type: integer, description: Only this partition of `topic`}
+                dry_run: {type: boolean, description: Returns the new offsets without committing them}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [group, dry_run, partitions]
+                properties:
+                  group: {type: string}
+                  dry_run: {type: boolean}
+                  partitions:
+                    type: array
+                    items:
+                      type: object
+                      required: [topic, partition, before, after]
+                      properties:
+                        topic: {type: string}
+                        partition: {type: integer}
+                        before: {type: [integer, 'null']}
+                        after: {type: integer}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /brokers:
+    get:
+      operationId: listBrokers
+      summary: Lists the disk use of each broker that responds, in total and per topic
+      x-access: '`describe` on the cluster'
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [brokers]
+                properties:
+                  brokers:
+                    type: array
+                    items:
+                      type: object
+                      required: [id, disk_bytes, disk_free_bytes, log_bytes, topics]
+                      properties:
+                        id: {type: integer}
+                        disk_bytes:
+                          type: [integer, 'null']
+                          description: The size of the file system of its data directory
+                        disk_free_bytes: {type: [integer, 'null']}
+                        log_bytes: {type: integer, description: The size of all its partitions}
+                        topics:
+                          type: object
+                          additionalProperties: {type: integer}
+                          description: The bytes of each topic that the user may `describe`
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /transactions:
+    get:
+      operationId: listTransactions
+      summary: Lists the open transactions, at most 200 per broker. `complete` is false if some may be missing
+      x-access: any user; shows what it may `describe`
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [transactions, complete]
+                properties:
+                  transactions:
+                    type: array
+                    items:
+                      type: object
+                      required: [id, state, producer, timeout_ms, start_time_ms, topics]
+                      properties:
+                        id: {type: string, description: The transactional id}
+                        state: {type: string, enum: [Ongoing, PrepareCommit, PrepareAbort]}
+                        producer: {type: integer}
+                        timeout_ms: {type: integer}
+                        start_time_ms: {type: integer}
+                        topics:
+                          type: object
+                          additionalProperties: {type: array, items: {type: integer}}
+                          description: The partitions of each topic
+                    description: The oldest first
+                  complete: {type: boolean}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /users:
+    get:
+      operationId: listUsers
+      summary: Lists the users that have a password, and the superusers
+      x-access: '`describe` on the cluster'
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [users, login_required, me]
+                properties:
+                  users:
+                    type: array
+                    items:
+                      type: object
+                      required: [name, has_password, is_superuser]
+                      properties:
+                        name: {type: string}
+                        has_password: {type: boolean}
+                        is_superuser: {type: boolean}
+                  login_required: {type: boolean}
+                  me: {type: [string, 'null'], description: The user that sent the request}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /users/{name}:
+    parameters: [{$ref: '#/components/parameters/name'}]
+    put:
+      operationId: setPassword
+      summary: Creates a user, or changes its password
+      x-access: '`alter` on the cluster, and superuser rights to change a superuser'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [password]
+              additionalProperties: false
+              properties: {password: {type: string, description: 1 to 1024 bytes without control characters}}
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, required: [name], properties: {name: {type: string}}}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+    delete:
+      operationId: deleteUser
+      summary: Deletes the password of a user. Its ACLs stay
+      x-access: '`alter` on the cluster, and superuser rights to change a superuser'
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, required: [name], properties: {name: {type: string}}}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /acls:
+    get:
+      operationId: listAcls
+      summary: Lists the ACLs
+      x-access: '`describe` on the cluster'
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [acls]
+                properties: {acls: {type: array, items: {$ref: '#/components/schemas/Acl'}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    patch:
+      operationId: alterAcls
+      summary: Adds and removes up to 100 ACLs in one step
+      x-access: '`alter` on the cluster'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                add:
+                  type: array
+                  items: {$ref: '#/components/schemas/Acl'}
+                  description: ACLs as `GET /acls` returns them
+                remove: {type: array, items: {$ref: '#/components/schemas/Acl'}, description: The same}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [added, removed]
+                properties: {added: {type: integer}, removed: {type: integer}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /healthz:
+    get:
+      operationId: getHealth
+      summary: 200 if this broker can serve clients, or else 503 with the reason
+      x-access: anyone
+      security: []
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '403': {$ref: '#/components/responses/Text'}
+        '503': {$ref: '#/components/responses/Text'}
+  /readyz:
+    get:
+      operationId: getReadiness
+      summary: The same, but also 503 until all its replicas have caught up
+      x-access: anyone
+      security: []
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '403': {$ref: '#/components/responses/Text'}
+        '503': {$ref: '#/components/responses/Text'}
+  /metrics:
+    get:
+      operationId: getMetrics
+      summary: Returns the metrics in Prometheus's text format
+      x-access: anyone; the series of a topic or a group need `describe` on it
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '403': {$ref: '#/components/responses/Text'}
+  /openapi.yaml:
+    get:
+      operationId: getOpenApi
+      summary: Returns the OpenAPI document of this API
+      x-access: anyone
+      security: []
+      responses:
+        '200': {description: OK, content: {application/yaml: {}}}
+        '403': {$ref: '#/components/responses/Forbidden'}
+components:
+  securitySchemes:
+    password: {type: http, scheme: basic, description: A user and its password. Only over TLS}
+    token: {type: http, scheme: bearer, description: 'An OAuth token, if the brokers accept tokens. Only over TLS'}
+    certificate: {type: mutualTLS, description: A certificate of the cluster's authority}
+  parameters:
+    topic: {name: topic, in: path, required: true, schema: {type: string}}
+    group: {name: group, in: path, required: true, schema: {type: string}}
+    name: {name: name, in: path, required: true, schema: {type: string}, description: The user's name}
+  responses:
+    Text: {description: Plain text, content: {text/plain: {schema: {type: string}}}}
+    Invalid:
+      description: A parameter or the body is invalid
+      content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
+    Unauthenticated:
+      description: The credentials are missing or wrong
+      content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
+    Forbidden:
+      description: No ACL allows this, or the request has a foreign origin or an unknown host name
+      content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
+    NotFound:
+      description: The topic, consumer, group or user does not exist
+      content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
+    Conflict:
+      description: The request conflicts with the present state
+      content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
+    TooLarge:
+      description: The body or a message exceeds a limit
+      content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
+    Unavailable:
+      description: Nothing was changed. Retry later, preferably on another broker
+      content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
+    OutcomeUnknown:
+      description: A change may or may not have been made
+      content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
+  schemas:
+    Error:
+      type: object
+      required: [error]
+      properties: {error: {type: string, description: 'What went wrong, and what to do'}}
+    Topic:
+      type: object
+      required: [name, partitions, replicas]
+      properties:
+        name: {type: string}
+        partitions: {type: integer}
+        replicas: {type: integer}
+    Configs: {type: object, additionalProperties: {type: [string, number, boolean, 'null']}}
+    Message:
+      description: A key or value that is not UTF-8 comes as `key_base64` or `value_base64`, also in a header
+      type: object
+      required: [partition, offset, timestamp_ms]
+      properties:
+        partition: {type: integer}
+        offset: {type: integer}
+        timestamp_ms: {type: integer}
+        key: {type: [string, 'null']}
+        key_base64: {type: string}
+        value: {type: [string, 'null']}
+        value_base64: {type: string}
+        headers:
+          type: array
+          items:
+            type: object
+            properties:
+              key: {type: string}
+              key_base64: {type: string}
+              value: {type: [string, 'null']}
+              value_base64: {type: string}
+          description: In their order. Absent if there is none
+    Ranges:
+      description: For each partition, the next offset to read and the one at which to stop
+      type: object
+      additionalProperties: {type: array, items: {type: integer}, minItems: 2, maxItems: 2}
+    Acl:
+      type: object
+      required: [user, effect, operation, resource]
+      additionalProperties: false
+      properties:
+        user: {type: string, description: '`*` stands for everyone'}
+        effect: {type: string, enum: [allow, deny]}
+        operation:
+          type: string
+          enum: [all, read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action,
+            idempotent-write]
+        resource: {type: string, enum: [topic, group, transactional-id, cluster]}
+        name: {type: [string, 'null'], description: 'Null for the cluster, and for all names'}
+        is_prefix: {type: boolean, description: Whether `name` is the start of names}
+        from: {type: [string, 'null'], description: The client's IP address. Null for all}
