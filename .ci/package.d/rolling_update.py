@@ -19,6 +19,7 @@ from until import until
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 KUBECTL = "kubectl -n flotilla"
 ROLL = "docs/deploy/kubernetes/roll flotilla broker"
+RELEASE = "0d83df4"
 report = Report()
 
 
@@ -57,16 +58,16 @@ def may_evict(pod):
     return True
 
 
-def http_status(address, path):
+def http_status(address, path, port=8001):
     tls = ssl.create_default_context(cafile="certs/ca.pem")
     tls.check_hostname = False
-    connection = HTTPSConnection(address, 8001, context=tls, timeout=30)
+    connection = HTTPSConnection(address, port, context=tls, timeout=30)
     connection.request("GET", path)
     return connection.getresponse().status
 
 
 def broker(command):
-    return sh(f"{KUBECTL} exec broker-2 -- broker {command} --certs /certs --bootstrap broker.flotilla.svc:9092")
+    return sh(f"{KUBECTL} exec broker-2 -- flotilla {command} --certs /certs --bootstrap broker.flotilla.svc:9092")
 
 
 def start():
@@ -75,6 +76,8 @@ def start():
     # Idle groups sleep. A restarted broker must get ready in those, too.
     broker("topic create idle --partitions 3")
     broker("produce idle kept")
+    status = http_status(addresses()["manager-101"], "/v1/data/topics/idle", port=8101)
+    report.check("the console reaches the brokers", status == 200, status)
 
 
 def update():
@@ -129,11 +132,34 @@ def bad_image():
     report.check("the update and its undoing stop one pod", len(replaced) == 1, replaced)
 
 
-def all_at_once():
+def replace_all():
     sh(f"{KUBECTL} delete pods -l app")
     wait_until_ready("manager broker", 0)
     wait_until_ready("manager broker", 3)
+
+
+def all_at_once():
+    replace_all()
     report.check("the cluster returns with its records", broker("consume idle --from-beginning") == "kept\n")
+
+
+def programs():
+    return sorted(pod["spec"]["containers"][0]["command"][0] for pod in pods().values())
+
+
+def switch():
+    """The released manifest runs `broker serve` and `manager serve`."""
+    sh(f"git -C '{DOCS}' show {RELEASE}:docs/deploy/kubernetes/flotilla.yaml | {KUBECTL} apply -f -")
+    for name in "manager", "broker":
+        sh(f"{KUBECTL} wait statefulset {name} --for=jsonpath={{.status.observedGeneration}}="
+           f"$({KUBECTL} get statefulset {name} -o jsonpath={{.metadata.generation}})")
+    replace_all()
+    report.require("the image runs the released manifest", programs() == ["broker"] * 3 + ["manager"] * 3, programs())
+    broker("produce idle earlier")
+    play(*commands("Switch from `broker serve` and `manager serve`"))
+    report.check("each pod runs flotilla", programs() == ["flotilla"] * 6, programs())
+    records = sorted(broker("consume idle --from-beginning").split())
+    report.check("the records of both are there", records == ["earlier", "kept"], records)
 
 
 def main():
@@ -141,7 +167,7 @@ def main():
     Path("docs").symlink_to(DOCS)
     sh("ctr -n k8s.io images tag localhost/flotilla:0.1.0 localhost/flotilla:next")
     try:
-        for story in start, update, cut_off, bad_image, all_at_once:
+        for story in start, update, cut_off, bad_image, all_at_once, switch:
             report.point = story.__name__
             story()
     except Exception:

@@ -1,5 +1,18 @@
 # Three managers and three brokers, with TLS. docs/operate/kubernetes.md creates the two secrets, and explains the choices.
 apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: flotilla
+data:
+  # For all six pods. Variables add what differs between them. A manager uses /data/manager, and a broker /data/broker.
+  flotilla.toml: |
+    managers = ["101=manager-101.manager", "102=manager-102.manager", "103=manager-103.manager"]
+    data = "/data"
+    certs = "/certs"
+    token-file = "/token/admin-token"
+    auto-create-topics = false
+---
+apiVersion: v1
 kind: Service
 metadata:
   name: manager
@@ -27,7 +40,7 @@ metadata:
   name: manager
 spec:
   serviceName: manager
-  # The number of managers cannot change later.
+  # As many as the config file lists.
   replicas: 3
   # The number of a pod is its node id.
   ordinals: { start: 101 }
@@ -57,20 +70,17 @@ spec:
       containers:
         - name: manager
           image: localhost/flotilla:0.1.0
-          command:
-            - manager
-            - serve
-            - --id=$(ID)
-            - --data=/data/manager
-            - --certs=/certs
-            - --managers=101=manager-101.manager:7101,102=manager-102.manager:7101,103=manager-103.manager:7101
-            - --listen=0.0.0.0:7101
-            - --http=0.0.0.0:8101
-            - --token-file=/token/admin-token
+          command: [flotilla, serve, --config=/config/flotilla.toml]
           env:
-            - name: ID
+            - name: FLOTILLA_ID
               valueFrom:
                 fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: { fieldPath: metadata.namespace }
+            - { name: FLOTILLA_ROLE, value: manager }
+            - name: FLOTILLA_BROKER_HTTP
+              value: broker-1.$(NAMESPACE).svc,broker-2.$(NAMESPACE).svc,broker-3.$(NAMESPACE).svc
           ports:
             - { name: peers, containerPort: 7101 }
             - { name: https, containerPort: 8101 }
@@ -90,9 +100,12 @@ spec:
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, mountPath: /data }
+            - { name: config, mountPath: /config, readOnly: true }
             - { name: certs, mountPath: /certs, readOnly: true }
             - { name: token, mountPath: /token, readOnly: true }
       volumes:
+        - name: config
+          configMap: { name: flotilla }
         - name: certs
           secret: { secretName: certs }
         - name: token
@@ -159,25 +172,18 @@ spec:
       containers:
         - name: broker
           image: localhost/flotilla:0.1.0
-          command:
-            - broker
-            - serve
-            - --id=$(ID)
-            - --data=/data/broker
-            - --certs=/certs
-            - --managers=101=manager-101.manager:7101,102=manager-102.manager:7101,103=manager-103.manager:7101
-            - --listen=0.0.0.0:7001
-            - --advertise-peer=broker-$(ID):7001
-            - --kafka=0.0.0.0:9092
-            - --advertise=broker-$(ID).$(NAMESPACE).svc:9092
-            - --http=0.0.0.0:8001
+          command: [flotilla, serve, --config=/config/flotilla.toml]
           env:
-            - name: ID
+            - name: FLOTILLA_ID
               valueFrom:
                 fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
             - name: NAMESPACE
               valueFrom:
                 fieldRef: { fieldPath: metadata.namespace }
+            # Without the role, broker 1 would also start a second manager 101.
+            - { name: FLOTILLA_ROLE, value: broker }
+            - { name: FLOTILLA_HOST, value: "broker-$(FLOTILLA_ID).$(NAMESPACE).svc" }
+            - { name: FLOTILLA_ADVERTISE_PEER, value: "broker-$(FLOTILLA_ID)" }
           ports:
             - { name: peers, containerPort: 7001 }
             - { name: kafka, containerPort: 9092 }
@@ -197,8 +203,11 @@ spec:
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, mountPath: /data }
+            - { name: config, mountPath: /config, readOnly: true }
             - { name: certs, mountPath: /certs, readOnly: true }
       volumes:
+        - name: config
+          configMap: { name: flotilla }
         - name: certs
           secret: { secretName: certs }
   volumeClaimTemplates:
@@ -217,7 +226,7 @@ metadata:
 spec:
   publishNotReadyAddresses: true
   selector: { statefulset.kubernetes.io/pod-name: broker-1 }
-  ports: [{ name: peers, port: 7001 }, { name: kafka, port: 9092 }]
+  ports: [{ name: peers, port: 7001 }, { name: kafka, port: 9092 }, { name: https, port: 8001 }]
 ---
 apiVersion: v1
 kind: Service
@@ -226,7 +235,7 @@ metadata:
 spec:
   publishNotReadyAddresses: true
   selector: { statefulset.kubernetes.io/pod-name: broker-2 }
-  ports: [{ name: peers, port: 7001 }, { name: kafka, port: 9092 }]
+  ports: [{ name: peers, port: 7001 }, { name: kafka, port: 9092 }, { name: https, port: 8001 }]
 ---
 apiVersion: v1
 kind: Service
@@ -235,4 +244,4 @@ metadata:
 spec:
   publishNotReadyAddresses: true
   selector: { statefulset.kubernetes.io/pod-name: broker-3 }
-  ports: [{ name: peers, port: 7001 }, { name: kafka, port: 9092 }]
+  ports: [{ name: peers, port: 7001 }, { name: kafka, port: 9092 }, { name: https, port: 8001 }]

@@ -10,7 +10,7 @@ spec:
   containers:
     - name: verify
       image: localhost/flotilla:0.1.0
-      command: [broker, verify, --seconds=900, "--bootstrap=broker:9092", --certs=/certs]
+      command: [flotilla, verify, --seconds=900, "--bootstrap=broker:9092", --certs=/certs]
       securityContext:
         runAsNonRoot: true
         allowPrivilegeEscalation: false

@@ -1,0 +1,164 @@
+"""Installs the archive or the Debian package with the commands of the manual, and uses it as the manual says.
+
+The arguments are `archive` or `debian`, and the directory that docs/deploy/release has filled. Overlays take all
+changes to the system's directories, and end with the test. No systemd runs: the test starts the units' commands.
+"""
+
+import os
+import re
+import shutil
+import sys
+from pathlib import Path
+
+from first_record import first_record
+from network import Network, isolate, sh
+from stage import CommandFailed, repository, run
+from story import blocks, play, report, start, stop
+from until import until
+
+INSTALL, DEPLOY = "docs/install.md", "docs/operate/deploy.md"
+RELEASE = "0d83df4"
+CONFIG = Path("/etc/flotilla/flotilla.toml")
+DATA = Path("/var/lib/flotilla")
+ENABLED = Path("/etc/systemd/system/multi-user.target.wants/flotilla.service")
+HOME = Path("/run/operator")
+AS_FLOTILLA = ["setpriv", "--reuid=flotilla", "--regid=flotilla", "--clear-groups", "--no-new-privs"]
+
+
+def throwaway_root(packages):
+    for top in "etc", "usr", "var", *([] if Path("/lib").is_symlink() else ["lib"]):
+        sh(f"""mkdir -p /run/{top}/{{upper,work}}
+            mount -t overlay overlay -o lowerdir=/{top},upperdir=/run/{top}/upper,workdir=/run/{top}/work /{top}""")
+    # Images of Debian tell dpkg to leave out man pages.
+    sh(f"rm -f /etc/dpkg/dpkg.cfg.d/*; mkdir -p {HOME}/target; ln -s '{packages}' {HOME}/target/packages")
+    os.environ["PATH"] = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+    os.environ.pop("MANPATH", None)
+    if shutil.which("flotilla") or DATA.exists():
+        raise SystemExit("this test needs a machine on which Flotilla is not installed")
+
+
+def command_of(unit):
+    return [*AS_FLOTILLA, *re.search(r"^ExecStart=(.*)", unit, re.MULTILINE)[1].split()]
+
+
+def service(stage, name="the service", machine=None, env=None):
+    command = command_of(ENABLED.read_text())
+    return stage.process(name, [*(Network.enter(machine) if machine else []), *command], cwd="/", env=env)
+
+
+def records():
+    return sh("flotilla consume orders --from-beginning").split()
+
+
+def install(stage):
+    sh("sha256sum --check SHA256SUMS", HOME / "target/packages")
+    sh(*blocks(INSTALL, "Install the package" if sys.argv[1] == "debian" else "Install the archive"), HOME)
+    program = Path(shutil.which("flotilla"))
+    report.check("the service is not enabled", not ENABLED.is_symlink())
+    report.check("man finds a command's page", "flotilla-topic-create.1" in sh("man -w flotilla-topic-create"))
+    script = program.parents[1] / "share/bash-completion/completions/flotilla"
+    report.check("bash has the completions", "flotilla" in sh(f"source {script}; complete -p flotilla"))
+    found = sh("zsh -fc 'autoload compinit; compinit -uD; echo $_comps[flotilla]'")
+    report.check("zsh finds them", found == "_flotilla\n", found.strip())
+    offered = sh("XDG_DATA_HOME=/run/fish fish -c \"complete -C 'flotilla topic cre'\"")
+    report.check("fish finds them", offered.startswith("create"), offered.strip())
+    licence = (repository() / "LICENSE-MIT").read_bytes()
+    texts = (program.parents[1] / "share/doc/flotilla").iterdir()
+    report.check("the licence is there", any(licence in text.read_bytes() for text in texts))
+    first_record(stage, program)
+
+
+def single_node(stage):
+    # The last command does what StateDirectory= does.
+    sh(f"systemctl enable flotilla; install -d -m 700 -o flotilla -g flotilla {DATA}")
+    node = service(stage)
+    start(node)
+    sh("flotilla produce orders first")
+    report.check("the record comes back", records() == ["first"])
+    stop(node)
+
+
+def upgrade_and_purge(stage):
+    (installing,) = blocks(INSTALL, "Install the package")
+    report.check("dpkg finds its files unchanged", not sh("dpkg --verify flotilla"))
+    edited = CONFIG.read_text() + 'rack = "mine"\n'
+    CONFIG.write_text(edited)
+    sh(installing, HOME)
+    report.check("an upgrade keeps the config file and the service", CONFIG.read_text() == edited and ENABLED.exists())
+    sh("dpkg --remove flotilla")
+    report.check("a removal takes the program and the service", not (shutil.which("flotilla") or ENABLED.is_symlink()))
+    report.check("it keeps the config file", CONFIG.read_text() == edited)
+    sh("dpkg --purge flotilla")
+    report.check("a purge takes the config file", not CONFIG.exists())
+    sh(f"{installing}\nsystemctl enable flotilla", HOME)
+    node = service(stage)
+    start(node)
+    report.check("the record has outlived it", records() == ["first"])
+    stop(node)
+    shutil.rmtree(DATA)
+
+
+def switch(stage):
+    """From the released units, which run `broker serve` and `manager serve`."""
+    sh(*blocks(INSTALL, "The programs `broker` and `manager`"))
+    flags = {
+        "manager": "--id 101 --listen 127.0.0.1:7101 --http 127.0.0.1:8101",
+        "broker": "--id 1 --listen 127.0.0.1:7001 --kafka 127.0.0.1:9092 --default-replicas 1",
+    }
+    nodes = []
+    for role, own in flags.items():
+        unit = sh(f"git show {RELEASE}:docs/deploy/flotilla-{role}.service", repository())
+        Path(f"/etc/systemd/system/flotilla-{role}.service").write_text(unit)
+        sh(f"install -d -m 700 -o flotilla -g flotilla /var/lib/flotilla-{role}")
+        command = command_of(unit.replace("$FLAGS", f"{own} --managers 101=127.0.0.1:7101"))
+        nodes.append(stage.process(role, command, cwd="/").start())
+    until("the broker serves", lambda: sh("flotilla topic list; echo"), 180, every=0.5, ignoring=CommandFailed)
+    sh("flotilla topic create orders; flotilla produce orders earlier")
+    stop(*reversed(nodes))
+
+    alone = ["flotilla", "serve", "--managers=101=127.0.0.1", "--data=/var/lib/flotilla-broker"]
+    refused = run([*AS_FLOTILLA, *alone])
+    report.check("one node's directory needs a role", refused.returncode == 2 and "set role" in refused.stderr)
+    nodes[1] = stage.process("a broker in its old directory", [*AS_FLOTILLA, *alone, "--role=broker"])
+    nodes[0].start()
+    start(nodes[1])
+    report.check("with the role, it opens where it is", records() == ["earlier"])
+    stop(*reversed(nodes))
+
+    (moving,) = blocks(DEPLOY, "Switch from `broker serve` and `manager serve`")
+    sh(moving.replace(" --now", ""))
+    node = service(stage)
+    start(node)
+    report.check("both open in one process", records() == ["earlier"])
+    stop(node)
+    shutil.rmtree(DATA)
+
+
+def three_machines(stage):
+    """They share one file system, so variables give each its id and directory."""
+    network = Network(["a.example", "b.example", "c.example"])
+    network.write_hosts("/etc/hosts")
+    CONFIG.write_text(*blocks(DEPLOY, "Three machines", "toml"))
+    issuing, copying = blocks(DEPLOY, "TLS")
+    sh(issuing, HOME)
+    nodes = []
+    for number, name in enumerate(network.addresses, 1):
+        sh(copying.replace("{1,101}", f"{{{number},10{number}}}"), HOME)
+        sh(f"install -d -o flotilla {DATA}/{number}")
+        nodes.append(service(stage, name, name, {"FLOTILLA_ID": str(number), "FLOTILLA_DATA": f"{DATA}/{number}"}))
+    start(*nodes)
+    connecting = "Connect the command-line tools"
+    until("the cluster is healthy", lambda: sh(*blocks(DEPLOY, connecting), HOME), 180, 1, ignoring=CommandFailed)
+    sh("mkdir -p $XDG_CONFIG_HOME/flotilla; cp -r certs admin-token $XDG_CONFIG_HOME/flotilla", HOME)
+    Path(os.environ["XDG_CONFIG_HOME"], "flotilla/profiles.toml").write_text(*blocks(DEPLOY, connecting, "toml"))
+    report.check("the profile reaches the managers", "c.example:9092" in sh("flotilla cluster brokers"))
+    sh("flotilla produce orders kept")
+    nodes[0].kill()
+    report.check("the record outlives a machine", records() == ["kept"])
+    stop(*nodes[1:])
+
+
+if __name__ == "__main__":
+    isolate()
+    throwaway_root(sys.argv[2])
+    play(install, single_node, *([upgrade_and_purge, switch, three_machines] if sys.argv[1] == "debian" else []))

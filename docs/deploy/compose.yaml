@@ -1,0 +1,50 @@
+# Three nodes on one machine, each with a broker, a manager and a volume. In the root of the repository:
+#   docker build -f docs/deploy/Dockerfile -t flotilla .
+#   docker compose -f docs/deploy/compose.yaml up --wait
+#
+# Programs on this machine connect to 127.0.0.1:9092, and other containers to flotilla-1:9092. The console is at
+# http://127.0.0.1:8101. There is no TLS and no login, so the ports are published only on the loopback address.
+name: flotilla
+
+x-settings: &settings
+  FLOTILLA_MANAGERS: 101=flotilla-1,102=flotilla-2,103=flotilla-3
+  FLOTILLA_INSECURE_LISTEN: "true"
+  # Clients on the host cannot resolve the names of containers. A second listener tells them the published ports.
+  FLOTILLA_OUTSIDE: 0.0.0.0:19092
+  FLOTILLA_OUTSIDE_BROKERS: 1=127.0.0.1:9092,2=127.0.0.1:9093,3=127.0.0.1:9094
+
+x-node: &node
+  image: flotilla
+  restart: unless-stopped
+  stop_grace_period: 30s
+  read_only: true
+  cap_drop: [ALL]
+  healthcheck:
+    # The image has no curl. This succeeds if the container's own broker serves clients.
+    test: [CMD, flotilla, topic, list]
+    interval: 5s
+    timeout: 5s
+    retries: 3
+    start_period: 60s
+
+services:
+  flotilla-1:
+    <<: *node
+    environment: { <<: *settings, FLOTILLA_ID: "1" }
+    ports: ["127.0.0.1:9092:19092", "127.0.0.1:8001:8001", "127.0.0.1:8101:8101"]
+    volumes: ["data-1:/data"]
+  flotilla-2:
+    <<: *node
+    environment: { <<: *settings, FLOTILLA_ID: "2" }
+    ports: ["127.0.0.1:9093:19092", "127.0.0.1:8002:8001", "127.0.0.1:8102:8101"]
+    volumes: ["data-2:/data"]
+  flotilla-3:
+    <<: *node
+    environment: { <<: *settings, FLOTILLA_ID: "3" }
+    ports: ["127.0.0.1:9094:19092", "127.0.0.1:8003:8001", "127.0.0.1:8103:8101"]
+    volumes: ["data-3:/data"]
+
+volumes:
+  data-1:
+  data-2:
+  data-3:
