@@ -123,7 +123,8 @@ def _migrate(report: Report, program: str, start: list[str], data: list[Path]) -
         report.check(f"`{program}` {what}, and names `log migrate`", named, "" if named else done.stderr)
     for other in sorted({"atm", "broker", "manager"} - {program}):
         done = run([binary(other), "log", "migrate", first])
-        named = done.returncode == 2 and f"{program} log migrate" in done.stderr
+        right = {"atm": "atm", "broker": "flotilla", "manager": "flotilla cluster"}[program]
+        named = done.returncode == 2 and f"`{right} log migrate`" in done.stderr
         report.check(f"`{other} log migrate` refuses the directory of `{program}`", named, "" if named else done.stderr)
     damaged = shutil.copytree(first, first.with_name(f"damaged-{program}"))
     with min(damaged.glob("groups/*/*.seg")).open("r+b") as segment:

@@ -321,7 +321,8 @@ fn advice(word: &str) -> String {
     let word = word.to_lowercase();
     let known = || HELP.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     let is_part = |known: &&str| word.starts_with(known) || word.len() >= 3 && known.starts_with(&word);
-    let near = input::nearest(&word, known()).filter(|(known, edits)| *edits <= known.len().div_ceil(3));
+    let near = input::nearest(&word, known())
+        .filter(|(known, edits)| *edits <= known.len().min(word.len()).div_ceil(3));
     let meant = known().find(is_part).or(near.map(|(known, _)| known));
     meant.map_or("try help".to_owned(), |meant| format!("did you mean {meant}? Otherwise try help"))
 }

@@ -144,7 +144,7 @@ mod tests {
             read_lines(&b"one\n\n  \ntwo\n"[..], &typing).unwrap();
         })
         .unwrap();
-        for expected in ["one", "two"] {
+        for expected in ["one", "", "  ", "two"] {
             let typed = console.next().await.unwrap();
             assert_eq!(typed.line, Ok(expected.to_owned()));
             assert!(console.lines.try_recv().is_err(), "the next line must wait for the answer");

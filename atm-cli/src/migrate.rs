@@ -27,7 +27,8 @@ impl Convert for BankLog {
         }
         let index = entry.id.index;
         Err(format!(
-            "entry {index} is no operation of a bank. If the directory belongs to a manager, use `manager log migrate`"
+            "entry {index} is no operation of a bank. If the directory belongs to a manager, use \
+             `flotilla cluster log migrate`"
         ))
     }
 }

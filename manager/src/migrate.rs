@@ -118,7 +118,7 @@ impl Convert for Converter {
                     Err("it belongs to a broker, so use `flotilla log migrate`".to_owned())
                 }
                 (Role::Broker, false) => Err(
-                    "it belongs to a manager or an ATM, so use `manager log migrate` or `atm log migrate`"
+                    "it belongs to a manager or an ATM, so use `flotilla cluster log migrate` or `atm log migrate`"
                         .to_owned(),
                 ),
                 _ => Ok(note),
@@ -217,7 +217,7 @@ mod tests {
             |role, group, genesis| Converter::new(role).note(group, genesis, Bytes::new()).unwrap_err();
         let none = Configuration::none();
         assert!(refusal(Role::Manager, GroupId::ROOT, &none).contains("flotilla log migrate"));
-        assert!(refusal(Role::Broker, GroupId::ROOT, &voters).contains("manager log migrate"));
+        assert!(refusal(Role::Broker, GroupId::ROOT, &voters).contains("flotilla cluster log migrate"));
         assert!(refusal(Role::Broker, GroupId::new(1, 1), &voters).contains("metadata is missing"));
         let deposit = b"\x00\x01\x02\x00\x03bob\x64";
         assert!(convert(deposit).unwrap_err().contains("atm log migrate"));

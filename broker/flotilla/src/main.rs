@@ -19,6 +19,7 @@ mod profile;
 mod serve;
 mod settings;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use broker::cli::QueueCommand;
@@ -107,10 +108,16 @@ enum Cluster {
 
 fn main() -> ExitCode {
     broker::allocator::allow_requested_huge_pages();
-    run().unwrap_or_else(|why| {
-        note!("error: {why}");
-        ExitCode::from(USAGE)
-    })
+    // The image and the Debian package have links with these names, in place of two more programs.
+    let called = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
+    match called.file_name().and_then(|name| name.to_str()) {
+        Some("broker") => broker::cli::main(),
+        Some("manager") => manager::cli::main(),
+        _ => run().unwrap_or_else(|why| {
+            note!("error: {why}");
+            ExitCode::from(USAGE)
+        }),
+    }
 }
 
 /// The error is that of a setting or a profile.

@@ -77,7 +77,9 @@ pub(super) fn reason(error: ResponseError, message: Option<&str>) -> String {
         ResponseError::UnknownTopicOrPartition => "the topic or the partition does not exist",
         ResponseError::InvalidTopicException => "the topic is internal, or its name is invalid",
         ResponseError::LeaderNotAvailable => "the topic has no leaders yet",
-        ResponseError::CoordinatorNotAvailable => "no coordinator is available: see `flotilla cluster status`",
+        ResponseError::CoordinatorNotAvailable => {
+            "no coordinator is available: see `flotilla cluster status`"
+        }
         _ => &error.to_string(),
     };
     message.filter(|message| !message.is_empty()).unwrap_or(meaning).to_owned()

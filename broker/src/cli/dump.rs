@@ -50,7 +50,7 @@ fn unreadable(error: InspectError) -> Failure {
 
 /// Replays the managers' log in this directory, including entries at its end that may not be committed.
 fn replay(fs: &RealFs, data_dir: &Path) -> Result<Metadata, Failure> {
-    let hint = "use the directory of `broker serve --data`; \
+    let hint = "use the directory of `flotilla serve --data`; \
                 under `flotilla dev --data DIR` it is one of DIR's";
     let entries = dump(fs, data_dir, GroupId::ROOT).map_err(|error| match error {
         InspectError::UnknownGroup { .. } => {

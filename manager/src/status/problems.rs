@@ -216,19 +216,21 @@ fn broker_away(view: &ClusterView, broker: &BrokerStatus, is_settled: bool) -> S
     let id = broker.id;
     match broker.partitions {
         _ if view.live.contains(&NodeId::new(id)) => format!(
-            "broker {id} is away{since}: its process runs, and its log says why. If it has a new disk, run: manager \
-             replace {id}"
+            "broker {id} is away{since}: its process runs, and its log says why. If it has a new disk, run: flotilla \
+             cluster replace {id}"
         ),
         0 if !is_settled => format!(
             "broker {id} is away{since}: start it, and keep its disk. It may have the only copy of partitions that move away \
              from it"
         ),
         0 => format!(
-            "broker {id} is away{since}, and holds no partition: start it. If it is gone for good, run: manager \
-             decommission {id}"
+            "broker {id} is away{since}, and holds no partition: start it. If it is gone for good, run: flotilla \
+             cluster decommission {id}"
         ),
         _ => {
-            format!("broker {id} is away{since}: start it. If its disk is lost, see: flotilla cluster replace --help")
+            format!(
+                "broker {id} is away{since}: start it. If its disk is lost, see: flotilla cluster replace --help"
+            )
         }
     }
 }
@@ -263,8 +265,8 @@ fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
     }
     for id in &view.unlisted {
         problems.push(format!(
-            "manager {id} has a vote, but manager {} does not list it: add it to `managers` there, or run manager \
-             remove-manager {id}",
+            "manager {id} has a vote, but manager {} does not list it: add it to `managers` there, or run flotilla \
+             cluster remove-manager {id}",
             view.manager
         ));
     }

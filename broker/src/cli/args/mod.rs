@@ -44,6 +44,7 @@ pub struct BrokerCli {
 
 /// The commands of `broker`.
 #[derive(Debug, Subcommand)]
+#[expect(clippy::large_enum_variant, reason = "a process has one")]
 pub enum Command {
     /// Run one broker of a cluster until it is stopped by SIGTERM or Ctrl-C.
     Serve(Box<ServeArgs>),
