@@ -777,8 +777,10 @@ components:
   responses:
     Text: {description: Plain text, content: {text/plain: {schema: {type: string}}}}
     Invalid:
-      description: A parameter or the body is invalid
-      content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
+      description: A parameter or the body is invalid. The error is plain text if the path is not UTF-8
+      content:
+        application/json: {schema: {$ref: '#/components/schemas/Error'}}
+        text/plain: {schema: {type: string}}
     Unauthenticated:
       description: The credentials are missing or wrong
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
