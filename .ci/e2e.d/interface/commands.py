@@ -4,14 +4,11 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from stage import binary, run
-
+from . import programs
 from .recording import Name
 
-PROGRAMS = ("broker", "manager", "atm", "sim")
-HIDDEN_COMMANDS = {"broker dev": ["node"]}
+HIDDEN_COMMANDS = {"flotilla dev": ["node"], "broker dev": ["node"]}
 HIDDEN_FLAGS = {"atm": ["--id"], "atm bench": ["--member", "--founders", "--dir"]}
-ALIASES = {"--bootstrap": "--bootstrap-server"}
 
 
 @dataclass(frozen=True)
@@ -22,6 +19,7 @@ class Option:
     meaning: str
     default: str
     values: tuple[str, ...]
+    aliases: tuple[str, ...]
 
     @property
     def flags(self) -> list[str]:
@@ -32,10 +30,10 @@ class Option:
         syntax, _, text = re.sub(r"\s{2,}", "\n", entry.strip()).partition("\n")
         values = re.findall(r"^- ([\w-]+)", text.partition("Possible values:")[2], re.MULTILINE)
         text = " ".join(re.sub(r"(?<![.:])\n(?=Possible values:|- )", ". ", text).split()).replace(" - ", " ")
-        note = re.compile(r" ?\[(default|possible values): (.*?)\]")
+        note = re.compile(r" ?\[(default|possible values|alias(?:es)?): (.*?)\]")
         notes = dict(note.findall(text))
         values += re.findall(r"[^, ]+", notes.get("possible values", ""))
-        return cls(syntax, note.sub("", text), notes.get("default", ""), tuple(values))
+        return cls(syntax, note.sub("", text), notes.get("default", ""), tuple(values), _aliases(text))
 
 
 @dataclass(frozen=True)
@@ -49,9 +47,11 @@ class Command:
         return self.help.partition("Usage: ")[2].partition("\n")[0]
 
     @property
-    def subcommands(self) -> list[str]:
+    def subcommands(self) -> dict[str, tuple[str, ...]]:
+        """The aliases of each subcommand."""
         listed = self.help.partition("\nCommands:\n")[2].partition("\n\n")[0]
-        return [name for name in re.findall(r"^  (\S+)", listed, re.MULTILINE) if name != "help"]
+        entries = re.findall(r"^  (\S+)(.*(?:\n   .*)*)", listed, re.MULTILINE)
+        return {name: _aliases(text) for name, text in entries if name != "help"}
 
     @property
     def options(self) -> list[Option]:
@@ -61,9 +61,13 @@ class Command:
 
     def names(self) -> Iterator[Name]:
         yield Name("commands", self.name, "--help")
+        for word, aliases in self.subcommands.items():
+            yield from (Name("commands", self.name, f"{alias} stands for {word}") for alias in aliases)
         for position, option in enumerate(self.options, 1):
+            suffix = " VALUE" if option.flags and "<" in option.syntax else ""
+            yield from (Name("commands", self.name, alias + suffix) for alias in option.aliases)
             for name in option.flags or [f"argument {position}"]:
-                texts = [f"{name} VALUE" if option.flags and "<" in option.syntax else name]
+                texts = [name + suffix]
                 texts += [f"{name} accepts {value}" for value in option.values]
                 # A default with spaces is a description, whose wording may change.
                 if option.default and " " not in option.default:
@@ -72,17 +76,21 @@ class Command:
 
     def hidden_names(self) -> Iterator[Name]:
         """Those of the known hidden flags and aliases that the program accepts."""
-        aliases = [ALIASES[flag] for option in self.options for flag in option.flags if flag in ALIASES]
         program, *words = self.name.split()
-        for flag in HIDDEN_FLAGS.get(self.name, []) + aliases:
-            if "unexpected argument" not in run([binary(program), *words, f"{flag}=1", "--help"]).stderr:
+        for flag in HIDDEN_FLAGS.get(self.name, []):
+            if "unexpected argument" not in programs.call(program, *words, f"{flag}=1", "--help").stderr:
                 yield Name("commands", self.name, f"{flag} VALUE")
+
+
+def _aliases(text: str) -> tuple[str, ...]:
+    listed = re.findall(r"\[alias(?:es)?:([^]]*)\]", text)
+    return tuple(re.findall(r"[\w-]+", " ".join(listed)))
 
 
 def walk(name: str, is_hidden: bool = False) -> Iterator[Command]:
     """A command, if it exists, and all commands below it."""
     program, *words = name.split()
-    done = run([binary(program), *words, "--help"], env={"NO_COLOR": "1"})
+    done = programs.call(program, *words, "--help")
     if done.returncode:
         return
     command = Command(name, re.sub(r" +\n", "\n", done.stdout), is_hidden)

@@ -1,6 +1,6 @@
 """Finds parts of the interface that the survey does not reach, and that the recording therefore cannot protect."""
 
-from . import routes, source
+from . import openapi, programs, routes, source
 from .recording import Name
 
 # They inherit the global flag --json and ignore it, except for `atm` itself, which prints the replies of `atm exec`.
@@ -11,7 +11,7 @@ WITHOUT_JSON = {
 
 
 def gaps(names: set[Name]) -> list[str]:
-    return only_in_source(names, source.read()) + never_called(names) + undescribed(names, routes.described())
+    return only_in_source(names, source.read()) + never_called(names) + without_counterpart(names) + undescribed(names)
 
 
 def only_in_source(names: set[Name], code: str) -> list[str]:
@@ -25,19 +25,34 @@ def only_in_source(names: set[Name], code: str) -> list[str]:
 
 
 def never_called(names: set[Name]) -> list[str]:
-    commands = {name.subject for name in names if name.text == "--json"} - WITHOUT_JSON - _subjects(names, "json")
+    """A call of a command also counts for its name in another program."""
+    commands = _once({name.subject for name in names if name.text == "--json"})
+    commands -= WITHOUT_JSON | _once(_subjects(names, "json"))
     endpoints = _subjects(names, "routes") - _subjects(names, "statuses")
     return [f"no scenario calls {subject}" for subject in sorted(commands | endpoints)]
 
 
-def undescribed(names: set[Name], described: dict[str, routes.Description]) -> list[str]:
-    served = {subject for subject in _subjects(names, "routes") if not routes.is_console_file(subject)}
-    problems = [f"endpoints.toml lacks {subject}" for subject in served - described.keys()]
-    problems += [f"endpoints.toml describes {subject}, which does not exist" for subject in described.keys() - served]
-    for _, subject, text in names:
-        if text.startswith("?") and subject in described and text[1:] not in described[subject].query:
-            problems.append(f"endpoints.toml lacks {subject}{text}")
+def without_counterpart(names: set[Name]) -> list[str]:
+    """The scenarios and the reference assume that `flotilla` has all that `broker` and `manager` have."""
+    mapped = (name._replace(subject=programs.counterpart(name.subject)) for name in names if name.kind == "commands")
+    return sorted(f"{name.subject} lacks {name.text}" for name in mapped if name.subject and name not in names)
+
+
+def undescribed(names: set[Name]) -> list[str]:
+    """The routes and query parameters that only the servers have, or only their OpenAPI documents."""
+    found = [name for name in names if name.kind == "routes" and not routes.is_console_file(name.subject)]
+    served = {subject + text.replace("exists", "") for _, subject, text in found}
+    described = set(openapi.operations())
+    for subject, operation in openapi.operations().items():
+        if routes.lists_parameters(operation.program, operation.method):
+            described.update(f"{subject}?{name}" for name in operation.query)
+    problems = [f"openapi.yaml lacks {route}" for route in served - described]
+    problems += [f"openapi.yaml describes {route}, which does not exist" for route in described - served]
     return sorted(problems)
+
+
+def _once(commands: set[str]) -> set[str]:
+    return {programs.counterpart(command) or command for command in commands}
 
 
 def _subjects(names: set[Name], kind: str) -> set[str]:

@@ -9,7 +9,9 @@ from prometheus_client.parser import text_string_to_metric_families
 from .recording import Name
 
 # The values of these labels depend on the release or on what clients do.
-OPEN_LABELS = {"version", "client", "resource"}
+OPEN_LABELS = {"version", "client", "resource", "topic", "group"}
+# Other metrics have a series for each API from the start.
+OPEN_IN_ONE_METRIC = {("flotilla_kafka_api_seconds", "api")}
 
 
 @dataclass
@@ -34,4 +36,5 @@ def collect(metrics: dict[str, Metric], program: str, scraped: str) -> None:
         metric.programs.add(program)
         for sample in family.samples:
             for label, value in sample.labels.items():
-                metric.labels.setdefault(label, set()).update(() if label in OPEN_LABELS else [value])
+                is_open = label in OPEN_LABELS or (name, label) in OPEN_IN_ONE_METRIC
+                metric.labels.setdefault(label, set()).update(() if is_open else [value])

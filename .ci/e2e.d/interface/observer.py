@@ -7,16 +7,17 @@ timing. The `case` of a call keeps its names apart from those of other calls of 
 import json
 from collections.abc import Callable, Iterator
 
-from stage import binary, run
 from until import until
 
+from . import programs
+from .conformance import JSON, Exchange
 from .metrics import Metric
 from .recording import Name
-from .routes import Server
+from .routes import Server, is_console_file
 
 WITHIN = 60
 # Objects whose keys are data.
-MAPS = (".settings", ".chosen", ".restore.away", ".headers", ".marks")
+MAPS = (".settings", ".chosen", ".restore.away", ".headers", ".marks", ".topics", ".next")
 
 
 class NotYet(Exception):
@@ -27,6 +28,8 @@ class Observer:
     def __init__(self) -> None:
         self.names: set[Name] = set()
         self.metrics: dict[str, Metric] = {}
+        # All of them, also those that had to be repeated.
+        self.exchanges: set[Exchange] = set()
 
     def command(
         self, name: str, *arguments: object, case: str = "", status: int = 0, filled: str = "", before: tuple = ()
@@ -35,7 +38,7 @@ class Observer:
         program, *words = name.split()
 
         def call() -> tuple[int, str, bool]:
-            done = run([binary(program), *before, *words, *arguments])
+            done = programs.call(program, *before, *words, *arguments)
             return done.returncode, done.stdout or done.stderr, "--json" in arguments and bool(done.stdout)
 
         return self._observe(name, case, call, status, filled)
@@ -55,7 +58,10 @@ class Observer:
 
         def call() -> tuple[int, str, bool]:
             response, text = server.request(method, target, body)
-            return response.status, text, response.getheader("Content-Type") == "application/json"
+            media_type = response.getheader("Content-Type", "").partition(";")[0]
+            if not is_console_file(route.partition("?")[0]):
+                self.exchanges.add(Exchange(server.program, method, target, body, response.status, media_type, text))
+            return response.status, text, media_type == JSON
 
         return self._observe(f"{server.program} {route.partition('?')[0]}", case, call, status, filled)
 

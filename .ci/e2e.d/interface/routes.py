@@ -1,21 +1,11 @@
-"""The HTTP routes: those that a server has, and their descriptions in endpoints.toml."""
+"""The HTTP routes that a server has."""
 
 import re
-import tomllib
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPResponse
-from pathlib import Path
 
 from .recording import Name
-
-
-@dataclass(frozen=True)
-class Description:
-    does: str
-    access: str
-    query: dict[str, str] = field(default_factory=dict)
-    body: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -36,17 +26,13 @@ class Server:
             connection.close()
 
 
-def described() -> dict[str, Description]:
-    programs = tomllib.loads(Path(__file__).with_name("endpoints.toml").read_text(encoding="utf-8"))
-    return {
-        f"{program} {route}": Description(**entry)
-        for program, entries in programs.items()
-        for route, entry in entries.items()
-    }
-
-
 def is_console_file(route: str) -> bool:
-    return "." in route
+    return "." in route and not route.endswith("/openapi.yaml")
+
+
+def lists_parameters(program: str, method: str) -> bool:
+    """A manager would ignore the unknown parameter of a change, and make the change."""
+    return method == "GET" or program == "broker"
 
 
 def discover(server: Server, paths: set[str]) -> Iterator[Name]:
@@ -57,8 +43,7 @@ def discover(server: Server, paths: set[str]) -> Iterator[Name]:
         for method in set(re.findall(r"\w+", response.getheader("Allow", ""))) - {"HEAD"}:
             subject = f"{server.program} {method} {path}"
             yield Name("routes", subject, "exists")
-            # A manager would ignore the unknown parameter of a change, and make the change.
-            if method == "GET" or server.program == "broker":
+            if lists_parameters(server.program, method):
                 yield from (Name("routes", subject, f"?{name}") for name in _parameters(server, method, target))
 
 

@@ -19,12 +19,14 @@ def without_tests(code: str) -> str:
 
 
 def paths(code: str) -> set[str]:
-    console_files = re.findall(r'\(\s*"(/[\w.-]+)",[^()]*include_(?:str|bytes)!', code)
-    return {*re.findall(r'\.(?:route|nest)(?:_service)?\(\s*"(/[^"]*)"', code), *console_files}
+    console_files = re.findall(r'\(\s*"(/[\w./-]+)",[^()]*include_(?:str|bytes)!', code)
+    routes = re.findall(r'\.(?:route|nest)(?:_service)?\(\s*"(/[^"]*)"', code)
+    # OpenAPI has no mark for a parameter that spans several segments.
+    return {*(route.replace("{*", "{") for route in routes), *console_files}
 
 
 def metrics(code: str) -> set[str]:
-    return set(re.findall(r'\(\s*"(flotilla_\w+)",\s*"', code))
+    return set(re.findall(r'\(\s*"((?:flotilla|process)_\w+)",\s*"', code))
 
 
 def hidden(code: str) -> set[str]:

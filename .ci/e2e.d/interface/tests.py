@@ -1,11 +1,15 @@
 """Shows that each check of the interface can fail. selftest.py runs these tests."""
 
+import json
 import tempfile
 import unittest
 from pathlib import Path
 
-from . import coverage, metrics, recording, routes, source
+import pages
+
+from . import conformance, coverage, metrics, openapi, recording, source
 from .commands import Command
+from .conformance import JSON, Exchange
 from .observer import key_paths
 from .recording import Name
 
@@ -25,6 +29,7 @@ Options:
           - full: More
 
           [default: full]
+          [aliases: --level]
 """
 CODE = """
 #[cfg(test)]
@@ -63,7 +68,16 @@ class Interface(unittest.TestCase):
 
     def test_flags_defaults_and_values_are_names_but_wording_is_not(self) -> None:
         tier = {f"--tier {text}" for text in ("VALUE", "accepts core", "accepts full", "defaults to full")}
-        self.assertEqual({name.text for name in Command("sim run", HELP).names()}, {"--help", "argument 1", *tier})
+        found = {name.text for name in Command("sim run", HELP).names()}
+        self.assertEqual(found, {"--help", "argument 1", "--level VALUE", *tier})
+
+    def test_the_alias_of_a_command_is_a_name(self) -> None:
+        found = Command("flotilla topic", "\nCommands:\n  list  Lists them [aliases: ls]\n  help  Helps\n").names()
+        self.assertEqual({name.text for name in found}, {"--help", "ls stands for list"})
+
+    def test_flotilla_needs_each_flag_of_broker_and_manager(self) -> None:
+        names = recording.read() | {Name("commands", "manager status", "--new")}
+        self.assertEqual(coverage.without_counterpart(names), ["flotilla cluster status lacks --new"])
 
     def test_keys_are_found_in_every_item_of_a_list(self) -> None:
         found = set(key_paths([{"a": None}, {"a": {"b": 1}, "settings": {"any": 1}}]))
@@ -89,7 +103,39 @@ class Interface(unittest.TestCase):
             Name("routes", "broker GET /topics", "?new"),
             Name("commands", "broker new", "--json"),
         }
-        calls = [f"no scenario calls broker {what}" for what in ("PUT /topics", "new")]
-        entries = [f"endpoints.toml lacks broker {what}" for what in ("GET /topics?new", "PUT /topics")]
+        calls = [f"no scenario calls {what}" for what in ("broker PUT /topics", "flotilla new")]
+        entries = [f"openapi.yaml lacks broker {what}" for what in ("GET /topics?new", "PUT /topics")]
         self.assertEqual(coverage.never_called(names), calls)
-        self.assertEqual(coverage.undescribed(names, routes.described()), entries)
+        self.assertEqual(coverage.undescribed(names), entries)
+
+    def test_a_described_route_must_exist(self) -> None:
+        names = recording.read() - {Name("routes", "broker GET /acls", "exists")}
+        self.assertEqual(coverage.undescribed(names), ["openapi.yaml describes broker GET /acls, which does not exist"])
+
+    def test_an_invalid_document_is_found(self) -> None:
+        text = pages.read(openapi.FILES["broker"])
+        for sound in ("{type: integer, description: The number of partitions}", "{size: {type: integer}}"):
+            with self.subTest(sound):
+                broken = text.replace(sound, sound.replace("integer", "int"))
+                self.assertTrue(conformance.document_problems("broker", broken))
+
+    def test_each_difference_from_the_document_is_a_violation(self) -> None:
+        topic = {"name": "a", "partitions": 1, "replicas": 1}
+        sound = Exchange("broker", "POST", "/topics", b'{"name": "a"}', 201, JSON, json.dumps(topic))
+        relayed = sound._replace(program="manager", target="/v1/data/topics")
+        self.assertEqual(conformance.violations([sound, relayed]), [])
+        for expected, exchange in {
+            "undocumented route": sound._replace(method="PUT"),
+            "undocumented status": sound._replace(status=200),
+            "undocumented media type": sound._replace(media_type="text/plain"),
+            "undocumented parameter": sound._replace(target="/topics?new=1"),
+            "'name' is a required property": sound._replace(body=b"{}"),
+            "is not of type 'integer'": sound._replace(text=json.dumps({**topic, "replicas": "1"})),
+            "'new' was unexpected": relayed._replace(text=json.dumps({**topic, "new": 1})),
+            "topics[]: Unevaluated": sound._replace(
+                method="GET", status=200, text=json.dumps({"topics": [{**topic, "new": 1}]})
+            ),
+        }.items():
+            with self.subTest(expected):
+                (found,) = conformance.violations([exchange])
+                self.assertIn(expected, found)

@@ -1,10 +1,11 @@
 """Compares the interface of the programs with its recording. See interface/README.md."""
 
-from interface import coverage, recording, survey
+import pages
+from interface import conformance, coverage, openapi, recording, survey
 from report import Report
 from stage import Stage
 
-TITLE = "commands, JSON keys, routes, metrics and exit codes are as recorded"
+TITLE = "commands, JSON keys, routes, metrics and exit codes are as recorded, and as in OpenAPI"
 SECONDS = 300
 
 
@@ -17,7 +18,13 @@ def play(stage: Stage, report: Report) -> None:
     report.check_none(
         "no name is new; else record it with `.ci/interface record`", recording.missing(found.names, recorded), shown=50
     )
-    report.check_none("the survey reaches all that the source declares", coverage.gaps(found.names))
+    report.check_none("the survey, the source and the OpenAPI documents agree", coverage.gaps(found.names))
+    served = {exchange.program: exchange.text for exchange in found.exchanges if exchange.target == "/openapi.yaml"}
+    for program, file in openapi.FILES.items():
+        report.check(f"a {program} serves {file}", served[program] == pages.read(file))
+        report.check_none("that is valid OpenAPI 3.1", conformance.document_problems(program, served[program]))
+    report.note("validated", f"{len(found.exchanges)} different requests with their responses")
+    report.check_none("each is as its document describes it", conformance.violations(found.exchanges), shown=50)
     report.check_none(
         "the help texts and reference pages are current; else run `.ci/interface record`", recording.stale(found.texts)
     )

@@ -8,9 +8,22 @@ from .markdown import code, prose, table
 INTRODUCTION = """\
 # Metrics
 
-Managers, and brokers that run with `--http`, serve `GET /metrics` in Prometheus's text format, without authentication.
-No label names a topic or a partition. Only the leading manager reports the `flotilla_cluster_` metrics, so a sum over
-all nodes is correct, and they are absent while no manager leads."""
+Each broker and each manager serves `GET /metrics` on its HTTP port, in Prometheus's text format. Only the leading
+manager reports the `flotilla_cluster_` metrics, so a sum over all nodes is correct, and they are absent while no
+manager leads. A process that runs a broker and a manager reports the same `process_` metrics on both ports.
+
+A scrape needs no login, except for the series that name a topic or a group. These need an
+[accepted host name](../operate/security.md#host-names) and, once clients must log in, a user that may `describe` the
+topic or the group. `flotilla_named_series_hidden` is 1 if a scrape lacks them for its host name or its login.
+
+No label names a partition, and each broker bounds the number of series:
+
+| series | at most | beyond that |
+|---|---|---|
+| bytes and records of a topic | the first 1,000 topics with traffic | summed up as `topic="(other)"` |
+| `flotilla_topic_log_bytes` | the 1,000 largest topics | summed up as `topic="(other)"` |
+| `flotilla_consumer_group_lag` | the 2,000 largest lags, among the first 2,000 groups that it coordinates | left out |
+| `flotilla_consumer_group_members` | the groups that have a series of lag | left out |"""
 SECTIONS = {"All nodes": {"broker", "manager"}, "Brokers": {"broker"}, "Managers": {"manager"}}
 MAX_VALUES_SHOWN = 12
 

@@ -1,6 +1,7 @@
-"""The commands of `broker` that talk to a cluster."""
+"""The commands of `broker` that talk to a cluster, and the HTTP responses that need their members and transactions."""
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from cluster import Cluster
@@ -8,20 +9,25 @@ from stage import binary
 from transactions.raw import Producer, unkeyed
 
 from ..observer import WITHIN, Observer
+from ..routes import Server
 
-Broker = Callable[..., str]
+Broker = Request = Callable[..., str]
 
 
 def play(observer: Observer, cluster: Cluster) -> None:
-    def broker(name: str, *arguments: object, **expected: Any) -> str:
-        return observer.command(f"broker {name}", *arguments, "--json", "--bootstrap", cluster.kafka(1), **expected)
+    def run(program: str, name: str, *arguments: object, **expected: Any) -> str:
+        return observer.command(f"{program} {name}", *arguments, "--json", "--bootstrap", cluster.kafka(1), **expected)
 
+    broker, flotilla = partial(run, "broker"), partial(run, "flotilla")
+    request = partial(observer.request, Server("broker", cluster.queue_port[1]))
     _topics(broker)
-    _groups(broker, cluster)
-    _transactions(broker, cluster)
+    _groups(broker, request, cluster)
+    _transactions(broker, request, cluster)
     _security(broker, cluster)
     broker("produce", "lines", "text")
     broker("consume", "lines", "--from-beginning", "--count", 2, filled=".all_headers[]")
+    flotilla("topic produce", "lines", "text")
+    flotilla("topic consume", "lines", "--offset", 0, "--count", 2, filled=".all_headers[]")
     broker("verify", "--seconds", 1)
     broker("bench", "--seconds", 1, "--partitions", 1, "--records-of", 10)
 
@@ -36,24 +42,28 @@ def _topics(broker: Broker) -> None:
     broker("topic describe", "absent", case="unknown", status=1)
     broker("topic alter", "orders", "--config", "cleanup.policy=compact", case="configs")
     broker("topic describe", "orders", case="compacted", filled=".partitions[].compaction.")
+    broker("topic alter", "orders", "--replicas", 2, case="replicas")
     broker("topic delete", "orders", "--yes")
 
 
-def _groups(broker: Broker, cluster: Cluster) -> None:
+def _groups(broker: Broker, request: Request, cluster: Cluster) -> None:
     consume = [binary("broker"), "consume", "lines", "--group", "live", "--follow", "--bootstrap", cluster.bootstrap]
     broker("group reset-offsets", "idle", "--topic", "lines", "--to", "earliest", filled=".partitions[]")
     member = cluster.stage.process("member", consume).start()
     broker("group describe", "live", filled=".members[] .partitions[]")
+    request("GET /groups/{group}", group="live", filled=".members[]")
+    request("DELETE /groups/{group}", group="live", case="has members", status=409)
     member.terminate(WITHIN)
     broker("group list", filled=".[]")
     broker("group delete", "idle", "--yes")
     broker("group describe", "absent", case="unknown", status=1)
 
 
-def _transactions(broker: Broker, cluster: Cluster) -> None:
+def _transactions(broker: Broker, request: Request, cluster: Cluster) -> None:
     broker("topic create", "transfers", "--partitions", 1)
     Producer(cluster, "teller", "transfers").write(unkeyed("open"))
     broker("transaction list", filled=".[]")
+    request("GET /transactions", filled=".transactions[].topics.")
     broker("transaction describe", "teller", filled=".partitions[]")
     broker("transaction describe", "absent", case="unknown", status=1)
     broker("transaction abort", "teller")

@@ -1,5 +1,7 @@
 """The HTTP API of a broker. It leaves the topic `lines` with two records, and the consumer group `reader`."""
 
+import json
+from collections.abc import Callable
 from functools import partial
 
 from cluster import Cluster
@@ -7,10 +9,12 @@ from cluster import Cluster
 from ..observer import Observer
 from ..routes import Server
 
+Request = Callable[..., str]
+
 
 def play(observer: Observer, cluster: Cluster) -> None:
     request = partial(observer.request, Server("broker", cluster.queue_port[1]), topic="lines")
-    for path in ("/", "/healthz", "/readyz"):
+    for path in ("/", "/healthz", "/readyz", "/openapi.yaml"):
         request(f"GET {path}")
     request("POST /topics", b'{"name": "lines", "partitions": 1, "replicas": 3}', status=201)
     request("POST /topics", b'{"name": "lines"}', case="exists", status=409)
@@ -25,7 +29,50 @@ def play(observer: Observer, cluster: Cluster) -> None:
     request("GET /topics/{topic}/size?consumer=reader")
     for route in ("messages", "size"):
         request(f"GET /topics/{{topic}}/{route}?consumer=reader&isolation=read_uncommitted")
-    request("GET /groups", filled=".groups[]")
-    request("POST /topics", b'{"name": "brief"}', status=201)
-    request("DELETE /topics/{topic}", topic="brief")
-    request("DELETE /topics/{topic}", topic="brief", case="unknown", status=404)
+    _search(request)
+    _groups(request)
+    _access(request)
+    request("GET /brokers", filled=".brokers[].topics.")
+    _topic(partial(request, topic="brief"))
+
+
+def _search(request: Request) -> None:
+    search = partial(request, "POST /topics/{topic}/search")
+    first = json.loads(search(b'{"from": "1h", "partition": 0, "max": 1}', filled=".messages[] .next."))
+    search(json.dumps({"next": first["next"], "follow": True}).encode(), filled=".messages[].value_base64")
+    search(b'{"filter": "absent"}')
+    search(b'{"max": 0}', case="invalid", status=400)
+
+
+def _groups(request: Request) -> None:
+    request("GET /groups", filled=".groups[].topics.")
+    request = partial(request, group="brief")
+    request("POST /groups/{group}/offsets", b'{"to": "earliest", "topic": "lines"}', filled=".partitions[]")
+    request("POST /groups/{group}/offsets", b'{"shift_by": 1, "topic": "lines", "partition": 0, "dry_run": true}')
+    request("GET /groups/{group}", filled=".partitions[]")
+    request("DELETE /groups/{group}")
+    for method in ("GET", "DELETE"):
+        request(f"{method} /groups/{{group}}", case="unknown", status=404)
+
+
+def _access(request: Request) -> None:
+    request = partial(request, name="brief")
+    request("PUT /users/{name}", b'{"password": "only for this test"}')
+    request("GET /users", filled=".users[]")
+    acl = {"user": "brief", "effect": "allow", "operation": "read", "resource": "topic", "name": "lines"}
+    request("PATCH /acls", json.dumps({"add": [acl]}).encode())
+    listed = json.loads(request("GET /acls", filled=".acls[]"))
+    request("PATCH /acls", json.dumps({"remove": listed["acls"]}).encode())
+    request("DELETE /users/{name}")
+    request("DELETE /users/{name}", case="unknown", status=404)
+
+
+def _topic(request: Request) -> None:
+    request("POST /topics", b'{"name": "brief", "partitions": 1, "configs": {"retention.ms": "7d"}}', status=201)
+    request("PATCH /topics/{topic}", b'{"partitions": 2}')
+    request("PATCH /topics/{topic}", b'{"configs": {"retention.ms": null, "max.message.bytes": 1000}}')
+    request("POST /topics/{topic}/messages", bytes(2000), case="too large", status=413)
+    request("GET /topics/{topic}", filled=".partitions[] .configs[]")
+    request("DELETE /topics/{topic}")
+    for method in ("GET", "DELETE"):
+        request(f"{method} /topics/{{topic}}", case="unknown", status=404)

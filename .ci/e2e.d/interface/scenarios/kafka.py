@@ -1,4 +1,4 @@
-"""The Kafka port of a broker: its API versions, and its metrics while a client has used up its share of memory."""
+"""The Kafka port of a broker: its API versions, and its metrics, also while a client is at its memory limit."""
 
 import socket
 import struct
@@ -19,6 +19,7 @@ TOPIC, FETCH_BYTES = "large", 50 << 20
 
 def play(observer: Observer, cluster: Cluster) -> None:
     _api_versions(observer, cluster.kafka_port[1])
+    until("a coordinator reports a lag", lambda: _reports_lag(observer, cluster), WITHIN, every=0.2)
     cluster.create_topic(TOPIC, 1, replicas=1)
     leader = cluster.wait_led(TOPIC, 1)[0]
     server = Server("broker", cluster.queue_port[leader])
@@ -26,9 +27,9 @@ def play(observer: Observer, cluster: Cluster) -> None:
         observer.request(server, "POST /topics/{topic}/messages", bytes(1_000_000), status=201, topic=TOPIC)
 
     def all_have_samples() -> bool:
-        scraped = observer.request(server, "GET /metrics")
-        metrics.collect(observer.metrics, "broker", scraped)
-        return 'client="' in scraped and 'queue="' in scraped
+        scraped = _scrape(observer, server)
+        by_topic = (metric for name, metric in observer.metrics.items() if name.startswith("flotilla_topic_"))
+        return 'client="' in scraped and 'queue="' in scraped and all(metric.labels for metric in by_topic)
 
     fetch = struct.pack(">iiiibi", -1, 0, 1, FETCH_BYTES, 0, 1) + wire.string(TOPIC)
     fetch += struct.pack(">iiqi", 1, 0, 0, FETCH_BYTES)
@@ -36,8 +37,18 @@ def play(observer: Observer, cluster: Cluster) -> None:
         for _ in range(16):
             connection = unread.enter_context(wire.Connection(cluster.kafka(leader)))
             connection.socket.sendall(_request(wire.FETCH, wire.FETCH_VERSION, fetch) * 8)
-        until("the broker's metrics have the labels client and queue", all_have_samples, WITHIN, every=0.2)
+        until("the broker's metrics have the labels client, queue and topic", all_have_samples, WITHIN, every=0.2)
     cluster.broker("topic", "delete", TOPIC, "--yes")
+
+
+def _scrape(observer: Observer, server: Server) -> str:
+    scraped = observer.request(server, "GET /metrics")
+    metrics.collect(observer.metrics, "broker", scraped)
+    return scraped
+
+
+def _reports_lag(observer: Observer, cluster: Cluster) -> bool:
+    return any('group="' in _scrape(observer, Server("broker", port)) for port in cluster.queue_port.values())
 
 
 def _api_versions(observer: Observer, port: int) -> None:

@@ -21,6 +21,7 @@ DRAINING = "/v1/brokers/{id}/draining"
 def play(observer: Observer, cluster: Cluster) -> None:
     scenario = Scenario(observer, cluster)
     scenario.healthy()
+    scenario.relay()
     scenario.changes()
     scenario.leaders_move()
     scenario.replicas_move()
@@ -44,16 +45,33 @@ class Scenario:
             self.command(name, "--json", filled=".")
         for path in ("/", "/healthz", "/readyz", "/v1/brokers", "/v1/topics", "/v1/partitions", "/v1/events", DRAINING):
             self.request(f"GET {path}")
-        self.request("GET /v1/groups", filled=".groups[]")
+        self.request("GET /openapi.yaml")
+        self.request("GET /v1/topics?contains=INE", filled=".topics[]")
+        self.request("GET /v1/topics?limit=0", case="invalid", status=400)
+        self.request("GET /v1/groups", filled=".groups[].topics.")
         partition = partial(self.request, "GET /v1/topics/{topic}/partitions/{partition}", topic="lines")
         partition(partition=0, filled=".replicas[].progress. .elections[]")
         partition(partition=9, case="unknown", status=404)
         until("the manager's metrics have the label queue", self._scrape, WITHIN)
 
+    def relay(self) -> None:
+        self.request("GET /v1/data/{path}", path="topics", case="no token", status=403)
+        for method, path, body, status in (
+            ("POST", "topics", b'{"name": "relayed", "partitions": 1}', 201),
+            ("PATCH", "topics/relayed", b'{"configs": {"retention.ms": "1h"}}', 200),
+            ("GET", "topics", None, 200),
+            ("DELETE", "topics/relayed", None, 200),
+            ("PUT", "users/relayed", b'{"password": "only for this test"}', 200),
+        ):
+            self.change(f"{method} /v1/data/{{path}}", body, path=path, status=status)
+        self.change("GET /v1/data/{path}", path="topics/absent", case="unknown", status=404)
+
     def changes(self) -> None:
         for route, case, status in (
             ("PUT /v1/nodes/{id}/disk", "", 200),
             ("DELETE /v1/brokers/{id}", "has replicas", 409),
+            ("PUT /v1/managers/{id}", "not listed", 409),
+            ("DELETE /v1/managers/{id}", "unknown", 404),
             ("PUT /v1/superusers/{name}", "", 200),
             ("PUT /v1/access", "", 200),
             ("DELETE /v1/access", "", 200),
