@@ -1,6 +1,7 @@
 // Managers, and the table of brokers and topics: one square for each copy of a partition.
 
 import { count, find, make, show, write } from "./page.js";
+import { link } from "./widgets.js";
 
 /** More squares than this are not readable. Then the table has only numbers. */
 const MAX_SQUARES = 6000;
@@ -52,13 +53,18 @@ export function showBoard(brokers, partitions, summary) {
     update,
   });
   keepOneTabStop();
-  write(find("note"), summary ? "There are too many partitions to show each. Choose a topic." : noteFor(topics));
+  write(find("note"), summary ? noteForNumbers(summary) : noteFor(topics));
   find("legend").hidden = !topics.length || Boolean(summary);
+}
+
+function noteForNumbers({ topics, count: all }) {
+  const part = topics.length < all ? ` These are the first ${topics.length} of ${count(all, "topic")}.` : "";
+  return `There are too many partitions to show each.${part} Search for a topic, or open one.`;
 }
 
 function noteFor(topics) {
   if (topics.length) return "";
-  return find("filter").value ? "No topic begins with this." : "There is no topic yet.";
+  return find("filter").value ? "No topic has this in its name." : "There is no topic yet.";
 }
 
 function byTopic(partitions) {
@@ -102,15 +108,10 @@ function duration(seconds) {
   return seconds < 7200 ? `${Math.floor(seconds / 60)} min` : `${Math.floor(seconds / 3600)} h`;
 }
 
-/** The first cell has the name. It finds this topic, or all again. */
+/** The first cell has the name, which leads to the topic's page. */
 function makeRow({ name }) {
-  const button = make("button", { type: "button", title: name }, name);
-  button.addEventListener("click", () => {
-    const filter = find("filter");
-    filter.value = filter.value === name ? "" : name;
-    filter.dispatchEvent(new Event("input"));
-  });
-  return make("tr", {}, make("th", { scope: "row" }, button, make("small")));
+  const page = Object.assign(link("topics", name), { title: name });
+  return make("tr", {}, make("th", { scope: "row" }, page, make("small")));
 }
 
 function writeNumbers(row, partitions, incomplete) {
@@ -154,7 +155,7 @@ function stateOf(partition, broker) {
   return partition.in_sync.includes(broker.id) ? "copy" : "behind";
 }
 
-const squares = () => [...find("topics").querySelectorAll("a:not([data-state=none])")];
+const squares = () => [...find("topics").querySelectorAll("td a:not([data-state=none])")];
 
 /** Tab reaches the table once. The arrow keys move in it. */
 function keepOneTabStop() {
@@ -168,7 +169,7 @@ function keepOneTabStop() {
 }
 
 function onKey(event) {
-  const from = event.target.closest("a");
+  const from = event.target.closest("td a");
   const step = { ArrowLeft: -1, ArrowRight: 1, ArrowUp: 0, ArrowDown: 0 }[event.key];
   if (!from || step === undefined) return;
   event.preventDefault();
@@ -188,7 +189,7 @@ function onKey(event) {
 
 /** Marks the copies of one partition on all brokers, and no others. */
 export function mark(className, href) {
-  for (const square of find("topics").querySelectorAll("a")) {
+  for (const square of find("topics").querySelectorAll("td a")) {
     square.classList.toggle(className, square.getAttribute("href") === href);
   }
 }

@@ -1,11 +1,14 @@
 // The console of a Flotilla cluster. It asks one manager once a second, and at once after an event.
 
 import { listen, mark, room, showBoard, showManagers } from "./board.js";
+import { data } from "./api.js";
 import { consoles, showDev } from "./dev.js";
 import { followEvents } from "./events.js";
+import { printable } from "./format.js";
 import { showGroups } from "./groups.js";
 import { chosen, showPartition } from "./partition.js";
 import { ask, count, find, make, pause, show, visible, write } from "./page.js";
+import { isOverview, route, title } from "./router.js";
 
 const INTERVAL_MS = 1000;
 /** With this many partitions, each answer takes the manager some time. Then the page asks less often. */
@@ -19,18 +22,20 @@ let brokerCount = 3;
 let answeredAt = Date.now();
 let interval = INTERVAL_MS;
 let wake = () => {};
+/** What the title of the tab says of the health. */
+let sign = "";
 
 async function refresh() {
-  const prefix = encodeURIComponent(find("filter").value.trim());
+  if (!isOverview()) return showHealth(await ask("/v1/status"));
+  const part = encodeURIComponent(find("filter").value.trim());
   const [status, details, page, balance] = await Promise.all([
     ask("/v1/status"),
     ask("/v1/brokers"),
-    ask(`/v1/partitions?limit=${room(brokerCount)}&prefix=${prefix}`),
+    ask(`/v1/partitions?limit=${room(brokerCount)}&contains=${part}`),
     ask("/v1/rebalance"),
   ]);
-  const summary = page.next && (await ask(`/v1/topics?prefix=${prefix}`));
+  const summary = page.next && (await ask(`/v1/topics?contains=${part}`));
   brokerCount = details.length;
-  interval = status.partition_count < MANY_PARTITIONS ? INTERVAL_MS : LONG_INTERVAL_MS;
   showHealth(status);
   showManagers(status);
   showBoard(details, page.partitions, summary);
@@ -42,13 +47,21 @@ async function refresh() {
 function showHealth({ problems, manager, brokers, partition_count, moving }) {
   const isHealthy = problems.length === 0;
   document.body.dataset.health = isHealthy ? "good" : "bad";
-  document.title = isHealthy ? "Flotilla" : `(${problems.length}) Flotilla`;
+  interval = partition_count < MANY_PARTITIONS ? INTERVAL_MS : LONG_INTERVAL_MS;
+  showSign(isHealthy ? "" : `(${problems.length}) `, isHealthy ? "Healthy" : count(problems.length, "problem"));
   write(find("verdict"), isHealthy ? "The cluster is healthy." : "The cluster needs attention.");
   const facts = [count(brokers.length, "broker"), count(partition_count, "partition")];
   if (moving) facts.push(`${moving} moving`);
   write(find("source"), `${facts.join(", ")} \u00b7 manager ${manager} answers`);
   showLines(isHealthy ? [whatMayStop(brokers)] : problems);
   find("others").replaceChildren();
+}
+
+/** The health in short, for the other pages. */
+function showSign(inTitle, words) {
+  sign = inTitle;
+  document.title = sign + title();
+  write(find("pulse"), words);
 }
 
 /** The line below "The cluster is healthy." So the page does not move when the first problem comes. */
@@ -73,7 +86,7 @@ const parts = (problem, place) => [`${place} ${problem.replace(/\d+ s\b/, "")}`,
 
 /** Sets the commands in a sentence in another font. */
 function withCommands(text) {
-  const pieces = text.split(/(manager (?:replace|drain|decommission) [\w-]+)/);
+  const pieces = text.split(/(flotilla cluster (?:replace|drain|decommission|add-manager|partitions|log recover) [\w-]+)/);
   return pieces.map((piece, place) => (place % 2 ? make("code", {}, piece) : piece));
 }
 
@@ -86,7 +99,7 @@ function showBalance({ replicas, leaders, copying, reasons }) {
 
 function showSilence(error) {
   document.body.dataset.health = "unknown";
-  document.title = "? Flotilla";
+  showSign("? ", "No answer");
   write(find("source"), "");
   const manager = `The manager at ${location.host}`;
   write(find("verdict"), error.status ? `${manager} refuses to answer.` : `${manager} does not answer.`);
@@ -118,13 +131,22 @@ async function run() {
 }
 
 async function runGroups() {
-  while (await showGroups()) {
+  while (!isOverview() || (await showGroups())) {
     await pause(GROUPS_INTERVAL_MS);
     await visible();
   }
 }
 
+async function showUser() {
+  const { me } = await data("/users").catch(() => ({}));
+  write(find("user"), printable(me ?? ""));
+}
+
 async function onChoice() {
+  const wasHidden = find("overview").hidden;
+  route();
+  document.title = sign + title();
+  if (wasHidden && isOverview()) wake();
   mark("chosen", location.hash);
   await showPartition().catch(showSilence);
   if (chosen()) find("partition-name").focus({ preventScroll: true });
@@ -138,6 +160,7 @@ function onEscape(event) {
   square?.focus();
 }
 
+route();
 listen();
 addEventListener("hashchange", onChoice);
 addEventListener("keydown", onEscape);
@@ -145,3 +168,4 @@ find("filter").addEventListener("input", () => wake());
 followEvents(() => wake());
 run();
 runGroups();
+showUser();

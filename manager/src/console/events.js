@@ -14,7 +14,7 @@ export async function followEvents(onNews) {
     if (events.length) {
       const isFirst = last === 0;
       last = events.at(-1).time_us;
-      add(events, !isFirst);
+      add(events.slice(-MAX_SHOWN), !isFirst);
       if (!isFirst) onNews();
     } else {
       // A manager that many pages ask answers at once.

@@ -1,4 +1,4 @@
-//! The console: a page for browsers that shows the cluster, in this folder as HTML, CSS and JavaScript.
+//! The console: a page for browsers that shows the cluster and its data, in this folder as HTML, CSS and JavaScript.
 //!
 //! The program contains the files, and the page loads nothing else: the headers forbid it. It reads `/v1` as every
 //! other client does, and inserts what it gets as text, never as HTML.
@@ -25,25 +25,54 @@ GET /metrics        for Prometheus
 GET /cluster        the cluster as JSON
 GET /v1/status      whether the cluster is healthy, and what to do
 GET /v1/brokers     the brokers and their addresses
-GET /v1/topics      the topics: ?prefix=  ?limit=  ?after=
-GET /v1/partitions  the partitions: ?prefix=  ?limit=  ?after=
+GET /v1/topics      the topics: ?prefix=  ?contains=  ?limit=  ?after=
+GET /v1/partitions  the partitions: ?prefix=  ?contains=  ?limit=  ?after=
 GET /v1/events      what has happened. With ?after=TIME_US it waits for more
 GET /v1/groups      the consumer groups, as a broker knows them
 GET /v1/rebalance   what moves next, or why nothing does
 GET /v1/topics/TOPIC/partitions/N  the replicas of a partition, as they are now
+ANY /v1/data/PATH   a broker's /PATH, with the ACLs of the user: /v1/data/topics
+GET /openapi.yaml   all endpoints, as an OpenAPI document
 ";
 
 /// The files of the page: path, type and content.
-const FILES: [(&str, &str, &str); 9] = [
+const FILES: &[(&str, &str, &str)] = &[
     ("/console.css", "text/css", include_str!("console.css")),
+    ("/pages.css", "text/css", include_str!("pages.css")),
     ("/console.svg", "image/svg+xml", include_str!("console.svg")),
-    ("/console.js", SCRIPT, include_str!("console.js")),
-    ("/page.js", SCRIPT, include_str!("page.js")),
+    ("/acls.js", SCRIPT, include_str!("acls.js")),
+    ("/address.js", SCRIPT, include_str!("address.js")),
+    ("/api.js", SCRIPT, include_str!("api.js")),
     ("/board.js", SCRIPT, include_str!("board.js")),
-    ("/partition.js", SCRIPT, include_str!("partition.js")),
-    ("/events.js", SCRIPT, include_str!("events.js")),
-    ("/groups.js", SCRIPT, include_str!("groups.js")),
+    ("/brokers.js", SCRIPT, include_str!("brokers.js")),
+    ("/chart.js", SCRIPT, include_str!("chart.js")),
+    ("/configs.js", SCRIPT, include_str!("configs.js")),
+    ("/console.js", SCRIPT, include_str!("console.js")),
+    ("/consumers.js", SCRIPT, include_str!("consumers.js")),
+    ("/content.js", SCRIPT, include_str!("content.js")),
     ("/dev.js", SCRIPT, include_str!("dev.js")),
+    ("/dialog.js", SCRIPT, include_str!("dialog.js")),
+    ("/events.js", SCRIPT, include_str!("events.js")),
+    ("/format.js", SCRIPT, include_str!("format.js")),
+    ("/group.js", SCRIPT, include_str!("group.js")),
+    ("/groups.js", SCRIPT, include_str!("groups.js")),
+    ("/page.js", SCRIPT, include_str!("page.js")),
+    ("/partition.js", SCRIPT, include_str!("partition.js")),
+    ("/record.js", SCRIPT, include_str!("record.js")),
+    ("/records.js", SCRIPT, include_str!("records.js")),
+    ("/reset.js", SCRIPT, include_str!("reset.js")),
+    ("/router.js", SCRIPT, include_str!("router.js")),
+    ("/search.js", SCRIPT, include_str!("search.js")),
+    ("/send.js", SCRIPT, include_str!("send.js")),
+    ("/series.js", SCRIPT, include_str!("series.js")),
+    ("/table.js", SCRIPT, include_str!("table.js")),
+    ("/tabs.js", SCRIPT, include_str!("tabs.js")),
+    ("/throughput.js", SCRIPT, include_str!("throughput.js")),
+    ("/topic.js", SCRIPT, include_str!("topic.js")),
+    ("/topics.js", SCRIPT, include_str!("topics.js")),
+    ("/transactions.js", SCRIPT, include_str!("transactions.js")),
+    ("/users.js", SCRIPT, include_str!("users.js")),
+    ("/widgets.js", SCRIPT, include_str!("widgets.js")),
 ];
 const SCRIPT: &str = "text/javascript";
 
@@ -108,6 +137,17 @@ mod tests {
                 ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(", "https:"]
             {
                 assert!(!content.contains(forbidden), "{path}: {forbidden}");
+            }
+        }
+    }
+
+    /// One module that is missing keeps the whole page from starting.
+    #[test]
+    fn every_imported_module_is_served() {
+        for (path, _, content) in FILES {
+            for rest in content.split(" from \".").skip(1) {
+                let module = rest.split('"').next().unwrap();
+                assert!(FILES.iter().any(|(served, ..)| *served == module), "{path} imports {module}");
             }
         }
     }

@@ -2,7 +2,8 @@
 
 /** Asks the manager that served this page. Throws an Error with its sentence, or if it does not answer in time. */
 export async function ask(path, { method = "GET", within = 4000 } = {}) {
-  const answer = await fetch(path, { method, cache: "no-store", signal: AbortSignal.timeout(within) });
+  // A relative URL would inherit a login in the page's address, which `fetch` refuses.
+  const answer = await fetch(location.origin + path, { method, cache: "no-store", signal: AbortSignal.timeout(within) });
   const text = await answer.text();
   if (!answer.ok) {
     throw Object.assign(new Error(text.trim() || `status ${answer.status}`), { status: answer.status });
@@ -19,9 +20,15 @@ export async function visible() {
   }
 }
 
+/** @type {(id: string) => HTMLElement} */
 export const find = (id) => document.getElementById(id);
 
-/** Makes an element. Children are elements or texts. */
+/**
+ * Makes an element. Children are elements or texts.
+ * @template {keyof HTMLElementTagNameMap} Tag
+ * @param {Tag} tag @param {Partial<HTMLElementTagNameMap[Tag]>} properties @param {(Node | string)[]} children
+ * @returns {HTMLElementTagNameMap[Tag]}
+ */
 export function make(tag, properties = {}, ...children) {
   const element = Object.assign(document.createElement(tag), properties);
   element.append(...children);
@@ -36,6 +43,9 @@ export function write(element, text) {
 /**
  * Shows one child for each item, in this order. Children with the same key stay, so nothing flickers, and the focus
  * stays where it is.
+ * @template Item
+ * @param {Element} parent @param {Item[]} items
+ * @param {{key?: (item: Item) => unknown, create: (item: Item) => Element, update?: (child: Element, item: Item) => void}} how
  */
 export function show(parent, items, { key = String, create, update = () => {} }) {
   const wanted = new Map(items.map((item) => [String(key(item)), item]));

@@ -1,0 +1,102 @@
+// Requests for data. The manager relays them to a broker, which applies the ACLs of the user who has logged in.
+
+import { visible } from "./page.js";
+
+/** The manager itself gives up after 9 s. */
+const WITHIN_MS = 15_000;
+/** After a request, a page rests at least this many times as long as the request took. */
+const REST_FACTOR = 4;
+
+/** A request has failed. The status is 0 if there was no response. */
+export class Failure extends Error {
+  /** @param {string} message @param {number} status */
+  constructor(message, status) {
+    super(message);
+    this.status = status;
+  }
+}
+
+/** Whether asking again soon may help. @param {unknown} error */
+export const isTransient = (error) => error instanceof Failure && (error.status === 0 || error.status >= 500);
+
+/**
+ * A tag for paths: it escapes each value, so that a name cannot lead to another endpoint.
+ * @param {TemplateStringsArray} texts @param {string[]} names
+ */
+export function path(texts, ...names) {
+  if (names.some((name) => name === "." || name === "..")) {
+    throw new Failure("a browser cannot ask for the names . and ..: use the command line", 400);
+  }
+  return String.raw(texts, ...names.map(encodeURIComponent));
+}
+
+/**
+ * @typedef {object} Options
+ * @property {string} [method]
+ * @property {unknown} [json] The body, as JSON.
+ * @property {BodyInit} [body]
+ * @property {AbortSignal} [signal]
+ */
+
+/** Sends a request to the manager, and returns its JSON. @param {string} target @param {Options} options */
+export async function request(target, { method = "GET", json, body, signal } = {}) {
+  const signals = [AbortSignal.timeout(WITHIN_MS), ...(signal ? [signal] : [])];
+  let response, text;
+  try {
+    body ??= json === undefined ? undefined : JSON.stringify(json);
+    // A relative URL would inherit a login in the page's address, which `fetch` refuses.
+    const url = location.origin + target;
+    response = await fetch(url, { method, body, cache: "no-store", signal: AbortSignal.any(signals) });
+    text = await response.text();
+  } catch {
+    signal?.throwIfAborted();
+    const isChange = method !== "GET" && !target.endsWith("/search");
+    throw new Failure(`the manager does not answer${isChange ? ", so the change may have been made" : ""}`, 0);
+  }
+  if (response.ok) return JSON.parse(text);
+  const isJson = response.headers.get("content-type") === "application/json";
+  const message = (isJson ? JSON.parse(text).error : text.trim()) || `status ${response.status}`;
+  throw new Failure(message.replace(/: create it with POST \/topics$/, ""), response.status);
+}
+
+/** The same for an endpoint of a broker. @param {string} target @param {Options} [options] */
+export const data = (target, options) => request(`/v1/data${target}`, options);
+
+/**
+ * Waits, but no longer than until one of the signals aborts.
+ * @param {number} milliseconds @param {AbortSignal[]} signals @returns {Promise<void>}
+ */
+export function rest(milliseconds, ...signals) {
+  const end = AbortSignal.any([AbortSignal.timeout(milliseconds), ...signals]);
+  return new Promise((resolve) => (end.aborted ? resolve() : end.addEventListener("abort", () => resolve())));
+}
+
+/**
+ * Calls `load` again and again while the page is open and visible. A refusal ends that, because each one is a line in
+ * the audit log. Returns a function that loads again at once.
+ * @param {AbortSignal} signal
+ * @param {number} interval In milliseconds.
+ * @param {(error?: unknown) => void} report Gets each error, and nothing after a success.
+ * @param {() => Promise<void>} load
+ */
+export function poll(signal, interval, report, load) {
+  let waking = new AbortController();
+  (async () => {
+    while (!signal.aborted) {
+      const begun = performance.now();
+      waking = new AbortController();
+      try {
+        await load();
+        report();
+      } catch (error) {
+        if (signal.aborted) return;
+        report(error);
+        if (error instanceof Failure && [401, 403].includes(error.status)) return;
+      }
+      const took = performance.now() - begun;
+      await rest(Math.max(interval, Math.min(REST_FACTOR * took, WITHIN_MS)), signal, waking.signal);
+      await visible();
+    }
+  })();
+  return () => waking.abort();
+}

@@ -1,0 +1,128 @@
+// The brokers with their disks, and what fills the disk of one.
+
+import { href } from "./address.js";
+import { data, Failure, poll, request } from "./api.js";
+import { contains, number, printable, size } from "./format.js";
+import { make } from "./page.js";
+import { numeric, Table } from "./table.js";
+import { badge, bar, card, figures, finder, heading, link, meter, notice, subject } from "./widgets.js";
+
+/**
+ * @typedef {object} Disk
+ * @property {number} id
+ * @property {number | null} disk_bytes
+ * @property {number | null} disk_free_bytes
+ * @property {number} log_bytes
+ * @property {Record<string, number>} topics
+ */
+
+/**
+ * @typedef {object} Broker
+ * @property {number} id
+ * @property {"up" | "draining" | "away"} state
+ * @property {number} partitions
+ * @property {number} leads
+ * @property {string} kafka
+ * @property {string | null} rack
+ * @property {Disk} [disk]
+ */
+
+const INTERVAL_MS = 3000;
+/** From these shares on, a disk is amber and red. */
+const [FILLING, FULL] = [0.8, 0.9];
+const STATES = /** @type {const} */ ({ up: "good", draining: "warn", away: "bad" });
+
+/**
+ * The manager knows the brokers even if none of them answers for the disks.
+ * @param {AbortSignal} signal @param {(brokers: Broker[]) => void} draw
+ */
+async function load(signal, draw) {
+  /** @type {[PromiseSettledResult<Broker[]>, PromiseSettledResult<{brokers: Disk[]}>]} */
+  const [brokers, disks] = await Promise.allSettled([request("/v1/brokers", { signal }), data("/brokers", { signal })]);
+  if (brokers.status === "rejected") throw brokers.reason;
+  const known = disks.status === "fulfilled" ? disks.value.brokers : [];
+  draw(brokers.value.map((broker) => ({ ...broker, disk: known.find(({ id }) => id === broker.id) })));
+  if (disks.status === "rejected") throw disks.reason;
+}
+
+/** The share of the file system that is in use. @param {Broker} broker */
+const used = ({ disk }) => (disk?.disk_bytes ? 1 - (disk.disk_free_bytes ?? 0) / disk.disk_bytes : null);
+
+/** @param {Broker} broker */
+function diskUse(broker) {
+  const share = used(broker);
+  if (share === null) return "\u2013";
+  const gauge = meter(share, "Disk in use", share >= FULL ? "bad" : share >= FILLING ? "warn" : "");
+  const words = `${Math.round(100 * share)}% used, ${size(broker.disk?.disk_free_bytes)} free`;
+  return make("div", { className: "stack" }, gauge, make("small", {}, words));
+}
+
+/** @param {AbortSignal} signal */
+export function brokersPage(signal) {
+  const name = (/** @type {Broker} */ { id }) =>
+    make("a", { href: href("brokers", String(id)), className: "name" }, `Broker\u00a0${id}`);
+  /** @type {Table<Broker>} */
+  const table = new Table("Brokers", ({ id }) => id, [
+    { title: "Broker", cell: name, order: ({ id }) => id },
+    { title: "State", cell: ({ state }) => badge(state, STATES[state]), order: ({ state }) => state },
+    { title: "Kafka address", cell: ({ kafka }) => kafka, className: "minor" },
+    { title: "Rack", cell: ({ rack }) => printable(rack ?? "\u2013"), order: ({ rack }) => rack, className: "minor" },
+    numeric("Replicas", ({ partitions }) => partitions, number, "minor"),
+    numeric("Leads", ({ leads }) => leads, number, "minor"),
+    numeric("Logs", ({ disk }) => disk?.log_bytes, size),
+    { title: "Disk", cell: diskUse, order: (broker) => used(broker) ?? -1, className: "gauge" },
+  ]);
+  const problem = notice();
+  poll(signal, INTERVAL_MS, problem.report, () =>
+    load(signal, (brokers) => table.update(brokers, "No broker has joined.")),
+  );
+  return [heading("Brokers"), problem.element, card(table.element)];
+}
+
+/** @param {AbortSignal} signal @param {string} id */
+export function brokerPage(signal, id) {
+  /** The largest first. @type {[name: string, bytes: number][]} */
+  let topics = [];
+  const facts = figures();
+  /** @type {Table<[name: string, bytes: number]>} */
+  const table = new Table("Topics", ([name]) => name, [
+    { title: "Topic", cell: ([name]) => link("topics", name), order: ([name]) => name },
+    numeric("Size", ([, bytes]) => bytes, size),
+    {
+      title: "",
+      cell: ([, bytes]) => meter(bytes / Math.max(1, topics[0][1]), "Share of the largest"),
+      className: "gauge",
+    },
+  ]);
+  const box = finder("Find topics", draw);
+  const page = subject([], card(facts.element), card(bar("Topics on its disk", box), table.element));
+
+  function draw() {
+    const empty = topics.length ? "No topic has this in its name." : "It reports no topic that you may see.";
+    table.update(
+      topics.filter(([name]) => contains(name, box.value)),
+      empty,
+    );
+  }
+
+  /** @param {Broker[]} brokers */
+  function update(brokers) {
+    const broker = brokers.find((broker) => String(broker.id) === id);
+    if (!broker) throw new Failure(`broker ${id} does not exist`, 404);
+    const { state, partitions, leads, disk } = broker;
+    page.reveal();
+    facts.update({
+      State: state,
+      Replicas: number(partitions),
+      Leads: number(leads),
+      Logs: size(disk?.log_bytes),
+      Free: size(disk?.disk_free_bytes),
+      Disk: size(disk?.disk_bytes),
+    });
+    topics = Object.entries(disk?.topics ?? {}).sort(([, one], [, other]) => other - one);
+    draw();
+  }
+
+  poll(signal, INTERVAL_MS, page.report, () => load(signal, update));
+  return [heading(`Broker ${id}`), ...page.content];
+}

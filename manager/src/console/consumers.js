@@ -1,0 +1,73 @@
+// Lists of consumer groups: all of them, and those of one topic.
+
+import { data, poll } from "./api.js";
+import { contains } from "./format.js";
+import { extendLag } from "./series.js";
+import { numeric, Table } from "./table.js";
+import { badge, card, finder, heading, hint, link, links, notice } from "./widgets.js";
+
+/** @typedef {{group: string, state: string, members: number, lag: number | null, topics: Record<string, number | null>}} Listed */
+
+const INTERVAL_MS = 3000;
+
+/** @param {string} state As Kafka names it. */
+const stateBadge = (state) => badge(state, state === "Stable" ? "good" : state === "Empty" ? "" : "warn");
+
+/**
+ * @param {AbortSignal} signal
+ * @param {(group: Listed) => boolean} isShown
+ * @param {(all: Listed[]) => string} empty
+ * @param {import("./table.js").Column<Listed>[]} columns After the name and the state.
+ */
+function groupList(signal, isShown, empty, columns) {
+  /** @type {Listed[] | undefined} */
+  let groups;
+  /** @type {Table<Listed>} */
+  const table = new Table("Consumer groups", ({ group }) => group, [
+    { title: "Group", cell: ({ group }) => link("groups", group), order: ({ group }) => group },
+    { title: "State", cell: ({ state }) => stateBadge(state), order: ({ state }) => state },
+    ...columns,
+  ]);
+  const problem = notice();
+  const partial = hint("Some groups may be missing: a broker does not answer, or it has more than 200.");
+  partial.hidden = true;
+  const draw = () => groups && table.update(groups.filter(isShown), empty(groups));
+  poll(signal, INTERVAL_MS, problem.report, async () => {
+    const found = await data("/groups", { signal });
+    groups = found.groups;
+    groups?.forEach(({ group, lag }) => extendLag(group, lag));
+    partial.hidden = found.complete;
+    draw();
+  });
+  return { problem: problem.element, content: [table.element, partial], draw };
+}
+
+const members = numeric("Members", (/** @type {Listed} */ { members }) => members, undefined, "minor");
+
+/** @param {AbortSignal} signal */
+export function groupsPage(signal) {
+  const box = finder("Find groups", () => list.draw());
+  const list = groupList(
+    signal,
+    ({ group, topics }) => [group, ...Object.keys(topics)].some((name) => contains(name, box.value)),
+    (all) =>
+      all.length ? "No group has this in its name or its topics." : "There is no consumer group that you may see.",
+    [
+      { title: "Topics", cell: ({ topics }) => links("topics", Object.keys(topics)), className: "minor" },
+      members,
+      numeric("Lag", ({ lag }) => lag),
+    ],
+  );
+  return [heading("Consumer groups", box), list.problem, card(...list.content)];
+}
+
+/** @param {AbortSignal} signal @param {string} topic */
+export function consumersTab(signal, topic) {
+  const list = groupList(
+    signal,
+    ({ topics }) => Object.hasOwn(topics, topic),
+    () => "No group has offsets in this topic.",
+    [members, numeric("Lag in this topic", ({ topics }) => topics[topic])],
+  );
+  return { content: [list.problem, ...list.content] };
+}

@@ -1,0 +1,133 @@
+// One record: a line, which opens to its key, value and headers.
+
+import { href } from "./address.js";
+import { bytesOf, hexDump, hexLine, isBinary, isJson, prettyJson } from "./content.js";
+import { toast } from "./dialog.js";
+import { moment, number, printable, size } from "./format.js";
+import { make } from "./page.js";
+import { bar, button } from "./widgets.js";
+
+/** @import { Content } from "./content.js" */
+/** @typedef {{key?: string | null, key_base64?: string, value?: string | null, value_base64?: string}} Pair */
+
+/**
+ * @typedef {Pair & {
+ *   partition: number, offset: number, timestamp_ms: number, headers?: Pair[], bytes: number, truncated: boolean
+ * }} Message
+ */
+
+/** More characters do not fit into a line. */
+const PREVIEW = 200;
+/** Of the text before a match, a line keeps this much. */
+const BEFORE_MATCH = 30;
+const MAX_HEADERS = 200;
+const COLUMNS = ["Time", "Partition", "Offset", "Key", "Value", "Size"];
+
+/** @param {Pair} pair @param {"key" | "value"} part @returns {Content | null} */
+function contentOf(pair, part) {
+  const base64 = pair[`${part}_base64`];
+  return base64 === undefined ? (pair[part] ?? null) : Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0));
+}
+
+/** The start of a key or value, or the part with the text that was searched. @param {Content | null} content @param {string} filter */
+function preview(content, filter) {
+  if (content === null || content === "") return make("i", {}, content === null ? "null" : "empty");
+  if (isBinary(content)) return make("span", { className: "hex" }, hexLine(bytesOf(content).subarray(0, PREVIEW / 3)));
+  const text = String(content);
+  const at = filter ? text.search(new RegExp(filter.replace(/[$()*+.?[\\\]^{|}]/g, "\\$&"), "iu")) : -1;
+  if (at < 0) return printable(text.slice(0, PREVIEW));
+  const [start, end] = [at > 2 * BEFORE_MATCH ? at - BEFORE_MATCH : 0, at + filter.length];
+  const [before, match, after] = [text.slice(start, at), text.slice(at, end), text.slice(end, end + PREVIEW)].map(
+    printable,
+  );
+  return make("span", {}, start ? "\u2026" : "", before, make("mark", {}, match), after);
+}
+
+/** @param {(Node | string)[]} cells */
+const columns = (cells) => cells.map((cell, at) => make("span", { className: COLUMNS[at].toLowerCase() }, cell));
+
+export const recordHeads = () => make("div", { className: "line heads", ariaHidden: "true" }, ...columns(COLUMNS));
+
+/** @param {string} topic @param {Message} message @param {string} filter @param {boolean} isOpen */
+export function makeRecord(topic, message, filter, isOpen) {
+  const { timestamp_ms, partition, offset, bytes } = message;
+  const previews = [preview(contentOf(message, "key"), filter), preview(contentOf(message, "value"), filter)];
+  const cells = columns([moment(timestamp_ms), String(partition), String(offset), ...previews, size(bytes)]);
+  const record = make("details", { open: isOpen }, make("summary", { className: "line" }, ...cells));
+  record.addEventListener("toggle", () => record.append(details(topic, message)), { once: true });
+  return record;
+}
+
+/** @param {string} topic @param {Message} message */
+function details(topic, message) {
+  const { partition, offset, bytes, truncated, headers = [] } = message;
+  const here = `${href("topics", topic, "records")}?from=offset&offset=${offset}&partition=${partition}`;
+  const parts = [viewer("Value", contentOf(message, "value")), viewer("Key", contentOf(message, "key"))];
+  if (headers.length) parts.push(headerList(headers));
+  if (truncated) {
+    const cut = `This record has ${size(bytes)}, and only its start is shown. flotilla consume prints all of it.`;
+    parts.unshift(make("p", { className: "warning" }, cut));
+  }
+  return make(
+    "div",
+    { className: "record" },
+    ...parts,
+    make("a", { href: here, className: "name" }, "Link to this record"),
+  );
+}
+
+/** @param {Pair[]} headers */
+function headerList(headers) {
+  /** @param {Content | null} content */
+  function whole(content) {
+    if (!content) return preview(content, "");
+    return isBinary(content)
+      ? make("span", { className: "hex" }, hexLine(bytesOf(content)))
+      : printable(String(content));
+  }
+  const rows = headers
+    .slice(0, MAX_HEADERS)
+    .flatMap((header) => [
+      make("dt", {}, whole(contentOf(header, "key"))),
+      make("dd", {}, whole(contentOf(header, "value"))),
+    ]);
+  const title =
+    headers.length > MAX_HEADERS ? `The first ${MAX_HEADERS} of ${number(headers.length)} headers` : "Headers";
+  return make("div", { className: "headers" }, bar(title), make("dl", {}, ...rows));
+}
+
+/** A key or value in the form that suits it, with buttons for the others. @param {string} title @param {Content | null} content */
+function viewer(title, content) {
+  const box = make("pre", { tabIndex: 0, ariaLabel: title });
+  const className = title.toLowerCase();
+  if (!content) {
+    box.append(preview(content, ""));
+    return make("div", { className }, bar(title), box);
+  }
+  const text = typeof content === "string" ? content : new TextDecoder().decode(content);
+  const hasJson = !isBinary(content) && isJson(text);
+  /** @type {Record<string, () => Node | string>} */
+  const forms = {
+    ...(hasJson && { JSON: () => prettyJson(text) }),
+    Text: () => printable(text),
+    Hex: () => hexDump(bytesOf(content)),
+  };
+  const choices = Object.keys(forms).map((form) => button(form, () => choose(form), { name: form }));
+  /** @param {string} form */
+  function choose(form) {
+    for (const choice of choices) choice.ariaPressed = String(choice.name === form);
+    box.className = form.toLowerCase();
+    box.replaceChildren(forms[form]());
+  }
+  choose(isBinary(content) ? "Hex" : Object.keys(forms)[0]);
+  const copy = async () => {
+    await navigator.clipboard.writeText(box.className === "hex" ? hexLine(bytesOf(content)) : text);
+    toast(`The ${className} was copied.`);
+  };
+  // Browsers have a clipboard only for HTTPS and for this computer.
+  const controls = [
+    make("div", { className: "choices" }, ...choices),
+    button("Copy", copy, { hidden: !isSecureContext }),
+  ];
+  return make("div", { className }, bar(title, ...controls), box);
+}

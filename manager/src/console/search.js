@@ -1,0 +1,185 @@
+// Finds records in a topic. A broker reads for a moment per request, so a search shows progress and stops at any time.
+
+import { data, isTransient, path, rest } from "./api.js";
+import { visible } from "./page.js";
+
+/** @import { Message } from "./record.js" */
+/** @import { Topic } from "./topic.js" */
+/** @typedef {Record<string, [from: number, end: number]>} Ranges By partition. */
+/** @typedef {{from: string, partition?: number, filter: string}} Wanted */
+
+/** How many records a search finds before it waits to be asked for more. */
+const PAGE = 50;
+/** The most records that a tail keeps. */
+const TAIL = 200;
+const TAIL_REST_MS = 500;
+/** The first look at the ends of all partitions covers about this many records. */
+const FIRST_LOOK = 2000;
+const MAX_WINDOW = 100_000;
+const MAX_PER_REQUEST = 1000;
+
+/** @param {Message} message */
+export const identity = ({ partition, offset }) => `${partition}/${offset}`;
+
+/** @param {Message} one @param {Message} other */
+const newestFirst = (one, other) =>
+  other.timestamp_ms - one.timestamp_ms || other.offset - one.offset || other.partition - one.partition;
+
+/** @param {Ranges} ranges */
+const length = (ranges) => Object.values(ranges).reduce((sum, [from, end]) => sum + Math.max(0, end - from), 0);
+
+export class Search {
+  /** In the order in which they are shown. @type {Message[]} */
+  messages = [];
+  /** The offsets that were read. */
+  scanned = 0;
+  /** The offsets that are left. */
+  remaining = 0;
+  /** The batches that were too large to read. */
+  skipped = 0;
+  /** The offsets that a tail has left out to keep up. */
+  passed = 0;
+  /** The partitions without a leader. @type {Set<number>} */
+  unavailable = new Set();
+  /** Why a tail waits. @type {unknown} */
+  trouble;
+  /** The offsets of the topic when a search from its end began. */
+  #whole = 0;
+  /** What is left to read. @type {Ranges | undefined} */
+  #left;
+  #topic;
+  #wanted;
+
+  /** @param {string} topic @param {Wanted} wanted `from` is `newest`, `live`, or a place that the broker knows. */
+  constructor(topic, wanted) {
+    this.#topic = topic;
+    this.#wanted = wanted;
+  }
+
+  /**
+   * Finds one more page of records, or follows the topic. After an abort, the next call goes on.
+   * @param {AbortSignal} signal @param {() => void} onProgress
+   */
+  run(signal, onProgress) {
+    if (this.#wanted.from === "newest") return this.#backward(signal, onProgress);
+    return this.#wanted.from === "live" ? this.#tail(signal, onProgress) : this.#forward(signal, onProgress);
+  }
+
+  /**
+   * One request. Only a tail waits for partitions without a leader.
+   * @param {{from?: string, next?: Ranges, max: number, follow?: boolean}} step @param {AbortSignal} signal
+   * @returns {Promise<{messages: Message[], next: Ranges, scanned: number}>}
+   */
+  async #step(step, signal) {
+    const json = { ...step, partition: this.#wanted.partition, filter: this.#wanted.filter };
+    const found = await data(path`/topics/${this.#topic}/search`, { method: "POST", json, signal });
+    signal.throwIfAborted();
+    this.scanned += found.scanned;
+    this.skipped += found.skipped;
+    for (const partition of this.unavailable) if (partition in found.next) this.unavailable.delete(partition);
+    for (const partition of found.unavailable) {
+      this.unavailable.add(partition);
+      if (!step.follow) delete found.next[partition];
+    }
+    if (!found.scanned && length(found.next) && !step.follow) await rest(TAIL_REST_MS, signal);
+    return found;
+  }
+
+  /** @param {AbortSignal} signal @param {() => void} onProgress */
+  async #forward(signal, onProgress) {
+    const full = this.messages.length + PAGE;
+    do {
+      const found = await this.#step(
+        { from: this.#wanted.from, next: this.#left, max: full - this.messages.length },
+        signal,
+      );
+      this.messages.push(...found.messages);
+      this.#left = found.next;
+      this.remaining = length(found.next);
+      onProgress();
+    } while (this.remaining && this.messages.length < full);
+  }
+
+  /** @param {AbortSignal} signal @returns {Promise<Ranges>} */
+  async #everything(signal) {
+    /** @type {Topic} */
+    const { partitions } = await data(path`/topics/${this.#topic}`, { signal });
+    const chosen = partitions.filter(({ partition }) => partition === (this.#wanted.partition ?? partition));
+    if (!chosen.length) throw new Error(`topic '${this.#topic}' has no partition ${this.#wanted.partition}`);
+    for (const { partition, end } of chosen) if (end === null) this.unavailable.add(partition);
+    return Object.fromEntries(chosen.map(({ partition, start, end }) => [partition, [start ?? 0, end ?? 0]]));
+  }
+
+  /**
+   * Logs can only be read forward, so this reads growing windows from their ends. A partition is done for this page when
+   * it has a match that is too old for the page. The next page begins at that match.
+   * @param {AbortSignal} signal @param {() => void} onProgress
+   */
+  async #backward(signal, onProgress) {
+    const left = (this.#left ??= await this.#everything(signal));
+    this.#whole ||= length(left);
+    const [earlier, known] = [this.messages, new Set(this.messages.map(identity))];
+    /** @type {Message[]} */
+    let page = [];
+    /** The offset of the last match that is too old, by partition. @type {Map<number, number>} */
+    const tooOld = new Map();
+    const unfinished = () => Object.entries(left).filter(([at, [from, end]]) => from < end && !tooOld.has(Number(at)));
+    let window = Math.min(PAGE + 1, Math.ceil(FIRST_LOOK / Math.max(1, unfinished().length)));
+    try {
+      for (let open = unfinished(); open.length; open = unfinished(), window = Math.min(4 * window, MAX_WINDOW)) {
+        /** @type {Ranges} */
+        const windows = Object.fromEntries(open.map(([at, [from, end]]) => [at, [Math.max(from, end - window), end]]));
+        const beyond = length(left) - length(windows);
+        for (let next = windows; length(next);) {
+          const found = await this.#step({ next, max: MAX_PER_REQUEST }, signal);
+          page = [...page, ...found.messages.filter((message) => !known.has(identity(message)))].sort(newestFirst);
+          for (const { partition, offset } of page.splice(PAGE)) {
+            tooOld.set(partition, Math.max(offset, tooOld.get(partition) ?? 0));
+          }
+          next = found.next;
+          this.messages = [...earlier, ...page];
+          this.remaining = beyond + length(next);
+          onProgress();
+        }
+        for (const [at, range] of open) range[1] = this.unavailable.has(Number(at)) ? range[0] : windows[at][0];
+      }
+    } finally {
+      for (const [partition, offset] of tooOld) left[partition][1] = Math.max(left[partition][1], offset + 1);
+      this.remaining = length(left);
+      // What is left is read again, and must not count twice.
+      this.scanned = Math.min(this.scanned, this.#whole - this.remaining);
+    }
+  }
+
+  /** @param {AbortSignal} signal @param {() => void} onProgress */
+  async #tail(signal, onProgress) {
+    for (;;) {
+      try {
+        const found = await this.#step({ from: "latest", next: this.#left, max: TAIL, follow: true }, signal);
+        this.messages = [...found.messages.sort(newestFirst), ...this.messages].slice(0, TAIL);
+        this.#left = found.next;
+        if (!this.#wanted.filter) this.#keepUp(found.next);
+        this.remaining = length(found.next);
+        this.trouble = undefined;
+      } catch (error) {
+        if (signal.aborted || !isTransient(error)) throw error;
+        this.trouble = error;
+      }
+      onProgress();
+      if (this.trouble || !this.#wanted.filter || !this.remaining || this.unavailable.size)
+        await rest(TAIL_REST_MS, signal);
+      await visible();
+    }
+  }
+
+  /** Leaves out what a person could not read anyway. @param {Ranges} ranges */
+  #keepUp(ranges) {
+    if (length(ranges) <= MAX_PER_REQUEST) return;
+    const behind = Object.values(ranges).filter(([from, end]) => from < end);
+    for (const range of behind) {
+      const from = Math.max(range[0], range[1] - Math.floor(TAIL / behind.length));
+      this.passed += from - range[0];
+      range[0] = from;
+    }
+  }
+}

@@ -1,0 +1,154 @@
+// The page of a topic: its figures and throughput, and tabs for the rest.
+
+import { href } from "./address.js";
+import { data, path, poll } from "./api.js";
+import { Chart } from "./chart.js";
+import { configsTab, readable } from "./configs.js";
+import { consumersTab } from "./consumers.js";
+import { openDialog, warning } from "./dialog.js";
+import { number, rate, size, total } from "./format.js";
+import { count, make } from "./page.js";
+import { recordsTab } from "./records.js";
+import { sendRecord } from "./send.js";
+import { numeric, Table } from "./table.js";
+import { tabs } from "./tabs.js";
+import { Throughput } from "./throughput.js";
+import { badge, bar, button, field, figures, heading, input, subject, summary } from "./widgets.js";
+
+/** @import { Config } from "./configs.js" */
+/** @import { Tab, View } from "./tabs.js" */
+
+/**
+ * @typedef {object} Partition
+ * @property {number} partition
+ * @property {number | null} leader
+ * @property {number[]} replicas
+ * @property {number[]} in_sync
+ * @property {number | null} start
+ * @property {number | null} end
+ * @property {number | null} bytes
+ */
+
+/** @typedef {{name: string, partitions: Partition[], configs: Config[] | null}} Topic */
+
+const INTERVAL_MS = 2000;
+
+/** @param {Partition} partition */
+const records = ({ start, end }) => (start === null || end === null ? null : end - start);
+
+/** @param {AbortSignal} signal @param {string} name */
+export function topicPage(signal, name) {
+  /** @type {Topic} */
+  let topic;
+  const facts = figures();
+  const chart = new Chart("Records written", rate, signal);
+  const throughput = new Throughput(name, (samples) => chart.update(samples), signal);
+  /** Tells the tabs that this page has sent a record. */
+  const sent = new EventTarget();
+  /** @type {Tab<Topic>[]} */
+  const all = [
+    { name: "records", title: "Records", open: (signal, topic) => recordsTab(signal, topic, sent) },
+    { name: "partitions", title: "Partitions", open: () => partitionsTab(name, () => addPartitions(topic, reload)) },
+    { name: "groups", title: "Consumer groups", open: (signal) => consumersTab(signal, name) },
+    { name: "configs", title: "Configs", open: () => configsTab(name, reload) },
+  ];
+  const views = tabs(signal, all);
+  const actions = [
+    button("Send a record", () => sendRecord(topic, () => sent.dispatchEvent(new Event("sent"))), {
+      className: "primary",
+    }),
+    button("Delete topic", () => deleteTopic(topic), { className: "danger" }),
+  ];
+  const page = subject(actions, summary(facts.element, chart.element), views.element);
+  const reload = poll(signal, INTERVAL_MS, page.report, async () => {
+    topic = await data(path`/topics/${name}`, { signal });
+    page.reveal();
+    facts.update(figuresOf(topic));
+    throughput.add(topic.partitions);
+    views.update(topic);
+  });
+  return [heading(name, ...actions), ...page.content];
+}
+
+/** @param {Topic} topic */
+function figuresOf({ partitions, configs }) {
+  const config = (/** @type {string} */ name) => configs?.find((config) => config.name === name);
+  const [retention, cleanup] = [config("retention.ms"), config("cleanup.policy")];
+  return {
+    Records: number(total(partitions.map(records))),
+    Size: size(total(partitions.map(({ bytes }) => bytes))),
+    Partitions: number(partitions.length),
+    Replicas: number(partitions[0].replicas.length),
+    ...(retention && cleanup?.value.includes("delete") && { Retention: readable(retention) || retention.value }),
+    ...(cleanup && { Cleanup: cleanup.value.replace(",", ", ") }),
+  };
+}
+
+/** @param {string} name @param {() => void} grow @returns {View<Topic>} */
+function partitionsTab(name, grow) {
+  const raft = (/** @type {Partition} */ { partition }) =>
+    make("a", { href: `#${name}/${partition}`, className: "name", title: "Show its Raft group" }, String(partition));
+  /** @param {Partition} partition */
+  function replicas({ leader, replicas, in_sync }) {
+    const badges = replicas.map((id) => {
+      if (id === leader) return badge(`${id} leads`, "good");
+      return leader === null || in_sync.includes(id) ? badge(String(id)) : badge(`${id} out of sync`, "warn");
+    });
+    return make("span", { className: "badges" }, ...(leader === null ? [badge("no leader", "bad")] : []), ...badges);
+  }
+  /** @type {Table<Partition>} */
+  const table = new Table("Partitions", ({ partition }) => partition, [
+    { title: "Partition", cell: raft, order: ({ partition }) => partition },
+    { title: "Replicas", cell: replicas, order: ({ in_sync, replicas }) => in_sync.length - replicas.length },
+    numeric("First offset", ({ start }) => start, number, "minor"),
+    numeric("Next offset", ({ end }) => end),
+    numeric("Records", records, number, "minor"),
+    numeric("Size", ({ bytes }) => bytes, size),
+  ]);
+  return {
+    content: [bar("", button("Add partitions", grow)), table.element],
+    update: ({ partitions }) => table.update(partitions, ""),
+  };
+}
+
+/** @param {Topic} topic @param {() => void} reload */
+function addPartitions({ name, partitions }, reload) {
+  const least = String(partitions.length + 1);
+  const wanted = input("partitions", { type: "number", min: least, value: least, required: true });
+  openDialog({
+    title: `Add partitions to ${name}`,
+    content: [
+      field("New number of partitions", wanted, `It has ${number(partitions.length)} now.`),
+      warning(
+        "Partitions cannot be removed. Keys move to other partitions, so their old and new records are not in order.",
+      ),
+    ],
+    action: "Add partitions",
+    async submit() {
+      await data(path`/topics/${name}`, { method: "PATCH", json: { partitions: wanted.valueAsNumber } });
+      reload();
+      return `Topic ${name} has ${count(wanted.valueAsNumber, "partition")}.`;
+    },
+  });
+}
+
+/** @param {Topic} topic */
+function deleteTopic({ name, partitions }) {
+  const held = total(partitions.map(records));
+  const typed = input("name", { required: true });
+  openDialog({
+    title: `Delete topic ${name}?`,
+    content: [
+      warning(`This deletes ${held === null ? "all its records" : count(held, "record")}. It cannot be undone.`),
+      field("Type the topic's name to confirm", typed),
+    ],
+    action: "Delete topic",
+    destroys: true,
+    async submit() {
+      if (typed.value.trim() !== name) throw new Error(`type ${name} to delete this topic`);
+      await data(path`/topics/${name}`, { method: "DELETE" });
+      location.hash = href("topics");
+      return `Topic ${name} was deleted.`;
+    },
+  });
+}

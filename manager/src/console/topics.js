@@ -1,0 +1,110 @@
+// The list of topics, and the dialog that creates one.
+
+import { href } from "./address.js";
+import { data, poll, request } from "./api.js";
+import { openDialog } from "./dialog.js";
+import { contains, number, size } from "./format.js";
+import { numeric, Table } from "./table.js";
+import {
+  badge,
+  button,
+  card,
+  field,
+  finder,
+  heading,
+  input,
+  link,
+  notice,
+  pairs,
+  row,
+  select,
+  textarea,
+} from "./widgets.js";
+
+/** @import { Disk } from "./brokers.js" */
+/** @typedef {{name: string, partitions: number, replicas: number}} Listed */
+
+const INTERVAL_MS = 5000;
+
+/** @param {AbortSignal} signal */
+export function topicsPage(signal) {
+  /** @type {Listed[] | undefined} */
+  let topics;
+  /** @type {Disk[]} */
+  let disks = [];
+  /** The partitions that lack a leader or a replica, by topic. @type {Map<string, number>} */
+  let incomplete = new Map();
+
+  const bytes = (/** @type {Listed} */ { name }) =>
+    disks.length
+      ? disks.reduce((sum, disk) => sum + (Object.hasOwn(disk.topics, name) ? disk.topics[name] : 0), 0)
+      : null;
+  const health = (/** @type {Listed} */ { name }) =>
+    incomplete.has(name) ? badge(`${number(incomplete.get(name))} incomplete`, "warn") : "";
+  /** @type {Table<Listed>} */
+  const table = new Table("Topics", ({ name }) => name, [
+    { title: "Topic", cell: ({ name }) => link("topics", name), order: ({ name }) => name },
+    { title: "", cell: health },
+    numeric("Partitions", ({ partitions }) => partitions),
+    numeric("Replicas", ({ replicas }) => replicas, number, "minor"),
+    numeric("On all disks", bytes, size),
+  ]);
+  const box = finder("Find topics", draw);
+  const problem = notice();
+
+  function draw() {
+    if (!topics) return;
+    const empty = topics.length ? "No topic has this in its name." : "There is no topic that you may see.";
+    table.update(
+      topics.filter(({ name }) => contains(name, box.value)),
+      empty,
+    );
+  }
+
+  poll(signal, INTERVAL_MS, problem.report, async () => {
+    ({ topics } = await data("/topics", { signal }));
+    draw();
+    const [{ brokers }, status] = await Promise.all([data("/brokers", { signal }), request("/v1/status", { signal })]);
+    [disks, incomplete] = [brokers, new Map()];
+    for (const { topic } of status.partitions) incomplete.set(topic, (incomplete.get(topic) ?? 0) + 1);
+    draw();
+  });
+  const create = button("Create topic", createTopic, { className: "primary" });
+  return [heading("Topics", box, create), problem.element, card(table.element)];
+}
+
+function createTopic() {
+  const name = input("name", { required: true });
+  const partitions = input("partitions", { type: "number", min: "1", placeholder: "default" });
+  const replicas = input("replicas", { type: "number", min: "1", placeholder: "default" });
+  const retention = input("retention", { placeholder: "default" });
+  const cleanup = select("cleanup", [
+    ["", "default"],
+    ["delete", "delete"],
+    ["compact", "compact"],
+    ["compact,delete", "compact and delete"],
+  ]);
+  const others = textarea("configs", { rows: 2, placeholder: "max.message.bytes=2MiB" });
+  openDialog({
+    title: "Create a topic",
+    content: [
+      field("Name", name),
+      row(field("Partitions", partitions), field("Replicas", replicas)),
+      row(field("Retention", retention, "Such as 12h or 7d; -1 for no limit"), field("Cleanup policy", cleanup)),
+      field("Other configs", others, "NAME=VALUE in each line"),
+    ],
+    action: "Create",
+    async submit() {
+      const chosen = Object.entries({ "retention.ms": retention.value.trim(), "cleanup.policy": cleanup.value });
+      const json = {
+        name: name.value.trim(),
+        partitions: partitions.valueAsNumber || undefined,
+        replicas: replicas.valueAsNumber || undefined,
+        configs: Object.fromEntries([...chosen.filter(([, value]) => value), ...pairs(others.value)]),
+      };
+      await data("/topics", { method: "POST", json });
+      location.hash = href("topics", json.name);
+      return `Topic ${json.name} was created.`;
+    },
+  });
+}

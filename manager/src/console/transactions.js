@@ -1,0 +1,58 @@
+// The transactions that are open.
+
+import { data, poll } from "./api.js";
+import { contains, duration, printable } from "./format.js";
+import { make } from "./page.js";
+import { numeric, Table } from "./table.js";
+import { badge, card, finder, heading, hint, links, notice } from "./widgets.js";
+
+/**
+ * @typedef {object} Transaction
+ * @property {string} id
+ * @property {string} state
+ * @property {number} producer
+ * @property {number} timeout_ms
+ * @property {number} start_time_ms
+ * @property {Record<string, number[]>} topics
+ */
+
+const INTERVAL_MS = 2000;
+
+/** @param {AbortSignal} signal */
+export function transactionsPage(signal) {
+  /** @type {Transaction[] | undefined} */
+  let open;
+  /** @type {Table<Transaction>} */
+  const table = new Table("Open transactions", ({ id }) => id, [
+    { title: "Transactional id", cell: ({ id }) => make("b", {}, printable(id)), order: ({ id }) => id },
+    { title: "State", cell: ({ state }) => badge(state, state === "Ongoing" ? "good" : "warn"), className: "minor" },
+    { title: "Topics", cell: ({ topics }) => links("topics", Object.keys(topics)) },
+    numeric("Partitions", ({ topics }) => Object.values(topics).flat().length, undefined, "minor"),
+    numeric("Producer", ({ producer }) => producer, String, "minor"),
+    numeric("Open for", ({ start_time_ms }) => Math.max(0, Date.now() - start_time_ms), duration),
+    numeric("Timeout", ({ timeout_ms }) => timeout_ms, duration, "minor"),
+  ]);
+  const box = finder("Find transactions", draw);
+  const problem = notice();
+  const partial = hint("Some transactions may be missing: a broker does not answer, or it has more than 200.");
+  partial.hidden = true;
+
+  function draw() {
+    if (!open) return;
+    const found = open.filter(({ id, topics }) =>
+      [id, ...Object.keys(topics)].some((name) => contains(name, box.value)),
+    );
+    table.update(found, open.length ? "No transaction has this in its id or its topics." : "No transaction is open.");
+  }
+
+  poll(signal, INTERVAL_MS, problem.report, async () => {
+    const found = await data("/transactions", { signal });
+    open = found.transactions;
+    partial.hidden = found.complete;
+    draw();
+  });
+  const why = hint(
+    "In each of its partitions, a read_committed consumer waits at the first record of an open transaction.",
+  );
+  return [heading("Open transactions", box), problem.element, card(table.element, partial), why];
+}
