@@ -10,6 +10,7 @@
 //! | [`plan`] | the nodes that the settings describe, with all derived defaults |
 //! | [`serve`] | runs them |
 //! | [`profile`] | addresses and credentials for the commands that are clients |
+//! | [`subject`] | `--topic` and `--group` as Kafka's tools take them |
 #![forbid(unsafe_code)]
 
 mod file;
@@ -18,6 +19,7 @@ mod plan;
 mod profile;
 mod serve;
 mod settings;
+mod subject;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -123,7 +125,9 @@ fn main() -> ExitCode {
 /// The error is that of a setting or a profile.
 fn run() -> Result<ExitCode, String> {
     let environment = layers::environment();
-    let matches = profile::apply(Cli::command(), std::env::args_os(), &environment)?.get_matches();
+    let program = Cli::command();
+    let args = subject::as_argument(&program, std::env::args_os().collect());
+    let matches = profile::apply(program, args.iter().cloned(), &environment)?.get_matches_from(args);
     Ok(match Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command {
         Command::Serve(args) => {
             serve::run(Plan::new(Layers::read(&args, leaf(&matches), &environment)?.settings()?)?)

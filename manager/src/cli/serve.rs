@@ -50,7 +50,7 @@ pub(super) struct Serve {
     /// A broker that is away for this long, in seconds or as in 5m, loses its replicas to other brokers. Use the same on all managers.
     #[arg(long, value_name = "SECONDS", default_value = DEFAULT_RESTORE_AFTER.as_secs().to_string(), value_parser = units::seconds)]
     restore_after: Duration,
-    /// HTTP addresses of brokers (their `--http`). The console then shows consumer groups.
+    /// HTTP addresses of brokers (their `--http`). The console reaches consumer groups, topics and records through them.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address::remote::<BROKER_HTTP_PORT>)]
     broker_http: Vec<HostPort>,
     /// Let the console read, send and delete data through those brokers, even while clients need not log in. Anyone who reaches

@@ -28,10 +28,14 @@ pub(crate) fn log_notes() {
     ARE_NOTES_LOGGED.store(true, Ordering::Relaxed);
 }
 
+pub(crate) fn are_notes_logged() -> bool {
+    ARE_NOTES_LOGGED.load(Ordering::Relaxed)
+}
+
 /// See [`note!`](crate::note).
 pub fn note(line: Arguments<'_>) {
     let line = line.to_string();
-    if !ARE_NOTES_LOGGED.load(Ordering::Relaxed) {
+    if !are_notes_logged() {
         let _ = io::stderr().write_all((line + "\n").as_bytes());
     } else if let Some(error) = ["Error: ", "error: "].iter().find_map(|label| line.strip_prefix(label)) {
         tracing::error!(target: NOTES, "{error}");

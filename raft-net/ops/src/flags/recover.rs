@@ -9,8 +9,7 @@ use raft_net::{Recovery, recover_log};
 
 use super::data_dir;
 
-const THEN: &str =
-    "Start this node. Then start each lost one with an empty data directory, and run: flotilla cluster replace ID";
+const THEN: &str = "Start this node. Then start each lost one with an empty data directory, and run: flotilla cluster replace ID";
 
 /// The flags of `log recover`.
 #[derive(Clone, Debug, Args)]

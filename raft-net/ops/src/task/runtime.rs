@@ -68,7 +68,11 @@ impl ServerRuntime {
         panic::set_hook(Box::new({
             let has_ended = has_ended.clone();
             move |panic| {
-                print(panic);
+                if crate::output::are_notes_logged() {
+                    note!("error: {panic}");
+                } else {
+                    print(panic);
+                }
                 if std::thread::current().name() == Some(WORKER_THREAD) && !has_ended.load(Ordering::SeqCst) {
                     exit_unless_isolated(panic);
                 }
