@@ -11,7 +11,7 @@ from pathlib import Path
 
 from network import Network, isolate, sh
 from stage import CommandFailed, http_get, run
-from story import blocks, play, report, start, stop
+from story import INSTALL, blocks, play, report, start, stop
 from until import until
 
 SERVICES = json.loads(Path(sys.argv[1]).read_text())["services"]
@@ -60,7 +60,8 @@ def wait_until_healthy():
 
 
 def up(stage):
-    sh("echo 1 > /proc/sys/net/ipv4/conf/switch/route_localnet; iptables -t nat -A POSTROUTING -o switch -j MASQUERADE")
+    sh("""echo 1 > /proc/sys/net/ipv4/conf/switch/route_localnet
+        iptables -t nat -A POSTROUTING -s 127.0.0.0/8 -o switch -j MASQUERADE""")
     for name, service in SERVICES.items():
         containers.append(Container(stage, name, service))
         for port in service["ports"]:
@@ -102,7 +103,7 @@ def restarts(stage):
 
 def docker_run(stage):
     """The single node of docs/install.md."""
-    line = blocks("docs/install.md", "A container image")[0].splitlines()[-1].split()
+    line = blocks(INSTALL, "A container image")[0].splitlines()[-1].split()
     flags = {flag: line[line.index(flag) + 1] for flag in ("-v", "-p", "-e")}
     service = {
         "volumes": [dict(zip(("source", "target"), flags["-v"].split(":"), strict=True))],

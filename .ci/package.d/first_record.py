@@ -5,9 +5,9 @@ The argument is the program. All ports are free, because .ci/package gives the t
 
 import sys
 import tempfile
+from urllib.request import Request, urlopen
 
 from network import isolate, sh
-from stage import http_get
 from story import play, report, start, stop
 
 
@@ -19,8 +19,8 @@ def first_record(stage, program=None):
         sh(f"'{program}' produce greetings hello", elsewhere)
         read = sh(f"'{program}' consume greetings --from-beginning", elsewhere)
         report.check("the record comes back", read == "hello\n", read.strip())
-        status, page = http_get("http://127.0.0.1:8101/", within=30)
-        report.check("the console is in the program", status == 200 and "<title>" in page, status)
+        with urlopen(Request("http://127.0.0.1:8101/", headers={"Accept": "text/html"}), timeout=30) as page:
+            report.check("the console is in the program", b"<title>" in page.read())
         stop(dev)
 
 

@@ -1,7 +1,8 @@
 """Installs the archive or the Debian package with the commands of the manual, and uses it as the manual says.
 
 The arguments are `archive` or `debian`, and the directory that docs/deploy/release has filled. Overlays take all
-changes to the system's directories, and end with the test. No systemd runs: the test starts the units' commands.
+changes to the system's directories, and end with the test. The test starts the unit's command itself; service.py
+lets systemd do it.
 """
 
 import os
@@ -12,12 +13,10 @@ from pathlib import Path
 
 from first_record import first_record
 from network import Network, isolate, sh
-from stage import CommandFailed, repository, run
-from story import blocks, play, report, start, stop
+from stage import CommandFailed, repository
+from story import DEPLOY, INSTALL, blocks, play, report, start, stop
 from until import until
 
-INSTALL, DEPLOY = "docs/install.md", "docs/operate/deploy.md"
-RELEASE = "0d83df4"
 CONFIG = Path("/etc/flotilla/flotilla.toml")
 DATA = Path("/var/lib/flotilla")
 ENABLED = Path("/etc/systemd/system/multi-user.target.wants/flotilla.service")
@@ -37,12 +36,8 @@ def throwaway_root(packages):
         raise SystemExit("this test needs a machine on which Flotilla is not installed")
 
 
-def command_of(unit):
-    return [*AS_FLOTILLA, *re.search(r"^ExecStart=(.*)", unit, re.MULTILINE)[1].split()]
-
-
 def service(stage, name="the service", machine=None, env=None):
-    command = command_of(ENABLED.read_text())
+    command = [*AS_FLOTILLA, *re.search(r"^ExecStart=(.*)", ENABLED.read_text(), re.MULTILINE)[1].split()]
     return stage.process(name, [*(Network.enter(machine) if machine else []), *command], cwd="/", env=env)
 
 
@@ -60,7 +55,8 @@ def install(stage):
     report.check("bash has the completions", "flotilla" in sh(f"source {script}; complete -p flotilla"))
     found = sh("zsh -fc 'autoload compinit; compinit -uD; echo $_comps[flotilla]'")
     report.check("zsh finds them", found == "_flotilla\n", found.strip())
-    offered = sh("XDG_DATA_HOME=/run/fish fish -c \"complete -C 'flotilla topic cre'\"")
+    folders = f"XDG_DATA_HOME=/run/fish XDG_DATA_DIRS={program.parents[1]}/share"
+    offered = sh(f"{folders} fish -c \"complete -C 'flotilla topic cre'\"")
     report.check("fish finds them", offered.startswith("create"), offered.strip())
     licence = (repository() / "LICENSE-MIT").read_bytes()
     texts = (program.parents[1] / "share/doc/flotilla").iterdir()
@@ -76,62 +72,6 @@ def single_node(stage):
     sh("flotilla produce orders first")
     report.check("the record comes back", records() == ["first"])
     stop(node)
-
-
-def upgrade_and_purge(stage):
-    (installing,) = blocks(INSTALL, "Install the package")
-    report.check("dpkg finds its files unchanged", not sh("dpkg --verify flotilla"))
-    edited = CONFIG.read_text() + 'rack = "mine"\n'
-    CONFIG.write_text(edited)
-    sh(installing, HOME)
-    report.check("an upgrade keeps the config file and the service", CONFIG.read_text() == edited and ENABLED.exists())
-    sh("dpkg --remove flotilla")
-    report.check("a removal takes the program and the service", not (shutil.which("flotilla") or ENABLED.is_symlink()))
-    report.check("it keeps the config file", CONFIG.read_text() == edited)
-    sh("dpkg --purge flotilla")
-    report.check("a purge takes the config file", not CONFIG.exists())
-    sh(f"{installing}\nsystemctl enable flotilla", HOME)
-    node = service(stage)
-    start(node)
-    report.check("the record has outlived it", records() == ["first"])
-    stop(node)
-    shutil.rmtree(DATA)
-
-
-def switch(stage):
-    """From the released units, which run `broker serve` and `manager serve`."""
-    sh(*blocks(INSTALL, "The programs `broker` and `manager`"))
-    flags = {
-        "manager": "--id 101 --listen 127.0.0.1:7101 --http 127.0.0.1:8101",
-        "broker": "--id 1 --listen 127.0.0.1:7001 --kafka 127.0.0.1:9092 --default-replicas 1",
-    }
-    nodes = []
-    for role, own in flags.items():
-        unit = sh(f"git show {RELEASE}:docs/deploy/flotilla-{role}.service", repository())
-        Path(f"/etc/systemd/system/flotilla-{role}.service").write_text(unit)
-        sh(f"install -d -m 700 -o flotilla -g flotilla /var/lib/flotilla-{role}")
-        command = command_of(unit.replace("$FLAGS", f"{own} --managers 101=127.0.0.1:7101"))
-        nodes.append(stage.process(role, command, cwd="/").start())
-    until("the broker serves", lambda: sh("flotilla topic list; echo"), 180, every=0.5, ignoring=CommandFailed)
-    sh("flotilla topic create orders; flotilla produce orders earlier")
-    stop(*reversed(nodes))
-
-    alone = ["flotilla", "serve", "--managers=101=127.0.0.1", "--data=/var/lib/flotilla-broker"]
-    refused = run([*AS_FLOTILLA, *alone])
-    report.check("one node's directory needs a role", refused.returncode == 2 and "set role" in refused.stderr)
-    nodes[1] = stage.process("a broker in its old directory", [*AS_FLOTILLA, *alone, "--role=broker"])
-    nodes[0].start()
-    start(nodes[1])
-    report.check("with the role, it opens where it is", records() == ["earlier"])
-    stop(*reversed(nodes))
-
-    (moving,) = blocks(DEPLOY, "Switch from `broker serve` and `manager serve`")
-    sh(moving.replace(" --now", ""))
-    node = service(stage)
-    start(node)
-    report.check("both open in one process", records() == ["earlier"])
-    stop(node)
-    shutil.rmtree(DATA)
 
 
 def three_machines(stage):
@@ -161,4 +101,4 @@ def three_machines(stage):
 if __name__ == "__main__":
     isolate()
     throwaway_root(sys.argv[2])
-    play(install, single_node, *([upgrade_and_purge, switch, three_machines] if sys.argv[1] == "debian" else []))
+    play(install, single_node, *([three_machines] if sys.argv[1] == "debian" else []))

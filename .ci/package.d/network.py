@@ -9,9 +9,14 @@ PREFIX = "10.97.0"
 GATEWAY = f"{PREFIX}.1"
 
 
+def bash(script, cwd):
+    """The command that runs a script. `sudo` does nothing in it, as we are root."""
+    return ["bash", "-eo", "pipefail", "-c", f'sudo() {{ "$@"; }}; cd "{cwd}"\n{script}']
+
+
 def sh(script, cwd="/"):
-    """Runs a script that must succeed, and returns its standard output. `sudo` does nothing, as we are root."""
-    return run(["bash", "-eo", "pipefail", "-c", f'sudo() {{ "$@"; }}; cd "{cwd}"\n{script}'], 300, check=True).stdout
+    """Runs a script that must succeed, and returns its standard output."""
+    return run(bash(script, cwd), 300, check=True).stdout
 
 
 def isolate():

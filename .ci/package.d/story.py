@@ -7,6 +7,7 @@ from report import Failed, Report
 from stage import Stage
 from until import until
 
+INSTALL, DEPLOY = "docs/install.md", "docs/operate/deploy.md"
 READY = "Flotilla is ready"
 report = Report()
 
