@@ -1,0 +1,145 @@
+# Alerts for Flotilla; docs/operate/monitor.md explains them. Each cluster is one job whose name begins with "flotilla".
+#
+# Only the leading manager reports flotilla_cluster_*, and only a group's coordinator reports its lag. The rules drop the
+# label `instance` of these series, so that an alert survives a failover.
+groups:
+  - name: flotilla-availability
+    rules:
+      - alert: FlotillaNodeDown
+        expr: up{job=~"flotilla.*"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer. Start it; its log says why it stopped."
+
+      - alert: FlotillaNodeAway
+        expr: max by (job) (flotilla_cluster_brokers_away + flotilla_cluster_managers_away) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The leading manager misses {{ $value }} of the nodes. `flotilla cluster status` names them: start them, or check the network."
+
+      - alert: FlotillaNodeUnhealthy
+        expr: flotilla_healthy == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot serve. Read its /healthz for the reason and the remedy."
+
+      - alert: FlotillaNoManagerLeads
+        expr: count by (job) (up{job=~"flotilla.*"}) unless on (job) flotilla_cluster_partitions
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No manager leads. Records flow, but nothing is created or repaired. Start a majority of the managers."
+
+      - alert: FlotillaPartitionsWithoutMajority
+        expr: max by (job) (flotilla_cluster_partitions_without_majority) > 0
+        for: 10s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions are offline. Restart the brokers that `flotilla cluster status` names."
+
+      - alert: FlotillaPartitionsWithoutLeader
+        expr: max by (job) (flotilla_cluster_partitions_without_leader - flotilla_cluster_partitions_without_majority) > 0
+        for: 10s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions are offline although a majority is up. Run `flotilla cluster partitions --problems`, and read the logs of their brokers."
+
+      - alert: FlotillaPartitionsUnderReplicated
+        expr: max by (job) (flotilla_cluster_partitions_without_all_copies) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} partitions are under-replicated. Run `flotilla cluster status`."
+
+      - alert: FlotillaReplicaFenced
+        expr: increase(flotilla_replicas_fenced_total[1h]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Damage or a bug has stopped a replica on {{ $labels.instance }}. Search its log for `this replica stops`."
+
+      - alert: FlotillaLeadershipUnstable
+        expr: increase(flotilla_elections_total[30m]) > 3 * flotilla_groups
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} keeps starting elections. Look for packet loss and overloaded nodes."
+
+  - name: flotilla-capacity
+    rules:
+      - alert: FlotillaDiskFillingUp
+        expr: flotilla_disk_free_bytes / flotilla_disk_size_bytes < 0.2
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} free. Shorten the retention of large topics, or enlarge the disk."
+
+      - alert: FlotillaDiskSlow
+        expr: histogram_quantile(0.99, rate(flotilla_disk_sync_seconds_bucket[5m])) > 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "One fsync in 100 on {{ $labels.instance }} takes {{ $value | humanizeDuration }}. Look for other programs on this disk, or replace it."
+
+      - alert: FlotillaCommitsSlow
+        expr: histogram_quantile(0.99, rate(flotilla_commit_seconds_bucket[5m])) > 0.5
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "One commit in 100 on {{ $labels.instance }} takes {{ $value | humanizeDuration }}. Check the followers' disks and the network."
+
+      - alert: FlotillaQueueFillingUp
+        expr: flotilla_queue_bytes / flotilla_queue_bytes_limit > 0.8 or flotilla_queue_items / flotilla_queue_items_limit > 0.8
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The queue {{ $labels.queue }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} full. Add brokers, unless `flotilla cluster status` names a client that fills it."
+
+      - alert: FlotillaConnectionsNearLimit
+        expr: flotilla_kafka_connections / flotilla_kafka_connections_limit > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} will soon refuse connections. Look for connection leaks, add brokers, or raise `ulimit -Hn` to at least 8192."
+
+      - alert: FlotillaPartitionUncleanable
+        expr: flotilla_cleaner_uncleanable_partitions > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A compacted partition on {{ $labels.instance }} keeps growing. Search its log for `the cleaner stops in this partition`."
+
+  - name: flotilla-clients
+    rules:
+      # Lag rises and falls between commits, and with bursts. So the lowest recent lag must exceed the highest earlier one.
+      - alert: FlotillaConsumerLagGrowing
+        expr: |
+          min by (job, group, topic) (min_over_time(flotilla_consumer_group_lag[5m]))
+            > max by (job, group, topic) (max_over_time(flotilla_consumer_group_lag[5m] offset 10m))
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The group {{ $labels.group }} is {{ $value | humanize }} offsets behind in {{ $labels.topic }}, and keeps falling back. Start or add consumers, or delete the group if it is unused."
+
+      - alert: FlotillaLagNotMonitored
+        expr: flotilla_named_series_hidden == 1 and flotilla_healthy == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} hides the series of topics and groups. Give Prometheus a login, or add this host name to `allow-host`."
+
+      # Set `for` to the longest transaction.timeout.ms of your producers.
+      - alert: FlotillaTransactionStuck
+        expr: flotilla_last_stable_offset_lag > 0 and resets(flotilla_last_stable_offset_lag[2m]) == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "An open transaction on {{ $labels.instance }} holds back read_committed consumers. Find it with `flotilla transaction list`."
+
+      - alert: FlotillaClientShareExhausted
+        expr: flotilla_kafka_client_share_exhausted == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.client }} has used up its share of {{ $labels.resource }} on {{ $labels.instance }}. Check that client."
