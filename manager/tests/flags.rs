@@ -43,7 +43,7 @@ fn wrong_usage_exits_with_2_and_says_what_to_write() {
     for (list, hint) in [
         ("", "the list is empty"),
         ("127.0.0.1:7101", "has no '='"),
-        ("101=127.0.0.1", "has no port"),
+        ("101=127.0.0.1:http", "port"),
         ("101=a:1,101=b:1", "listed twice"),
     ] {
         let output = serve("101", list);

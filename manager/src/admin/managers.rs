@@ -33,7 +33,9 @@ enum ChangeError {
     NotListed(NodeId),
     #[error("manager {0} is the one that you ask: use the HTTP address of another manager")]
     Itself(NodeId),
-    #[error("manager {0} has a vote with another disk. If that disk is lost, run: flotilla cluster replace {0}")]
+    #[error(
+        "manager {0} has a vote with another disk. If that disk is lost, run: flotilla cluster replace {0}"
+    )]
     OtherDisk(NodeId),
     #[error(
         "manager {0} has not joined: start it with the same `managers` and the same version, and see its log"

@@ -186,7 +186,13 @@ fn nodes_with_a_new_disk_are_a_problem() {
 #[test]
 fn managers_without_a_vote_are_a_problem() {
     let view = ClusterView { without_vote: vec![NodeId::new(103)], ..cluster_view() };
-    assert_eq!(Status::of(&view).problems, ["manager 103 has no vote: run flotilla cluster replace 103"]);
+    assert_eq!(
+        Status::of(&view).problems,
+        [
+            "manager 103 has no vote: run flotilla cluster add-manager 103. If it was removed, take it out of `managers` on \
+          every node"
+        ]
+    );
 }
 
 /// The status said that the broker holds no partition, and that the empty disk of the next one is in sync.

@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_core::record::Isolation;
-use broker_kafka::gather;
+use broker_core::service::TopicInfo;
 use flotilla_ops::task;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use kafka_protocol::messages::{DescribeGroupsRequest, GroupId, ListGroupsRequest};
@@ -18,27 +18,21 @@ use manager_metadata::access::{Operation, Resource};
 use raft_core::NodeId;
 use serde::Serialize;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout_at};
 
 use super::auth::Principal;
 use super::error::{HttpError, json};
 use super::gateway::{Failed, Gateway};
-use super::offsets::Bounds;
+use super::offsets::Place;
 use super::query::Query;
 
 /// The most groups of one broker in an answer.
 const MAX_GROUPS: usize = 200;
 /// How long the brokers may take to answer one request.
 const WITHIN: Duration = Duration::from_secs(2);
-/// How many topics are measured at the same time.
-const TOPICS_AT_ONCE: usize = 16;
 const LIST_GROUPS: i16 = 4;
 pub(super) const DESCRIBE_GROUPS: i16 = 5;
 /// The first version that asks for several groups.
 pub(super) const OFFSET_FETCH: i16 = 8;
-
-/// A partition of a topic.
-pub(super) type Place = (String, i32);
 
 #[derive(Serialize)]
 pub(super) struct Group {
@@ -147,25 +141,19 @@ impl Gateway {
         Ok((groups, is_whole))
     }
 
-    /// Fills in the lag. Each topic is asked once, however many groups read it.
+    /// Fills in the lag. Each partition is looked up once, however many groups read it.
     pub(super) async fn measure(&self, groups: &mut [Group]) {
         let mut topics: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
         for (topic, partition) in groups.iter().flat_map(|group| group.committed.keys()) {
             topics.entry(topic.clone()).or_default().insert(*partition);
         }
-        let topics: Vec<(String, BTreeSet<i32>)> = topics.into_iter().collect();
-        let deadline = Instant::now() + WITHIN;
-        let bounds = gather::each(&topics, TOPICS_AT_ONCE, |(topic, partitions)| async move {
-            timeout_at(deadline, self.bounds(topic, partitions.iter().copied(), Isolation::ReadUncommitted))
-                .await
-                .ok()?
-                .ok()
-        });
-        let mut known: BTreeMap<Place, Bounds> = BTreeMap::new();
-        for ((topic, _), bounds) in topics.iter().zip(bounds.await) {
-            let bounds = bounds.into_iter().flatten();
-            known.extend(bounds.map(|(number, bounds)| ((topic.clone(), number), bounds)));
-        }
+        let topics: Vec<_> = topics
+            .into_iter()
+            .filter_map(|(name, numbers)| Some((self.backend.topic(&name)?, numbers)))
+            .collect();
+        let asked: Vec<(&TopicInfo, Vec<i32>)> =
+            topics.iter().map(|(topic, numbers)| (&**topic, numbers.iter().copied().collect())).collect();
+        let known = self.known_bounds_of_all(&asked, Isolation::ReadUncommitted).await;
         for group in groups {
             for (place, offset) in &group.committed {
                 let sum = group.topics.entry(place.0.clone()).or_insert(Some(0));

@@ -34,6 +34,9 @@ pub(super) const BROKERS_AT_ONCE: usize = 16;
 pub(super) const START: i64 = -2;
 pub(super) const END: i64 = -1;
 
+/// A partition of a topic.
+pub(super) type Place = (String, i32);
+
 /// An offset for each partition: that of the next message to read.
 pub(super) type Positions = BTreeMap<i32, i64>;
 
@@ -79,6 +82,11 @@ impl Seek {
 
 pub(super) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
+}
+
+/// The same values for the partitions of a single topic.
+fn by_number<T>(places: BTreeMap<Place, T>) -> BTreeMap<i32, T> {
+    places.into_iter().map(|((_, number), value)| (number, value)).collect()
 }
 
 /// Checks the name of a consumer.
@@ -181,38 +189,62 @@ impl Gateway {
         found.map_err(|why: GroupError| Failed::Again(why.to_string()))
     }
 
-    /// The offset that ListOffsets finds for `timestamp`, in those of the partitions whose leaders answer in time.
-    pub(super) async fn offsets_at(
+    /// The offset that ListOffsets finds for `timestamp`, in those of the partitions whose leaders answer in time. Each
+    /// leader gets one request.
+    async fn offsets_at(
         &self,
-        topic: &TopicInfo,
-        partitions: impl IntoIterator<Item = i32>,
+        asked: &[(&TopicInfo, Vec<i32>)],
         timestamp: i64,
         isolation: Isolation,
-    ) -> Positions {
-        let mut leaders: BTreeMap<NodeId, Vec<ListOffsetsPartition>> = BTreeMap::new();
-        for number in partitions {
-            if let Some((leader, _)) =
-                topic.partitions.get(number as usize).and_then(|partition| partition.leader)
-            {
+    ) -> BTreeMap<Place, i64> {
+        let mut leaders: BTreeMap<NodeId, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
+        for (topic, numbers) in asked {
+            for &number in numbers {
+                let Some((leader, _)) = topic.partitions.get(number as usize).and_then(|it| it.leader) else {
+                    continue;
+                };
                 let partition = ListOffsetsPartition::default()
                     .with_partition_index(number)
-                    .with_current_leader_epoch(-1);
-                leaders.entry(leader).or_default().push(partition.with_timestamp(timestamp));
+                    .with_current_leader_epoch(-1)
+                    .with_timestamp(timestamp);
+                leaders.entry(leader).or_default().entry(&topic.name).or_default().push(partition);
             }
         }
-        let leaders = Vec::from_iter(leaders);
-        let responses = gather::each(&leaders, BROKERS_AT_ONCE, |(leader, partitions)| async move {
-            let topic = ListOffsetsTopic::default()
-                .with_name(text(&topic.name).into())
-                .with_partitions(partitions.clone());
+        let request = |(leader, topics): (NodeId, BTreeMap<&str, _>)| {
+            let topic = |(name, partitions)| {
+                ListOffsetsTopic::default().with_name(text(name).into()).with_partitions(partitions)
+            };
             let request = ListOffsetsRequest::default()
                 .with_replica_id((-1).into())
-                .with_isolation_level(isolation as i8);
-            self.call(*leader, &request.with_topics(vec![topic]), LIST_OFFSETS, GLANCE).await.ok()
+                .with_isolation_level(isolation as i8)
+                .with_topics(topics.into_iter().map(topic).collect());
+            (leader, request)
+        };
+        let requests: Vec<(NodeId, ListOffsetsRequest)> = leaders.into_iter().map(request).collect();
+        let responses = gather::each(&requests, BROKERS_AT_ONCE, |(leader, request)| async move {
+            self.call(*leader, request, LIST_OFFSETS, GLANCE).await.ok()
         });
-        let found =
-            responses.await.into_iter().flatten().flat_map(|it| it.topics).flat_map(|it| it.partitions);
-        found.filter(|it| it.error_code == 0).map(|it| (it.partition_index, it.offset)).collect()
+        let mut found = BTreeMap::new();
+        for topic in responses.await.into_iter().flatten().flat_map(|response| response.topics) {
+            let known = topic.partitions.iter().filter(|it| it.error_code == 0);
+            found.extend(known.map(|it| ((topic.name.to_string(), it.partition_index), it.offset)));
+        }
+        found
+    }
+
+    /// The bounds of the partitions of many topics, without those whose leaders do not answer in time.
+    pub(super) async fn known_bounds_of_all(
+        &self,
+        asked: &[(&TopicInfo, Vec<i32>)],
+        isolation: Isolation,
+    ) -> BTreeMap<Place, Bounds> {
+        let at = |timestamp| self.offsets_at(asked, timestamp, isolation);
+        let (starts, ends) = tokio::join!(at(START), at(END));
+        let bounds = |(place, end): (Place, i64)| {
+            let start = end.min(*starts.get(&place)?);
+            Some((place, Bounds { start, end }))
+        };
+        ends.into_iter().filter_map(bounds).collect()
     }
 
     /// Like [`Gateway::bounds`], but leaves out the partitions whose leaders do not answer in time.
@@ -222,11 +254,7 @@ impl Gateway {
         partitions: &[i32],
         isolation: Isolation,
     ) -> BTreeMap<i32, Bounds> {
-        let at = |timestamp| self.offsets_at(topic, partitions.iter().copied(), timestamp, isolation);
-        let (starts, ends) = tokio::join!(at(START), at(END));
-        let bounds =
-            |(number, end): (i32, i64)| Some((number, Bounds { start: end.min(*starts.get(&number)?), end }));
-        ends.into_iter().filter_map(bounds).collect()
+        by_number(self.known_bounds_of_all(&[(topic, partitions.to_vec())], isolation).await)
     }
 
     /// The offset of `seek` in each partition of `bounds`, or its nearest one.
@@ -241,7 +269,8 @@ impl Gateway {
     ) -> Result<Positions, HttpError> {
         let times = match seek {
             Seek::Time(time) => {
-                self.offsets_at(topic, bounds.keys().copied(), time, Isolation::ReadUncommitted).await
+                let asked = [(topic, bounds.keys().copied().collect())];
+                by_number(self.offsets_at(&asked, time, Isolation::ReadUncommitted).await)
             }
             _ => Positions::new(),
         };
