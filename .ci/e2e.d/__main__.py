@@ -63,6 +63,10 @@ POINTS = {
     "http": "over_http",
     "monitored": "monitored",
     "console": "console",
+    "console-data": "console_data",
+    "dashboard": "dashboard",
+    "serve": "served",
+    "habits": "habits",
     "scarce-cpu": "scarce_cpu",
 }
 # Points that take much time. .ci/long runs them.

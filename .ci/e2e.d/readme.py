@@ -36,7 +36,7 @@ GUIDES = (
     "docs/testing.md",
 )
 NOT_RUN = ("text", "json", "rust", "")
-SERVERS = ("--release -- dev", "flotilla serve", "--bin atm -- 1", "--bin atm -- 2", "--bin atm -- 3")
+SERVERS = ("--release -- dev", "--release -- serve", "--bin atm -- 1", "--bin atm -- 2", "--bin atm -- 3")
 # These take minutes, and a step of .ci/run or .ci/long runs each of them.
 STEPS = {
     "cargo test --workspace": "cargo test --workspace",
