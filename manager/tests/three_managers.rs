@@ -257,7 +257,15 @@ async fn requests_go_on_without_the_leader_and_it_catches_up_when_it_returns() {
     assert_eq!(metadata.brokers().len(), 2);
     cluster.start_manager(leader).await;
     let returned = &cluster.running[&leader];
-    assert_eq!(caught_up(&returned.view, metadata.changed_at()).await.encode(), metadata.encode());
+    // The feature level may rise between the two reads.
+    loop {
+        let metadata = within(survivor.read_current()).await.unwrap();
+        let copy = caught_up(&returned.view, metadata.changed_at()).await;
+        if copy.changed_at() == metadata.changed_at() {
+            assert_eq!(copy.encode(), metadata.encode());
+            break;
+        }
+    }
     cluster.stop().await;
 }
 
