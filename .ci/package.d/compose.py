@@ -1,125 +1,114 @@
-"""Runs the services of docs/deploy/compose.yaml without Docker.
+"""Runs the Compose file and the `docker run` of the manual, on a Docker engine of its own that needs no registry.
 
-Each one gets the image's files as a read-only root, its user and command, a network namespace, and its variables,
-volume and published ports. The arguments are the output of `docker compose config --format json`, and an image archive.
+The argument is an image archive.
 """
 
 import json
-import shlex
+import os
 import sys
-from pathlib import Path
 
-from network import Network, isolate, sh
-from stage import CommandFailed, http_get, run
-from story import INSTALL, blocks, play, report, start, stop
+from network import fake_sysctls, isolate, overlay, sh
+from stage import CommandFailed, http_get, repository
+from story import DEPLOY, INSTALL, blocks, play, report
 from until import until
 
-SERVICES = json.loads(Path(sys.argv[1]).read_text())["services"]
-containers = []
+SOCKET = "unix:///run/engine.sock"
+FILE = repository() / "docs/deploy/compose.yaml"
 
 
-class Container:
-    def __init__(self, stage, name, service):
-        self.service = service
-        root = Path("/run/roots", name)
-        image = unpack(sys.argv[2], root)
-        (root / "etc").mkdir(exist_ok=True)
-        network.write_hosts(root / "etc/hosts")
-        sh(f"mkdir -p '{root}/proc'; mount --bind -o ro '{root}' '{root}'; mount -t proc proc '{root}/proc'")
-        for volume in service["volumes"]:
-            # A new volume gets the owner of the image's directory.
-            source, target = stage.dir / volume["source"], f"{root}{volume['target']}"
-            sh(f"[ -e '{source}' ] || cp -a '{target}' '{source}'; mount --bind '{source}' '{target}'")
-        variables = [*image["Env"], *(f"{key}={value}" for key, value in service["environment"].items())]
-        chroot = [sh("command -v chroot").strip(), f"--userspec={image['User']}", root]
-        self.inside = [*network.enter(name), "env", "-i", *variables, *chroot]
-        self.process = stage.process(name, [*self.inside, *image["Cmd"]])
-
-    def is_healthy(self):
-        kind, *command = self.service["healthcheck"]["test"]
-        assert kind == "CMD", "the image has no shell"
-        return run([*self.inside, *command]).returncode == 0
+def compose(command):
+    return sh(f"docker compose -f '{FILE}' {command}")
 
 
-def unpack(archive, root):
-    """Returns the settings of the image."""
-    (manifest,) = json.loads(sh(f"tar -xOf '{archive}' manifest.json"))
-    root.mkdir(parents=True)
-    for layer in manifest["Layers"]:
-        sh(f"tar -xOf '{archive}' {layer} | tar -x --numeric-owner", root)
-    return json.loads(sh(f"tar -xOf '{archive}' {manifest['Config']}"))["config"]
-
-
-def publish(address, port):
-    sh(f"""iptables -t nat -A OUTPUT -p tcp -d {port["host_ip"]} --dport {port["published"]} \\
-        -j DNAT --to-destination {address}:{port["target"]}""")
+def health():
+    return sh("docker inspect --format '{{.State.Health.Status}}' flotilla-flotilla-{1,2,3}-1").split()
 
 
 def wait_until_healthy():
     until("the cluster is healthy", lambda: sh("flotilla cluster status"), 180, every=1, ignoring=CommandFailed)
 
 
+def engine(stage):
+    overlay("/etc")
+    overlay("/opt")
+    fake_sysctls("kernel/keys/root_maxkeys", "kernel/keys/root_maxbytes")
+    os.environ.update(DOCKER_HOST=SOCKET, DOCKER_CONFIG="/run/client")
+    os.environ.pop("DOCKER_CONTEXT", None)
+    sh("""mkdir -p /run/client/cli-plugins /etc/docker; ln -s "$(command -v docker-compose)" /run/client/cli-plugins
+        echo {} > /etc/docker/daemon.json""")
+    # With this parent, the containers stay within our cgroups.
+    flags = [f"--host={SOCKET}", "--data-root=/run/engine", "--storage-driver=vfs", "--cgroup-parent=."]
+    stage.process("dockerd", ["dockerd", *flags]).start()
+    until("Docker answers", lambda: sh("docker version"), 180, every=0.5, ignoring=CommandFailed)
+    sh(f"docker load --input '{sys.argv[1]}'; docker tag localhost/flotilla:0.1.0 flotilla")
+
+
 def up(stage):
-    sh("""echo 1 > /proc/sys/net/ipv4/conf/switch/route_localnet
-        iptables -t nat -A POSTROUTING -s 127.0.0.0/8 -o switch -j MASQUERADE""")
-    for name, service in SERVICES.items():
-        containers.append(Container(stage, name, service))
-        for port in service["ports"]:
-            publish(network.addresses[name], port)
-    report.check("a container that has not started is not healthy", not containers[0].is_healthy())
-    start(*(container.process for container in containers))
-    report.check("each container is healthy", [container.is_healthy() for container in containers] == [True] * 3)
+    sh(*blocks(DEPLOY, "Compose"), repository())
+    report.check("each container is healthy", health() == ["healthy"] * 3, health())
+    report.check("the record comes back", sh("flotilla consume orders --from-beginning") == "hello\n")
     wait_until_healthy()
 
 
 def clients(stage):
     """The host cannot resolve the names of the containers."""
-    sh("flotilla topic create orders --partitions 3 --replicas 3")
+    sh("flotilla topic create spread --partitions 3 --replicas 3")
     for partition in range(3):
-        sh(f"echo {partition} | kcat -P -b 127.0.0.1:9092 -t orders -p {partition}")
+        sh(f"echo {partition} | kcat -P -b 127.0.0.1:9092 -t spread -p {partition}")
     listed = json.loads(sh("kcat -L -J -b 127.0.0.1:9092"))["brokers"]
     names = sorted(broker["name"] for broker in listed)
     report.check("kcat on the host gets the published ports", names == [f"127.0.0.1:909{n}" for n in "234"], names)
     for number, name in enumerate(names, 1):
-        report.check(f"it reads through {name}", sorted(sh(f"kcat -C -b {name} -t orders -e").split()) == list("012"))
-        for url in f"http://127.0.0.1:800{number}/healthz", f"http://127.0.0.1:810{number}/v1/data/topics/orders":
+        report.check(f"it reads through {name}", sorted(sh(f"kcat -C -b {name} -t spread -e").split()) == list("012"))
+        for url in f"http://127.0.0.1:800{number}/healthz", f"http://127.0.0.1:810{number}/v1/data/topics/spread":
             report.check(f"{url} answers", http_get(url, within=30)[0] == 200)
-    read = sh(shlex.join(map(str, containers[0].inside)) + " flotilla consume orders --from-beginning -b flotilla-2")
-    report.check("a container reads through the name of another", sorted(read.split()) == list("012"))
+    beside = "docker run --rm --network flotilla_default flotilla"
+    read = sh(f"{beside} flotilla consume spread --from-beginning -b flotilla-1")
+    report.check("another container reads through the names", sorted(read.split()) == list("012"))
+    for number in 1, 2, 3:
+        said = compose(f"exec -T flotilla-{number} flotilla cluster superuser ann-{number}")
+        report.check(f"a command in container {number} finds the admin token", f"ann-{number}" in said, said.strip())
 
 
 def restarts(stage):
-    containers[0].process.kill()
-    health = [container.is_healthy() for container in containers]
-    report.check("only a killed container is not healthy", health == [False, True, True], health)
-    sh("flotilla produce orders 3 --bootstrap 127.0.0.1:9093")
-    stop(*(container.process for container in containers[1:]))
-    start(*(container.process for container in containers))
+    compose("kill flotilla-1")
+    sh("flotilla produce spread 3 --bootstrap 127.0.0.1:9093")
+    compose("stop")
+    codes = sh("docker inspect --format '{{.State.ExitCode}}' flotilla-flotilla-{2,3}-1").split()
+    report.check("the others take records, and stop cleanly", codes == ["0", "0"], codes)
+    compose("down")
+    compose("up --wait")
     wait_until_healthy()
-    read = sorted(sh("flotilla consume orders --from-beginning").split())
+    read = sorted(sh("flotilla consume spread --from-beginning").split())
     report.check("the volumes keep all records", read == list("0123"), read)
-    stop(*(container.process for container in containers))
+    compose("down -v")
 
 
 def docker_run(stage):
-    """The single node of docs/install.md."""
-    line = blocks(INSTALL, "A container image")[0].splitlines()[-1].split()
-    flags = {flag: line[line.index(flag) + 1] for flag in ("-v", "-p", "-e")}
-    service = {
-        "volumes": [dict(zip(("source", "target"), flags["-v"].split(":"), strict=True))],
-        "environment": dict([flags["-e"].split("=")]),
-    }
-    sh("iptables -t nat -F OUTPUT")
-    port = dict(zip(("host_ip", "published", "target"), flags["-p"].split(":"), strict=True))
-    publish(network.addresses["lone"], port)
-    node = Container(stage, "lone", service).process
-    start(node)
+    """The single node of docs/install.md, without the first line, which builds the image."""
+    container = sh(blocks(INSTALL, "A container image")[0].partition("\n")[2]).strip()
+    until("it serves", lambda: sh("flotilla topic list; echo"), 180, every=0.5, ignoring=CommandFailed)
     read = sh("echo alone | kcat -P -b 127.0.0.1:9092 -t orders; kcat -C -b 127.0.0.1:9092 -t orders -e")
     report.check("kcat on the host writes and reads", read == "alone\n", read.strip())
-    stop(node)
+    report.check("the console shows the topic", http_get("http://127.0.0.1:8101/v1/data/topics/orders", 30)[0] == 200)
+    code = sh(f"docker stop --time 60 {container} > /dev/null; docker wait {container}").strip()
+    report.check("it stops cleanly", code == "0", code)
+
+
+def all_stories(stage):
+    engine(stage)
+    try:
+        for story in up, clients, restarts, docker_run:
+            report.point = story.__name__
+            story(stage)
+    except Exception:
+        print(compose("logs --tail 25"), flush=True)
+        raise
+    finally:
+        # The cgroups of containers would outlive the namespaces.
+        sh("docker ps --all --quiet | xargs -r docker rm --force")
 
 
 if __name__ == "__main__":
     isolate()
-    network = Network([*SERVICES, "lone"])
-    play(up, clients, restarts, docker_run)
+    play(all_stories)

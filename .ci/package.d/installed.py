@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 from first_record import first_record
-from network import Network, isolate, sh
+from network import Network, isolate, overlay, sh
 from stage import CommandFailed, repository
 from story import DEPLOY, INSTALL, blocks, play, report, start, stop
 from until import until
@@ -26,8 +26,7 @@ AS_FLOTILLA = ["setpriv", "--reuid=flotilla", "--regid=flotilla", "--clear-group
 
 def throwaway_root(packages):
     for top in "etc", "usr", "var", *([] if Path("/lib").is_symlink() else ["lib"]):
-        sh(f"""mkdir -p /run/{top}/{{upper,work}}
-            mount -t overlay overlay -o lowerdir=/{top},upperdir=/run/{top}/upper,workdir=/run/{top}/work /{top}""")
+        overlay(f"/{top}")
     # Images of Debian tell dpkg to leave out man pages.
     sh(f"rm -f /etc/dpkg/dpkg.cfg.d/*; mkdir -p {HOME}/target; ln -s '{packages}' {HOME}/target/packages")
     os.environ["PATH"] = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

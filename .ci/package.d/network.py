@@ -29,6 +29,18 @@ def isolate():
     sh("mount -t tmpfs tmpfs /run; ip link set lo up")
 
 
+def overlay(directory):
+    """From now on, changes to the directory end with the test."""
+    sh(f"""mkdir -p /run/overlays{directory}/{{upper,work}}; cd /run/overlays{directory}
+        mount -t overlay overlay -o lowerdir={directory},upperdir=upper,workdir=work {directory}""")
+
+
+def fake_sysctls(*names):
+    """Puts plain files in the place of settings that a program would write for the whole machine."""
+    for name in names:
+        sh(f"cat /proc/sys/{name} > /run/{Path(name).name}; mount --bind /run/{Path(name).name} /proc/sys/{name}")
+
+
 class Network:
     """A bridge, and a network namespace on it for each name."""
 

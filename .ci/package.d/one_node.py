@@ -9,6 +9,7 @@ import secrets
 import subprocess
 from pathlib import Path
 
+from network import fake_sysctls
 from until import until
 
 ADDRESS = "10.99.0.1"
@@ -34,7 +35,7 @@ COREDNS = """cluster.local {
 }
 """
 
-# The kubelet would write these settings for the whole machine. It gets plain files in their place.
+# The kubelet would write these settings.
 SYSCTLS = "vm/overcommit_memory vm/panic_on_oom kernel/panic kernel/panic_on_oops kernel/keys/root_maxkeys kernel/keys/root_maxbytes"
 
 
@@ -62,8 +63,7 @@ def wait_for(script):
 
 def isolate():
     sh("mount -t tmpfs tmpfs /run; mkdir lib log; mount --bind lib /var/lib; mount --bind log /var/log")
-    for name in SYSCTLS.split():
-        sh(f"cat /proc/sys/{name} > /run/{Path(name).name}; mount --bind /run/{Path(name).name} /proc/sys/{name}")
+    fake_sysctls(*SYSCTLS.split())
     sh(f"""mount --make-rshared /
         ip link set lo up
         ip link add pods address 02:00:00:00:00:01 up type bridge

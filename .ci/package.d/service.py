@@ -76,7 +76,7 @@ def boot(stage):
 
 def first_start(stage):
     sh(INSTALLING)
-    report.check("the package starts nothing", [state("ActiveState"), state("UnitFileState")] == ["inactive", "disabled"])
+    report.check("dpkg starts nothing", [state("ActiveState"), state("UnitFileState")] == ["inactive", "disabled"])
     sh(*blocks(DEPLOY, "systemd"))
     wait_until_ready()
     status = sh(f"cat /proc/{state('MainPID')}/status")
@@ -140,14 +140,16 @@ def switch(stage):
     sh(f"cp {CONFIG} packaged.toml")
     alone = 'data = "/var/lib/flotilla-broker"\nmanagers = ["101=127.0.0.1"]'
     sh(f"echo '{alone}' > {CONFIG}")
-    report.check("one node's directory needs a role", not holds(f"flotilla config check --config {CONFIG}"))
+    said = sh(f"! flotilla config check --config {CONFIG} 2>&1")
+    report.check("one node's directory needs a role", "set role" in said, said.strip())
     sh(f"""echo 'role = "broker"' >> {CONFIG}
-        mkdir /etc/systemd/system/flotilla.service.d
-        printf '[Service]\\nReadWritePaths=/var/lib/flotilla-broker\\n' > /etc/systemd/system/flotilla.service.d/data.conf
+        cd /etc/systemd/system; mkdir flotilla.service.d
+        printf '[Service]\\nReadWritePaths=/var/lib/flotilla-broker\\n' > flotilla.service.d/data.conf
         systemctl daemon-reload; systemctl start flotilla""")
     wait_until_ready()
     report.check("with the role, it opens where it is", records() == ["earlier"])
-    sh(f"systemctl stop flotilla; systemctl revert flotilla; cp packaged.toml {CONFIG}; systemctl start flotilla-broker")
+    sh(f"systemctl stop flotilla; systemctl revert flotilla; cp packaged.toml {CONFIG}")
+    sh("systemctl start flotilla-broker")
 
     sh(*blocks(DEPLOY, "Switch from `broker serve` and `manager serve`"))
     wait_until_ready()
