@@ -20,6 +20,7 @@ FLAGS = (
 )
 # As WebDriver encodes them.
 KEYS = {"Enter": "\ue007", "Escape": "\ue00c", "ArrowRight": "\ue014"}
+SELECT_ALL_AND_DELETE = "\ue009a\ue000\ue003"
 
 
 class ScriptFailed(Exception):
@@ -66,6 +67,32 @@ class Browser:
     def press(self, selector, key):
         """Presses a key of `KEYS` in the first element."""
         self._call("POST", f"/element/{self._element(selector)}/value", {"text": KEYS[key]})
+
+    def texts(self, selector):
+        """The texts of all elements."""
+        return self.run("return [...document.querySelectorAll(arguments[0])].map((it) => it.textContent)", selector)
+
+    def click_text(self, selector, text):
+        """Clicks on the first visible element that has this text."""
+        script = """return [...document.querySelectorAll(arguments[0])]
+            .find((it) => it.textContent === arguments[1] && it.checkVisibility())"""
+        found = self.run(script, selector, text)
+        if found is None:
+            raise ScriptFailed(f"no visible {selector} has the text {text!r}")
+        self._call("POST", f"/element/{next(iter(found.values()))}/click", {})
+
+    def type(self, selector, text):
+        """Types over the content of the first element."""
+        self._call("POST", f"/element/{self._element(selector)}/value", {"text": SELECT_ALL_AND_DELETE + text})
+
+    def emulate(self, width, height, scheme="light"):
+        """Sets the size of the page, and the colours that the person prefers."""
+        size = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
+        self.devtools("Emulation.setDeviceMetricsOverride", **size)
+        self.devtools("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
+
+    def devtools(self, command, **parameters):
+        return self._call("POST", "/goog/cdp/execute", {"cmd": command, "params": parameters})
 
     def _element(self, selector):
         found = self._call("POST", "/element", {"using": "css selector", "value": selector})

@@ -72,7 +72,7 @@ export function rest(milliseconds, ...signals) {
 }
 
 /**
- * Calls `load` again and again while the page is open and visible. A refusal ends that, because each one is a line in
+ * Calls `load` again and again while the page is open and visible. A denial ends that, because each one is a line in
  * the audit log. Returns a function that loads again at once.
  * @param {AbortSignal} signal
  * @param {number} interval In milliseconds.
@@ -91,7 +91,7 @@ export function poll(signal, interval, report, load) {
       } catch (error) {
         if (signal.aborted) return;
         report(error);
-        if (error instanceof Failure && [401, 403].includes(error.status)) return;
+        if (error instanceof Failure && error.status === 403) return;
       }
       const took = performance.now() - begun;
       await rest(Math.max(interval, Math.min(REST_FACTOR * took, WITHIN_MS)), signal, waking.signal);

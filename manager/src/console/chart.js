@@ -8,7 +8,6 @@ import { SPAN_MS } from "./series.js";
 
 const HEIGHT = 132;
 const MARGIN = { top: 8, right: 8, bottom: 22, left: 48 };
-const MIN_SPAN_MS = 60_000;
 /** The line is broken between samples that are further apart: the page was not watching. */
 const GAP_MS = 30_000;
 const TIME_STEPS_MS = [15_000, 30_000, 60_000, 120_000, 300_000, SPAN_MS];
@@ -54,9 +53,14 @@ export class Chart {
   #reading = make("span");
   #title;
   #format;
+  #minSpan;
 
-  /** @param {string} title @param {(value: number | null) => string} format @param {AbortSignal} signal */
-  constructor(title, format, signal) {
+  /**
+   * @param {string} title @param {(value: number | null) => string} format @param {AbortSignal} signal
+   * @param {number} minSpan The time that it covers at least, in milliseconds.
+   */
+  constructor(title, format, signal, minSpan = 60_000) {
+    this.#minSpan = minSpan;
     this.#title = title;
     this.#format = format;
     const caption = make("figcaption", {}, make("b", {}, title), this.#reading);
@@ -82,7 +86,7 @@ export class Chart {
     const [samples, pointer, last] = [this.#samples, this.#pointer, this.#samples.at(-1)];
     const [left, right, bottom] = [MARGIN.left, this.#svg.clientWidth - MARGIN.right, HEIGHT - MARGIN.bottom];
     if (!last || right <= left) return;
-    const span = Math.max(MIN_SPAN_MS, last.time - samples[0].time);
+    const span = Math.max(this.#minSpan, last.time - samples[0].time);
     const most = Math.max(...samples.map(({ value }) => value ?? 0));
     const levels = scale(most);
     const x = (/** @type {number} */ time) => right - ((last.time - time) / span) * (right - left);

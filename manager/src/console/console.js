@@ -86,7 +86,7 @@ const parts = (problem, place) => [`${place} ${problem.replace(/\d+ s\b/, "")}`,
 
 /** Sets the commands in a sentence in another font. */
 function withCommands(text) {
-  const pieces = text.split(/(flotilla cluster (?:replace|drain|decommission|add-manager|partitions|log recover) [\w-]+)/);
+  const pieces = text.split(/(flotilla cluster (?:log )?[a-z-]+ (?:\d+|--[a-z]+))/);
   return pieces.map((piece, place) => (place % 2 ? make("code", {}, piece) : piece));
 }
 

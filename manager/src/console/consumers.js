@@ -6,7 +6,14 @@ import { extendLag } from "./series.js";
 import { numeric, Table } from "./table.js";
 import { badge, card, finder, heading, hint, link, links, notice } from "./widgets.js";
 
-/** @typedef {{group: string, state: string, members: number, lag: number | null, topics: Record<string, number | null>}} Listed */
+/**
+ * @typedef {object} Listed
+ * @property {string} group
+ * @property {string} state
+ * @property {number} members
+ * @property {number | null} lag
+ * @property {Record<string, number | null>} topics The lag in each.
+ */
 
 const INTERVAL_MS = 3000;
 

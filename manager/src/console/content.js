@@ -22,10 +22,11 @@ export const hexLine = (bytes) => Array.from(bytes, (byte) => byte.toString(16).
 /** Lines with the position, the bytes, and those of them that are ASCII. @param {Uint8Array} bytes */
 export function hexDump(bytes) {
   const lines = [];
+  const width = 3 * Math.min(BYTES_PER_LINE, bytes.length);
   for (let at = 0; at < bytes.length; at += BYTES_PER_LINE) {
     const line = bytes.subarray(at, at + BYTES_PER_LINE);
     const ascii = String.fromCharCode(...line).replace(/[^ -~]/g, ".");
-    lines.push(`${at.toString(16).padStart(4, "0")}  ${hexLine(line).padEnd(3 * BYTES_PER_LINE)} ${ascii}`);
+    lines.push(`${at.toString(16).padStart(4, "0")}  ${hexLine(line).padEnd(width)} ${ascii}`);
   }
   return lines.join("\n");
 }

@@ -23,7 +23,10 @@ export function toast(text) {
  * @property {() => Promise<string | undefined>} submit Returns what it has done, or nothing to keep the dialog open.
  */
 
-/** Opens a dialog, and returns the button that submits it. Without a field, Cancel has the focus. @param {Question} question */
+/**
+ * Opens a dialog, and returns the button that submits it. Without a field, Cancel has the focus.
+ * @param {Question} question
+ */
 export function openDialog({ title, content, action, destroys = false, submit }) {
   const problem = notice();
   const confirm = make("button", { type: "submit", className: destroys ? "primary danger" : "primary" }, action);

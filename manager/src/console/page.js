@@ -3,7 +3,8 @@
 /** Asks the manager that served this page. Throws an Error with its sentence, or if it does not answer in time. */
 export async function ask(path, { method = "GET", within = 4000 } = {}) {
   // A relative URL would inherit a login in the page's address, which `fetch` refuses.
-  const answer = await fetch(location.origin + path, { method, cache: "no-store", signal: AbortSignal.timeout(within) });
+  const url = location.origin + path;
+  const answer = await fetch(url, { method, cache: "no-store", signal: AbortSignal.timeout(within) });
   const text = await answer.text();
   if (!answer.ok) {
     throw Object.assign(new Error(text.trim() || `status ${answer.status}`), { status: answer.status });
@@ -45,7 +46,9 @@ export function write(element, text) {
  * stays where it is.
  * @template Item
  * @param {Element} parent @param {Item[]} items
- * @param {{key?: (item: Item) => unknown, create: (item: Item) => Element, update?: (child: Element, item: Item) => void}} how
+ * @param {{
+ *   key?: (item: Item) => unknown, create: (item: Item) => Element, update?: (child: Element, item: Item) => void
+ * }} how
  */
 export function show(parent, items, { key = String, create, update = () => {} }) {
   const wanted = new Map(items.map((item) => [String(key(item)), item]));

@@ -29,7 +29,10 @@ function contentOf(pair, part) {
   return base64 === undefined ? (pair[part] ?? null) : Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0));
 }
 
-/** The start of a key or value, or the part with the text that was searched. @param {Content | null} content @param {string} filter */
+/**
+ * The start of a key or value, or the part with the text that was searched.
+ * @param {Content | null} content @param {string} filter
+ */
 function preview(content, filter) {
   if (content === null || content === "") return make("i", {}, content === null ? "null" : "empty");
   if (isBinary(content)) return make("span", { className: "hex" }, hexLine(bytesOf(content).subarray(0, PREVIEW / 3)));
@@ -96,7 +99,10 @@ function headerList(headers) {
   return make("div", { className: "headers" }, bar(title), make("dl", {}, ...rows));
 }
 
-/** A key or value in the form that suits it, with buttons for the others. @param {string} title @param {Content | null} content */
+/**
+ * A key or value in the form that suits it, with buttons for the others.
+ * @param {string} title @param {Content | null} content
+ */
 function viewer(title, content) {
   const box = make("pre", { tabIndex: 0, ariaLabel: title });
   const className = title.toLowerCase();

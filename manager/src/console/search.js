@@ -111,8 +111,8 @@ export class Search {
   }
 
   /**
-   * Logs can only be read forward, so this reads growing windows from their ends. A partition is done for this page when
-   * it has a match that is too old for the page. The next page begins at that match.
+   * Logs can only be read forward, so this reads growing windows from their ends. A partition is done for this page
+   * when it has a match that is too old for the page. The next page begins at that match.
    * @param {AbortSignal} signal @param {() => void} onProgress
    */
   async #backward(signal, onProgress) {

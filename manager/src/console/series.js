@@ -22,7 +22,10 @@ export function extend(name, value) {
   return samples;
 }
 
-/** Puts earlier samples in place of those of their time, and returns the series. @param {string} name @param {Sample[]} past */
+/**
+ * Puts earlier samples in place of those of their time, and returns the series.
+ * @param {string} name @param {Sample[]} past
+ */
 export function precede(name, past) {
   const [first, last] = [past[0].time, past[past.length - 1].time];
   const known = all.get(name) ?? [];

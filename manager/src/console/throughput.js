@@ -7,8 +7,10 @@ import { extend, precede } from "./series.js";
 /** @import { Sample } from "./series.js" */
 /** @import { Partition } from "./topic.js" */
 
+/** A rate is the average of this time, or each batch of a producer would be a spike. */
+const AVERAGE_MS = 10_000;
 const PAST_STEP_MS = 15_000;
-const PAST_STEPS = 20;
+export const PAST_MS = 5 * 60_000;
 /** Each step looks up a time in every partition, which is too much work for a larger topic. */
 const PAST_MAX_PARTITIONS = 200;
 
@@ -21,8 +23,8 @@ function perSecond(earlier, later) {
 }
 
 export class Throughput {
-  /** @type {Reading | undefined} */
-  #last;
+  /** @type {Reading[]} */
+  #recent = [];
   #topic;
   #series;
   #show;
@@ -38,19 +40,22 @@ export class Throughput {
 
   /** @param {Partition[]} partitions As they are now. */
   add(partitions) {
-    const [last, now] = [this.#last, { time: Date.now(), position: total(partitions.map(({ end }) => end)) }];
-    this.#last = now;
-    if (last) this.#show(extend(this.#series, perSecond(last, now)));
+    const now = { time: Date.now(), position: total(partitions.map(({ end }) => end)) };
+    const earlier = this.#recent.find(({ time }) => time >= now.time - AVERAGE_MS) ?? this.#recent.at(-1);
+    this.#recent = [...this.#recent.filter(({ time }) => time >= now.time - AVERAGE_MS), now];
+    if (earlier) this.#show(extend(this.#series, perSecond(earlier, now)));
     // The chart does without the past if the user may not read the topic.
-    else if (partitions.length <= PAST_MAX_PARTITIONS) this.#recall(now, partitions).catch(() => {});
+    else if (partitions.length <= PAST_MAX_PARTITIONS) this.#recall(now.time, partitions).catch(() => {});
   }
 
-  /** @param {Reading} now @param {Partition[]} partitions */
+  /** @param {number} now @param {Partition[]} partitions */
   async #recall(now, partitions) {
     const start = total(partitions.map(({ start }) => start));
     /** @type {Sample[]} */
     const past = [];
-    for (let later = now; past.length < PAST_STEPS && later.position !== null;) {
+    // Not the end offsets: if this computer's clock is late, the records since then would make a spike.
+    let later = { time: now, position: await this.#positionAt(now) };
+    while (later.time >= now - PAST_MS && later.position !== null) {
       const time = later.time - PAST_STEP_MS;
       const earlier = { time, position: later.position === start ? start : await this.#positionAt(time) };
       past.unshift({ time: later.time, value: perSecond(earlier, later) });
@@ -61,8 +66,7 @@ export class Throughput {
 
   /** @param {number} time */
   async #positionAt(time) {
-    // As a duration, so that the clock of this computer need not be right.
-    const json = { from: `${Date.now() - time}ms`, max: 1, follow: true };
+    const json = { from: new Date(time).toISOString(), max: 1, follow: true };
     const found = await data(path`/topics/${this.#topic}/search`, { method: "POST", json, signal: this.#signal });
     /** @type {[number, number][]} */
     const ranges = Object.values(found.next);

@@ -12,7 +12,7 @@ import { recordsTab } from "./records.js";
 import { sendRecord } from "./send.js";
 import { numeric, Table } from "./table.js";
 import { tabs } from "./tabs.js";
-import { Throughput } from "./throughput.js";
+import { PAST_MS, Throughput } from "./throughput.js";
 import { badge, bar, button, field, figures, heading, input, subject, summary } from "./widgets.js";
 
 /** @import { Config } from "./configs.js" */
@@ -41,7 +41,7 @@ export function topicPage(signal, name) {
   /** @type {Topic} */
   let topic;
   const facts = figures();
-  const chart = new Chart("Records written", rate, signal);
+  const chart = new Chart("Records per second", rate, signal, PAST_MS);
   const throughput = new Throughput(name, (samples) => chart.update(samples), signal);
   /** Tells the tabs that this page has sent a record. */
   const sent = new EventTarget();
@@ -49,7 +49,7 @@ export function topicPage(signal, name) {
   const all = [
     { name: "records", title: "Records", open: (signal, topic) => recordsTab(signal, topic, sent) },
     { name: "partitions", title: "Partitions", open: () => partitionsTab(name, () => addPartitions(topic, reload)) },
-    { name: "groups", title: "Consumer groups", open: (signal) => consumersTab(signal, name) },
+    { name: "groups", title: "Groups", open: (signal) => consumersTab(signal, name) },
     { name: "configs", title: "Configs", open: () => configsTab(name, reload) },
   ];
   const views = tabs(signal, all);

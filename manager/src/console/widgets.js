@@ -8,6 +8,8 @@ import { make, show, write } from "./page.js";
 /** @typedef {Node | string} Child */
 
 const MAX_LINKS = 3;
+/** They have no page, because the HTTP API of brokers does not serve them. */
+const INTERNAL_TOPICS = ["__consumer_offsets", "__transaction_state"];
 
 /** @param {Child[]} children */
 export const card = (...children) => make("section", { className: "card" }, ...children);
@@ -24,7 +26,10 @@ export const heading = (title, ...controls) =>
   make("div", { className: "bar heading" }, make("h2", { tabIndex: -1 }, printable(title)), ...controls);
 
 /** A link to the page of a topic or a group. @param {"topics" | "groups"} section @param {string} name */
-export const link = (section, name) => make("a", { href: href(section, name), className: "name" }, printable(name));
+export const link = (section, name) =>
+  section === "topics" && INTERNAL_TOPICS.includes(name)
+    ? make("b", {}, name)
+    : make("a", { href: href(section, name), className: "name" }, printable(name));
 
 /** Links to the first few of some names. @param {"topics" | "groups"} section @param {string[]} names */
 export function links(section, names) {

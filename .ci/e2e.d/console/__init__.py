@@ -1,0 +1,1 @@
+"""The parts of the point `console-data`, one for each subject of the console."""

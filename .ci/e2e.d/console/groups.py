@@ -1,0 +1,105 @@
+"""A consumer group and a transaction, whose names have markup."""
+
+from urllib.parse import quote
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+from until import until
+
+from .visitor import MARKUP, WITHIN
+
+GROUP = f"a/b?c#d %41 {MARKUP}"
+PATH = f"/groups/{quote(GROUP, safe='')}"
+TOPIC = "invoices"
+
+
+def play(visitor, api, bootstrap):
+    api("POST", "/topics", name=TOPIC, partitions=2)
+    for partition in (0, 1) * 10:
+        api("POST", f"/topics/{TOPIC}/messages?partition={partition}", n=1)
+    settings = {"group.id": GROUP, "client.id": MARKUP, "enable.auto.commit": False, "max.poll.interval.ms": 900_000}
+    consumer = Consumer({"bootstrap.servers": bootstrap, **settings})
+    try:
+        consumer.subscribe([TOPIC])
+        until("the consumer has its partitions", lambda: [consumer.poll(0.1), consumer.assignment()][1], WITHIN)
+        consumer.commit(offsets=[TopicPartition(TOPIC, 0, 4), TopicPartition(TOPIC, 1, 9)], asynchronous=False)
+        _running(visitor, api)
+    finally:
+        consumer.close()
+    _stopped(visitor, api)
+    _transaction(visitor, bootstrap)
+
+
+def _running(visitor, api):
+    browser = visitor.browser
+    visitor.visit("")
+    visitor.reads("a group in the overview", "#group-list li", GROUP)
+    visitor.check_no_markup("the overview")
+    visitor.visit(f"#/topics/{TOPIC}/groups")
+    visitor.sees("the groups of a topic", lambda: visitor.rows(0, 3), [[GROUP, "7"]])
+    visitor.visit("#/groups?q=ONERROR")
+    visitor.sees(
+        "a group by a part of its name", lambda: visitor.rows(0, 1, 2, 3, 4), [[GROUP, "Stable", TOPIC, "1", "7"]]
+    )
+    visitor.click(GROUP, "#page a")
+    lags = [["0", MARKUP, "4", "10", "6"], ["1", MARKUP, "9", "10", "1"]]
+    visitor.sees("the lag of each partition", lambda: visitor.rows(1, 2, 3, 4, 5), lags)
+    for _ in range(5):
+        api("POST", f"/topics/{TOPIC}/messages?partition=0", n=1)
+    visitor.reads("that the lag grows", ".chart figcaption", "12 now")
+    visitor.sees("a scale that reaches it", lambda: browser.texts(".chart .level"), ["0", "5", "10", "15"])
+    heights = browser.run("return [...document.querySelector('.chart polyline').points].map((it) => it.y)")
+    visitor.report.check("the line rises", heights[0] > heights[-1], heights)
+    visitor.visit(f"#{PATH}/members")
+    visitor.sees(
+        "a member with its assignment", lambda: visitor.rows(1, 2, 3), [["127.0.0.1", f"{TOPIC} 0\u20131", "12"]]
+    )
+    visitor.click("Reset offsets")
+    visitor.submit(to="latest")
+    visitor.reads("what a reset would do", ".preview", "skip 12 records")
+    visitor.is_refused("that a running group is not reset", "has members")
+    visitor.check_no_markup("the names of groups and clients")
+
+
+def _stopped(visitor, api):
+    def committed():
+        return [partition["committed"] for partition in api("GET", PATH)["partitions"]]
+
+    check = visitor.report.check
+    visitor.visit(f"#{PATH}")
+    visitor.sees("a group without members", lambda: visitor.figure("State"), "Empty")
+    visitor.click("Reset offsets")
+    visitor.submit(to="earliest")
+    visitor.sees("the offsets before and after", lambda: visitor.rows(1, 2, within="dialog"), [["4", "0"], ["9", "0"]])
+    visitor.submit(topic=TOPIC, partition=1, to="shift", shift=-2)
+    visitor.reads("a new preview after a field has changed", ".preview:not([hidden])", "read 2 records again")
+    check("a preview changes nothing", committed() == [4, 9], committed())
+    visitor.completes("that offsets are reset", "were reset")
+    check("only that partition has moved", committed() == [4, 7], committed())
+    visitor.click("Reset offsets")
+    visitor.submit(to="time")
+    visitor.reads("a reset to an hour ago", ".preview:not([hidden])", "read 11 records again")
+    visitor.click("Cancel", "dialog button")
+
+    visitor.click("Delete group")
+    visitor.reads("a question before a group is deleted", "dialog h2", GROUP)
+    check("the group is still there", committed() == [4, 7], committed())
+    visitor.completes("that it is deleted", "was deleted")
+    check("the group is gone", api("GET", PATH) is None)
+
+
+def _transaction(visitor, bootstrap):
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": MARKUP, "transaction.timeout.ms": 600_000})
+    producer.init_transactions(WITHIN)
+    producer.begin_transaction()
+    producer.produce(TOPIC, "undecided", partition=0)
+    producer.flush(WITHIN)
+    visitor.click("Transactions")
+    wanted = [[MARKUP, "Ongoing", TOPIC, "1", "10 min"]]
+    visitor.sees("an open transaction", lambda: visitor.rows(0, 1, 2, 3, 6), wanted)
+    visitor.check_no_markup("transactional ids")
+    producer.abort_transaction(WITHIN)
+    producer.close()
+    visitor.reads("that it has ended", ".card .hint", "No transaction is open")
+    visitor.visit(f"#/topics/{TOPIC}/records?filter=undecided")
+    visitor.reads("no record of an aborted transaction", ".progress", "No record. The search is complete")

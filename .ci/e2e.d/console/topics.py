@@ -1,0 +1,80 @@
+"""A topic is created, found, changed and deleted."""
+
+from .visitor import MARKUP
+
+NAME = "shop-orders"
+
+
+def play(visitor, api):
+    browser, check = visitor.browser, visitor.report.check
+
+    def configs():
+        return {it["name"]: it["value"] for it in api("GET", f"/topics/{NAME}")["configs"] if not it["is_default"]}
+
+    api("POST", "/topics", name="other", partitions=1)
+    visitor.visit("")
+    visitor.click("Topics")
+    visitor.click("Create topic")
+    visitor.is_refused("why a name is refused", "name", name=MARKUP)
+    visitor.check_no_markup("an error")
+    fields = {"name": NAME, "partitions": 2, "retention": "12h", "configs": "max.message.bytes = 2MiB"}
+    visitor.completes("that a topic is created", "was created", **fields)
+    visitor.sees("its page", lambda: [visitor.figure(it) for it in ("Partitions", "Retention")], ["2", "12 h"])
+    check("it has the configs", configs() == {"retention.ms": "43200000", "max.message.bytes": "2097152"}, configs())
+
+    for _ in range(3):
+        api("POST", f"/topics/{NAME}/messages?partition=1", n=1)
+    visitor.click("Partitions")
+    visitor.sees("the offsets", lambda: visitor.rows(0, 2, 3, 4), [["0", "0", "0", "0"], ["1", "0", "3", "3"]])
+    size = f"{api('GET', f'/topics/{NAME}')['partitions'][1]['bytes']} B"
+    visitor.sees("the records and their size", lambda: [visitor.figure("Records"), visitor.rows(5)[1]], ["3", [size]])
+    visitor.click("Add partitions")
+    visitor.completes("that partitions are added", "has 3 partitions", partitions=3)
+    visitor.sees("the new one", lambda: visitor.column(0), ["0", "1", "2"])
+    visitor.click("2", "td a")
+    visitor.reads("the Raft group of a partition", "#partition-name", f"{NAME}/2")
+    browser.run("history.back()")
+    visitor.sees("the tab again after Back", lambda: visitor.column(0), ["0", "1", "2"])
+
+    visitor.visit(f"#/topics/{NAME}/configs?q=retention.ms")
+    visitor.sees("a config from a shared link", lambda: visitor.rows(1, 2)[:1], [["4320000012 h", "set"]])
+    browser.click("[aria-label='Change retention.ms']")
+    visitor.reads("that a change can delete records", "dialog .warning", "cannot be undone")
+    visitor.is_refused("why a value is refused", "retention.ms", value="soon")
+    visitor.completes("that a config is changed", "was changed", value="2d")
+    visitor.sees("its new value", lambda: visitor.rows(1)[0], ["1728000002 d"])
+    browser.click("[aria-label='Change retention.ms']")
+    visitor.completes("that a default is restored", "was changed", value="")
+    visitor.sees("the default", lambda: visitor.figure("Retention"), "7 d")
+    check("the other config stays", list(configs()) == ["max.message.bytes"], configs())
+
+    visitor.click("Overview")
+    visitor.fill("#overview", filter="P-ORD")
+    visitor.sees("the topics with a part of a name in the map", lambda: browser.texts("#topics th a"), [NAME])
+    visitor.click("Topics")
+    visitor.sees("all topics", lambda: visitor.column(0), ["other", NAME])
+    visitor.fill("#page", q="P-ORD")
+    visitor.sees("those with a part of a name", lambda: visitor.column(0), [NAME])
+    check("the address has the search", visitor.address() == "#/topics?q=P-ORD", visitor.address())
+
+    visitor.click("Brokers")
+    visitor.sees("three brokers with their disks", lambda: ["% used" in it for it in visitor.column(7)], [True] * 3)
+    visitor.click("Broker\u00a02")
+    visitor.sees("the largest topic of a broker first", lambda: visitor.column(0)[:1], [NAME])
+
+    visitor.click(NAME, "#page a")
+    visitor.click("Delete topic")
+    visitor.reads("what a deletion destroys", "dialog .warning", "3 records")
+    visitor.is_refused("that a deletion needs the name", f"Type {NAME}", name="other")
+    visitor.click("Cancel", "dialog button")
+    check("no topic is deleted before that", len(api("GET", "/topics")["topics"]) == 2)
+    visitor.click("Delete topic")
+    visitor.completes("that a topic is deleted", "was deleted", name=NAME)
+    visitor.sees("the list without it", lambda: visitor.column(0), ["other"])
+    visitor.visit(f"#/topics/{NAME}")
+    visitor.reads("that an old link leads to no topic", ".notice", "does not exist")
+    visitor.visit("#/nothing/100%")
+    visitor.reads("that a mistyped link leads to no page", "#page h2", "No such page")
+    visitor.visit(f"#/topics/{MARKUP}")
+    visitor.reads("markup in a link", "#page h2", MARKUP)
+    visitor.check_no_markup("a link")

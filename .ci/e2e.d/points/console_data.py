@@ -1,0 +1,26 @@
+"""A person works with topics, records, groups, users and ACLs in the console. The parts are in ../console."""
+
+from browser import Browser
+from console import access, groups, large, looks, outage, records, topics
+from console.visitor import Api, Visitor
+from points.dev_broken import Broken
+
+TITLE = "the console in a browser: topics, records, groups, users and ACLs, and 10,000 partitions"
+SECONDS = 600
+
+
+def play(stage, report):
+    # Only the cluster of `access` has certificates, and they are from an authority that it has just made.
+    browser = Browser(stage, flags=["--ignore-certificate-errors"])
+    dev = Broken(stage, report, "dev").start()
+    visitor, api = Visitor(browser, report, f"http://127.0.0.1:{dev.base + 9}"), Api(dev.base + 12)
+    topics.play(visitor, api)
+    records.play(visitor, api, dev.bootstrap, stage.dir)
+    groups.play(visitor, api, dev.bootstrap)
+    large.play(visitor)
+    looks.play(visitor, api)
+    outage.play(visitor, api, dev)
+    browser.open("about:blank")
+    dev.interrupt()
+    access.play(stage, browser, report)
+    visitor.check_no_complaints()
