@@ -117,7 +117,8 @@ def play(stage, report):
         "a foreign host name gets no names of topics or groups, and the page says so",
         not page.named() and page.sum("named_series_hidden") == len(cluster.brokers),
     )
-    _topics_and_groups(report, cluster)
+    with AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0}) as admin:
+        _topics_and_groups(report, cluster, admin)
     for node, port in ((1, cluster.queue_port[1]), (101, cluster.http_port[101])):
         _process(report, cluster.nodes[node], port, started)
 
@@ -201,14 +202,20 @@ def _commit(admin, group, offsets):
 
 def _check_soon(report, law, measure, expected):
     """Followers and the cached lag take a moment to show a change."""
-    try:
-        until(law, lambda: measure() == expected, 60, every=0.2)
-    finally:
+    found = None
+
+    def holds():
+        nonlocal found
         found = measure()
+        return found == expected
+
+    try:
+        until(law, holds, 60, every=0.2)
+    finally:
         report.check(law, found == expected, "" if found == expected else f"{found} is not {expected}"[:1500])
 
 
-def _topics_and_groups(report, cluster):
+def _topics_and_groups(report, cluster, admin):
     """Sends batches of a known size over plain sockets, so that each number is known exactly."""
 
     def page():
@@ -255,7 +262,6 @@ def _topics_and_groups(report, cluster):
     def lags():
         return page().by("consumer_group_lag", "group", "topic")
 
-    admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
     _commit(admin, "both", {("small", 0): 2, ("small", 1): 5, ("small", 2): 0, ("large", 0): 1})
     _commit(admin, MARKUP, {("small", 0): 1, ("small", 1): 99})
     expected = {("readers", TOPIC): 0, ("both", "small"): 8, ("both", "large"): 1, (MARKUP, "small"): 6}
@@ -327,24 +333,25 @@ class SingleNode:
 def _bounds(report, node):
     config = {"bootstrap.servers": f"127.0.0.1:{node.kafka}", "log_level": 0}
     config |= {"security.protocol": "SSL", "ssl.ca.location": str(node.certs / "ca.pem")}
-    admin, producer = AdminClient(config), Producer({**config, "enable.idempotence": True})
     topics = [f"t{number}" for number in range(MOST_TOPICS + 10)]
-    for first in range(0, len(topics), 100):
-        for future in admin.create_topics([NewTopic(topic, 1) for topic in topics[first : first + 100]]).values():
-            future.result(120)
-    for topic in topics:
-        producer.produce(topic, b"x")
-    report.require("each of 1,010 topics gets a record", producer.flush(120) == 0)
-    for group, offset in (("done", 1), ("late", 0)):
-        _commit(admin, group, {(topic, 0): offset for topic in topics})
+    with AdminClient(config) as admin, Producer({**config, "enable.idempotence": True}) as producer:
+        for first in range(0, len(topics), 100):
+            for future in admin.create_topics([NewTopic(topic, 1) for topic in topics[first : first + 100]]).values():
+                future.result(120)
+        for topic in topics:
+            producer.produce(topic, b"x")
+        report.require("each of 1,010 topics gets a record", producer.flush(120) == 0)
+        for group, offset in (("done", 1), ("late", 0)):
+            _commit(admin, group, {(topic, 0): offset for topic in topics})
+    page = None
 
     def lags():
+        nonlocal page
         page = node.page()
         return len(page.by("consumer_group_lag", "group", "topic")), page.by("consumer_group_lag", "group")
 
     expected = MOST_LAGS, {"done": 0, "late": len(topics)}
     _check_soon(report, "of 2,020 lags, the largest 2,000 are reported", lags, expected)
-    page = node.page()
     for name in ("produced_records_total", "produced_bytes_total", "log_bytes"):
         series = page.by(f"topic_{name}", "topic")
         report.check(
