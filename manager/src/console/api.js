@@ -71,11 +71,17 @@ export function rest(milliseconds, ...signals) {
   return new Promise((resolve) => (end.aborted ? resolve() : end.addEventListener("abort", () => resolve())));
 }
 
+/** A slow cluster is asked less often. @param {number} took @param {number} least Both in milliseconds. */
+export const restAfter = (took, least) => Math.round(Math.max(least, Math.min(REST_FACTOR * took, WITHIN_MS)));
+
+/** How often to ask for offsets. Each one makes a leader confirm that it still leads. @param {unknown[]} [partitions] */
+export const offsetsInterval = (partitions = []) => (partitions.length > 1000 ? 10_000 : 2000);
+
 /**
  * Calls `load` again and again while the page is open and visible. A denial ends that, because each one is a line in
  * the audit log. Returns a function that loads again at once.
  * @param {AbortSignal} signal
- * @param {number} interval In milliseconds.
+ * @param {number | (() => number)} interval In milliseconds.
  * @param {(error?: unknown) => void} report Gets each error, and nothing after a success.
  * @param {() => Promise<void>} load
  */
@@ -94,7 +100,7 @@ export function poll(signal, interval, report, load) {
         if (error instanceof Failure && error.status === 403) return;
       }
       const took = performance.now() - begun;
-      await rest(Math.max(interval, Math.min(REST_FACTOR * took, WITHIN_MS)), signal, waking.signal);
+      await rest(restAfter(took, typeof interval === "number" ? interval : interval()), signal, waking.signal);
       await visible();
     }
   })();

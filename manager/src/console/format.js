@@ -1,6 +1,7 @@
 // Numbers, times and names as people read them.
 
 const UNKNOWN = "\u2013";
+const MAX_RUN_NUMBERS = 24;
 const WHOLE = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const SHORT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 
@@ -56,7 +57,8 @@ export function runs(numbers) {
     if (isFirst) return `${at ? ", " : ""}${value}`;
     return isLast ? `\u2013${value}` : "";
   });
-  return parts.join("");
+  const shown = parts.filter(Boolean);
+  return shown.slice(0, MAX_RUN_NUMBERS).join("") + (shown.length > MAX_RUN_NUMBERS ? " \u2026" : "");
 }
 
 /** Spells out the characters that are invisible or that reverse the text around them. @param {string} text */

@@ -1,7 +1,7 @@
 // The page of a consumer group: its lag over time, its partitions and its members.
 
 import { href } from "./address.js";
-import { data, path, poll } from "./api.js";
+import { data, offsetsInterval, path, poll } from "./api.js";
 import { Chart } from "./chart.js";
 import { openDialog, warning } from "./dialog.js";
 import { contains, number, printable, runs, total } from "./format.js";
@@ -27,7 +27,6 @@ import { bar, button, figures, finder, heading, link, meter, subject, summary } 
 
 /** @typedef {{group: string, state: string, assignor: string, members: Member[], partitions: Position[]}} Group */
 
-const INTERVAL_MS = 2000;
 /** A member's line names this many of its topics. */
 const MAX_TOPICS = 5;
 
@@ -60,21 +59,26 @@ export function groupPage(signal, name) {
     button("Delete group", () => deleteGroup(name), { className: "danger" }),
   ];
   const page = subject(actions, summary(facts.element, chart.element), views.element);
-  const reload = poll(signal, INTERVAL_MS, page.report, async () => {
-    group = await data(path`/groups/${name}`, { signal });
-    const { state, assignor, members, partitions } = group;
-    page.reveal();
-    facts.update({
-      Lag: number(lagOf(partitions)),
-      Members: number(members.length),
-      State: state.replace(/.*Rebalance/, "Rebalancing"),
-      Topics: number(new Set(partitions.map(({ topic }) => topic)).size),
-      Partitions: number(partitions.length),
-      Assignor: printable(assignor) || "\u2013",
-    });
-    chart.update(extendLag(name, lagOf(partitions)));
-    views.update(group);
-  });
+  const reload = poll(
+    signal,
+    () => offsetsInterval(group?.partitions),
+    page.report,
+    async () => {
+      group = await data(path`/groups/${name}`, { signal });
+      const { state, assignor, members, partitions } = group;
+      page.reveal();
+      facts.update({
+        Lag: number(lagOf(partitions)),
+        Members: number(members.length),
+        State: state.replace(/.*Rebalance/, "Rebalancing"),
+        Topics: number(new Set(partitions.map(({ topic }) => topic)).size),
+        Partitions: number(partitions.length),
+        Assignor: printable(assignor) || "\u2013",
+      });
+      chart.update(extendLag(name, lagOf(partitions)));
+      views.update(group);
+    },
+  );
   return [heading(name, ...actions), ...page.content];
 }
 

@@ -1,6 +1,6 @@
 // Finds records in a topic. A broker reads for a moment per request, so a search shows progress and stops at any time.
 
-import { data, isTransient, path, rest } from "./api.js";
+import { data, isTransient, path, rest, restAfter } from "./api.js";
 import { visible } from "./page.js";
 
 /** @import { Message } from "./record.js" */
@@ -154,8 +154,10 @@ export class Search {
   /** @param {AbortSignal} signal @param {() => void} onProgress */
   async #tail(signal, onProgress) {
     for (;;) {
+      const begun = performance.now();
       try {
-        const found = await this.#step({ from: "latest", next: this.#left, max: TAIL, follow: true }, signal);
+        await this.#join(signal);
+        const found = await this.#step({ next: this.#left, max: TAIL, follow: true }, signal);
         this.messages = [...found.messages.sort(newestFirst), ...this.messages].slice(0, TAIL);
         this.#left = found.next;
         if (!this.#wanted.filter) this.#keepUp(found.next);
@@ -167,9 +169,17 @@ export class Search {
       }
       onProgress();
       if (this.trouble || !this.#wanted.filter || !this.remaining || this.unavailable.size)
-        await rest(TAIL_REST_MS, signal);
+        await rest(restAfter(performance.now() - begun, TAIL_REST_MS), signal);
       await visible();
     }
+  }
+
+  /** A tail begins at the end of each partition, as soon as that has a leader. @param {AbortSignal} signal */
+  async #join(signal) {
+    const left = this.#left;
+    if (left && [...this.unavailable].every((partition) => partition in left)) return;
+    const { next } = await this.#step({ from: "latest", max: 1, follow: true }, signal);
+    this.#left = { ...next, ...left };
   }
 
   /** Leaves out what a person could not read anyway. @param {Ranges} ranges */

@@ -46,6 +46,7 @@ export class Throughput {
     if (earlier) this.#show(extend(this.#series, perSecond(earlier, now)));
     // The chart does without the past if the user may not read the topic.
     else if (partitions.length <= PAST_MAX_PARTITIONS) this.#recall(now.time, partitions).catch(() => {});
+    else this.#show(extend(this.#series, null));
   }
 
   /** @param {number} now @param {Partition[]} partitions */

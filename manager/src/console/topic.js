@@ -1,7 +1,7 @@
 // The page of a topic: its figures and throughput, and tabs for the rest.
 
 import { href } from "./address.js";
-import { data, path, poll } from "./api.js";
+import { data, offsetsInterval, path, poll } from "./api.js";
 import { Chart } from "./chart.js";
 import { configsTab, readable } from "./configs.js";
 import { consumersTab } from "./consumers.js";
@@ -31,8 +31,6 @@ import { badge, bar, button, field, figures, heading, input, subject, summary } 
 
 /** @typedef {{name: string, partitions: Partition[], configs: Config[] | null}} Topic */
 
-const INTERVAL_MS = 2000;
-
 /** @param {Partition} partition */
 const records = ({ start, end }) => (start === null || end === null ? null : end - start);
 
@@ -60,13 +58,18 @@ export function topicPage(signal, name) {
     button("Delete topic", () => deleteTopic(topic), { className: "danger" }),
   ];
   const page = subject(actions, summary(facts.element, chart.element), views.element);
-  const reload = poll(signal, INTERVAL_MS, page.report, async () => {
-    topic = await data(path`/topics/${name}`, { signal });
-    page.reveal();
-    facts.update(figuresOf(topic));
-    throughput.add(topic.partitions);
-    views.update(topic);
-  });
+  const reload = poll(
+    signal,
+    () => offsetsInterval(topic?.partitions),
+    page.report,
+    async () => {
+      topic = await data(path`/topics/${name}`, { signal });
+      page.reveal();
+      facts.update(figuresOf(topic));
+      throughput.add(topic.partitions);
+      views.update(topic);
+    },
+  );
   return [heading(name, ...actions), ...page.content];
 }
 

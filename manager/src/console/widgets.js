@@ -91,14 +91,16 @@ export function notice() {
  */
 export function subject(actions, ...cards) {
   const problem = notice();
+  const loading = hint("Loading\u2026");
   const hide = (/** @type {boolean} */ isHidden) => [...actions, ...cards].forEach((part) => (part.hidden = isHidden));
   /** @param {unknown} [error] */
   function report(error) {
     problem.report(error);
+    loading.remove();
     if (error instanceof Failure && [403, 404].includes(error.status)) hide(true);
   }
   hide(true);
-  return { content: [problem.element, ...cards], report, reveal: () => hide(false) };
+  return { content: [problem.element, loading, ...cards], report, reveal: () => hide(false) };
 }
 
 /** A row of large numbers. */
