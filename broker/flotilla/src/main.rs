@@ -110,7 +110,7 @@ enum Cluster {
 
 fn main() -> ExitCode {
     broker::allocator::allow_requested_huge_pages();
-    // The image and the Debian package have links with these names, in place of two more programs.
+    // The image has links with these names, in place of two more programs.
     let called = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
     match called.file_name().and_then(|name| name.to_str()) {
         Some("broker") => broker::cli::main(),
