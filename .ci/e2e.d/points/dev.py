@@ -67,7 +67,7 @@ def play(stage, report):
     dev = Dev(stage, report, "dev").start()
     lacking = [
         word
-        for word in (f"127.0.0.1:{dev.base}", "kcat", "python3 -c", "flotilla topic")
+        for word in (f"127.0.0.1:{dev.base}", "kcat", "python3 -c", "broker topic")
         if word not in dev.printed()
     ]
     report.check(

@@ -102,7 +102,10 @@ impl Brokers {
                 }
             }
         }
-        Err((StatusCode::BAD_GATEWAY, "no broker in --broker-http answers: start one\n"))
+        Err((
+            StatusCode::BAD_GATEWAY,
+            "no broker in --broker-http answers in time: check that one runs, and its load\n",
+        ))
     }
 }
 
