@@ -74,7 +74,10 @@ export function rest(milliseconds, ...signals) {
 /** A slow cluster is asked less often. @param {number} took @param {number} least Both in milliseconds. */
 export const restAfter = (took, least) => Math.round(Math.max(least, Math.min(REST_FACTOR * took, WITHIN_MS)));
 
-/** How often to ask for offsets. Each one makes a leader confirm that it still leads. @param {unknown[]} [partitions] */
+/**
+ * How often to ask for offsets. Each one makes a leader confirm that it still leads.
+ * @param {unknown[]} [partitions]
+ */
 export const offsetsInterval = (partitions = []) => (partitions.length > 1000 ? 10_000 : 2000);
 
 /**

@@ -73,14 +73,15 @@ export function usersPage(signal) {
 
 /** @param {string} user Empty for a new one. @param {User[]} taken @param {() => void} reload */
 function setPassword(user, taken, reload) {
-  const name = input("name", { required: true });
+  const name = input("name", { required: true, value: user, readOnly: Boolean(user), autocomplete: "username" });
   const [password, again] = ["password", "again"].map((name) =>
     input(name, { type: "password", autocomplete: "new-password", required: true }),
   );
   openDialog({
     title: user ? `Set the password of ${user}` : "Create a user",
     content: [
-      user ? warning("Clients with the old password can no longer log in.") : field("Name", name),
+      ...(user ? [warning("Clients with the old password can no longer log in.")] : []),
+      field("Name", name),
       field("Password", password),
       field("The password again", again),
     ],
