@@ -3,6 +3,9 @@
 //! Only the leader answers, from its committed batches, and only after a majority has confirmed that it still leads. The
 //! response has the leader epoch under which the found record was written. With `read_committed`, the partition ends at its
 //! last stable offset.
+//!
+//! Kafka answers the replica id -2 from any replica's own state, for tools that only look. We skip the confirmation for it,
+//! so that polling thousands of partitions takes no round trip for each.
 
 mod search;
 
@@ -48,6 +51,10 @@ const PARTITION: &[Field] = &[
     Field::new("timestamp", Shape::Fixed(8)),
 ];
 
+/// Kafka's `DEBUGGING_REPLICA_ID`.
+const DEBUGGING_REPLICA: i32 = -2;
+/// The first version whose response has a leader epoch.
+const WITH_EPOCH: i16 = 4;
 /// How long all confirmations of one request may take together.
 const CONFIRM_TIME: Duration = Duration::from_secs(5);
 /// How many partitions wait for their confirmations at the same time.
@@ -61,8 +68,8 @@ const SEARCHES_MAX: usize = 2;
 enum Wanted {
     /// The high watermark, or the last stable offset.
     End,
-    /// The log start.
-    Start,
+    /// The log start. Its leader epoch takes a read of the log.
+    Start { with_epoch: bool },
     /// The record with the largest timestamp.
     Newest,
     /// The first record with this timestamp or a later one, in milliseconds.
@@ -75,10 +82,10 @@ impl Wanted {
     fn from_timestamp(timestamp: i64, version: i16) -> Option<Self> {
         match timestamp {
             -1 => Some(Self::End),
-            -2 => Some(Self::Start),
+            -2 => Some(Self::Start { with_epoch: version >= WITH_EPOCH }),
             -3 if version >= 7 => Some(Self::Newest),
             // The first record on this broker's disk. All records are there.
-            -4 if version >= 8 => Some(Self::Start),
+            -4 if version >= 8 => Some(Self::Start { with_epoch: true }),
             time if time >= 0 => Some(Self::Time(time)),
             _ => None,
         }
@@ -114,6 +121,9 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             );
             admitted.push(admission);
         }
+    }
+    if *request.replica_id == DEBUGGING_REPLICA {
+        wanted.clear();
     }
     let mut confirmed = confirm_leaders(call.backend(), &wanted).await.into_iter();
     let mut admitted = admitted.into_iter();
@@ -196,7 +206,10 @@ async fn look_up(
         Wanted::End => {
             Ok(Some(Found { offset: view.end(isolation), timestamp_ms: None, leader_epoch: Some(epoch) }))
         }
-        Wanted::Start => {
+        Wanted::Start { with_epoch: false } => {
+            Ok(Some(Found { offset: view.log_start, timestamp_ms: None, leader_epoch: None }))
+        }
+        Wanted::Start { with_epoch: true } => {
             let first = first_batch(search.partition, view.log_start).await?;
             let leader_epoch = first.map_or(Some(epoch), |batch| batch.leader_epoch());
             Ok(Some(Found { offset: view.log_start, timestamp_ms: None, leader_epoch }))
@@ -223,7 +236,7 @@ fn response(
         .with_offset(-1);
     match found {
         Ok(Some(found)) => {
-            let epoch = found.leader_epoch.filter(|_| version >= 4);
+            let epoch = found.leader_epoch.filter(|_| version >= WITH_EPOCH);
             response
                 .with_offset(found.offset.as_i64())
                 .with_timestamp(found.timestamp_ms.unwrap_or(-1))

@@ -165,6 +165,17 @@ impl Partitions for FakeBroker {
         Ok(Box::new(self.find(topic, partition)?))
     }
 
+    async fn confirm_leader(
+        &self,
+        topic: TopicKey<'_>,
+        partition: i32,
+        _: Duration,
+    ) -> Result<(), PartitionError> {
+        let view = *self.partition(topic, partition)?.watch().borrow();
+        view.serving()?;
+        if self.is_cut_off { Err(PartitionError::NotLeader { leader: None }) } else { Ok(()) }
+    }
+
     fn batch_rules(&self, _topic: TopicKey<'_>) -> BatchRules {
         let mut rules = BatchRules::default();
         for setting in lock(&self.settings).iter() {

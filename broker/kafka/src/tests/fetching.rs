@@ -424,6 +424,22 @@ async fn the_first_and_last_offset_are_listed_with_their_leader_epochs() {
 }
 
 #[tokio::test]
+async fn only_the_debugging_replica_gets_offsets_from_a_leader_without_a_majority() {
+    let mut broker = FakeBroker::new(Commits::AtOnce);
+    broker.is_cut_off = true;
+    let server = Server::start(Arc::new(broker)).await;
+    server.broker.add_topic("lines", 1);
+    let mut client = server.client().await;
+    for (replica, expected) in [(-1, (6, -1)), (-2, (0, 0))] {
+        let partition = ListOffsetsPartition::default().with_timestamp(-1);
+        let topic = ListOffsetsTopic::default().with_name(name("lines")).with_partitions(vec![partition]);
+        let request = ListOffsetsRequest::default().with_replica_id(replica.into()).with_topics(vec![topic]);
+        let found = client.call(3, &request).await.topics.remove(0).partitions.remove(0);
+        assert_eq!((found.error_code, found.offset), expected, "replica {replica}");
+    }
+}
+
+#[tokio::test]
 async fn a_search_by_time_finds_the_first_record_that_is_not_older() {
     let (server, _) = two_batches().await;
     let mut client = server.client().await;

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use super::auth::Principal;
 use super::error::{HttpError, json};
-use super::gateway::{Failed, Gateway, persist, repeatable, unavailable};
+use super::gateway::{Failed, Gateway, persist, repeatable};
 use super::groups::{DESCRIBE_GROUPS, OFFSET_FETCH};
 use super::offsets::{BROKERS_AT_ONCE, Positions, Seek, WITHIN, consumer, text};
 use super::query::Query;
@@ -189,13 +189,9 @@ pub(super) async fn reset(
                 && (before.contains_key(number) || !needs_offset)
         };
         let numbers: Vec<i32> = (0..topic.partitions.len() as i32).filter(is_chosen).collect();
-        let bounds = gateway.known_bounds(&topic, &numbers, Isolation::ReadUncommitted).await;
-        if let Some(number) = numbers.iter().find(|number| !bounds.contains_key(number)) {
-            return Err(unavailable(&format!(
-                "no leader answers for partition {number} of topic '{}'",
-                topic.name
-            )));
-        }
+        let bounds =
+            persist(|| gateway.bounds(&topic.name, numbers.iter().copied(), Isolation::ReadUncommitted))
+                .await?;
         let after: Positions = match seek {
             Some(seek) => gateway.seek(&topic, &bounds, seek).await?,
             None => {

@@ -25,7 +25,10 @@ use super::gateway::{Failed, Gateway, persist, persist_change, repeatable, unava
 pub(super) const WITHIN: Duration = Duration::from_secs(5);
 const OFFSET_FETCH: i16 = 5;
 const OFFSET_COMMIT: i16 = 7;
-const LIST_OFFSETS: i16 = 5;
+/// The last version without leader epochs, for which a leader would read its log.
+const LIST_OFFSETS: i16 = 3;
+/// The replica id with which a leader answers ListOffsets without asking its followers.
+const UNCONFIRMED: i32 = -2;
 /// How long a description waits for a leader. It is most needed when one does not answer.
 pub(super) const GLANCE: Duration = Duration::from_millis(1500);
 /// How many brokers a description asks at the same time.
@@ -190,7 +193,7 @@ impl Gateway {
     }
 
     /// The offset that ListOffsets finds for `timestamp`, in those of the partitions whose leaders answer in time. Each
-    /// leader gets one request.
+    /// leader gets one request, and answers it even if it does not know yet that it is deposed.
     async fn offsets_at(
         &self,
         asked: &[(&TopicInfo, Vec<i32>)],
@@ -203,10 +206,8 @@ impl Gateway {
                 let Some((leader, _)) = topic.partitions.get(number as usize).and_then(|it| it.leader) else {
                     continue;
                 };
-                let partition = ListOffsetsPartition::default()
-                    .with_partition_index(number)
-                    .with_current_leader_epoch(-1)
-                    .with_timestamp(timestamp);
+                let partition =
+                    ListOffsetsPartition::default().with_partition_index(number).with_timestamp(timestamp);
                 leaders.entry(leader).or_default().entry(&topic.name).or_default().push(partition);
             }
         }
@@ -215,7 +216,7 @@ impl Gateway {
                 ListOffsetsTopic::default().with_name(text(name).into()).with_partitions(partitions)
             };
             let request = ListOffsetsRequest::default()
-                .with_replica_id((-1).into())
+                .with_replica_id(UNCONFIRMED.into())
                 .with_isolation_level(isolation as i8)
                 .with_topics(topics.into_iter().map(topic).collect());
             (leader, request)
@@ -247,7 +248,7 @@ impl Gateway {
         ends.into_iter().filter_map(bounds).collect()
     }
 
-    /// Like [`Gateway::bounds`], but leaves out the partitions whose leaders do not answer in time.
+    /// Like [`Gateway::bounds`], but only for display: it leaves out the partitions whose leaders do not answer in time.
     pub(super) async fn known_bounds(
         &self,
         topic: &TopicInfo,
@@ -300,10 +301,7 @@ impl Gateway {
         for (leader, partitions) in self.leaders(topic, partitions)? {
             let at = |timestamp| {
                 let partitions = partitions.iter().map(|partition| {
-                    ListOffsetsPartition::default()
-                        .with_partition_index(*partition)
-                        .with_current_leader_epoch(-1)
-                        .with_timestamp(timestamp)
+                    ListOffsetsPartition::default().with_partition_index(*partition).with_timestamp(timestamp)
                 });
                 let topic = ListOffsetsTopic::default().with_name(text(topic).into());
                 topic.with_partitions(partitions.collect())
