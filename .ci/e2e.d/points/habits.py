@@ -1,4 +1,4 @@
-"""The commands as users of Kafka's tools, rpk and kcat type them, and files as people save them. kcat is the witness."""
+"""Commands as users of Kafka's tools and rpk type them, and files as people save them. kcat checks the results."""
 
 import json
 import os
@@ -37,7 +37,9 @@ class Queue:
         return json.loads(self.out(*words, "--json"))
 
     def kcat(self, topic, form):
-        return run(["kcat", "-C", "-b", f"{self.host}:9092", "-t", topic, "-e", "-q", "-Z", "-f", form], check=True).stdout
+        return run(
+            ["kcat", "-C", "-b", f"{self.host}:9092", "-t", topic, "-e", "-q", "-Z", "-f", form], check=True
+        ).stdout
 
 
 def play(stage, report):
@@ -52,7 +54,11 @@ def play(stage, report):
 def producing(queue, same):
     queue.out("topic", "create", "keyed", "-p", 1, "-r", 1, "--bootstrap-server", f"http://{queue.host}")
     queue.out("produce", "keyed", "-K", ":", "-H", "trace=1", typed=BOM + b"ann:paid:50\r\n\r\nbob:owes")
-    same("keys and headers, from a Windows file", queue.kcat("keyed", "%k|%s|%h\n"), "ann|paid:50|trace=1\nbob|owes|trace=1\n")
+    same(
+        "keys and headers, from a Windows file",
+        queue.kcat("keyed", "%k|%s|%h\n"),
+        "ann|paid:50|trace=1\nbob|owes|trace=1\n",
+    )
     queue.out("topic", "produce", "raw", "--raw", "-p", 1, typed=b"a\r\n\n")
     same("--raw keeps every byte", queue.kcat("raw", "%p %S\n"), "1 2\n1 0\n")
 
@@ -72,7 +78,9 @@ def producing(queue, same):
 
 def consuming(queue, same):
     queue.out("topic", "create", "hours", "-c", "retention.ms=-1", "-c", "retention.bytes=1GiB", "-c", "segment.ms=7d")
-    records = [{"value": f"h{hour}", "partition": hour % 2, "timestamp": MARCH_MS + hour * HOUR_MS} for hour in range(10)]
+    records = [
+        {"value": f"h{hour}", "partition": hour % 2, "timestamp": MARCH_MS + hour * HOUR_MS} for hour in range(10)
+    ]
     queue.out("produce", "hours", "--json-lines", typed="\n".join(map(json.dumps, records)).encode())
 
     def read(*flags):
@@ -108,7 +116,9 @@ def resetting(queue, same):
 def settings(queue, same):
     file = queue.dir / "flotilla.toml"
     file.write_bytes(BOM + b'id = 2\r\ndefault-partitions = 3\r\nrestore-after = "5m"\r\nrack = "a"')
-    checked = queue.out("config", "check", "--config", file, "--rack", "c", FLOTILLA_DEFAULT_PARTITIONS="4", FLOTILLA_RACK="b")
+    checked = queue.out(
+        "config", "check", "--config", file, "--rack", "c", FLOTILLA_DEFAULT_PARTITIONS="4", FLOTILLA_RACK="b"
+    )
     values = dict(line.partition("#")[0].replace(" ", "").partition("=")[::2] for line in checked.splitlines())
     got = [values.get(key, checked).strip('"') for key in ("id", "default-partitions", "rack")]
     same("a variable overrides the file, and a flag both", got, ["2", "4", "c"])
@@ -117,6 +127,10 @@ def settings(queue, same):
 
     file.write_text("id = 1\n\ndefault-replica = 3\n")
     refused = queue.out("config", "check", "--config", file)
-    same("an unknown key", [word in refused for word in ("exit 2", "flotilla.toml, line 3", "default-replicas")], [True] * 3)
+    same(
+        "an unknown key",
+        [word in refused for word in ("exit 2", "flotilla.toml, line 3", "default-replicas")],
+        [True] * 3,
+    )
     for flags in (("--data", "d1,d2"), ("--advertise", "0.0.0.0:9092")):
         same(f"{' '.join(flags)} is refused", queue.run("config", "check", *flags).returncode, 2)

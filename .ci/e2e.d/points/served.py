@@ -56,12 +56,16 @@ class Nodes:
     def wait_ready(self, begin):
         for node, position in begin.items():
             process = self.processes[node]
-            until(f"node {node} is ready", lambda p=process, at=position: "Flotilla is ready" in p.log_since(at), WITHIN)
+            until(
+                f"node {node} is ready", lambda p=process, at=position: "Flotilla is ready" in p.log_since(at), WITHIN
+            )
 
     def use(self, *hosts, node=1, more=""):
         token = self.file(node).parent / "data/manager/admin-token"
         listed = ", ".join(hosts)
-        self.profiles.write_text(f'[default]\nbootstrap = "{listed}"\nadmin = "{listed}"\ntoken-file = "{token}"\n{more}')
+        self.profiles.write_text(
+            f'[default]\nbootstrap = "{listed}"\nadmin = "{listed}"\ntoken-file = "{token}"\n{more}'
+        )
 
     def run(self, *words, check=True):
         return run([binary("flotilla"), *words], 120, {"FLOTILLA_PROFILES": str(self.profiles)}, check)
@@ -160,7 +164,9 @@ def console_with_acls(nodes, report):
         status("root", "DELETE", "topics/secret"),
     ]
     allowed = [code < 300 for code in got]
-    report.check("the console's API acts with its user's ACLs", allowed == [True, False, False, False, False, True], got)
+    report.check(
+        "the console's API acts with its user's ACLs", allowed == [True, False, False, False, False, True], got
+    )
 
 
 def lose_the_first(nodes, report):
