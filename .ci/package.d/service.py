@@ -42,7 +42,7 @@ def own_cgroups():
 def sh(script):
     """Runs a script in the container."""
     enter = 'env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin nsenter --all --target "$(pgrep --oldest --exact systemd)"'
-    return network.sh(f"{enter} {shlex.join(network.bash(script, '/root'))}")
+    return network.sh(f"{enter} {shlex.join(network.bash(script, '/srv'))}")
 
 
 def holds(script):
@@ -69,7 +69,7 @@ def boot(stage):
     network.sh(f"""mkdir /run/upper /run/work /run/debian
         mount -t overlay overlay -o lowerdir='{sys.argv[1]}',upperdir=/run/upper,workdir=/run/work /run/debian""")
     booting = f"""exec systemd-nspawn --boot --directory=/run/debian --private-network --register=no --keep-unit \\
-        --link-journal=no --console=read-only --bind-ro='{sys.argv[2]}:/root/target/packages'"""
+        --link-journal=no --console=read-only --bind-ro='{sys.argv[2]}:/srv/target/packages'"""
     stage.process("debian", ["bash", "-ec", joining + booting]).start()
     until("Debian boots", lambda: holds("systemctl -q is-active multi-user.target"), 180, 0.5, ignoring=CommandFailed)
 
