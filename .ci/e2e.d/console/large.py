@@ -1,4 +1,10 @@
-"""With 10,000 partitions, which large.js pretends, every page stays small."""
+"""With 10,000 partitions, every page stays small. large.js pretends a busy cluster; one topic of that size is real."""
+
+import random
+
+from console.visitor import WITHIN, Visitor
+from stage import binary, run
+from until import until
 
 MAX_ELEMENTS = 2_000
 
@@ -45,3 +51,17 @@ def play(visitor):
     check_small("a group")
     visitor.click("Members")
     visitor.sees("an assignment as a range", lambda: visitor.column(2), ["wide 0\u20139999"])
+
+
+def play_on_a_real_topic(stage, browser, report):
+    host = f"127.{random.randrange(1, 255)}.{random.randrange(255)}.1"
+    node = stage.process("wide", [binary("flotilla"), "serve", "--host", host], cwd=stage.dir).start()
+    until("the node is ready", lambda: "Flotilla is ready" in node.log_since(), WITHIN)
+    for command in (["topic", "create", "wide", "-p", "10000"], ["produce", "wide", "needle", "-p", "7777"]):
+        run([binary("flotilla"), *command, "-b", host], 120, check=True)
+    visitor = Visitor(browser, report, f"http://{host}:8101")
+    visitor.visit("#/topics/wide")
+    visitor.sees("the one record of 10,000 real partitions", visitor.values, ["needle"])
+    visitor.sees("their total", lambda: (visitor.figure("Records"), visitor.figure("Partitions")), ("1", "10,000"))
+    browser.open("about:blank")
+    node.kill()

@@ -22,5 +22,6 @@ def play(stage, report):
     outage.play(visitor, api, dev)
     browser.open("about:blank")
     dev.interrupt()
+    large.play_on_a_real_topic(stage, browser, report)
     access.play(stage, browser, report)
     visitor.check_no_complaints()
