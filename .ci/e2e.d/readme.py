@@ -135,6 +135,8 @@ def prebuilt(command: str) -> str:
 
 def matches(shown, printed):
     pattern = ".*".join(re.escape(part) for part in shown.split("..."))
+    # The ATMs read from a pipe here, so they number the lines that fail. They do not at a prompt.
+    printed = re.sub(r"(?m)^Line \d+ was refused\.\n", "", printed)
     return re.fullmatch(pattern, printed.strip("\n"), re.DOTALL)
 
 
