@@ -45,6 +45,7 @@ STEPS = {
     "cargo run --release --bin sim -- check": "model checker",
     "cargo run --release --bin sim -- mutants --quick": "mutants whose median",
     "cargo run -p raft-net --example seats": "examples",
+    "cargo test -p raft-net --example seats": "cargo test --workspace",
 }
 COMMAND_SECONDS = 400
 STOP_SECONDS = 20
