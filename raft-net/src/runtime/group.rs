@@ -46,7 +46,7 @@ impl<M> std::fmt::Debug for Group<M> {
 
 impl NodeHandle {
     /// Opens a group with a typed state: from its log on disk, or as a new group. `genesis` names the first voters of a
-    /// new group, as in [`GroupSpec::genesis`].
+    /// new group, as in [`GroupSpec::genesis`](crate::GroupSpec::genesis).
     ///
     /// Call it on each of these nodes, with the same `genesis` and the same `state`: it tells no other node. To agree on
     /// `genesis`, let one node make it from [`Self::peers`], and submit it to the root group.
