@@ -75,7 +75,7 @@ export function rest(milliseconds, ...signals) {
 export const restAfter = (took, least) => Math.round(Math.max(least, Math.min(REST_FACTOR * took, WITHIN_MS)));
 
 /**
- * How often to ask for offsets. Each one makes a leader confirm that it still leads.
+ * How often to ask for offsets. The response has about 100 bytes for each partition.
  * @param {unknown[]} [partitions]
  */
 export const offsetsInterval = (partitions = []) => (partitions.length > 1000 ? 10_000 : 2000);
