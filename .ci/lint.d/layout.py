@@ -16,6 +16,7 @@ MAX_LINES_OF = {"raft-net": 21_100}
 FORBIDDEN = {
     "sim": {"axum", "kafka-protocol"},
     "broker-core": {"axum", "clap", "kafka-protocol"},
+    "broker-coordinators": {"axum", "clap", "kafka-protocol"},
     "manager-metadata": {"axum", "clap"},
     "broker-server": {"manager"},
 }

@@ -31,7 +31,8 @@
 //! |---|---|
 //! | [`broker_server`] | one running broker: start and stop, its replicas, the HTTP gateway |
 //! | [`broker_kafka`] | Kafka's protocol, one file per API |
-//! | [`broker_core`] | record batches, the state machines, and the [`service`] traits between the other two |
+//! | [`broker_coordinators`] | the coordinators of groups and transactions |
+//! | [`broker_core`] | record batches, partitions, and the [`service`] traits between the protocol and the server |
 #![forbid(unsafe_code)]
 
 pub mod allocator;
@@ -40,5 +41,6 @@ pub mod client;
 pub mod dev;
 mod migrate;
 
-pub use broker_core::{group, partition, record, service};
+pub use broker_coordinators::group;
+pub use broker_core::{partition, record, service};
 pub use {broker_kafka as kafka, broker_server as cluster};

@@ -6,17 +6,11 @@
 //! - [`service`]: the traits through which the protocol reaches a broker. Start here.
 //! - [`participant`]: the rules by which partitions and groups take part in transactions.
 //! - [`partition`]: the state machine of a partition, and its reader.
-//! - [`coordinator`]: the runtime for any coordinator.
-//! - [`group`]: consumer groups and their offsets.
-//! - [`transaction`]: the transaction coordinator.
 #![forbid(unsafe_code)]
 
-pub mod coordinator;
-pub mod group;
 pub mod participant;
 pub mod partition;
 pub mod record;
 pub mod service;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-pub mod transaction;

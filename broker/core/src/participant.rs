@@ -32,7 +32,7 @@ pub struct Begin {
 
 /// The transactions of one participant. `T` is what it keeps of an open one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Participant<T> {
+pub struct Participant<T> {
     /// By producer id.
     open: BTreeMap<i64, (Txn, T)>,
     /// The latest transaction with a marker by producer id, and the count at the producer's last marker.
@@ -46,36 +46,38 @@ pub(crate) struct Participant<T> {
 
 impl<T> Participant<T> {
     /// Remembers the last marker of `closed_max` producers.
-    pub(crate) fn new(closed_max: usize) -> Self {
+    pub fn new(closed_max: usize) -> Self {
         let (open, closed, closed_by_age, markers, forgotten) = Default::default();
         Self { open, closed, closed_by_age, closed_max, markers, forgotten }
     }
 
-    pub(crate) fn markers(&self) -> MarkerCount {
+    /// How many markers it has taken.
+    pub fn markers(&self) -> MarkerCount {
         self.markers
     }
 
     /// The open transaction of a producer id.
-    pub(crate) fn get(&self, producer: i64) -> Option<&(Txn, T)> {
+    pub fn get(&self, producer: i64) -> Option<&(Txn, T)> {
         self.open.get(&producer)
     }
 
-    pub(crate) fn get_mut(&mut self, producer: i64) -> Option<&mut T> {
+    /// What the open transaction of a producer has here.
+    pub fn get_mut(&mut self, producer: i64) -> Option<&mut T> {
         self.open.get_mut(&producer).map(|(_, kept)| kept)
     }
 
     /// Whether a transaction of this producer id and epoch is open.
-    pub(crate) fn is_open(&self, producer: ProducerIdentity) -> bool {
+    pub fn is_open(&self, producer: ProducerIdentity) -> bool {
         self.get(producer.id).is_some_and(|(txn, _)| txn.producer == producer)
     }
 
     /// The open transactions, sorted by producer id.
-    pub(crate) fn open(&self) -> impl ExactSizeIterator<Item = &(Txn, T)> {
+    pub fn open(&self) -> impl ExactSizeIterator<Item = &(Txn, T)> {
         self.open.values()
     }
 
     /// Whether the transaction is open, or may be opened.
-    pub(crate) fn admits(&self, Begin { txn, asked_at }: Begin) -> bool {
+    pub fn admits(&self, Begin { txn, asked_at }: Begin) -> bool {
         if let Some((open, _)) = self.get(txn.producer.id) {
             return *open == txn;
         }
@@ -84,12 +86,12 @@ impl<T> Participant<T> {
     }
 
     /// Opens a transaction, unless its producer has an open one. Ask [`admits`](Self::admits) first.
-    pub(crate) fn begin(&mut self, txn: Txn, empty: T) -> &mut T {
+    pub fn begin(&mut self, txn: Txn, empty: T) -> &mut T {
         &mut self.open.entry(txn.producer.id).or_insert((txn, empty)).1
     }
 
     /// Records a marker. Returns what was kept of the transaction, if exactly this one was open.
-    pub(crate) fn end(&mut self, txn: Txn) -> Option<T> {
+    pub fn end(&mut self, txn: Txn) -> Option<T> {
         let producer = txn.producer.id;
         self.markers.0 = self.markers.0.saturating_add(1);
         let (latest, at) = self.closed.entry(producer).or_insert((txn, self.markers));
@@ -107,7 +109,7 @@ impl<T> Participant<T> {
     }
 
     /// Whether markers and beginnings can lead to this state.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub fn is_sound(&self) -> bool {
         self.open.iter().all(|(producer, (txn, _))| *producer == txn.producer.id)
             && self.closed.len() == self.closed_by_age.len()
             && self.closed.iter().all(|(producer, (_, at))| {

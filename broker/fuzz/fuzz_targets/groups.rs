@@ -1,4 +1,4 @@
 //! Applies the log and the snapshots of a coordinator of groups.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| broker_core::testing::fuzz::groups(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| broker_coordinators::fuzz::groups(input));

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker_core::group::classic::Settings;
+use broker_coordinators::group::classic::Settings;
 use broker_core::service::{BrokerSettings, Listener};
 use broker_kafka::{Listeners, OutsideAddresses, Tokens};
 use manager_metadata::{BrokerRegistration, Rack};
@@ -41,7 +41,7 @@ pub struct BrokerConfig {
     /// Limits and times of consumer groups.
     pub groups: Settings,
     /// Limits of transactions.
-    pub transactions: broker_core::transaction::Settings,
+    pub transactions: broker_coordinators::transaction::Settings,
     /// Whom the broker takes for a node of the cluster. With certificates, its clients must use TLS, too.
     pub trust: Trust,
     /// Whether Kafka clients use no TLS all the same.

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use broker_core::group::classic::Settings;
+use broker_coordinators::group::classic::Settings;
 use broker_kafka::Tokens;
 use broker_server::{
     Broker, BrokerConfig, DEFAULT_COORDINATORS, OutsideListener, StartBrokerError, TopicDefaults,
@@ -113,7 +113,9 @@ fn config(
             create_on_first_use: args.auto_create_topics,
         },
         groups: Settings::default(),
-        transactions: broker_core::transaction::Settings { timeout_max: options.transaction_max_timeout },
+        transactions: broker_coordinators::transaction::Settings {
+            timeout_max: options.transaction_max_timeout,
+        },
         trust,
         plain_kafka: options.plain_kafka,
         tokens,

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use broker_core::group::classic::Settings;
+use broker_coordinators::group::classic::Settings;
 use broker_server::{BrokerConfig, DEFAULT_REPLICAS, TopicDefaults};
 use manager::admin::dev::Role;
 use manager::serve::ManagerConfig;
@@ -111,7 +111,7 @@ impl DevConfig {
                 create_on_first_use: true,
             },
             groups: Settings::dev(),
-            transactions: broker_core::transaction::Settings::default(),
+            transactions: broker_coordinators::transaction::Settings::default(),
             trust: Trust::default(),
             plain_kafka: false,
             tokens: None,

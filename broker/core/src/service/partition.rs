@@ -28,7 +28,7 @@ pub enum Leadership {
 
 impl Leadership {
     /// The leadership of a replica that has applied entries up to the term `applied`.
-    pub(crate) fn of(state: SoftState, applied: Term) -> Self {
+    pub fn of(state: SoftState, applied: Term) -> Self {
         let epoch = LeaderEpoch::from_term(state.term);
         match state.role {
             RoleKind::Leader if applied == state.term => Self::Serving(epoch),

@@ -2,10 +2,8 @@
 //!
 //! All lengths and CRCs are right, except where they are what is tested.
 
-pub use crate::group::fuzz::groups;
 pub use crate::partition::fuzz::partition;
 pub use crate::record::fuzz::{batch, rewrite};
-pub use crate::transaction::fuzz::transactions;
 
 #[cfg(test)]
 mod tests {
@@ -30,16 +28,6 @@ mod tests {
         #[test]
         fn the_log_and_the_snapshot_of_a_partition_can_hold_anything(steps in steps()) {
             super::partition(&steps);
-        }
-
-        #[test]
-        fn the_log_and_the_snapshot_of_groups_can_hold_anything(steps in steps()) {
-            super::groups(&steps);
-        }
-
-        #[test]
-        fn the_log_the_snapshot_and_the_calls_of_transactions_can_hold_anything(steps in steps()) {
-            super::transactions(&steps);
         }
     }
 }

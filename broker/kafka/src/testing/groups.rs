@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use broker_core::coordinator::{Entry, Log, NotReplicated, Replicating, Store};
-use broker_core::group::classic::Settings;
-use broker_core::group::{GroupRuntime, GroupStore};
+use broker_coordinators::coordinator::{Entry, Log, NotReplicated, Replicating, Store};
+use broker_coordinators::group::classic::Settings;
+use broker_coordinators::group::{GroupRuntime, GroupStore};
 use broker_core::service::group::*;
 use raft_core::NodeId;
 

@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use broker_coordinators::transaction::store::Refusal;
+use broker_coordinators::transaction::{Join, Request, Settings, TransactionRuntime, TransactionStore};
 use broker_core::service::group::{CommitOffsets, GroupError, GroupName};
 use broker_core::service::transaction::*;
 use broker_core::service::{Admin, PartitionError, ProducerIdentity};
-use broker_core::transaction::store::Refusal;
-use broker_core::transaction::{Join, Request, Settings, TransactionRuntime, TransactionStore};
 use raft_core::{GroupId, NodeId};
 
 use super::broker::{FakeBroker, broker, epoch, lock};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use broker_core::group::{GroupPartition, GroupRuntime};
+use broker_coordinators::group::{GroupPartition, GroupRuntime};
 use broker_core::service::group::*;
 use manager_metadata::InternalTopic;
 use raft_core::NodeId;

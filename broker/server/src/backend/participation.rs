@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_coordinators::transaction::{Call, Join, Joined, PARTICIPANTS_PER_CALL, Response};
 use broker_core::participant::Begin;
 use broker_core::partition::Step;
 use broker_core::service::group::{CommitOffsets, GroupError};
 use broker_core::service::transaction::{Marker, TransactionError, TxnProducer};
 use broker_core::service::{Leadership, PartitionError, PartitionRead, ProducerIdentity};
-use broker_core::transaction::{Call, Join, Joined, PARTICIPANTS_PER_CALL, Response};
 use flotilla_ops::task;
 use futures_util::future::join_all;
 use manager_metadata::InternalTopic;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker_core::coordinator::CoordinatorError;
+use broker_coordinators::coordinator::CoordinatorError;
+use broker_coordinators::transaction::store::Refusal;
+use broker_coordinators::transaction::{Join, Request, TransactionPartition, TransactionStore};
 use broker_core::service::group::{CommitOffsets, GroupError, GroupName};
 use broker_core::service::transaction::*;
 use broker_core::service::{PartitionError, ProducerIdentity};
-use broker_core::transaction::store::Refusal;
-use broker_core::transaction::{Join, Request, TransactionPartition, TransactionStore};
 use manager_metadata::{FeatureLevel, InternalTopic, PartitionId};
 use raft_core::{GroupId, NodeId};
 

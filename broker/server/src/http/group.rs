@@ -7,7 +7,7 @@ use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use broker_core::group::subscription;
+use broker_coordinators::group::subscription;
 use broker_core::record::Isolation;
 use broker_core::service::group::GroupState;
 use broker_kafka::gather;

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::coordinator::{CoordinatorError, LogTime};
+use broker_coordinators::coordinator::{CoordinatorError, LogTime};
+use broker_coordinators::transaction::{
+    Call, Delivery, PARTICIPANTS_PER_CALL, Response, Settings, TransactionReader, TransactionRuntime,
+};
 use broker_core::participant::CLOSED_MAX;
 use broker_core::partition::{Answer, PartitionReader, Step, UseTransactions};
 use broker_core::record::now_ms;
 use broker_core::service::transaction::Marker;
 use broker_core::service::{Leadership, PartitionRead};
-use broker_core::transaction::{
-    Call, Delivery, PARTICIPANTS_PER_CALL, Response, Settings, TransactionReader, TransactionRuntime,
-};
 use flotilla_ops::task;
 use futures_util::future::join_all;
 use manager_metadata::ManagerClient;

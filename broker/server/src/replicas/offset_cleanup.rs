@@ -5,9 +5,9 @@ use core::future::pending;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use broker_core::coordinator::LogTime;
-use broker_core::group::classic::RETENTION;
-use broker_core::group::{GroupReader, GroupRuntime};
+use broker_coordinators::coordinator::LogTime;
+use broker_coordinators::group::classic::RETENTION;
+use broker_coordinators::group::{GroupReader, GroupRuntime};
 use manager_metadata::{FeatureLevel, ManagerClient, TopicId};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 

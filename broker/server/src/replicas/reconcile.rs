@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::group::classic::Settings;
-use broker_core::group::{GroupMachine, GroupPartition};
+use broker_coordinators::group::classic::Settings;
+use broker_coordinators::group::{GroupMachine, GroupPartition};
+use broker_coordinators::transaction::{self, TransactionMachine, TransactionPartition};
 use broker_core::partition::{PRODUCERS_MAX, PartitionMachine, PartitionReader};
-use broker_core::transaction::{self, TransactionMachine, TransactionPartition};
 use bytes::Bytes;
 use flotilla_ops::task;
 use manager_metadata::client::ReadError;

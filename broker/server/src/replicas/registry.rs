@@ -5,10 +5,10 @@
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
-use broker_core::group::GroupPartition;
+use broker_coordinators::group::GroupPartition;
+use broker_coordinators::transaction::TransactionPartition;
 use broker_core::partition::{PartitionReader, ProducerHistory};
 use broker_core::service::PartitionRead;
-use broker_core::transaction::TransactionPartition;
 use raft_core::GroupId;
 
 /// All hosted partitions, by Raft group.

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use broker_core::transaction;
+use broker_coordinators::transaction;
 use broker_kafka::OutsideAddresses;
 use broker_server::{DEFAULT_CLEANER_RATE, DEFAULT_REPLICAS};
 use clap::Args;

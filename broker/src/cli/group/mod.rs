@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
-use broker_core::group::subscription;
+use broker_coordinators::group::subscription;
 use broker_core::service::group::GroupState;
 use bytes::Bytes;
 use flotilla_ops::table::{Table, count, printable};

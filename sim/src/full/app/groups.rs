@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_core::coordinator::LogTime;
-use broker_core::group::store::{Applied, CLOCK_SKEW_MAX, Command, Entry, StoredGeneration};
-use broker_core::group::{GroupMachine, GroupStore};
+use broker_coordinators::coordinator::LogTime;
+use broker_coordinators::group::store::{Applied, CLOCK_SKEW_MAX, Command, Entry, StoredGeneration};
+use broker_coordinators::group::{GroupMachine, GroupStore};
 use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::group::{
     CommittedOffset, Generation, GroupName, GroupTopic, InstanceId, Joined, MemberId, TopicOffsets,
@@ -305,8 +305,8 @@ impl Model for Book {
 
 #[cfg(test)]
 mod tests {
-    use broker_core::coordinator::Store;
-    use broker_core::group::store::{Membership, StoredMember};
+    use broker_coordinators::coordinator::Store;
+    use broker_coordinators::group::store::{Membership, StoredMember};
     use broker_core::service::group::{ProtocolName, ProtocolType};
     use raft_core::Term;
 

@@ -17,9 +17,9 @@ pub(crate) mod txn_store;
 
 use std::fmt::Debug;
 
-use broker_core::group::GroupReader;
+use broker_coordinators::group::GroupReader;
+use broker_coordinators::transaction::TransactionReader;
 use broker_core::partition::cleaner::Policy;
-use broker_core::transaction::TransactionReader;
 use bytes::Bytes;
 use raft_net::LogMachine;
 

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use broker_core::group::store::{Applied, Command, Entry};
-use broker_core::group::{GroupMachine, GroupStore};
+use broker_coordinators::group::store::{Applied, Command, Entry};
+use broker_coordinators::group::{GroupMachine, GroupStore};
 use broker_core::record::Offset;
 use broker_core::service::group::{CommittedOffset, GroupName, TopicOffsets};
 use broker_core::service::transaction::{Marker, Txn};

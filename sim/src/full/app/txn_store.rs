@@ -3,11 +3,11 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use broker_core::coordinator::{LogTime, Store};
+use broker_coordinators::coordinator::{LogTime, Store};
+use broker_coordinators::transaction::store::{Command, Entry};
+use broker_coordinators::transaction::{TransactionMachine, TransactionStore};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::transaction::TransactionalId;
-use broker_core::transaction::store::{Command, Entry};
-use broker_core::transaction::{TransactionMachine, TransactionStore};
 use raft_net::LogMachine;
 
 use super::{Effect, Hosted, Model, Readers, Verdict, encode};

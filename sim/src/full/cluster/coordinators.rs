@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::task::Poll;
 use std::time::Duration;
 
-use broker_core::coordinator::{
+use broker_coordinators::coordinator::{
     Action, Coordinator, CoordinatorError, Driver, LogTime, NotReplicated, ProposalId,
 };
-use broker_core::group::classic::{self, Reply};
-use broker_core::group::store::{Applied, Command, Entry};
-use broker_core::group::{GroupCoordinator, GroupMachine, GroupReader};
+use broker_coordinators::group::classic::{self, Reply};
+use broker_coordinators::group::store::{Applied, Command, Entry};
+use broker_coordinators::group::{GroupCoordinator, GroupMachine, GroupReader};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::Leadership;
 use broker_core::service::group::{Generation, GroupError, InstanceId, MemberId};

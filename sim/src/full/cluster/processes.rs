@@ -1,7 +1,7 @@
 //! The life of a process: its start, its timers, its steps and its death.
 
-use broker_core::group::GroupCoordinator;
-use broker_core::transaction::TransactionCoordinator;
+use broker_coordinators::group::GroupCoordinator;
+use broker_coordinators::transaction::TransactionCoordinator;
 use raft_core::RoleKind;
 use raft_net::sans_io::{Limits, Node, NodeOptions, Output};
 use raft_wal::Round;

@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use std::rc::Rc;
 use std::task::Poll;
 
-use broker_core::coordinator::{
+use broker_coordinators::coordinator::{
     Action, AppliedOf, CommandOf, Coordinator, CoordinatorError, Driver, Entry, LogTime, NotReplicated,
     Store, StoreMachine, StoreReader,
 };

@@ -8,10 +8,10 @@
 
 use std::collections::BTreeMap;
 
-use broker_core::group::GroupCoordinator;
+use broker_coordinators::group::GroupCoordinator;
+use broker_coordinators::transaction::TransactionCoordinator;
 use broker_core::service::ProducerIdentity;
 use broker_core::service::transaction::TransactionalId;
-use broker_core::transaction::TransactionCoordinator;
 use raft_core::{GroupId, RoleKind};
 use raft_net::Outcome;
 use raft_net::sans_io::Ticket;

@@ -1,21 +1,21 @@
 //! What the broker of a transaction coordinator does: it passes requests on, answers `Join`, and carries the markers.
 //!
 //! This mirrors `backend/transactions.rs` and `replicas/markers.rs` of `broker-server`, and `transaction/requests.rs`
-//! of `broker-core`.
+//! of `broker-coordinators`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use broker_coordinators::transaction::store::{Applied, Command, Granted, Refusal};
+use broker_coordinators::transaction::{
+    Delivery, Join, Reply, Request, Settings, TransactionCoordinator as Coordinator, TransactionStore,
+};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::ProducerIdentity;
 use broker_core::service::transaction::{
     Protocol, TransactionDescription, TransactionError, TransactionState, TransactionalId, Txn, TxnProducer,
-};
-use broker_core::transaction::store::{Applied, Command, Granted, Refusal};
-use broker_core::transaction::{
-    Delivery, Join, Reply, Request, Settings, TransactionCoordinator as Coordinator, TransactionStore,
 };
 use raft_core::GroupId;
 

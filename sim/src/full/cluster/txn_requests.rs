@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use broker_core::group::GroupCoordinator;
-use broker_core::group::classic::{self, Reply};
+use broker_coordinators::group::GroupCoordinator;
+use broker_coordinators::group::classic::{self, Reply};
+use broker_coordinators::transaction::Join;
 use broker_core::partition::{self, BatchRefusal};
 use broker_core::service::ProducerIdentity;
 use broker_core::service::group::{
     CommitOffsets, GroupError, GroupName, JoinGroup, Joined, Leaving, SyncGroup,
 };
 use broker_core::service::transaction::TransactionError;
-use broker_core::transaction::Join;
 use bytes::Bytes;
 use raft_core::GroupId;
 use uuid::Uuid;

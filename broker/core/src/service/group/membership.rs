@@ -67,7 +67,7 @@ pub struct JoinGroup {
 impl JoinGroup {
     /// Whether none of its names is longer than [`NAME_BYTES_MAX`]. They come back in the answers to other clients.
     /// The client id may be as long as a request header allows.
-    pub(crate) fn has_short_names(&self) -> bool {
+    pub fn has_short_names(&self) -> bool {
         let protocols = self.protocols.iter().map(|protocol| protocol.name.as_str());
         let instance = self.instance.iter().map(InstanceId::as_str);
         let others = [self.group.as_str(), self.protocol_type.as_str()];

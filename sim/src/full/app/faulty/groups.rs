@@ -2,8 +2,8 @@
 
 use std::io::Read;
 
-use broker_core::group::GroupMachine;
-use broker_core::group::store::{Command, Entry};
+use broker_coordinators::group::GroupMachine;
+use broker_coordinators::group::store::{Command, Entry};
 use bytes::Bytes;
 use raft_core::{LogId, SoftState};
 use raft_net::{Body, CannotApply, LogMachine, WriteState};

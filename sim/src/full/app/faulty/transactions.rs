@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::io::Read;
 
-use broker_core::group::GroupMachine;
-use broker_core::group::store::{Command, Entry};
+use broker_coordinators::group::GroupMachine;
+use broker_coordinators::group::store::{Command, Entry};
 use broker_core::partition::{Answer, BatchRefusal, PartitionMachine, Step};
 use broker_core::record::{BatchHeader, ControlBatch, LeaderEpoch, Offset, patch};
 use broker_core::service::transaction::Txn;

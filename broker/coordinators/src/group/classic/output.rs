@@ -1,0 +1,148 @@
+//! What the group coordinator exchanges with its host: requests, replies and commands.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use broker_core::participant::Begin;
+use broker_core::service::group::{
+    CommitOffsets, GroupError, GroupName, JoinGroup, Joined, StillSubscribed, SyncGroup, Synced,
+    TopicPartitions,
+};
+use broker_core::service::transaction::{Marker, TransactionError};
+use manager_metadata::TopicName;
+
+use crate::coordinator::{self, NotReplicated, ProposalId, Ticket};
+use crate::group::store::{Applied, Command};
+
+pub(super) type Output = coordinator::Output<Reply, Command>;
+
+/// A request that may have to wait for other members, or for the log.
+#[derive(Debug)]
+pub enum Request {
+    /// Kafka's JoinGroup.
+    Join(JoinGroup),
+    /// Kafka's SyncGroup.
+    Sync(SyncGroup),
+    /// Kafka's OffsetCommit.
+    CommitOffsets(CommitOffsets),
+    /// Kafka's TxnOffsetCommit, after the transaction's coordinator has admitted it.
+    CommitTxnOffsets(CommitOffsets, Begin),
+    /// The marker of a transaction.
+    EndTxn(Marker),
+    /// Kafka's OffsetDelete.
+    DeleteOffsets(GroupName, Vec<TopicPartitions>),
+    /// One group of Kafka's DeleteGroups.
+    DeleteGroup(GroupName),
+}
+
+/// The answer to a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// To [`Request::Join`].
+    Joined(Result<Joined, GroupError>),
+    /// To [`Request::Sync`].
+    Synced(Result<Synced, GroupError>),
+    /// To [`Request::CommitOffsets`], [`Request::CommitTxnOffsets`] and [`Request::EndTxn`].
+    Committed(Result<(), GroupError>),
+    /// To [`Request::DeleteOffsets`].
+    OffsetsDeleted(Result<StillSubscribed, GroupError>),
+    /// To [`Request::DeleteGroup`].
+    GroupDeleted(Result<(), GroupError>),
+}
+
+/// Why a command was sent, and who waits for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// The leader has brought the assignment of this group.
+    Assignment {
+        group: GroupName,
+    },
+    /// A static member has started again. Once its new id is stored, it gets this place.
+    StaticMember {
+        group: GroupName,
+        place: Box<Joined>,
+    },
+    Commit {
+        ticket: Ticket,
+        group: GroupName,
+    },
+    EndTxn {
+        ticket: Ticket,
+    },
+    DeleteOffsets {
+        ticket: Ticket,
+        still_subscribed: Vec<TopicName>,
+    },
+    DeleteGroup {
+        ticket: Ticket,
+        group: GroupName,
+    },
+    Expire,
+    /// Nothing waits for it.
+    Record,
+}
+
+/// The outputs that the host has not taken yet, and the commands in flight.
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    outputs: VecDeque<Output>,
+    in_flight: BTreeMap<ProposalId, Purpose>,
+    last: u64,
+}
+
+impl Outbox {
+    pub(super) fn answer(&mut self, ticket: Ticket, reply: Reply) {
+        self.outputs.push_back(Output::Answer { ticket, reply });
+    }
+
+    pub(super) fn replicate(&mut self, command: Command, purpose: Purpose) -> ProposalId {
+        self.last += 1;
+        let proposal = ProposalId(self.last);
+        self.in_flight.insert(proposal, purpose);
+        self.outputs.push_back(Output::Replicate { proposal, command });
+        proposal
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// Takes the purpose of a command that is no longer in flight.
+    pub(super) fn ended(&mut self, proposal: ProposalId) -> Option<Purpose> {
+        self.in_flight.remove(&proposal)
+    }
+
+    /// Refuses all requests that wait for a command, and drops the commands that the host has not taken.
+    pub(super) fn refuse_all(&mut self, error: &GroupError) {
+        self.outputs.retain(|output| matches!(output, Output::Answer { .. }));
+        for purpose in core::mem::take(&mut self.in_flight).into_values() {
+            let error = error.clone();
+            match purpose {
+                Purpose::Commit { ticket, .. } | Purpose::EndTxn { ticket } => {
+                    self.answer(ticket, Reply::Committed(Err(error)))
+                }
+                Purpose::DeleteOffsets { ticket, .. } => {
+                    self.answer(ticket, Reply::OffsetsDeleted(Err(error)));
+                }
+                Purpose::DeleteGroup { ticket, .. } => self.answer(ticket, Reply::GroupDeleted(Err(error))),
+                // The members have the tickets of these.
+                Purpose::Assignment { .. } | Purpose::StaticMember { .. } => {}
+                Purpose::Expire | Purpose::Record => {}
+            }
+        }
+    }
+}
+
+/// The outcome of a command for the request behind it.
+pub(super) fn outcome(result: Result<Applied, NotReplicated>) -> Result<Applied, GroupError> {
+    match result {
+        Ok(Applied::Stale) | Err(NotReplicated::NotLeader) => Err(GroupError::NotCoordinator),
+        Ok(Applied::Full) | Err(NotReplicated::DiskFull | NotReplicated::TimedOut) => {
+            Err(GroupError::Unavailable)
+        }
+        Ok(Applied::NotFound) => Err(GroupError::NotFound),
+        // The next attempt asks the transaction's coordinator again, which knows.
+        Ok(Applied::NotOpen) => Err(GroupError::Transaction(TransactionError::Concurrent)),
+        Ok(done) => Ok(done),
+        Err(NotReplicated::TooLarge) => Err(GroupError::TooLarge),
+    }
+}

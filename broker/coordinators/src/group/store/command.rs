@@ -1,0 +1,108 @@
+//! The commands that change the replicated state, and their answers.
+
+use core::time::Duration;
+
+use broker_core::participant::Begin;
+use broker_core::service::group::{GroupName, TopicOffsets, TopicPartitions};
+use broker_core::service::transaction::Marker;
+use bytes::Bytes;
+use manager_metadata::TopicId;
+use serde::{Deserialize, Serialize};
+
+use super::generation::StoredGeneration;
+use crate::coordinator::{self, encode};
+
+/// An entry in the log of the offsets topic.
+pub type Entry = coordinator::Entry<Command>;
+
+/// Changes the replicated state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Replaces the members of a group. Creates the group if it does not exist.
+    StoreGeneration {
+        /// The group.
+        group: GroupName,
+        /// Its new generation, or the current one after a static member got another id.
+        generation: StoredGeneration,
+    },
+    /// Commits offsets. Creates the group if it does not exist.
+    CommitOffsets {
+        /// The group.
+        group: GroupName,
+        /// How long to keep these offsets; `None` for the retention in [`Command::Expire`].
+        retention: Option<Duration>,
+        /// The offsets.
+        topics: Vec<TopicOffsets>,
+    },
+    /// Deletes offsets of a group.
+    DeleteOffsets {
+        /// The group.
+        group: GroupName,
+        /// The partitions.
+        topics: Vec<TopicPartitions>,
+    },
+    /// Deletes a group and its offsets.
+    DeleteGroup {
+        /// The group.
+        group: GroupName,
+    },
+    /// Deletes the offsets of deleted topics, in all groups.
+    ForgetTopics {
+        /// The topics.
+        topics: Vec<TopicId>,
+    },
+    /// Deletes old offsets, and then the groups that have neither offsets nor members.
+    Expire {
+        /// The groups to look at.
+        groups: Vec<GroupName>,
+        /// How long offsets are kept.
+        retention: Duration,
+    },
+    /// From this entry on, the time of the store follows a leader's clock that has been set back. Repeating the command
+    /// only tells the store the time. Needs [`FeatureLevel::KAFKA_PARITY`](manager_metadata::FeatureLevel).
+    FollowClock,
+    /// Stores offsets that count once their transaction is committed. Creates the group if it does not exist. Needs
+    /// [`FeatureLevel::TRANSACTIONS`](manager_metadata::FeatureLevel), like the next one.
+    CommitTxnOffsets {
+        /// The group.
+        group: GroupName,
+        /// The transaction, which may be open already.
+        begin: Begin,
+        /// The offsets.
+        topics: Vec<TopicOffsets>,
+    },
+    /// Commits or drops the offsets of a transaction.
+    EndTxn(Marker),
+}
+
+/// The answer to a [`Command`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Applied {
+    /// It has been done.
+    Done,
+    /// [`Command::Expire`] has been done and has deleted these groups.
+    Expired {
+        /// Their names.
+        deleted: Vec<GroupName>,
+    },
+    /// There is no such group. Nothing has changed.
+    NotFound,
+    /// The state would become too large. Nothing has changed.
+    Full,
+    /// A new leader has appended a command of an old one. Nothing has changed.
+    Stale,
+    /// The transaction may have ended. Nothing has changed.
+    NotOpen,
+}
+
+impl Applied {
+    /// Encodes the answer. It never leaves the cluster and is never stored for long.
+    pub fn to_bytes(&self) -> Bytes {
+        encode(self)
+    }
+
+    /// Decodes an answer; `None` if the bytes are not one.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        postcard::from_bytes(bytes).ok()
+    }
+}
