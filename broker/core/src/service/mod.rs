@@ -27,6 +27,7 @@ mod placement;
 mod producer_ids;
 mod quorum;
 mod security;
+pub mod share;
 mod topic_admin;
 pub mod transaction;
 

@@ -14,6 +14,7 @@ use kafka_protocol::messages::api_versions_response::{
 use manager_metadata::FeatureLevel;
 
 use super::call::{Call, CallError};
+use super::served_from;
 use crate::response_budget::{Reserved, Response};
 use crate::wire::{Api, Field, Layout, Shape, encode_as, text};
 
@@ -43,9 +44,11 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     if !name.is_empty() {
         call.session.set_software(name, version);
     }
-    let served = call.context.served.iter().map(|api| versions(api));
+    let level = call.backend().feature_level();
+    let served =
+        call.context.served.iter().filter(|api| served_from(api.key) <= level).map(|api| versions(api));
     let response = ApiVersionsResponse::default().with_api_keys(served.collect());
-    let response = with_features(response, call.backend().feature_level(), call.request.version);
+    let response = with_features(response, level, call.request.version);
     call.answer(&response)
 }
 

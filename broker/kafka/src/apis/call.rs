@@ -6,6 +6,7 @@ use std::time::Duration;
 use broker_core::service::{Backend, Denied, SecurityError, TopicError};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable};
+use manager_metadata::FeatureLevel;
 use manager_metadata::access::{Access, Operation, QuotaKind};
 use tokio::time::Instant;
 
@@ -48,6 +49,14 @@ pub(crate) enum CallError {
     /// The response is large, and cannot even wait for memory.
     #[error("too many large responses wait for clients that do not read theirs")]
     NoMemory,
+    /// ApiVersions does not list the API yet.
+    #[error("{api:?} needs feature level {needs}: finish the upgrade of the cluster")]
+    TooNew {
+        /// The API.
+        api: ApiKey,
+        /// The level from which it is served.
+        needs: FeatureLevel,
+    },
 }
 
 impl CallError {

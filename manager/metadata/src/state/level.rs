@@ -34,8 +34,14 @@ impl FeatureLevel {
     /// Adds transactions: their internal topic, ACLs for transactional ids, and their entries in the logs of partitions.
     pub const TRANSACTIONS: Self = Self(7);
 
+    /// Adds the consumer groups of KIP-848, with their entries in the logs of the group coordinators.
+    pub const CONSUMER_GROUPS: Self = Self(8);
+
+    /// Adds share groups and the configs of groups, and the delivery state in the logs of partitions.
+    pub const SHARE_GROUPS: Self = Self(9);
+
     /// The highest level that this program knows.
-    pub const NEWEST: Self = Self::TRANSACTIONS;
+    pub const NEWEST: Self = Self::SHARE_GROUPS;
 
     /// The level with this number.
     pub const fn new(number: u16) -> Self {

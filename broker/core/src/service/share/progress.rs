@@ -1,0 +1,34 @@
+//! How far a share group has come in a partition.
+
+use serde::{Deserialize, Serialize};
+
+/// A tagged field of DescribeShareGroupOffsets. If a request has it, each partition without an error has it in the response,
+/// with a [`ShareProgress`] in JSON.
+pub const SHARE_PROGRESS_TAG: i32 = 10_001;
+
+/// The records of a share-partition, as its leader counts them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+pub struct ShareProgress {
+    /// The first offset that is not settled. `None` until the group has fetched here or was reset to an offset.
+    pub start_offset: Option<i64>,
+    /// The offsets from there on that are not settled, locked ones too.
+    pub lag: u64,
+    /// The records that a member has acquired.
+    pub locked: u64,
+    /// The unsettled records of which a delivery has failed.
+    pub retried: u64,
+    /// The records that were rejected or ran out of deliveries since the last reset, with or without a dead-letter topic.
+    pub archived: u64,
+    /// Those of `archived` that are in the dead-letter topic.
+    pub dead_lettered: u64,
+    /// The records that wait to be written to the dead-letter topic. They are part of `lag`.
+    pub archiving: u64,
+}
+
+impl ShareProgress {
+    /// The offsets that wait for a member.
+    pub const fn waiting(&self) -> u64 {
+        self.lag.saturating_sub(self.locked).saturating_sub(self.archiving)
+    }
+}
