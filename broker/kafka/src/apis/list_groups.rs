@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use broker_core::service::group::{GroupName, GroupState};
+use broker_core::service::group::{GroupName, ListedGroup};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::list_groups_request::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::{ListGroupsResponse, ListedGroup as WireGroup};
@@ -25,13 +25,10 @@ pub(super) const API: Api = Api {
     ],
 };
 
-/// The type of all our groups: they use the classic protocol, not that of KIP-848.
-const CLASSIC: &str = "classic";
-
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: ListGroupsRequest = call.decode().await?;
     let (states, types) = (filter(&request.states_filter), filter(&request.types_filter));
-    let is_wanted = |state: GroupState| states(state.as_str()) && types(CLASSIC);
+    let is_wanted = |it: &ListedGroup| states(it.state.as_str()) && types(it.group_type.as_str());
     let authorizer = call.authorizer();
     let sees_all = authorizer.may(Operation::Describe, Resource::Cluster);
     let may_see =
@@ -39,13 +36,13 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let response = ListGroupsResponse::default();
     let response = match call.backend().list_groups().await {
         Ok(groups) => {
-            let listed = groups.into_iter().filter(|it| is_wanted(it.state) && may_see(&it.group));
+            let listed = groups.into_iter().filter(|it| is_wanted(it) && may_see(&it.group));
             let listed = listed.map(|group| {
                 WireGroup::default()
                     .with_group_id(text(group.group).into())
                     .with_protocol_type(group.protocol_type.map(text).unwrap_or_default())
                     .with_group_state(text(group.state))
-                    .with_group_type(text(CLASSIC))
+                    .with_group_type(text(group.group_type))
             });
             response.with_groups(listed.collect())
         }
@@ -63,6 +60,6 @@ fn filter(names: &[StrBytes]) -> impl Fn(&str) -> bool + use<> {
 #[cfg(any(test, feature = "testing"))]
 pub(super) fn full_request(version: i16) -> ListGroupsRequest {
     let states = if version >= 4 { vec![text("Stable"), text("Empty")] } else { vec![] };
-    let types = if version >= 5 { vec![text(CLASSIC), text("consumer")] } else { vec![] };
+    let types = if version >= 5 { vec![text("classic"), text("consumer")] } else { vec![] };
     ListGroupsRequest::default().with_states_filter(states).with_types_filter(types)
 }

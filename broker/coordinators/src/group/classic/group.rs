@@ -14,8 +14,8 @@
 use std::collections::BTreeMap;
 
 use broker_core::service::group::{
-    Generation, GroupDescription, GroupName, GroupState, Joined, ListedGroup, MemberDescription, MemberId,
-    ProtocolName, ProtocolType, Subscription, Synced,
+    Generation, GroupDescription, GroupName, GroupState, GroupType, Joined, ListedGroup, MemberDescription,
+    MemberId, ProtocolName, ProtocolType, Subscription, Synced,
 };
 use bytes::Bytes;
 use raft_core::Time;
@@ -159,6 +159,7 @@ impl Group {
     pub(super) fn listed(&self) -> ListedGroup {
         ListedGroup {
             group: self.name.clone(),
+            group_type: GroupType::Classic,
             protocol_type: self.protocol_type.clone(),
             state: self.state(),
         }

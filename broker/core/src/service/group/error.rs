@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use super::names::{MemberId, NAME_BYTES_MAX};
+use super::overview::GroupType;
 use crate::service::Denied;
 use crate::service::transaction::TransactionError;
 
@@ -73,4 +74,25 @@ pub enum GroupError {
     /// The coordinator of the transaction has not admitted the offsets.
     #[error(transparent)]
     Transaction(TransactionError),
+    /// The name belongs to a group of another type, which cannot change its type now.
+    #[error("the group is a {0} group")]
+    OtherType(GroupType),
+    /// A heartbeat has an epoch that the member does not have. The member must give up its partitions.
+    #[error("the member has another epoch; give up all partitions, and join again")]
+    FencedMemberEpoch,
+    /// A request about offsets has an epoch that the member does not have. The next heartbeat brings the right one.
+    #[error("the member has another epoch; try again after the next heartbeat")]
+    StaleMemberEpoch,
+    /// A static member has not left yet.
+    #[error("another member still has this group.instance.id")]
+    UnreleasedInstance,
+    /// The coordinator has no assignor with this name.
+    #[error("unknown assignor: group.remote.assignor must be uniform or range")]
+    UnsupportedAssignor,
+    /// The pattern of a subscription is no regular expression, or is too large.
+    #[error("invalid pattern in the subscription: {0}")]
+    InvalidPattern(String),
+    /// The request breaks a rule of the protocol, or a limit.
+    #[error("{0}")]
+    InvalidRequest(String),
 }

@@ -19,4 +19,4 @@ pub use offsets::{
     CommitOffsets, CommittedOffset, GroupOffsets, GroupTopic, OFFSET_METADATA_BYTES_MAX, StillSubscribed,
     TopicOffsets, TopicPartitions,
 };
-pub use overview::{GroupDescription, GroupState, ListedGroup, MemberDescription};
+pub use overview::{GroupDescription, GroupState, GroupType, ListedGroup, MemberDescription};
