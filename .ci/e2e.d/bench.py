@@ -17,6 +17,7 @@ import time
 sys.dont_write_bytecode = True
 
 import bench_compaction  # noqa: E402
+import bench_queue  # noqa: E402
 import bench_transactions  # noqa: E402
 import beside_etcd  # noqa: E402
 import beside_kafka  # noqa: E402
@@ -42,7 +43,7 @@ def main():
         prog=".ci/bench", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     words.add_argument("--no-build", action="store_true", help="use the programs that are already built")
-    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka, --floor or --transactions 4; with --sustained 60; with --against 0.25)")
+    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka, --floor, --transactions or --queue 4; with --sustained 60; with --against 0.25)")
     words.add_argument("--partitions", type=int, default=6, help="of the topic for throughput (default: 6)")
     words.add_argument("--failovers", type=int, default=5, help="how often a leader is killed (default: 5)")
     words.add_argument(
@@ -68,14 +69,20 @@ def main():
         "--compaction", type=int, metavar="N", help="only measure compaction beside Apache Kafka, in N rounds; needs Java and Maven"
     )
     words.add_argument(
-        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys (default: 1)"
+        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --queue: for the backlogs (default: 1)"
     )
     words.add_argument(
         "--transactions", type=int, metavar="N", help="only measure transactions beside Apache Kafka, in N rounds; needs Java and Maven"
     )
+    words.add_argument(
+        "--queue", type=int, metavar="N", help="only measure share groups beside Apache Kafka and RabbitMQ, in N rounds; needs Go, Java and Maven"
+    )
+    words.add_argument(
+        "--parts", nargs="+", choices=bench_queue.PARTS, default=bench_queue.PARTS, help="with --queue: what to measure (default: all)"
+    )
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
-        "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained or --transactions: the longest warm-up of Kafka under one load (default: 60)"
+        "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained, --transactions or --queue: the longest warm-up of Kafka under one load (default: 60)"
     )
     words.add_argument(
         "--against", nargs=2, metavar=("DIR", "ROUNDS"), help="only compare the CPU per record and the rate with those of the programs in DIR"
@@ -86,7 +93,7 @@ def main():
     if given.against and not all(shutil.which(name, path=given.against[0]) for name in ("broker", "manager")):
         words.error(f"{given.against[0]} lacks the program broker or manager")
     given.seconds = given.seconds or (
-        4 if given.kafka or given.floor or given.transactions else 60 if given.sustained else 0.25 if given.against else 10
+        4 if given.kafka or given.floor or given.transactions or given.queue else 60 if given.sustained else 0.25 if given.against else 10
     )
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped by SIGTERM"))
 
@@ -97,6 +104,8 @@ def main():
     say(f"{machine}; loads of {given.seconds:g} s")
     if given.etcd:
         return print(beside_etcd.measure(round(given.seconds), given.etcd))
+    if given.queue:
+        return print(bench_queue.measure(given.seconds, given.queue, given.warm, given.scale, given.parts))
     say(f"records of {RECORD_BYTES} bytes, acks=all, {REPLICAS} replicas")
     if given.kafka or given.floor:
         return print(beside_kafka.measure(given.seconds, given.kafka or given.floor, given.warm, bool(given.kafka)))

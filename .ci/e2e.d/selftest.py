@@ -25,6 +25,7 @@ import wire  # noqa: E402
 from clients import KcatProducer, PythonProducer, read_all, read_all_with_kcat  # noqa: E402
 from confluent_kafka import Producer  # noqa: E402
 from interface.tests import Interface  # noqa: E402, F401
+from jobs.tests import JobEvidence  # noqa: E402, F401
 from paired.tests import PairedBenchmarks  # noqa: E402, F401
 from points.faults import lost_commits  # noqa: E402
 from report import Report  # noqa: E402

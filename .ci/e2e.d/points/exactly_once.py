@@ -101,7 +101,7 @@ class Bank:
             take_turns(self._progress())
             end = time.monotonic() + seconds
             take_turns(self._break_brokers(brokers, cut, end), self._break_instances(instances, end))
-            report.note(f"{self.name}, faults", _counted(self.happened))
+            report.note(f"{self.name}, faults", counted(self.happened))
             self.cluster.wait_no_problems("after the faults", WITHIN)
             self._abandon_transaction(report)
             customers.stop()
@@ -113,7 +113,7 @@ class Bank:
             total = len(committed.values(ledger))
             until("the follower has read the ledger", lambda: self.follower.count() >= total, WITHIN)
         fatal = [it for process in self.instances for it in re.findall(r"(?m)^fatal: (.{1,90})", process.log_since())]
-        report.note(f"{self.name}, fatal errors", _counted(Counter(fatal)) or "none")
+        report.note(f"{self.name}, fatal errors", counted(Counter(fatal)) or "none")
         self._check(report, transfers, ledger)
 
     def _revive(self) -> None:
@@ -151,7 +151,7 @@ class Bank:
                     cut.plug()
                 else:
                     victims = brokers if fault == "killed all at once" else [broker]
-                    yield from _restart(victims, signal.SIGTERM if fault == "restarted" else signal.SIGKILL, luck)
+                    yield from restart(victims, signal.SIGTERM if fault == "restarted" else signal.SIGKILL, luck)
 
     def _break_instances(self, luck: random.Random, end: float) -> Steps:
         while time.monotonic() < end:
@@ -160,7 +160,7 @@ class Bank:
             process = luck.choice(self.instances)
             if luck.random() < 0.7:
                 self.happened["instances killed"] += 1
-                yield from _restart([process], signal.SIGKILL, luck)
+                yield from restart([process], signal.SIGKILL, luck)
             else:
                 # It wakes up as a zombie: its partitions have a new owner, and its transaction may have timed out.
                 self.happened["instances frozen"] += 1
@@ -184,7 +184,7 @@ class Bank:
         for process in self.instances:
             process.kill()
         self.hold.unlink()
-        take_turns(_restart(list(self.cluster.brokers.values()), signal.SIGKILL, self.luck))
+        take_turns(restart(list(self.cluster.brokers.values()), signal.SIGKILL, self.luck))
         committed.wait_stable(self.cluster.bootstrap)
         report.check(f"{self.name}: an abandoned transaction ends by its timeout", True, f"it held back {behind}")
 
@@ -251,7 +251,7 @@ def _shuffled(luck: random.Random, weights: dict[str, int]) -> list[str]:
     return luck.sample(list(weights), len(weights)) + luck.sample(rest, len(rest))
 
 
-def _restart(processes: list[Process], stop: signal.Signals, luck: random.Random) -> Steps:
+def restart(processes: list[Process], stop: signal.Signals, luck: random.Random) -> Steps:
     for process in processes:
         process.signal(stop)
     while any(process.alive for process in processes):
@@ -280,5 +280,5 @@ def _miscounted(entries: list[tuple[str, ...]]) -> list[str]:
     return problems
 
 
-def _counted(counts: Counter[str]) -> str:
+def counted(counts: Counter[str]) -> str:
     return ", ".join(f"{count} {what}" for what, count in sorted(counts.items()))

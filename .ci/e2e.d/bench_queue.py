@@ -1,0 +1,165 @@
+"""Measures share groups as a job queue, beside Apache Kafka and RabbitMQ. jobs/README.md describes the method."""
+
+import statistics
+import time
+from collections.abc import Collection
+from contextlib import ExitStack, closing
+
+from beside_kafka import spread
+from cluster import Cluster
+from jobs import groups, second_consumer
+from jobs.crew import Crew
+from jobs.program import program
+from jobs.rabbitmq import RabbitMq
+from paired import side, warmup
+from paired.side import Servers, Side
+from stage import Stage
+
+PARTS = ("single", "join", "rabbitmq", "failover", "backlog")
+BACKLOGS = (1_000_000, 10_000_000)
+IN_FLIGHT = 100
+# The first load makes Java compile most of what the second needs, which gets this share of its warm-up.
+LATER_WARM_UP = 0.25
+# Flotilla and RabbitMQ compile nothing while they run. Their samples only open files and find the rate.
+SHORT_WARM_UP = (0.5, 1)
+KILLS = {"eager": "backoffs of 20 to 100 ms", "default": "franz-go's default backoffs"}
+KILLS_PER_ROUND = {"eager": 3, "default": 1}
+HEAD = ["| | Flotilla | beside | its figure | ratio | target |", "|---|---|---|---|---|---|"]
+
+
+def measure(seconds: float, rounds: int, warm: float, scale: float, parts: Collection[str]) -> str:
+    """Returns a table of medians, with the least and the most in brackets."""
+    program()
+    with Stage("bench-clients") as clients:
+        bench = Bench(clients, seconds, rounds)
+        if {"single", "join"} & set(parts):
+            with Stage("bench-kafka") as theirs, Stage("bench") as stage:
+                kafka, ours = side.kafka(theirs), side.flotilla("Flotilla", stage)
+                if "single" in parts:
+                    bench.single(ours, kafka, 16, warm)
+                    bench.single(ours, kafka, 1, warm * LATER_WARM_UP)
+                if "join" in parts:
+                    bench.join(ours, kafka)
+        if "rabbitmq" in parts:
+            with Stage("bench-rabbitmq") as theirs, Stage("bench") as stage:
+                rabbitmq, ours = RabbitMq(theirs), side.flotilla("Flotilla", stage)
+                bench.in_flight(ours, rabbitmq, 1)
+                bench.in_flight(ours, rabbitmq, IN_FLIGHT)
+        if "failover" in parts:
+            with Stage("bench") as stage:
+                bench.failover(Cluster(stage).start().wait_ready())
+        if "backlog" in parts:
+            bench.backlog([round(jobs * scale) for jobs in BACKLOGS])
+    return "\n\n".join(["\n".join(HEAD + bench.rows), *bench.notes])
+
+
+class Bench:
+    def __init__(self, clients: Stage, seconds: float, rounds: int) -> None:
+        self._clients, self._seconds, self._rounds = clients, seconds, rounds
+        self.rows: list[str] = []
+        self.notes: list[str] = []
+
+    def single(self, ours: Side, kafka: Side, workers: int, warm: float) -> None:
+        with closing(self._share(kafka, workers, 1)) as theirs, closing(self._share(ours, workers, 1)) as crew:
+            theirs.join()
+            warmup.warm_up(theirs, warm, self.notes)
+            _warm_briefly(crew)
+            self._compare(crew, theirs, "Kafka", "at least 1.5")
+
+    def in_flight(self, ours: Side, rabbitmq: RabbitMq, workers: int) -> None:
+        shape = (workers, IN_FLIGHT // workers)
+        with (
+            closing(Crew(self._clients, rabbitmq, "rabbitmq", f"jobs-{workers}", *shape)) as theirs,
+            closing(self._share(ours, *shape)) as crew,
+        ):
+            _warm_briefly(theirs)
+            _warm_briefly(crew)
+            self._compare(crew, theirs, f"RabbitMQ {rabbitmq.version}", "at least 3")
+            rabbitmq.check_replicated(theirs.queue)
+
+    def join(self, ours: Side, kafka: Side) -> None:
+        times: dict[Side, list[float]] = {ours: [], kafka: []}
+        for _ in range(self._rounds):
+            for one, taken in times.items():
+                side.settle([ours, kafka])
+                taken += second_consumer.measure(one)
+        what = "a second KIP-848 consumer joins, until it has partitions: s"
+        self._add(what, times[ours], "Kafka", times[kafka], "at most 0.5")
+
+    def failover(self, cluster: Cluster) -> None:
+        ours = Side("Flotilla", cluster.stage, cluster.bootstrap)
+        for client, backoffs in KILLS.items():
+            with closing(self._share(ours, 1, 1, client)) as crew:
+                crew.join()
+                times = [_kill_leader(cluster, crew) for _ in range(self._rounds * KILLS_PER_ROUND[client])]
+            self._add(f"SIGKILL of the leader until deliveries go on, {backoffs}: s", times, "", [], "under 1 s")
+
+    def backlog(self, sizes: list[int]) -> None:
+        """Each size has a cluster of its own. Before each round, the jobs of the last one are replaced."""
+        with ExitStack() as stack:
+            sides = [side.flotilla(f"Flotilla-{size}", stack.enter_context(Stage("bench"))) for size in sizes]
+            crews = [stack.enter_context(closing(self._share(one, 1, IN_FLIGHT))) for one in sides]
+            rates: dict[Crew, list[float]] = {crew: [] for crew in crews}
+            memory: dict[Crew, list[float]] = {crew: [] for crew in crews}
+            for crew in crews:
+                _warm_briefly(crew)
+            for turn in range(self._rounds):
+                for crew, size in zip(crews, sizes, strict=True):
+                    crew.fill(size)
+                for crew in crews[::-1] if turn % 2 else crews:
+                    side.settle(sides)
+                    rates[crew].append(crew.drain(self._seconds).rate)
+                    memory[crew].append(_broker_megabytes(crew.side))
+            self._note_failures(crews)
+        (small, large), what, beside = crews, f"a backlog of {sizes[1]:,} jobs", f"{sizes[0]:,} jobs"
+        self._add(f"{what}, {large.name}: jobs/s", rates[large], beside, rates[small], "1")
+        self._add(f"{what}: MB of the largest broker", memory[large], beside, memory[small], "1")
+
+    def _share(self, one: Side, workers: int, held: int, client: str = "default") -> Crew:
+        name = one.create_topic(1).name
+        groups.configure(one.admin, name, {})
+        return Crew(self._clients, one, client, name, workers, held)
+
+    def _compare(self, ours: Crew, theirs: Crew, beside: str, target: str) -> None:
+        samples = {ours: [], theirs: []}
+        for turn in range(self._rounds):
+            for crew in (theirs, ours) if turn % 2 else (ours, theirs):
+                crew.prepare(self._seconds)
+                side.settle([ours.side, theirs.side])
+                samples[crew].append(crew.drain(self._seconds))
+        rates = [[sample.rate for sample in taken] for taken in samples.values()]
+        costs = [[sample.server_us for sample in taken] for taken in samples.values()]
+        self._add(f"{ours.name}: jobs/s", rates[0], beside, rates[1], target)
+        self._add(f"{ours.name}: us of the servers' CPU for each job", costs[0], beside, costs[1], "")
+        self._note_failures([ours, theirs])
+
+    def _add(self, what: str, ours: list[float], beside: str, theirs: list[float], target: str) -> None:
+        other = [spread(theirs), f"{statistics.median(ours) / statistics.median(theirs):.2f}"] if theirs else ["", ""]
+        self.rows.append(f"| {' | '.join([what, spread(ours), beside, *other, target])} |")
+        print(f"<!-- {time.strftime('%X')} {self.rows[-1]} -->", flush=True)
+
+    def _note_failures(self, crews: list[Crew]) -> None:
+        self.notes += [f"FAILED: {crew}: {crew.failures} fetches or acceptances." for crew in crews if crew.failures]
+
+
+def _warm_briefly(crew: Crew) -> None:
+    crew.join()
+    for seconds in SHORT_WARM_UP:
+        crew.sample(seconds)
+
+
+def _kill_leader(cluster: Cluster, crew: Crew) -> float:
+    crew.fill(10_000)
+    leader = cluster.brokers[cluster.wait_led(crew.queue, 1)[0]]
+    crew.trickle()
+    begin = time.monotonic()
+    leader.kill()
+    taken = time.monotonic() - begin + crew.resumed()
+    leader.start()
+    cluster.wait_ready().wait_no_problems("after the kill")
+    return taken
+
+
+def _broker_megabytes(servers: Servers) -> float:
+    brokers = (process for process in servers.stage.processes if process.name.startswith("broker"))
+    return max(process.status("VmRSS") for process in brokers) * 1024 / 1e6
