@@ -21,6 +21,7 @@ use crate::machine::{MetadataView, Query};
 use crate::placement::{PlacementError, forget_loads, place};
 use crate::state::access::AccessChange;
 use crate::state::configs::{ConfigChange, ConfigResource};
+use crate::state::groups::{GroupChange, GroupRefused};
 use crate::state::{
     AccessRefused, AddPartitionsRefused, AllocateProducerIdsRefused, AlterSettingsRefused, AssignmentChange,
     BrokerId, BrokerRefused, BrokerRegistration, BrokerState, Command, CreateTopicRefused,
@@ -422,6 +423,18 @@ impl ManagerClient {
     /// [`RequestError`]. If the outcome is unknown, the same request can be repeated.
     pub async fn change_access(&self, change: AccessChange) -> Result<(), RequestError<AccessRefused>> {
         self.submit(Command::ChangeAccess(change), pick!(ChangeAccess)).await
+    }
+
+    /// Changes a share group, or the configs of a group of any kind.
+    ///
+    /// # Errors
+    /// [`RequestError`]. If the outcome is unknown, the same request can be repeated, but a reset then happens again.
+    pub async fn change_group(
+        &self,
+        name: &str,
+        change: GroupChange,
+    ) -> Result<(), RequestError<GroupRefused>> {
+        self.submit(Command::ChangeGroup { name: name.to_owned(), change }, pick!(ChangeGroup)).await
     }
 
     /// Raises the feature level of the cluster: see [`Command::RaiseLevel`].

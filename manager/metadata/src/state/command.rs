@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::access::{AccessChange, Resource};
 use super::assignments::AssignmentChange;
 use super::configs::{ConfigChange, ConfigResource};
+use super::groups::{GroupChange, GroupRefused};
 use super::level::FeatureLevel;
 use super::model::{BrokerState, ProducerIdBlock, TopicKind};
 use super::names::{BrokerId, PartitionId, Rack, TopicId, TopicName, TopicRef};
@@ -127,6 +128,13 @@ pub enum Command {
     },
     /// Puts partitions on the brokers that a user has chosen.
     Assign(AssignmentChange),
+    /// Changes a share group, or the configs of a group of any kind.
+    ChangeGroup {
+        /// The name of the group.
+        name: String,
+        /// What happens to it.
+        change: GroupChange,
+    },
 }
 
 /// What a broker says about itself at each start.
@@ -182,6 +190,8 @@ pub enum Response {
     ChangeAccess(Result<(), AccessRefused>),
     /// The response to [`Command::ConfirmRecovery`]. A confirmation that does not count is ignored.
     ConfirmRecovery,
+    /// The response to [`Command::ChangeGroup`].
+    ChangeGroup(Result<(), GroupRefused>),
 }
 
 /// The effect of a registration.
@@ -285,6 +295,10 @@ impl Command {
             }
             Self::ChangeAccess(_) => ("change users or their rights", FeatureLevel::ACCESS),
             Self::ConfirmRecovery { .. } => ("confirm a recovery", FeatureLevel::RECOVERY),
+            Self::ChangeGroup { change: GroupChange::Configs(_), .. } => {
+                ("change the configs of a group", FeatureLevel::SHARE_GROUPS)
+            }
+            Self::ChangeGroup { .. } => ("use share groups", FeatureLevel::SHARE_GROUPS),
         }
     }
 

@@ -49,7 +49,8 @@ pub enum DecodeError {
 }
 
 /// The state at level 1, after the level itself. From level 2 on, [`Access`] follows it, from level 3 on
-/// [`LastRecovery`], from level 5 on [`DynamicConfigs`] and [`Assignments`], and from level 6 on the held topics.
+/// [`LastRecovery`], from level 5 on [`DynamicConfigs`] and [`Assignments`], from level 6 on the held topics, and from
+/// level 9 on the groups.
 #[derive(Serialize, Deserialize)]
 struct State {
     managers: Vec<(NodeId, FeatureLevel)>,
@@ -107,6 +108,7 @@ impl Metadata {
             (FeatureLevel::RECOVERY, to_bytes(&*self.recovery)),
             (FeatureLevel::KAFKA_PARITY, to_bytes(&(&*self.dynamic_configs, &*self.assignments))),
             (FeatureLevel::COMPACTION, to_bytes(&*self.held)),
+            (FeatureLevel::SHARE_GROUPS, to_bytes(&self.groups)),
         ];
         let parts = parts.iter().filter(|(since, _)| *since <= self.level);
         parts.map(|(_, part)| &part[..]).collect::<Vec<_>>().concat().into()
@@ -179,7 +181,8 @@ impl State {
         let access: Access = added.take(FeatureLevel::ACCESS)?;
         let recovery: LastRecovery = added.take(FeatureLevel::RECOVERY)?;
         let (configs, assignments): (DynamicConfigs, Assignments) = added.take(FeatureLevel::KAFKA_PARITY)?;
-        let held = added.take(FeatureLevel::COMPACTION).filter(|_| added.rest.is_empty())?;
+        let held = added.take(FeatureLevel::COMPACTION)?;
+        let groups = added.take(FeatureLevel::SHARE_GROUPS).filter(|_| added.rest.is_empty())?;
         let founders = self.founders;
         let topics = self.topics.into_iter().map(|topic| topic.restore(&founders).map(Arc::new));
         let topics = topics.collect::<Option<Vec<_>>>()?;
@@ -206,6 +209,7 @@ impl State {
             recovery: Arc::new(recovery),
             assignments: Arc::new(assignments),
             held: Arc::new(held),
+            groups,
             changed_at: self.changed_at,
         })
     }

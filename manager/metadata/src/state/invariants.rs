@@ -9,7 +9,7 @@ use super::metadata::Metadata;
 use super::model::{Partition, Topic};
 use super::{MAX_BROKER_ID, MAX_PARTITIONS_PER_TOPIC, PRODUCER_IDS_PER_BLOCK};
 
-fn rule(holds: bool, name: &'static str) -> Result<(), &'static str> {
+pub(super) fn rule(holds: bool, name: &'static str) -> Result<(), &'static str> {
     if holds { Ok(()) } else { Err(name) }
 }
 
@@ -21,6 +21,7 @@ impl Metadata {
     pub fn check_invariants(&self) -> Result<(), &'static str> {
         self.check_nodes()?;
         self.check_access()?;
+        self.check_groups()?;
         let mut assigned = self.assignments.groups();
         rule(assigned.all(|group| self.partition(group).is_some()), "only existing partitions are assigned")?;
         let mut held = self.held.iter().map(|id| self.topic_by_id(*id));

@@ -11,6 +11,7 @@ use rpds::RedBlackTreeMapSync;
 use super::access::Access;
 use super::assignments::Assignments;
 use super::configs::DynamicConfigs;
+use super::groups::Groups;
 use super::level::FeatureLevel;
 use super::model::{Broker, Partition, Topic};
 use super::names::{BrokerId, PartitionId, TopicId, TopicName};
@@ -45,6 +46,7 @@ pub struct Metadata {
     pub(super) assignments: Arc<Assignments>,
     /// See [`Metadata::is_held`].
     pub(super) held: Arc<BTreeSet<TopicId>>,
+    pub(super) groups: Groups,
     pub(super) changed_at: LogIndex,
 }
 
@@ -67,6 +69,7 @@ impl Default for Metadata {
             recovery: Arc::default(),
             assignments: Arc::default(),
             held: Arc::default(),
+            groups: Groups::default(),
             changed_at: LogIndex::ZERO,
         }
     }

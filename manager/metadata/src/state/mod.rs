@@ -1,4 +1,4 @@
-//! The replicated metadata: brokers, topics and partitions.
+//! The replicated metadata: brokers, topics, partitions and share groups.
 //!
 //! The same commands at the same indexes give the same state on every replica, byte for byte ([`Metadata::encode`]). So
 //! there is no clock, no I/O and no randomness here; the proposer draws the ids. The metadata does not say which
@@ -19,6 +19,7 @@ pub(crate) mod command;
 mod compaction;
 pub mod configs;
 mod encoding;
+pub mod groups;
 mod internal;
 mod invariants;
 mod level;

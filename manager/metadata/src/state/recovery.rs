@@ -23,6 +23,9 @@ const _: () = assert!(TERMS <= raft_net::Recovery::TERMS);
 /// After a recovery, producer ids go on at its term times this. Forgotten entries have not given out so many.
 const PRODUCER_IDS_PER_TERM: u64 = 1_000 * PRODUCER_IDS_PER_BLOCK;
 
+/// The same for the numbers of share groups and their resets.
+const SHARE_NUMBERS_PER_TERM: u64 = 1_000_000;
+
 /// A recovery skips so many group numbers, and up to 16 times as many more. The term decides, and it is partly random. So two
 /// recoveries of the same backup go on with different numbers.
 const SKIPPED_GROUPS: u64 = 1_000_000;
@@ -61,6 +64,10 @@ impl Metadata {
         self.recovery = Arc::new(LastRecovery { term: id.term, unconfirmed, skipped });
         let fresh = term.checked_mul(PRODUCER_IDS_PER_TERM).and_then(|id| i64::try_from(id).ok());
         self.next_producer_id = self.next_producer_id.max(fresh.unwrap_or(0));
+        if self.level >= FeatureLevel::SHARE_GROUPS {
+            let fresh = term.checked_mul(SHARE_NUMBERS_PER_TERM);
+            self.groups.last_number = self.groups.last_number.max(fresh.unwrap_or(0));
+        }
         self.changed_at = id.index;
     }
 

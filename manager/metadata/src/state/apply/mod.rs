@@ -85,6 +85,9 @@ impl Metadata {
             Command::RaiseLevel { to, managers } => Response::RaiseLevel(self.raise_level(at, to, &managers)),
             Command::Assign(change) => self.assign(at, change),
             Command::ChangeAccess(change) => Response::ChangeAccess(self.change_access(at, change)),
+            Command::ChangeGroup { name, change } => {
+                Response::ChangeGroup(self.change_group(at, &name, change))
+            }
             Command::ConfirmRecovery { broker, term } => {
                 self.confirm_recovery(at, broker, term);
                 Response::ConfirmRecovery

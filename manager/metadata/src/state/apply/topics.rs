@@ -136,6 +136,7 @@ impl Metadata {
         self.by_id.remove_mut(&found.id);
         self.forget_assignments(&found);
         self.end_hold(at, found.id);
+        self.groups.forget_topic(found.id);
         for (number, _) in found.runs() {
             self.by_group.remove_mut(&number);
         }

@@ -56,7 +56,7 @@ impl ConfigChange {
     }
 
     /// The value after this change, for the config `definition` that has the value `current`. `None` means not set.
-    pub(super) fn apply(
+    pub(in crate::state) fn apply(
         &self,
         definition: Option<&ConfigDef>,
         current: Option<&str>,

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::state::SettingError;
+use super::AutoOffsetReset;
+use crate::state::{SettingError, TopicName};
 
 /// The longest value of a config, in bytes, as in Kafka.
 pub const MAX_CONFIG_VALUE_BYTES: usize = i16::MAX as usize;
@@ -53,6 +54,14 @@ pub enum Syntax {
     ListOf(&'static [&'static str]),
     /// A list of `PARTITION:BROKER`, or `*` for all replicas. The default is empty.
     Replicas,
+    /// Like [`Self::Boolean`], but the default is `true`.
+    Enabled,
+    /// A list of any words. The default is empty.
+    List,
+    /// See [`AutoOffsetReset::parse`]. The default is `latest`.
+    OffsetReset,
+    /// The name of a topic that does not begin with `__`, or nothing, which is the default.
+    OrdinaryTopic,
 }
 
 impl ConfigDef {
@@ -64,8 +73,20 @@ impl ConfigDef {
             Syntax::Long { default, .. } => default.to_string(),
             Syntax::Ratio => DEFAULT_RATIO.to_string(),
             Syntax::OneOf(words) | Syntax::ListOf(words) => words[0].to_owned(),
-            Syntax::Replicas => String::new(),
+            Syntax::Replicas | Syntax::List | Syntax::OrdinaryTopic => String::new(),
+            Syntax::Enabled => "true".to_owned(),
+            Syntax::OffsetReset => "latest".to_owned(),
         }
+    }
+
+    /// The value that was `set` for a numeric config, or its default.
+    pub(in crate::state) fn number(&self, set: Option<&str>) -> i64 {
+        let default = match self.syntax {
+            Syntax::Int { default, .. } => default.into(),
+            Syntax::Long { default, .. } => default,
+            _ => unreachable!("{} is not a number", self.name),
+        };
+        set.and_then(|value| value.parse().ok()).unwrap_or(default)
     }
 
     /// Checks a value, and returns it as Kafka describes it: `False` becomes `false`, and a list keeps its order.
@@ -78,7 +99,9 @@ impl ConfigDef {
             _ if value.len() > MAX_CONFIG_VALUE_BYTES => {
                 return Err(self.invalid(value, format!("at most {MAX_CONFIG_VALUE_BYTES} bytes")));
             }
-            Syntax::Boolean => text.to_ascii_lowercase().parse::<bool>().ok().map(|flag| flag.to_string()),
+            Syntax::Boolean | Syntax::Enabled => {
+                text.to_ascii_lowercase().parse::<bool>().ok().map(|flag| flag.to_string())
+            }
             Syntax::Int { default, min, max } => {
                 let number =
                     text.parse().ok().filter(|number| (min..=max).contains(number) || *number == default);
@@ -97,6 +120,12 @@ impl ConfigDef {
                     text == "*" || items(text).all(|item| item.is_empty() || replica(item).is_some());
                 is_valid.then(|| join_distinct(items(text).filter(|item| !item.is_empty())))
             }
+            Syntax::List => Some(join_distinct(items(text))),
+            Syntax::OffsetReset => AutoOffsetReset::parse(text).map(|_| text.to_owned()),
+            Syntax::OrdinaryTopic => {
+                let is_valid = text.is_empty() || (TopicName::new(text).is_ok() && !text.starts_with("__"));
+                is_valid.then(|| text.to_owned())
+            }
         };
         normalized.ok_or_else(|| self.invalid(value, self.syntax.expected()))
     }
@@ -110,13 +139,13 @@ impl ConfigDef {
 impl Syntax {
     /// Whether a value is a list, so that APPEND and SUBTRACT work on it.
     pub const fn is_list(&self) -> bool {
-        matches!(self, Self::ListOf(_) | Self::Replicas)
+        matches!(self, Self::ListOf(_) | Self::Replicas | Self::List)
     }
 
     /// The valid values, in words.
     pub fn expected(&self) -> String {
         match *self {
-            Self::Boolean => "true or false".to_owned(),
+            Self::Boolean | Self::Enabled => "true or false".to_owned(),
             Self::Int { default, min, max } if default < min => format!("{min} to {max}, or {default}"),
             Self::Int { min, max, .. } => format!("{min} to {max}"),
             Self::Long { min: i64::MIN, .. } => "a number".to_owned(),
@@ -125,6 +154,11 @@ impl Syntax {
             Self::OneOf(words) => format!("one of {}", words.join(", ")),
             Self::ListOf(words) => format!("a list of {}, with commas", words.join(" and ")),
             Self::Replicas => "a list of PARTITION:BROKER with commas, or * alone".to_owned(),
+            Self::List => "a list with commas".to_owned(),
+            Self::OffsetReset => {
+                "latest, earliest, or a duration of ISO 8601 as in by_duration:PT1H".to_owned()
+            }
+            Self::OrdinaryTopic => "the name of a topic that does not begin with __, or nothing".to_owned(),
         }
     }
 }

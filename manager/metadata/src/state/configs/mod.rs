@@ -1,4 +1,4 @@
-//! Kafka's configs of topics and brokers: their names, their syntax, and the values that clients have set.
+//! Kafka's configs of topics, brokers and groups: their names, their syntax, and the values that clients have set.
 //!
 //! A value is stored as text, in the form in which Kafka describes it. The metadata checks each value when it applies a
 //! change, so the tables are a part of its format: a new config or a wider range needs a new
@@ -7,10 +7,13 @@
 mod change;
 mod definition;
 mod dynamic;
+pub mod group_table;
+mod offset_reset;
 pub mod table;
 mod topic;
 
 pub use change::{ConfigChange, ConfigOperation, ConfigResource};
 pub use definition::{ConfigDef, MAX_CONFIG_VALUE_BYTES, Syntax};
 pub use dynamic::{BrokerConfigs, DynamicConfigs};
+pub use offset_reset::AutoOffsetReset;
 pub use topic::TopicSettings;

@@ -17,12 +17,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
     COMPRESSION_TYPE,
     COMPRESSION_ZSTD_LEVEL,
     DELETE_RETENTION_MS,
-    config(
-        "errors.deadletterqueue.group.enable",
-        None,
-        Syntax::Boolean,
-        "Cannot matter: there are no share groups.",
-    ),
+    DEAD_LETTERS_ENABLE,
     config(
         "file.delete.delay.ms",
         Some("log.segment.delete.delay.ms"),
@@ -132,6 +127,14 @@ pub const COMPRESSION_ZSTD_LEVEL: ConfigDef = config(
     Some("compression.zstd.level"),
     int(3, -131_072, 22),
     "The level for `compression.type=zstd`.",
+);
+
+/// `errors.deadletterqueue.group.enable`
+pub const DEAD_LETTERS_ENABLE: ConfigDef = config(
+    "errors.deadletterqueue.group.enable",
+    None,
+    Syntax::Boolean,
+    "Whether share groups may write their dead letters to this topic.",
 );
 
 /// `delete.retention.ms`
@@ -280,7 +283,7 @@ const ALWAYS_SYNCED: &str = "Cannot matter: every record is synced before it is 
 const NO_INDEX_FILES: &str = "Cannot matter: there are no index files.";
 const NO_TIERS: &str = "Cannot matter: there is no tiered storage.";
 
-const fn config(
+pub(super) const fn config(
     name: &'static str,
     broker_synonym: Option<&'static str>,
     syntax: Syntax,
@@ -289,10 +292,10 @@ const fn config(
     ConfigDef { name, broker_synonym, syntax, documentation }
 }
 
-const fn int(default: i32, min: i32, max: i32) -> Syntax {
+pub(super) const fn int(default: i32, min: i32, max: i32) -> Syntax {
     Syntax::Int { default, min, max }
 }
 
-const fn long(default: i64, min: i64) -> Syntax {
+pub(super) const fn long(default: i64, min: i64) -> Syntax {
     Syntax::Long { default, min }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::definition::{DEFAULT_RATIO, items, replica};
 use super::table::{self, TOPIC_CONFIGS};
-use super::{ConfigChange, ConfigDef, Syntax};
+use super::{ConfigChange, ConfigDef};
 use crate::state::{
     BrokerId, CleanupPolicy, FeatureLevel, PartitionId, PlacementRefused, Replicas, Setting, SettingChange,
     SettingError, SettingKey, TimestampType,
@@ -113,6 +113,11 @@ impl TopicSettings {
     /// Whether `cleanup.policy` includes `delete`, as it does by default.
     pub fn deletes(&self) -> bool {
         self.get(&table::CLEANUP_POLICY).is_none_or(|policy| policy.contains("delete"))
+    }
+
+    /// `errors.deadletterqueue.group.enable`
+    pub fn takes_dead_letters(&self) -> bool {
+        self.get(&table::DEAD_LETTERS_ENABLE) == Some("true")
     }
 
     /// `retention.ms`. `None` means no limit.
@@ -230,12 +235,7 @@ impl TopicSettings {
 
     /// The value of a numeric config, or its default.
     fn number(&self, config: &ConfigDef) -> i64 {
-        let default = match config.syntax {
-            Syntax::Int { default, .. } => default.into(),
-            Syntax::Long { default, .. } => default,
-            _ => unreachable!("{} is not a number", config.name),
-        };
-        self.get(config).and_then(|value| value.parse().ok()).unwrap_or(default)
+        config.number(self.get(config))
     }
 
     /// The setting of level 1 that means the same as the value, if one is set.

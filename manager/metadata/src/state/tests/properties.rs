@@ -78,6 +78,7 @@ pub(super) fn is_refusal(response: &Response) -> bool {
         Response::SetReplicas(answer) => answer.is_err(),
         Response::RaiseLevel(answer) => answer.is_err(),
         Response::ChangeAccess(answer) => answer.is_err(),
+        Response::ChangeGroup(answer) => answer.is_err(),
     }
 }
 

@@ -1,0 +1,155 @@
+//! The table of every group config of Kafka 4.4.
+//!
+//! A test generates `docs/reference/group-configs.md` from it.
+
+use super::table::{config, int, long};
+use super::{ConfigDef, Syntax};
+
+/// All group configs, sorted by name.
+pub const GROUP_CONFIGS: &[ConfigDef] = &[
+    assignment_interval("consumer.assignment.interval.ms", "group.consumer.assignment.interval.ms", OWN_PACE),
+    offload("consumer.assignor.offload.enable", "group.consumer.assignor.offload.enable", OWN_PACE),
+    CONSUMER_HEARTBEAT_INTERVAL_MS,
+    CONSUMER_SESSION_TIMEOUT_MS,
+    DEAD_LETTER_COPY_ENABLE,
+    DEAD_LETTER_TOPIC,
+    assignment_interval("share.assignment.interval.ms", "group.share.assignment.interval.ms", OWN_PACE),
+    offload("share.assignor.offload.enable", "group.share.assignor.offload.enable", OWN_PACE),
+    SHARE_AUTO_OFFSET_RESET,
+    SHARE_DELIVERY_COUNT_LIMIT,
+    SHARE_HEARTBEAT_INTERVAL_MS,
+    SHARE_ISOLATION_LEVEL,
+    SHARE_MAX_RECORD_LOCKS,
+    SHARE_LOCK_DURATION_MS,
+    SHARE_RENEW_ENABLE,
+    SHARE_SESSION_TIMEOUT_MS,
+    streams("streams.acceptable.recovery.lag", "group.streams.acceptable.recovery.lag", long(10_000, 0)),
+    assignment_interval("streams.assignment.interval.ms", "group.streams.assignment.interval.ms", NO_STREAMS),
+    config("streams.assignor.name", None, Syntax::OneOf(&["sticky"]), NO_STREAMS),
+    offload("streams.assignor.offload.enable", "group.streams.assignor.offload.enable", NO_STREAMS),
+    streams("streams.heartbeat.interval.ms", "group.streams.heartbeat.interval.ms", int(5000, 5000, 15_000)),
+    streams(
+        "streams.initial.rebalance.delay.ms",
+        "group.streams.initial.rebalance.delay.ms",
+        int(3000, 0, i32::MAX),
+    ),
+    streams("streams.num.standby.replicas", "group.streams.num.standby.replicas", int(0, 0, 2)),
+    streams("streams.num.warmup.replicas", "group.streams.num.warmup.replicas", int(2, 0, 20)),
+    streams("streams.rack.aware.assignment.tags", "group.streams.rack.aware.assignment.tags", Syntax::List),
+    streams("streams.session.timeout.ms", "group.streams.session.timeout.ms", int(45_000, 45_000, 60_000)),
+    streams(
+        "streams.task.offset.interval.ms",
+        "group.streams.task.offset.interval.ms",
+        int(60_000, 15_000, i32::MAX),
+    ),
+];
+
+/// `consumer.heartbeat.interval.ms`
+pub const CONSUMER_HEARTBEAT_INTERVAL_MS: ConfigDef = config(
+    "consumer.heartbeat.interval.ms",
+    Some("group.consumer.heartbeat.interval.ms"),
+    HEARTBEAT_INTERVAL,
+    "How often a member with `group.protocol=consumer` sends a heartbeat.",
+);
+
+/// `consumer.session.timeout.ms`
+pub const CONSUMER_SESSION_TIMEOUT_MS: ConfigDef = config(
+    "consumer.session.timeout.ms",
+    Some("group.consumer.session.timeout.ms"),
+    SESSION_TIMEOUT,
+    "A member with `group.protocol=consumer` is removed after this time without a heartbeat. It must exceed the heartbeat interval.",
+);
+
+/// `errors.deadletterqueue.copy.record.enable`
+pub const DEAD_LETTER_COPY_ENABLE: ConfigDef = config(
+    "errors.deadletterqueue.copy.record.enable",
+    None,
+    Syntax::Boolean,
+    "Whether a dead letter has the key and the value of its record. Otherwise it has only the headers that say where the record is.",
+);
+
+/// `errors.deadletterqueue.topic.name`
+pub const DEAD_LETTER_TOPIC: ConfigDef = config(
+    "errors.deadletterqueue.topic.name",
+    None,
+    Syntax::OrdinaryTopic,
+    "The topic for the records that a share group has rejected, or that have run out of deliveries. That topic needs `errors.deadletterqueue.group.enable=true`.",
+);
+
+/// `share.auto.offset.reset`
+pub const SHARE_AUTO_OFFSET_RESET: ConfigDef = config(
+    "share.auto.offset.reset",
+    None,
+    Syntax::OffsetReset,
+    "Where a share group begins in a partition that it has not read yet. Partitions that are added after it has subscribed are read from their start.",
+);
+
+/// `share.delivery.count.limit`
+pub const SHARE_DELIVERY_COUNT_LIMIT: ConfigDef = config(
+    "share.delivery.count.limit",
+    Some("group.share.delivery.count.limit"),
+    int(5, 2, 10),
+    "How often a record is delivered at most.",
+);
+
+/// `share.heartbeat.interval.ms`
+pub const SHARE_HEARTBEAT_INTERVAL_MS: ConfigDef = config(
+    "share.heartbeat.interval.ms",
+    Some("group.share.heartbeat.interval.ms"),
+    HEARTBEAT_INTERVAL,
+    "How often a member of a share group sends a heartbeat.",
+);
+
+/// `share.isolation.level`
+pub const SHARE_ISOLATION_LEVEL: ConfigDef = config(
+    "share.isolation.level",
+    None,
+    Syntax::OneOf(&["read_uncommitted", "read_committed"]),
+    "With `read_committed`, a share group waits for open transactions and skips aborted ones.",
+);
+
+/// `share.partition.max.record.locks`
+pub const SHARE_MAX_RECORD_LOCKS: ConfigDef = config(
+    "share.partition.max.record.locks",
+    Some("group.share.partition.max.record.locks"),
+    int(2000, 100, 4000),
+    "How many records of one partition the members of a share group may hold at once.",
+);
+
+/// `share.record.lock.duration.ms`
+pub const SHARE_LOCK_DURATION_MS: ConfigDef = config(
+    "share.record.lock.duration.ms",
+    Some("group.share.record.lock.duration.ms"),
+    int(30_000, 1000, 60_000),
+    "How long a member holds a record unless it renews the lock. Then the record is delivered again.",
+);
+
+/// `share.renew.acknowledge.enable`
+pub const SHARE_RENEW_ENABLE: ConfigDef =
+    config("share.renew.acknowledge.enable", None, Syntax::Enabled, "Whether members may renew their locks.");
+
+/// `share.session.timeout.ms`
+pub const SHARE_SESSION_TIMEOUT_MS: ConfigDef = config(
+    "share.session.timeout.ms",
+    Some("group.share.session.timeout.ms"),
+    SESSION_TIMEOUT,
+    "A member of a share group is removed after this time without a heartbeat. It must exceed the heartbeat interval.",
+);
+
+const HEARTBEAT_INTERVAL: Syntax = int(1000, 100, 15_000);
+const SESSION_TIMEOUT: Syntax = int(45_000, 2000, 60_000);
+
+const OWN_PACE: &str = "No effect: the coordinator decides when and where it computes assignments.";
+const NO_STREAMS: &str = "Cannot matter: there are no streams groups.";
+
+const fn assignment_interval(name: &'static str, synonym: &'static str, why: &'static str) -> ConfigDef {
+    config(name, Some(synonym), int(1000, 0, 15_000), why)
+}
+
+const fn offload(name: &'static str, synonym: &'static str, why: &'static str) -> ConfigDef {
+    config(name, Some(synonym), Syntax::Enabled, why)
+}
+
+const fn streams(name: &'static str, synonym: &'static str, syntax: Syntax) -> ConfigDef {
+    config(name, Some(synonym), syntax, NO_STREAMS)
+}

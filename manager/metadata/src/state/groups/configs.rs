@@ -1,0 +1,150 @@
+//! The configs of one group.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::state::configs::group_table::{self as names, GROUP_CONFIGS};
+use crate::state::configs::{AutoOffsetReset, ConfigChange, ConfigDef, table};
+use crate::state::{SettingError, TopicName};
+
+/// The longest value of a group's config, in bytes.
+const MAX_VALUE_BYTES: usize = 255;
+
+/// The configs that count for a group: what was set, or else the default. Cheap to clone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupConfigs {
+    /// `share.record.lock.duration.ms`
+    pub lock_duration: Duration,
+    /// `share.delivery.count.limit`
+    pub delivery_count_limit: u16,
+    /// `share.partition.max.record.locks`
+    pub max_record_locks: u32,
+    /// `share.renew.acknowledge.enable`
+    pub is_renew_enabled: bool,
+    /// Whether `share.isolation.level` is `read_committed`.
+    pub reads_committed: bool,
+    /// `share.auto.offset.reset`
+    pub auto_offset_reset: AutoOffsetReset,
+    /// `errors.deadletterqueue.topic.name`
+    pub dead_letter_topic: Option<TopicName>,
+    /// `errors.deadletterqueue.copy.record.enable`
+    pub copies_dead_letters: bool,
+    /// `share.session.timeout.ms`
+    pub share_session_timeout: Duration,
+    /// `share.heartbeat.interval.ms`
+    pub share_heartbeat_interval: Duration,
+    /// `consumer.session.timeout.ms`
+    pub consumer_session_timeout: Duration,
+    /// `consumer.heartbeat.interval.ms`
+    pub consumer_heartbeat_interval: Duration,
+}
+
+/// The configs that were set for a group: each at most once, and with a valid value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Vec<(String, String)>", into = "Vec<(String, String)>")]
+pub struct GroupSettings {
+    /// The values by name, normalized.
+    values: BTreeMap<&'static str, String>,
+    /// Derived from `values`.
+    configs: GroupConfigs,
+}
+
+impl Default for GroupConfigs {
+    fn default() -> Self {
+        Self::of(&BTreeMap::new())
+    }
+}
+
+impl GroupConfigs {
+    fn of(values: &BTreeMap<&'static str, String>) -> Self {
+        let text = |config: &ConfigDef| values.get(config.name).map(String::as_str);
+        let number = |config: &ConfigDef| config.number(text(config)).unsigned_abs();
+        let time = |config: &ConfigDef| Duration::from_millis(number(config));
+        Self {
+            lock_duration: time(&names::SHARE_LOCK_DURATION_MS),
+            delivery_count_limit: number(&names::SHARE_DELIVERY_COUNT_LIMIT) as u16,
+            max_record_locks: number(&names::SHARE_MAX_RECORD_LOCKS) as u32,
+            is_renew_enabled: text(&names::SHARE_RENEW_ENABLE) != Some("false"),
+            reads_committed: text(&names::SHARE_ISOLATION_LEVEL) == Some("read_committed"),
+            auto_offset_reset: text(&names::SHARE_AUTO_OFFSET_RESET)
+                .and_then(AutoOffsetReset::parse)
+                .unwrap_or(AutoOffsetReset::Latest),
+            dead_letter_topic: text(&names::DEAD_LETTER_TOPIC).and_then(|name| name.parse().ok()),
+            copies_dead_letters: text(&names::DEAD_LETTER_COPY_ENABLE) == Some("true"),
+            share_session_timeout: time(&names::SHARE_SESSION_TIMEOUT_MS),
+            share_heartbeat_interval: time(&names::SHARE_HEARTBEAT_INTERVAL_MS),
+            consumer_session_timeout: time(&names::CONSUMER_SESSION_TIMEOUT_MS),
+            consumer_heartbeat_interval: time(&names::CONSUMER_HEARTBEAT_INTERVAL_MS),
+        }
+    }
+}
+
+impl GroupSettings {
+    /// The names and values that were set, sorted by name.
+    pub fn values(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.values.iter().map(|(name, value)| (*name, value.as_str()))
+    }
+
+    /// The value that was set.
+    pub fn get(&self, config: &ConfigDef) -> Option<&str> {
+        self.values.get(config.name).map(String::as_str)
+    }
+
+    /// Whether nothing is set.
+    pub fn is_empty(&self) -> bool {
+        self.values.is_empty()
+    }
+
+    /// What the values mean.
+    pub fn configs(&self) -> &GroupConfigs {
+        &self.configs
+    }
+
+    /// The configs after these changes, in their order.
+    ///
+    /// # Errors
+    /// If a config is unknown, a value is invalid, or a session would end between two heartbeats.
+    pub fn altered(&self, changes: &[ConfigChange]) -> Result<Self, SettingError> {
+        let mut values = self.values.clone();
+        for change in changes {
+            let config = table::find(GROUP_CONFIGS, &change.name);
+            let current = values.remove(change.name.as_str());
+            if let (Some(value), Some(config)) = (change.apply(config, current.as_deref())?, config) {
+                if value.len() > MAX_VALUE_BYTES {
+                    return Err(config.invalid(&value, format!("at most {MAX_VALUE_BYTES} bytes")));
+                }
+                values.insert(config.name, value);
+            }
+        }
+        let altered = Self { configs: GroupConfigs::of(&values), values };
+        altered.check_session(&names::SHARE_SESSION_TIMEOUT_MS, &names::SHARE_HEARTBEAT_INTERVAL_MS)?;
+        altered.check_session(&names::CONSUMER_SESSION_TIMEOUT_MS, &names::CONSUMER_HEARTBEAT_INTERVAL_MS)?;
+        Ok(altered)
+    }
+
+    fn check_session(&self, session: &ConfigDef, heartbeat: &ConfigDef) -> Result<(), SettingError> {
+        let (timeout, interval) = (session.number(self.get(session)), heartbeat.number(self.get(heartbeat)));
+        if timeout > interval {
+            return Ok(());
+        }
+        Err(session
+            .invalid(&timeout.to_string(), format!("more than {}, which is {interval}", heartbeat.name)))
+    }
+}
+
+impl TryFrom<Vec<(String, String)>> for GroupSettings {
+    type Error = SettingError;
+
+    fn try_from(stored: Vec<(String, String)>) -> Result<Self, SettingError> {
+        let changes: Vec<_> = stored.iter().map(|(name, value)| ConfigChange::set(name, value)).collect();
+        Self::default().altered(&changes)
+    }
+}
+
+impl From<GroupSettings> for Vec<(String, String)> {
+    fn from(settings: GroupSettings) -> Self {
+        settings.values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+}

@@ -1,0 +1,35 @@
+//! Share groups (KIP-932), and the configs of groups of any kind. From feature level 9 on.
+//!
+//! The leader of every partition needs to know which share groups exist, and where each begins to read. How far a group has
+//! come is in the partition's own log, and its members are known only to its coordinator.
+
+mod change;
+mod configs;
+mod share;
+mod store;
+
+pub use change::{GroupChange, GroupRefused, OffsetReset};
+pub use configs::{GroupConfigs, GroupSettings};
+pub use share::{ShareGroup, ShareStart, StartAt};
+pub(super) use store::Groups;
+
+pub use super::configs::AutoOffsetReset;
+
+/// The longest name of a group, in bytes.
+pub const MAX_GROUP_NAME_BYTES: usize = 255;
+
+/// The most share groups of a cluster.
+pub const MAX_SHARE_GROUPS: usize = 10_000;
+
+/// The most share groups that read one topic. Each of its partitions keeps a state for each of them.
+pub const MAX_SHARE_GROUPS_PER_TOPIC: usize = 100;
+
+/// The most subscriptions of all share groups. Each partition whose offset was reset counts as one more.
+pub const MAX_SHARE_STARTS: usize = 100_000;
+
+/// The most groups for which configs are set.
+pub const MAX_CONFIGURED_GROUPS: usize = 10_000;
+
+fn is_valid_name(name: &str) -> bool {
+    (1..=MAX_GROUP_NAME_BYTES).contains(&name.len())
+}
