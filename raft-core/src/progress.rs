@@ -39,6 +39,8 @@ pub(crate) struct Progress {
     pub(crate) heartbeat_due: bool,
     /// The commit index in the last append to this follower.
     pub(crate) commit_told: LogIndex,
+    /// Commits up to this entry are told at once, whatever [`Options::prompt_commits`] says.
+    pub(crate) prompt_until: LogIndex,
     pub(crate) standing: Standing,
 }
 
@@ -84,6 +86,7 @@ impl Progress {
             confirmed_round: 0,
             heartbeat_due: true,
             commit_told: LogIndex::ZERO,
+            prompt_until: LogIndex::ZERO,
             standing,
         }
     }

@@ -161,6 +161,9 @@ pub trait LogMachine: Send + 'static {
 
     /// Whether followers should learn of each commit at once ([`raft_core::Options::prompt_commits`]). Return `false` for a
     /// group that is used only through its leader.
+    ///
+    /// After `false` at the group's opening, the node asks again whenever a follower holds uncommitted entries. While the answer
+    /// is `true`, the leader tells that follower at once.
     fn needs_prompt_commits(&self) -> bool {
         true
     }

@@ -11,6 +11,7 @@ mod calls;
 mod certificates;
 mod chaos;
 mod cluster;
+mod commits;
 mod counts;
 mod discarding;
 mod full_disk;

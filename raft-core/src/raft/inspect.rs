@@ -92,6 +92,7 @@ impl Raft {
                 for p in leader.peers.values() {
                     (p.replica, p.matched, &p.state, p.confirmed_round, p.heartbeat_due).hash(hasher);
                     (p.commit_told, p.standing, p.is_answering, now.since(p.heard) <= timeout).hash(hasher);
+                    p.prompt_until.hash(hasher);
                 }
             }
         }

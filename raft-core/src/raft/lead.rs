@@ -137,6 +137,17 @@ impl Raft {
         self.push_log_change(LogChange::Append { cut: None, entries, content });
     }
 
+    /// Lets this leader tell a peer of each commit at once, for the present log and the next `entries` entries, even without
+    /// [`Options::prompt_commits`](crate::Options::prompt_commits). Does not wake the group. Does nothing on a replica that does
+    /// not lead, and ends with the leadership.
+    pub fn tell_commits(&mut self, peer: NodeId, entries: u64) {
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(progress) = leader.peers.get_mut(&peer)
+        {
+            progress.prompt_until = LogIndex::new(self.log.last_index().as_u64().saturating_add(entries));
+        }
+    }
+
     /// Builds the next append for a peer, or returns `None` if there is nothing to tell it now.
     ///
     /// Call this whenever there is room to send to the peer, until it returns `None`. While there is no room, new
@@ -177,7 +188,7 @@ impl Raft {
         } else {
             None
         };
-        let has_news = self.options.prompt_commits
+        let has_news = (self.options.prompt_commits || progress.commit_told < progress.prompt_until)
             && progress.commit_told < self.commit
             && progress.has_room(&self.options);
         if taken.is_none() && !has_news && !progress.heartbeat_due && !progress.wants_probe() {

@@ -205,6 +205,10 @@ impl Applier {
         self.machine().map(|machine| machine.query(query))
     }
 
+    pub(crate) fn needs_prompt_commits(&self) -> bool {
+        self.machine().is_some_and(LogMachine::needs_prompt_commits)
+    }
+
     pub(crate) fn role_changed(&mut self, state: SoftState) {
         if let Some(machine) = self.machine_mut() {
             machine.role_changed(state);

@@ -96,10 +96,8 @@ impl Node {
         let reader = self.wal.reader(id).expect("the log was recovered or created");
         let mixed = id.as_u64().wrapping_mul(31).wrapping_add(self.me.node.as_u64());
         let seed = self.options.seed ^ mixed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let options = raft_core::Options {
-            prompt_commits: spec.machine.needs_prompt_commits(),
-            ..self.options.raft.clone()
-        };
+        let prompt_commits = spec.machine.needs_prompt_commits();
+        let options = raft_core::Options { prompt_commits, ..self.options.raft.clone() };
         let core = Raft::new(self.me, membership, options, restored, seed, now);
         self.opened += 1;
         let is_in_doubt = self.wal.doubt(id).is_some();
@@ -107,6 +105,7 @@ impl Node {
         let applier =
             Applier::new(spec.machine, Owner { disk: self.me.disk, group: id }, newest_state.is_some());
         let mut group = Group::new((id, self.opened), core, applier, is_in_doubt, newest_state);
+        group.asked_for_commits = (!prompt_commits).then(Default::default);
         group.former = self.recovered.get(&id).map_or(Vec::new(), |state| former_members(state, &self.wal));
         group.former.retain(|node| *node != self.me.node);
         group.watch_members(&mut self.host, now);

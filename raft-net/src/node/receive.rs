@@ -5,6 +5,7 @@ use raft_wal::{DiskRoom, Entry, EntryKind};
 
 use crate::frame::{Frame, FrameBody};
 use crate::node::Node;
+use crate::node::peer::commits::COMMITS;
 use crate::node::peer::versions::VERSIONS;
 use crate::older_copy::OlderCopy;
 
@@ -53,6 +54,8 @@ impl Node {
             FrameBody::SubmitReply { request, taken } if id == VERSIONS => {
                 self.on_version_reply(from, request, taken)
             }
+            FrameBody::Submit { request, .. } if id == COMMITS => self.on_commits_request(from, request),
+            FrameBody::SubmitReply { .. } if id == COMMITS => {}
             FrameBody::Submit { request, command } => self.on_submit(now, from, id, request, &command),
             FrameBody::SubmitReply { request, taken } => self.on_submit_reply(now, from, id, request, taken),
             FrameBody::Change { request, change } => self.on_change(now, from, id, request, change),

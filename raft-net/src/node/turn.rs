@@ -130,6 +130,7 @@ impl Node {
             group.ask_for_entries(&mut self.host, now, &self.wal, can_repair);
             group.care_for_states(&mut self.host, now, &self.wal, limits.snapshot_interval, room);
             let mut moved = group.apply(&mut self.host, now, &self.wal, limits::APPLY_BYTES);
+            group.ask_for_commits(&mut self.host, now);
             if !is_stalled {
                 moved += group.replicate(&mut self.host, &self.wal);
             }

@@ -7,11 +7,13 @@
 //! | `delays.rs`, `stretch.rs` | how slow the peers are, and how far that stretches timeouts |
 //! | `removed.rs` | telling a replica that it was removed while it was away |
 //! | `progress.rs`, `behind.rs` | asking the other members how far they are; telling all nodes who is behind |
+//! | `commits.rs` | asking the leader to tell commits at once |
 //! | `versions.rs` | which versions of commands the other replicas read |
 
 mod behind;
 pub(super) mod campaign_queue;
 mod campaigns;
+pub(super) mod commits;
 pub(super) mod delays;
 mod liveness;
 pub(super) mod neighbours;
