@@ -6,7 +6,7 @@ import time
 from collections.abc import Sequence
 
 from kafka.record import MemoryRecords
-from kafka.record.default_records import ControlRecord, DefaultRecordBatch
+from kafka.record.default_records import ControlRecord, DefaultRecord, DefaultRecordBatch
 from kafka.record.util import encode_varint
 
 from wire import CODECS, sealed_batch
@@ -29,6 +29,7 @@ def batch(
     deltas: Sequence[int] | None = None,
     count: int | None = None,
     producer: tuple[int, int, int] = (-1, -1, -1),
+    headers: Sequence[tuple[bytes, bytes]] = (),
 ) -> bytes:
     """A batch with a record for each timestamp. `producer` is its id, its epoch and the first sequence number.
 
@@ -43,7 +44,8 @@ def batch(
             + _varint(delta)
             + _sized(key)
             + _sized(value)
-            + _varint(0)
+            + _varint(len(headers))
+            + b"".join(_sized(name) + _sized(text) for name, text in headers)
         )
         records += _sized(record)
     largest = max(times, default=-1) if max_timestamp is None else max_timestamp
@@ -72,7 +74,7 @@ def describe(data: bytes) -> list[Message]:
                 {
                     "Offset": record.offset,
                     "Timestamp": record.timestamp,
-                    **(_marker(record) if found.is_control_batch else {"Key": record.key, "Value": record.value}),
+                    **(_marker(record) if found.is_control_batch else _content(record)),
                 }
                 for record in found
             ],
@@ -85,6 +87,11 @@ def _transactional(found: DefaultRecordBatch) -> Message:
     if not found.is_transactional:
         return {}
     return {"IsControl": found.is_control_batch, "ProducerEpoch": found.producer_epoch, "Sequence": found.base_sequence}
+
+
+def _content(record: DefaultRecord) -> Message:
+    headers = [f"{name}={value.decode()}" for name, value in record.headers]
+    return {"Key": record.key, "Value": record.value} | ({"Headers": headers} if headers else {})
 
 
 def _marker(record: ControlRecord) -> Message:

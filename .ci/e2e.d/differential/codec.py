@@ -1,7 +1,7 @@
 """Encodes and decodes any message of Kafka's protocol as a dictionary, from Kafka's own JSON schemas.
 
-The schemas come with kafka-python. The encoder does not validate, so that a case can send null or a negative number
-where a client library would refuse. It leaves out the fields that a version lacks.
+The schemas come with kafka-python, or are in schemas.txt. The encoder does not validate, so that a case can send null
+or a negative number where a client library would refuse. It leaves out the fields that a version lacks.
 """
 
 import io
@@ -15,7 +15,7 @@ from importlib.resources import files
 from typing import Any
 from uuid import UUID
 
-from . import token_schemas
+from . import schemas
 
 Message = dict[str, Any]
 
@@ -35,7 +35,7 @@ _FORMATS = {
 @cache
 def schema(name: str) -> Message:
     """The schema of a message, such as FetchRequest."""
-    return token_schemas.SCHEMAS.get(name) or json.loads(
+    return schemas.SCHEMAS.get(name) or json.loads(
         re.sub(
             r"(?m)^\s*//.*$",
             "",
@@ -52,8 +52,8 @@ def api_names() -> dict[int, str]:
         for path in _SCHEMAS.iterdir()
         if path.name.endswith("Request.json")
     )
-    tokens = (name for name in token_schemas.SCHEMAS if name.endswith("Request"))
-    return {schema(name)["apiKey"]: name.removesuffix("Request") for name in (*requests, *tokens)}
+    others = (name for name in schemas.SCHEMAS if name.endswith("Request"))
+    return {schema(name)["apiKey"]: name.removesuffix("Request") for name in (*requests, *others)}
 
 
 def encode_request(
@@ -158,6 +158,9 @@ class _Codec:
         if kind == "uuid":
             return UUID(bytes=_read_exactly(source, 16))
         if not kind.startswith("[]") and kind not in ("string", "bytes", "records"):
+            if self._covers(field.get("nullableVersions", "none")) and kind == field["type"]:
+                if _read_number(source, "b") < 0:
+                    return None
             return self.read_struct(self._members(field, kind), source)
         length = (
             _read_varint(source) - 1

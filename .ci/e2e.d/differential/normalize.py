@@ -44,8 +44,9 @@ _SETS = {
     "ActiveProducers",
     "Mechanisms",
     "UnknownStateFilters",
+    "SubscribedTopicNames",
 }
-_PROSE = {"ErrorMessage", "BatchIndexErrorMessage", "Documentation"}
+_PROSE = {"ErrorMessage", "BatchIndexErrorMessage", "AcknowledgeErrorMessage", "Documentation"}
 # Any value of these fields counts as the same, unless it is empty or negative.
 _OPAQUE = {
     "ClusterId",
@@ -57,8 +58,10 @@ _OPAQUE = {
     "FinalizedFeaturesEpoch",
 }
 _OPAQUE |= {"TotalBytes", "UsableBytes", "CoordinatorEpoch"}
+# A coordinator may skip epochs. Those below 1 have a meaning.
+_GROUP_EPOCHS = {"MemberEpoch", "GroupEpoch", "AssignmentEpoch"}
 _LONGEST = 60
-# kafka-python has other names for these error codes than Kafka.
+# kafka-python lacks these error codes, or has other names for them than Kafka.
 _ERRORS = {
     -1: "UNKNOWN_SERVER_ERROR",
     0: "NONE",
@@ -66,6 +69,7 @@ _ERRORS = {
     10: "MESSAGE_TOO_LARGE",
     17: "INVALID_TOPIC_EXCEPTION",
     39: "INVALID_REPLICA_ASSIGNMENT",
+    128: "INVALID_REGULAR_EXPRESSION",
 }
 
 
@@ -118,7 +122,7 @@ def _value(name: str, value: Any, aliases: Mapping[Any, str]) -> Any:
 def _number(name: str, value: int) -> int | str:
     if name.endswith("ErrorCode"):
         return _ERRORS.get(value) or for_code(value).message
-    if name == "SessionId" and value:
+    if name == "SessionId" and value or name in _GROUP_EPOCHS and value > 0:
         return "<any>"
     if name == "ApiKey":
         return api_names().get(value, str(value))

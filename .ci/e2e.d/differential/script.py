@@ -21,12 +21,12 @@ VERSIONS = {
     "Metadata": (0, 12),
     "OffsetCommit": (2, 9),
     "OffsetFetch": (1, 9),
-    "FindCoordinator": (0, 5),
+    "FindCoordinator": (0, 6),
     "JoinGroup": (0, 9),
     "Heartbeat": (0, 4),
     "LeaveGroup": (0, 5),
     "SyncGroup": (0, 5),
-    "DescribeGroups": (0, 5),
+    "DescribeGroups": (0, 6),
     "ListGroups": (0, 5),
     "SaslHandshake": (0, 1),
     "ApiVersions": (0, 4),
@@ -68,6 +68,15 @@ VERSIONS = {
     "DescribeProducers": (0, 0),
     "DescribeTransactions": (0, 0),
     "ListTransactions": (0, 1),
+    "ConsumerGroupHeartbeat": (0, 1),
+    "ConsumerGroupDescribe": (0, 1),
+    "ShareGroupHeartbeat": (1, 1),
+    "ShareGroupDescribe": (1, 1),
+    "ShareFetch": (1, 2),
+    "ShareAcknowledge": (1, 2),
+    "DescribeShareGroupOffsets": (0, 1),
+    "AlterShareGroupOffsets": (0, 0),
+    "DeleteShareGroupOffsets": (0, 0),
 }
 TIMEOUT_MS = 30_000
 UNKNOWN_ID = UUID(int=0x1234)
@@ -77,7 +86,7 @@ Recording = dict[str, normalize.Rows]
 
 
 @dataclass(frozen=True)
-class _View:
+class View:
     """The part of a response that is compared."""
 
     only: Sequence[str] = ("*",)
@@ -118,7 +127,7 @@ class Script:
         self.ids: dict[str, UUID] = {}
         self.aliases: dict[Any, str] = {UNKNOWN_ID: "unknown id"}
         self._connections: list[Connection] = []
-        self._responses: dict[str, tuple[Message, _View]] = {}
+        self._responses: dict[str, tuple[Message, View]] = {}
         self.connection = self.connect()
 
     def connect(
@@ -161,17 +170,17 @@ class Script:
         def receive() -> Message:
             response = connection.receive(api, chosen)
             self.record(
-                f"{api} v{chosen}: {title}", response, _View(only, hiding, ignoring)
+                f"{api} v{chosen}: {title}", response, View(only, hiding, ignoring)
             )
             self._settle(api)
             return response
 
         return receive
 
-    def record(self, name: str, response: Message, view: _View | None = None) -> None:
+    def record(self, name: str, response: Message, view: View | None = None) -> None:
         if name in self._responses:
             raise ValueError(f"two cases have the title {name!r}")
-        self._responses[name] = (response, view or _View())
+        self._responses[name] = (response, view or View())
 
     def call(
         self, api: str, /, on: Connection | None = None, version: int | None = None, **fields: Any

@@ -71,6 +71,7 @@ def coordinators(s: Script) -> None:
         s.wait(
             "DescribeGroups",
             lambda found: not found["Groups"][0]["ErrorCode"],
+            version=5,
             Groups=[group],
         )
     s.ask("FindCoordinator", "a group", **find_coordinator("some"))
@@ -82,6 +83,7 @@ def coordinators(s: Script) -> None:
     s.ask(
         "FindCoordinator", "a share group", since=1, KeyType=2, **find_coordinator("a")
     )
+    s.ask("FindCoordinator", "a share group, too early", version=5, KeyType=2, **find_coordinator("a"))
     s.ask(
         "FindCoordinator",
         "an unknown key type",

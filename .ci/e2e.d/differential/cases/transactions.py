@@ -7,6 +7,8 @@ a producer of its own.
 from collections.abc import Callable
 from copy import copy
 
+from kafka.errors import TransactionalIdNotFoundError
+
 from ..batches import CONTROL, HOUR, TRANSACTIONAL, T, batch
 from ..script import VERSIONS, Script
 from .groups import OFFSETS, stable_group
@@ -38,6 +40,12 @@ def coordinators(s: Script) -> None:
         "FindCoordinator", lambda found: not found["Coordinators"][0]["ErrorCode"], KeyType=1, **find_coordinator("tx")
     )
     s.wait_for_topic(STATE, len(s.call("Metadata", **metadata(STATE))["Topics"][0]["Partitions"]))
+    # Kafka lists without an error also before it has begun to load the topic.
+    s.wait(
+        "DescribeTransactions",
+        lambda found: found["TransactionStates"][0]["ErrorCode"] == TransactionalIdNotFoundError.errno,
+        TransactionalIds=["tx"],
+    )
     s.wait("ListTransactions", lambda found: not found["ErrorCode"])
     s.ask("FindCoordinator", "a transactional id", since=1, KeyType=1, **find_coordinator("tx"))
     s.ask("FindCoordinator", "an empty transactional id", since=1, KeyType=1, **find_coordinator(""))
