@@ -42,6 +42,9 @@ POINTS = {
     "greedy": "greedy",
     "malformed": "malformed",
     "groups": "groups",
+    "consumer-protocol": "consumer_protocol",
+    "share-groups": "share_groups",
+    "job-faults": "job_faults",
     "faults": "faults",
     "retention": "retention",
     "compaction": "compaction",
@@ -71,7 +74,7 @@ POINTS = {
 }
 # Points that take much time. .ci/long runs them.
 ONLY_BY_NAME = ["frameworks", "restored", "exactly-once", "flink", "connect-source", "scarce-cpu", "mirror", "upgrade"]
-ONLY_BY_NAME += ["transactional-ids"]
+ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-faults"]
 
 
 class OutOfTime(Exception):

@@ -1,0 +1,1 @@
+"""Real clients in consumer groups of KIP-848 and in share groups."""
