@@ -186,7 +186,7 @@ pub(crate) fn of_group(error: &GroupError) -> ResponseError {
         GroupError::NotEmpty => ResponseError::NonEmptyGroup,
         GroupError::TooLarge => ResponseError::UnknownServerError,
         GroupError::Transaction(error) => of_joining(*error, false),
-        GroupError::OtherType(_) => ResponseError::GroupIdNotFound,
+        GroupError::OtherType(_) | GroupError::NotConvertible(_) => ResponseError::GroupIdNotFound,
         GroupError::FencedMemberEpoch => ResponseError::FencedMemberEpoch,
         GroupError::StaleMemberEpoch => ResponseError::StaleMemberEpoch,
         GroupError::UnreleasedInstance => ResponseError::UnreleasedInstanceId,

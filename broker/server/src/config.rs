@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker_coordinators::group::classic::Settings;
+use broker_coordinators::group::Settings;
 use broker_core::service::{BrokerSettings, Listener};
 use broker_kafka::{Listeners, OutsideAddresses, Tokens};
 use manager_metadata::{BrokerRegistration, Rack};

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use broker_coordinators::group::classic::Settings;
+use broker_coordinators::group::Settings;
 use broker_kafka::Tokens;
 use broker_server::{
     Broker, BrokerConfig, DEFAULT_COORDINATORS, OutsideListener, StartBrokerError, TopicDefaults,

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use broker_coordinators::group::classic::Settings;
+use broker_coordinators::group::Settings;
 use broker_server::{BrokerConfig, DEFAULT_REPLICAS, TopicDefaults};
 use manager::admin::dev::Role;
 use manager::serve::ManagerConfig;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use broker::client::Client;
 use broker::dev::{DevCluster, DevConfig, DevError, DevPorts};
-use broker_coordinators::group::classic::Settings;
+use broker_coordinators::group::Settings;
 use broker_server::{Broker, BrokerConfig, TopicDefaults};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::indexmap::IndexMap;

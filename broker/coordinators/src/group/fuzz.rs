@@ -14,9 +14,8 @@ use manager_metadata::{PartitionId, TopicId, TopicName};
 use raft_core::{LogId, LogIndex, Term, Time};
 use raft_net::{Body, LogMachine};
 
-use super::classic::{GroupCoordinator, Settings};
 use super::store::{Command, Entry, Membership, StoredGeneration, StoredMember};
-use super::{GroupMachine, GroupReader};
+use super::{GroupCoordinator, GroupMachine, GroupReader, Settings};
 use crate::coordinator::{Coordinator, LogTime};
 
 /// An entry with each command.

@@ -1,4 +1,4 @@
-//! Coordinates groups of clients: Kafka's classic group protocol.
+//! Coordinates groups of clients: Kafka's classic group protocol, and the consumer protocol of KIP-848.
 //!
 //! ```text
 //!   requests, time                                    committed entries
@@ -6,7 +6,7 @@
 //!         v                                                  v
 //!   coordinator (soft, only on the leader)            store (replicated)
 //!   who is in a group now, who waits for an           offsets, and the members of
-//!   answer, when a session ends                       each group's last generation
+//!   answer, when a session ends                       each group with what they own
 //!         |        ^                                         |
 //!         |        +---- outcome of a command ---------------+
 //!         +---- commands ----> log ------------------------->+
@@ -18,20 +18,30 @@
 //! as its state machine, and the leader of the partition runs a [`GroupCoordinator`]. When another broker takes over, it
 //! starts a new coordinator from its own copy of the store.
 //!
-//! The sources are Kafka's protocol and KIP-134, 211, 345, 394, 496, 559, 800 and 814. `docs/consumer-groups.md` explains
-//! the design.
+//! The sources are Kafka's protocol and KIP-134, 211, 345, 394, 496, 559, 800, 814, 848 and 1251.
+//! `docs/consumer-groups.md` explains the design.
 
-pub mod classic;
+mod classic;
+mod consumer;
+mod coordinator;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
+mod output;
 mod requests;
+mod settings;
 pub mod store;
 pub mod subscription;
 #[cfg(test)]
 mod tests;
+mod timers;
+mod view;
 
-pub use classic::GroupCoordinator;
+pub use consumer::{AssignmentJob, PATTERN_BYTES_MAX, Target};
+pub use coordinator::GroupCoordinator;
+pub use output::{Reply, Request};
+pub use settings::{RETENTION, Settings};
 pub use store::GroupStore;
+pub use view::{ClusterView, FixedView, KnownTopic};
 
 use crate::coordinator::{CoordinatorPartition, Runtime, StoreMachine, StoreReader};
 

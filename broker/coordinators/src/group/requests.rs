@@ -1,15 +1,19 @@
 //! The requests of groups as typed calls on the runtime. [`GroupError`] explains their errors.
 
-use broker_core::participant::Begin;
-use broker_core::service::group::{
-    CommitOffsets, GroupDescription, GroupError, GroupName, Heartbeat, JoinGroup, Joined, Leaving,
-    ListedGroup, StillSubscribed, SyncGroup, Synced, TopicPartitions,
-};
-use broker_core::service::transaction::Marker;
+use core::time::Duration;
+use std::sync::Arc;
 
-use super::GroupRuntime;
-use super::classic::{Reply, Request};
+use broker_core::participant::Begin;
+use broker_core::service::group::*;
+use broker_core::service::transaction::Marker;
+use tokio::task::spawn_blocking;
+
+use super::consumer::{AssignmentJob, Pattern, Target};
+use super::{ClusterView, GroupRuntime, Reply, Request};
 use crate::coordinator::CoordinatorError;
+
+/// How long a request waits for the assignor. If that takes longer, a later heartbeat brings the result.
+const ASSIGNOR_WAIT: Duration = Duration::from_millis(100);
 
 impl GroupRuntime {
     /// Adds a member to a group, and waits for the end of the rebalance.
@@ -27,6 +31,59 @@ impl GroupRuntime {
     /// Extends the session of a member.
     pub fn heartbeat(&self, request: &Heartbeat) -> Result<(), GroupError> {
         self.with(|coordinator, now| coordinator.heartbeat(now, request))?
+    }
+
+    /// Takes a heartbeat of the consumer protocol. Call [`assign`](Self::assign) before.
+    pub async fn consumer_heartbeat(
+        &self,
+        request: ConsumerHeartbeat,
+    ) -> Result<Option<ConsumerPlace>, GroupError> {
+        if let Some(pattern) = request.pattern.as_ref().filter(|pattern| !pattern.is_empty()) {
+            Pattern::new(pattern)?;
+        }
+        let reply = self.handle(Request::ConsumerHeartbeat(request)).await?;
+        if let Reply::Placed(placed) = reply { placed } else { Err(GroupError::NotCoordinator) }
+    }
+
+    /// Shows the coordinator the metadata, and assigns the partitions of a group anew if that is due. The assignor runs
+    /// outside the coordinator's lock.
+    ///
+    /// `current` reads the metadata linearizably. It is awaited only if members have partitions that `view` lacks.
+    pub async fn assign<V: ClusterView>(
+        &self,
+        group: &GroupName,
+        view: Arc<V>,
+        current: impl Future<Output = Option<Arc<V>>> + Send + 'static,
+    ) -> Result<(), GroupError> {
+        let job = self.with(|coordinator, now| {
+            coordinator.see(view.clone());
+            coordinator.begin_assignment(now, group)
+        })?;
+        let Some(job) = job else { return Ok(()) };
+        let runtime = self.clone();
+        // A task of its own, because the job must end also if the client closes its connection.
+        let assigning = tokio::spawn(async move {
+            let job = Arc::new(job);
+            let mut target = run(&job, view, false).await;
+            if target.as_ref().is_some_and(Target::is_in_doubt)
+                && let Some(current) = current.await
+            {
+                target = run(&job, current, true).await;
+            }
+            let _ = runtime.with(|coordinator, now| coordinator.end_assignment(now, &job, target));
+        });
+        let _ = tokio::time::timeout(ASSIGNOR_WAIT, assigning).await;
+        Ok(())
+    }
+
+    /// Checks that a member that asks for committed offsets knows its epoch.
+    pub fn check_member_epoch(
+        &self,
+        group: &GroupName,
+        member: &MemberId,
+        epoch: Option<Generation>,
+    ) -> Result<(), GroupError> {
+        self.with(|coordinator, _| coordinator.check_member_epoch(group, member, epoch))?
     }
 
     /// Removes members from a group. Returns a result for each, in the same order.
@@ -79,10 +136,23 @@ impl GroupRuntime {
         Ok(self.with(|coordinator, _| coordinator.list())?)
     }
 
-    /// Describes a group; `None` if there is none with this name.
+    /// Describes a classic group; `None` if there is no group with this name.
     pub fn describe(&self, group: &GroupName) -> Result<Option<GroupDescription>, GroupError> {
-        Ok(self.with(|coordinator, _| coordinator.describe(group))?)
+        self.with(|coordinator, _| match coordinator.group_type(group) {
+            Some(GroupType::Consumer) => Err(GroupError::OtherType(GroupType::Consumer)),
+            _ => Ok(coordinator.describe(group)),
+        })?
     }
+
+    /// Describes a group of the consumer protocol. Call [`assign`](Self::assign) before, for the names of its topics.
+    pub fn describe_consumers(&self, group: &GroupName) -> Result<ConsumerGroupDescription, GroupError> {
+        self.with(|coordinator, _| coordinator.describe_consumers(group))?
+    }
+}
+
+async fn run(job: &Arc<AssignmentJob>, view: Arc<dyn ClusterView>, is_current: bool) -> Option<Target> {
+    let job = job.clone();
+    spawn_blocking(move || job.run(&*view, is_current)).await.ok()
 }
 
 impl From<CoordinatorError> for GroupError {

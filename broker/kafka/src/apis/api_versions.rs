@@ -66,6 +66,8 @@ fn with_features(response: ApiVersionsResponse, level: FeatureLevel, version: i1
         ("metadata.version", KAFKA_3_7, KAFKA_3_7, KAFKA_3_7),
         // Java and franz-go choose the protocol of KIP-890 by this. They believe any one broker, so all must serve it by then.
         ("transaction.version", 0, 2, if level >= FeatureLevel::TRANSACTIONS { 2 } else { 0 }),
+        ("group.version", 0, 1, (level >= FeatureLevel::CONSUMER_GROUPS).into()),
+        ("share.version", 0, 1, (level >= FeatureLevel::SHARE_GROUPS).into()),
     ];
     // Clients that send version 3 fail on a range that begins with 0 (KAFKA-17011).
     let supported =
@@ -168,7 +170,13 @@ mod tests {
         let level = FeatureLevel::NEWEST.as_u16() as i16;
         assert_eq!(
             finalized,
-            [("flotilla.metadata.version", level), ("metadata.version", 19), ("transaction.version", 2)]
+            [
+                ("flotilla.metadata.version", level),
+                ("metadata.version", 19),
+                ("transaction.version", 2),
+                ("group.version", 1),
+                ("share.version", 1)
+            ]
         );
         assert_eq!((response.supported_features.len(), response.finalized_features_epoch), (2, level.into()));
         assert_eq!(session.software().map(ToString::to_string).as_deref(), Some("kcat 1.7"));

@@ -1,8 +1,8 @@
-//! DescribeGroups: the members of groups, and who has which part of the work.
+//! DescribeGroups: the members of classic groups, and who has which part of the work.
 
 use std::collections::HashSet;
 
-use broker_core::service::group::{GroupDescription, GroupState, MemberDescription};
+use broker_core::service::group::{GroupDescription, GroupError, GroupState, MemberDescription};
 use kafka_protocol::messages::describe_groups_request::DescribeGroupsRequest;
 use kafka_protocol::messages::describe_groups_response::{
     DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
@@ -19,7 +19,7 @@ use crate::{error_code, gather};
 
 pub(super) const API: Api = Api {
     key: ApiKey::DescribeGroups,
-    versions: 0..=5,
+    versions: 0..=6,
     needs: &[Need::group(Operation::Describe)],
     fields: &[
         Field::new("groups", Shape::Texts),
@@ -27,12 +27,16 @@ pub(super) const API: Api = Api {
     ],
 };
 
+/// Earlier versions have no error for a group that does not exist, or is not a classic one.
+const NOT_FOUND_SINCE: i16 = 6;
+
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let mut request: DescribeGroupsRequest = call.decode().await?;
     // Each group is described once. Otherwise a small request could cause a huge response.
     let mut seen = HashSet::new();
     request.groups.retain(|name| seen.insert(name.clone()));
     let (backend, authorizer) = (call.backend(), call.authorizer());
+    let has_errors = call.request.version >= NOT_FOUND_SINCE;
     let wants_operations = request.include_authorized_operations;
     let groups = gather::each(&request.groups, GROUPS_AT_ONCE, |name| async move {
         let response = DescribedGroup::default().with_group_id(name.clone());
@@ -40,11 +44,20 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             Ok(()) => backend.describe_group(group(name)).await,
             Err(denied) => Err(denied.into()),
         };
-        let response = match found {
-            Ok(Some(found)) => described(name, found),
-            // These versions have no error for it.
-            Ok(None) => response.with_group_state(text(GroupState::Dead)),
-            Err(error) => return response.with_error_code(error_code::of_group(&error).code()),
+        let response = match found.and_then(|found| found.ok_or(GroupError::NotFound)) {
+            Ok(found) => described(name, found),
+            Err(error) => {
+                let is_absent = matches!(error, GroupError::NotFound | GroupError::OtherType(_));
+                let response =
+                    if is_absent { response.with_group_state(text(GroupState::Dead)) } else { response };
+                if has_errors || !is_absent {
+                    let code = error_code::of_group(&error).code();
+                    return response
+                        .with_error_code(code)
+                        .with_error_message(has_errors.then(|| text(error)));
+                }
+                response
+            }
         };
         if !wants_operations {
             return response;

@@ -22,7 +22,7 @@ use crate::{error_code, gather};
 
 pub(super) const API: Api = Api {
     key: ApiKey::FindCoordinator,
-    versions: 0..=5,
+    versions: 0..=6,
     needs: &[Need::group(Operation::Describe), Need::transactional_id(Operation::Describe)],
     fields: &[
         Field::new("key", Shape::Text).until(3),
@@ -31,7 +31,8 @@ pub(super) const API: Api = Api {
     ],
 };
 
-/// The key types of a group and of a transaction.
+/// The key types of a group and of a transaction. Only Kafka's brokers ask for the third, a share coordinator. We have none:
+/// the state of a share group is in its partitions.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 

@@ -2,11 +2,12 @@
 
 use core::time::Duration;
 
-use broker_core::service::group::{GroupError, GroupName, InstanceId, MemberId};
+use broker_core::service::group::{ClientInfo, GroupError, GroupName, InstanceId, MemberId};
 use kafka_protocol::messages::GroupId;
 use kafka_protocol::protocol::StrBytes;
 use manager_metadata::access::Operation;
 
+use super::call::Call;
 use crate::authorizer::Authorizer;
 
 /// How many groups of one request are handled at the same time.
@@ -28,6 +29,13 @@ pub(super) fn check_named(
 ) -> Result<(), GroupError> {
     authorizer.group(operation, name)?;
     if name.is_empty() { Err(GroupError::InvalidName) } else { Ok(()) }
+}
+
+/// The client behind a request.
+pub(super) fn client(call: &Call<'_>) -> ClientInfo {
+    // Kafka's tools expect the slash.
+    let host = format!("/{}", call.session.peer.ip().to_canonical());
+    ClientInfo { id: call.request.client_id().to_owned(), host }
 }
 
 /// The id of a member; `None` if it is empty, which means that the client has none.

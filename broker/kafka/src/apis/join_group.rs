@@ -10,7 +10,7 @@ use manager_metadata::access::Operation;
 use uuid::Uuid;
 
 use super::call::{Call, CallError};
-use super::group_names::{duration, group, instance, member, reason};
+use super::group_names::{client, duration, group, instance, member, reason};
 use crate::error_code;
 use crate::need::Need;
 use crate::response_budget::Response;
@@ -36,11 +36,7 @@ const PROTOCOL: &[Field] = &[Field::new("name", Shape::Text), Field::new("metada
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let version = call.request.version;
     let request: JoinGroupRequest = call.decode().await?;
-    let client = ClientInfo {
-        id: call.request.client_id().to_owned(),
-        // Kafka's tools expect the slash.
-        host: format!("/{}", call.session.peer.ip().to_canonical()),
-    };
+    let client = client(&call);
     let member = text(&request.member_id);
     let has_valid_group = (1..=NAME_BYTES_MAX).contains(&request.group_id.len());
     let allowed = call.authorizer().group(Operation::Read, &request.group_id);

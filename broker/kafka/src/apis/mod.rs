@@ -31,6 +31,8 @@ mod api_versions;
 mod call;
 mod config_entries;
 pub(crate) mod configs;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
 mod create_acls;
 mod create_partitions;
 mod create_topics;
@@ -189,6 +191,8 @@ served! {
     describe_producers,
     describe_transactions,
     list_transactions,
+    consumer_group_heartbeat,
+    consumer_group_describe,
 }
 
 #[cfg(test)]

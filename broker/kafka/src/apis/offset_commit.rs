@@ -39,6 +39,9 @@ const PARTITION: &[Field] = &[
     Field::new("committed metadata", Shape::Text),
 ];
 
+/// From this version on, clients know the member epochs of the consumer protocol.
+const EPOCHS_SINCE: i16 = 9;
+
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: OffsetCommitRequest = call.decode().await?;
     let refused =
@@ -65,6 +68,9 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         };
         of_others = call.backend().commit_offsets(commit).await.err().map(|error| match error {
             GroupError::TooLarge => ResponseError::InvalidCommitOffsetSize,
+            GroupError::StaleMemberEpoch if call.request.version < EPOCHS_SINCE => {
+                ResponseError::IllegalGeneration
+            }
             other => error_code::of_group(&other),
         });
     }

@@ -3,24 +3,27 @@
 //! Version 8 asks for several groups at once. Its response has the same fields as before, one level deeper. Each group
 //! and each partition is answered once. Otherwise a small request could cause a huge response.
 //!
-//! The new fields of version 9 are for groups of the newer protocol (KIP-848), which this broker does not have.
+//! From version 9 on, a member of the consumer protocol names its epoch, and gets offsets only if that is the current one.
 
 use std::collections::{HashMap, HashSet};
 
 use broker_core::record::LeaderEpoch;
 use broker_core::service::group::{
-    CommittedOffset, GroupError, GroupOffsets, GroupTopic, TopicOffsets, TopicPartitions,
+    CommittedOffset, Generation, GroupError, GroupOffsets, GroupTopic, MemberId, TopicOffsets,
+    TopicPartitions,
 };
 use broker_core::service::{Backend, Denied};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopics};
+use kafka_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
 use kafka_protocol::messages::offset_fetch_response::*;
 use kafka_protocol::messages::{ApiKey, GroupId, TopicName as WireTopicName};
 use manager_metadata::access::{Operation, Resource};
 use manager_metadata::{PartitionId, TopicId, TopicName};
 
 use super::call::{Call, CallError};
-use super::group_names::{GROUPS_AT_ONCE, group};
+use super::group_names::{GROUPS_AT_ONCE, group, member};
 use crate::authorizer::Authorizer;
 use crate::need::Need;
 use crate::response_budget::Response;
@@ -60,7 +63,12 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         request.groups.iter_mut().filter_map(|wanted| wanted.topics.as_mut()).for_each(ask_once);
         let (budget, is_alone) = (&call.context.responses, request.groups.len() == 1);
         let groups = gather::each(&request.groups, GROUPS_AT_ONCE, |wanted| async move {
-            let found = fetch(backend, authorizer, &wanted.group_id, wanted.topics.as_deref(), stable).await;
+            let found = match check_member(backend, authorizer, wanted).await {
+                Ok(()) => {
+                    fetch(backend, authorizer, &wanted.group_id, wanted.topics.as_deref(), stable).await
+                }
+                Err(error) => Err(error),
+            };
             let response = OffsetFetchResponseGroup::default().with_group_id(wanted.group_id.clone());
             // These offsets wait for those of the other groups. Without room, the client asks again.
             let held = found.and_then(|topics| {
@@ -99,6 +107,21 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         }
     };
     call.answer_of_any_size(&response).await
+}
+
+/// Tools name neither a member nor an epoch.
+async fn check_member(
+    backend: &dyn Backend,
+    authorizer: &Authorizer<'_>,
+    wanted: &OffsetFetchRequestGroup,
+) -> Result<(), GroupError> {
+    let (id, epoch) =
+        (wanted.member_id.as_ref().and_then(member), Generation::from_wire(wanted.member_epoch));
+    if id.is_none() && epoch.is_none() {
+        return Ok(());
+    }
+    authorizer.group(Operation::Describe, &wanted.group_id)?;
+    backend.check_member_epoch(group(&wanted.group_id), id.unwrap_or_else(|| MemberId::new("")), epoch).await
 }
 
 /// How many bytes these offsets take, roughly.
@@ -268,7 +291,7 @@ fn flat(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
 
 #[cfg(any(test, feature = "testing"))]
 pub(super) fn full_request(version: i16) -> OffsetFetchRequest {
-    use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic};
+    use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
     let (name, numbers) = (WireTopicName(text("lines")), vec![0, 1, 2]);
     if version >= GROUPS_SINCE {
         let topic = OffsetFetchRequestTopics::default().with_name(name).with_partition_indexes(numbers);

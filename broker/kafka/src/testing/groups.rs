@@ -1,13 +1,17 @@
 //! Groups in memory: a real coordinator, whose log commits at once.
 
 use std::collections::BTreeSet;
+use std::future::ready;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use broker_coordinators::coordinator::{Entry, Log, NotReplicated, Replicating, Store};
-use broker_coordinators::group::classic::Settings;
-use broker_coordinators::group::{GroupRuntime, GroupStore};
+use broker_coordinators::group::Settings;
+use broker_coordinators::group::{FixedView, GroupRuntime, GroupStore, KnownTopic};
 use broker_core::service::group::*;
+use broker_core::service::{Catalog, Security};
+use manager_metadata::TopicName;
 use raft_core::NodeId;
 
 use super::broker::{FakeBroker, broker, epoch, lock};
@@ -16,6 +20,8 @@ use super::broker::{FakeBroker, broker, epoch, lock};
 pub(crate) struct FakeGroups {
     runtime: GroupRuntime,
     store: Arc<Mutex<GroupStore>>,
+    /// Each view counts as a change.
+    views: AtomicU64,
 }
 
 /// Applies each entry at once.
@@ -33,7 +39,7 @@ impl Default for FakeGroups {
         let store: Arc<Mutex<GroupStore>> = Arc::default();
         let runtime =
             GroupRuntime::start(Settings::dev(), epoch(3), &GroupStore::default(), FakeLog(store.clone()));
-        Self { runtime, store }
+        Self { runtime, store, views: AtomicU64::new(0) }
     }
 }
 
@@ -41,6 +47,23 @@ impl FakeBroker {
     /// Starts with the first request, because that runs on a runtime.
     fn groups(&self) -> &FakeGroups {
         self.groups.get_or_init(FakeGroups::default)
+    }
+
+    fn view(&self) -> Arc<FixedView> {
+        let topics = self.topics().into_values().map(|info| KnownTopic {
+            topic: GroupTopic { id: info.id, name: TopicName::new(&*info.name).expect("a name") },
+            partitions: info.partitions.len() as u32,
+        });
+        let (version, access) =
+            (self.groups().views.fetch_add(1, Ordering::Relaxed), (*self.access()).clone());
+        Arc::new(FixedView { version, topics: topics.collect(), access, ..FixedView::default() })
+    }
+
+    /// The coordinator, once it has assigned the group's partitions if that was due.
+    async fn assigned(&self, group: &GroupName) -> Result<&GroupRuntime, GroupError> {
+        let (runtime, view) = (&self.groups().runtime, self.view());
+        runtime.assign(group, view.clone(), ready(Some(view))).await?;
+        Ok(runtime)
     }
 
     /// Another broker becomes the coordinator of all groups.
@@ -56,7 +79,7 @@ impl Groups for FakeBroker {
     }
 
     async fn join_group(&self, request: JoinGroup) -> Result<Joined, GroupError> {
-        self.groups().runtime.join(request).await
+        self.assigned(&request.group).await?.join(request).await
     }
 
     async fn sync_group(&self, request: SyncGroup) -> Result<Synced, GroupError> {
@@ -64,7 +87,7 @@ impl Groups for FakeBroker {
     }
 
     async fn heartbeat(&self, request: Heartbeat) -> Result<(), GroupError> {
-        self.groups().runtime.heartbeat(&request)
+        self.assigned(&request.group).await?.heartbeat(&request)
     }
 
     async fn leave_group(
@@ -73,6 +96,22 @@ impl Groups for FakeBroker {
         members: Vec<Leaving>,
     ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
         self.groups().runtime.leave(&group, &members)
+    }
+
+    async fn consumer_heartbeat(
+        &self,
+        request: ConsumerHeartbeat,
+    ) -> Result<Option<ConsumerPlace>, GroupError> {
+        self.assigned(&request.group).await?.consumer_heartbeat(request).await
+    }
+
+    async fn check_member_epoch(
+        &self,
+        group: GroupName,
+        member: MemberId,
+        epoch: Option<Generation>,
+    ) -> Result<(), GroupError> {
+        self.groups().runtime.check_member_epoch(&group, &member, epoch)
     }
 
     async fn commit_offsets(&self, request: CommitOffsets) -> Result<(), GroupError> {
@@ -106,6 +145,13 @@ impl Groups for FakeBroker {
 
     async fn describe_group(&self, group: GroupName) -> Result<Option<GroupDescription>, GroupError> {
         self.groups().runtime.describe(&group)
+    }
+
+    async fn describe_consumer_group(
+        &self,
+        group: GroupName,
+    ) -> Result<ConsumerGroupDescription, GroupError> {
+        self.assigned(&group).await?.describe_consumers(&group)
     }
 
     async fn delete_group(&self, group: GroupName) -> Result<(), GroupError> {

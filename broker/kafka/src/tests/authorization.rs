@@ -48,12 +48,12 @@ const DENIED: &[(ApiKey, RangeInclusive<i16>, i16)] = &[
     (ApiKey::Metadata, 0..=12, TOPIC),
     (ApiKey::OffsetCommit, 2..=9, GROUP),
     (ApiKey::OffsetFetch, 1..=9, GROUP),
-    (ApiKey::FindCoordinator, 0..=5, GROUP),
+    (ApiKey::FindCoordinator, 0..=6, GROUP),
     (ApiKey::JoinGroup, 0..=9, GROUP),
     (ApiKey::Heartbeat, 0..=4, GROUP),
     (ApiKey::LeaveGroup, 0..=5, GROUP),
     (ApiKey::SyncGroup, 0..=5, GROUP),
-    (ApiKey::DescribeGroups, 0..=5, GROUP),
+    (ApiKey::DescribeGroups, 0..=6, GROUP),
     // It lists what the user may see, and that is no error.
     (ApiKey::ListGroups, 0..=5, 0),
     (ApiKey::CreateTopics, 2..=7, TOPIC),
@@ -88,6 +88,8 @@ const DENIED: &[(ApiKey, RangeInclusive<i16>, i16)] = &[
     (ApiKey::DescribeProducers, 0..=0, TOPIC),
     (ApiKey::DescribeTransactions, 0..=0, TRANSACTIONAL_ID),
     (ApiKey::ListTransactions, 0..=1, 0),
+    (ApiKey::ConsumerGroupHeartbeat, 0..=1, GROUP),
+    (ApiKey::ConsumerGroupDescribe, 0..=1, GROUP),
 ];
 
 fn ann() -> UserName {

@@ -91,6 +91,8 @@ responses! {
     TxnOffsetCommitResponse: topics.partitions;
     DescribeTransactionsResponse: transaction_states;
     ListTransactionsResponse: itself;
+    ConsumerGroupHeartbeatResponse: itself;
+    ConsumerGroupDescribeResponse: groups;
 }
 
 impl ResponseBody for AddPartitionsToTxnResponse {

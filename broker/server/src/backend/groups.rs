@@ -1,6 +1,7 @@
 //! Consumer groups: finds the partition of the internal topic that coordinates a group, and asks its coordinator.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_coordinators::group::{GroupPartition, GroupRuntime};
@@ -9,6 +10,9 @@ use manager_metadata::InternalTopic;
 use raft_core::NodeId;
 
 use super::ClusterBackend;
+
+/// How long the assignor waits for the managers to confirm that a topic is gone. The group gets no other target meanwhile.
+const READ_TIME: Duration = Duration::from_secs(1);
 
 impl ClusterBackend {
     fn coordinator_partition(&self, group: &GroupName) -> Result<Arc<GroupPartition>, GroupError> {
@@ -19,6 +23,21 @@ impl ClusterBackend {
     fn group_runtime(&self, group: &GroupName) -> Result<GroupRuntime, GroupError> {
         Ok(self.coordinator_partition(group)?.runtime()?)
     }
+
+    /// The coordinator, once it has seen the metadata, and has assigned the group's partitions if that was due.
+    async fn assigned(&self, group: &GroupName) -> Result<GroupRuntime, GroupError> {
+        let (runtime, client) = (self.group_runtime(group)?, self.client.with_timeout(READ_TIME));
+        runtime.assign(group, self.metadata(), async move { client.read_current().await.ok() }).await?;
+        Ok(runtime)
+    }
+
+    /// Share groups are in the metadata, so the coordinator does not know that their names are taken.
+    pub(super) fn refuse_share_group(&self, group: &GroupName) -> Result<(), GroupError> {
+        match self.metadata().share_group(group.as_str()) {
+            Some(_) => Err(GroupError::OtherType(GroupType::Share)),
+            None => Ok(()),
+        }
+    }
 }
 
 #[async_trait]
@@ -28,11 +47,12 @@ impl Groups for ClusterBackend {
     }
 
     async fn join_group(&self, request: JoinGroup) -> Result<Joined, GroupError> {
-        self.group_runtime(&request.group)?.join(request).await
+        self.refuse_share_group(&request.group).map_err(|_| GroupError::InconsistentProtocol)?;
+        self.assigned(&request.group).await?.join(request).await
     }
 
     async fn sync_group(&self, request: SyncGroup) -> Result<Synced, GroupError> {
-        match self.group_runtime(&request.group) {
+        match self.assigned(&request.group).await {
             // As Kafka does: the member joins again. Some clients give up if they hear that the coordinator is loading.
             Err(GroupError::Loading) => Err(GroupError::RebalanceInProgress),
             runtime => runtime?.sync(request).await,
@@ -40,7 +60,7 @@ impl Groups for ClusterBackend {
     }
 
     async fn heartbeat(&self, request: Heartbeat) -> Result<(), GroupError> {
-        match self.group_runtime(&request.group) {
+        match self.assigned(&request.group).await {
             // The same. A new coordinator gives each member a whole session anyway.
             Err(GroupError::Loading) => Ok(()),
             runtime => runtime?.heartbeat(&request),
@@ -55,7 +75,25 @@ impl Groups for ClusterBackend {
         self.group_runtime(&group)?.leave(&group, &members)
     }
 
+    async fn consumer_heartbeat(
+        &self,
+        request: ConsumerHeartbeat,
+    ) -> Result<Option<ConsumerPlace>, GroupError> {
+        self.refuse_share_group(&request.group)?;
+        self.assigned(&request.group).await?.consumer_heartbeat(request).await
+    }
+
+    async fn check_member_epoch(
+        &self,
+        group: GroupName,
+        member: MemberId,
+        epoch: Option<Generation>,
+    ) -> Result<(), GroupError> {
+        self.group_runtime(&group)?.check_member_epoch(&group, &member, epoch)
+    }
+
     async fn commit_offsets(&self, request: CommitOffsets) -> Result<(), GroupError> {
+        self.refuse_share_group(&request.group)?;
         self.group_runtime(&request.group)?.commit_offsets(request).await
     }
 
@@ -72,7 +110,8 @@ impl Groups for ClusterBackend {
         group: GroupName,
         topics: Vec<TopicPartitions>,
     ) -> Result<StillSubscribed, GroupError> {
-        self.group_runtime(&group)?.delete_offsets(group, topics).await
+        self.refuse_share_group(&group)?;
+        self.assigned(&group).await?.delete_offsets(group, topics).await
     }
 
     async fn list_groups(&self) -> Result<Vec<ListedGroup>, GroupError> {
@@ -89,6 +128,14 @@ impl Groups for ClusterBackend {
 
     async fn describe_group(&self, group: GroupName) -> Result<Option<GroupDescription>, GroupError> {
         self.group_runtime(&group)?.describe(&group)
+    }
+
+    async fn describe_consumer_group(
+        &self,
+        group: GroupName,
+    ) -> Result<ConsumerGroupDescription, GroupError> {
+        self.refuse_share_group(&group)?;
+        self.assigned(&group).await?.describe_consumers(&group)
     }
 
     async fn delete_group(&self, group: GroupName) -> Result<(), GroupError> {

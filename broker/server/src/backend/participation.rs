@@ -123,6 +123,7 @@ impl ClusterBackend {
         producer: TxnProducer,
         request: CommitOffsets,
     ) -> Result<(), GroupError> {
+        self.refuse_share_group(&request.group)?;
         let group = self.coordinating_group(InternalTopic::ConsumerOffsets, request.group.as_str());
         let (group, partition) = group
             .and_then(|it| Some((it, self.registry.group_partition(it)?)))

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker_coordinators::coordinator::LogTime;
-use broker_coordinators::group::classic::RETENTION;
+use broker_coordinators::group::RETENTION;
 use broker_coordinators::group::{GroupReader, GroupRuntime};
 use manager_metadata::{FeatureLevel, ManagerClient, TopicId};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};

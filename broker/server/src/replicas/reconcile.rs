@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_coordinators::group::classic::Settings;
+use broker_coordinators::group::Settings;
 use broker_coordinators::group::{GroupMachine, GroupPartition};
 use broker_coordinators::transaction::{self, TransactionMachine, TransactionPartition};
 use broker_core::partition::{PRODUCERS_MAX, PartitionMachine, PartitionReader};

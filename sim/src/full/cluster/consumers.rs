@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use broker_coordinators::group::classic::Settings;
+use broker_coordinators::group::Settings;
 use broker_core::service::group::{
     ClientInfo, CommitOffsets, Generation, GroupError, Heartbeat, InstanceId, JoinGroup, JoinLevel, Joined,
     Leaving, MemberId, Protocol, ProtocolName, ProtocolType, SyncGroup,

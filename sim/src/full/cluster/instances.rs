@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_coordinators::group::classic::Reply;
+use broker_coordinators::group::Reply;
 use broker_core::record::LeaderEpoch;
 use broker_core::service::group::{GroupError, InstanceId, MemberId};
 

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_coordinators::group::classic::{Reply, Request, Settings};
 use broker_coordinators::group::{GroupCoordinator, GroupStore};
+use broker_coordinators::group::{Reply, Request, Settings};
 use broker_core::participant::Begin;
 use broker_core::partition::{Answer, PartitionState, Step, UseTransactions};
 use broker_core::service::Leadership;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use broker_coordinators::group::classic::Request as GroupRequest;
+use broker_coordinators::group::Request as GroupRequest;
 use broker_core::service::ProducerIdentity;
 use broker_core::service::group::{
     ClientInfo, CommitOffsets, Generation, JoinGroup, JoinLevel, Joined, MemberId, Protocol as Assignor,

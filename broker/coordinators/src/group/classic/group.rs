@@ -22,11 +22,11 @@ use raft_core::Time;
 
 use super::member::Member;
 use super::members::Members;
-use super::output::Outbox;
 use super::rebalance::Gathering;
-use super::settings::Settings;
 use super::static_ids::StaticIds;
 use crate::coordinator::ProposalId;
+use crate::group::output::Outbox;
+use crate::group::settings::Settings;
 use crate::group::store::{Membership, StoredGeneration};
 
 /// A group.

@@ -10,8 +10,8 @@ use broker_core::service::group::{
 
 use super::group::{Group, Phase, Turn};
 use super::member::{Member, requested_bytes};
-use super::output::{Purpose, Reply};
 use crate::coordinator::Ticket;
+use crate::group::output::{Purpose, Reply};
 use crate::group::store::Command;
 
 /// The number of protocols that a member may name. Clients have one for each assignor.
@@ -215,7 +215,7 @@ impl Group {
 }
 
 /// The id of a new member. People see it in the output of tools, so it begins with a name that they know.
-fn new_id(request: &JoinGroup) -> MemberId {
+pub(in crate::group) fn new_id(request: &JoinGroup) -> MemberId {
     let client = request.client.id.as_str();
     let start = (0..=NAME_BYTES_MAX).rev().find_map(|len| client.get(..len.min(client.len())));
     MemberId::new(format!("{}-{}", start.unwrap_or_default(), request.random))

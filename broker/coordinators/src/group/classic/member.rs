@@ -8,17 +8,14 @@ use broker_core::service::group::{
 use bytes::Bytes;
 use raft_core::Time;
 
-use super::output::{Outbox, Reply};
-use super::settings::Settings;
 use crate::coordinator::Ticket;
+use crate::group::output::{Outbox, Reply};
+use crate::group::settings::Settings;
 use crate::group::store::StoredMember;
 
 /// How long a new member may wait until all others have joined. It cannot send heartbeats yet, because it does not have
 /// its answer. If its client is gone, the member must not stay.
 const NEW_MEMBER_WAIT: Duration = Duration::from_secs(5 * 60);
-
-/// The shortest time that a group waits for a member.
-const REBALANCE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// A member.
 #[derive(Debug)]
@@ -59,7 +56,7 @@ impl Member {
             instance: request.instance,
             client: request.client,
             session_timeout: request.session_timeout,
-            rebalance_timeout: rebalance_timeout(request.rebalance_timeout, settings),
+            rebalance_timeout: settings.rebalance_timeout(request.rebalance_timeout),
             protocols: request.protocols,
             assignment: Bytes::new(),
             has_synced: false,
@@ -108,7 +105,7 @@ impl Member {
         self.refuse(&GroupError::RebalanceInProgress, out);
         self.client = request.client;
         self.session_timeout = request.session_timeout;
-        self.rebalance_timeout = rebalance_timeout(request.rebalance_timeout, settings);
+        self.rebalance_timeout = settings.rebalance_timeout(request.rebalance_timeout);
         self.protocols = request.protocols;
         (self.waiting, self.session) = (Some(Waiting::Join(ticket)), Session::Held);
     }
@@ -211,8 +208,4 @@ fn texts(client: &ClientInfo, instance: Option<&InstanceId>, protocols: &[Protoc
     2 * (client.id.len() + instance.map_or(0, |instance| instance.as_str().len()))
         + client.host.len()
         + protocols.sum::<usize>()
-}
-
-fn rebalance_timeout(requested: Duration, settings: &Settings) -> Duration {
-    requested.min(settings.rebalance_timeout_max).max(REBALANCE_TIMEOUT_MIN)
 }

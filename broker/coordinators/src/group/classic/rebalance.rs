@@ -7,7 +7,7 @@ use bytes::Bytes;
 use raft_core::Time;
 
 use super::group::{Group, Phase, Storing, Turn};
-use super::output::Purpose;
+use crate::group::output::Purpose;
 use crate::group::store::Command;
 
 /// A group waits for its members to join.

@@ -5,8 +5,8 @@ use std::time::Duration;
 use broker_core::service::group::{GroupError, SyncGroup};
 
 use super::group::{Group, Phase, Storing, Turn};
-use super::output::{Purpose, outcome};
 use crate::coordinator::{NotReplicated, ProposalId, Ticket};
+use crate::group::output::{Purpose, outcome};
 use crate::group::store::{Applied, Command};
 
 /// The pause before an assignment is offered to full disks again.

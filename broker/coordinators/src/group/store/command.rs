@@ -1,14 +1,16 @@
 //! The commands that change the replicated state, and their answers.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use broker_core::participant::Begin;
-use broker_core::service::group::{GroupName, TopicOffsets, TopicPartitions};
+use broker_core::service::group::{Generation, GroupName, MemberId, TopicOffsets, TopicPartitions};
 use broker_core::service::transaction::Marker;
 use bytes::Bytes;
 use manager_metadata::TopicId;
 use serde::{Deserialize, Serialize};
 
+use super::consumers::StoredConsumer;
 use super::generation::StoredGeneration;
 use crate::coordinator::{self, encode};
 
@@ -18,7 +20,7 @@ pub type Entry = coordinator::Entry<Command>;
 /// Changes the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Replaces the members of a group. Creates the group if it does not exist.
+    /// Replaces the members of a group, and makes it a classic one. Creates the group if it does not exist.
     StoreGeneration {
         /// The group.
         group: GroupName,
@@ -73,6 +75,16 @@ pub enum Command {
     },
     /// Commits or drops the offsets of a transaction.
     EndTxn(Marker),
+    /// Changes members of a group of the consumer protocol. Creates the group if it does not exist, and takes the place of
+    /// a classic generation. Needs [`FeatureLevel::CONSUMER_GROUPS`](manager_metadata::FeatureLevel).
+    ChangeMembers {
+        /// The group.
+        group: GroupName,
+        /// Its epoch.
+        epoch: Generation,
+        /// The members that are new or have changed, and with `None` those that are gone. Others stay as they are.
+        members: BTreeMap<MemberId, Option<StoredConsumer>>,
+    },
 }
 
 /// The answer to a [`Command`].

@@ -1,4 +1,4 @@
-//! The replicated part of a coordinator: committed offsets, and the members of each group's last generation.
+//! The replicated part of a coordinator: committed offsets, and the members of each group.
 //!
 //! [`GroupStore`] is a deterministic state machine. It uses no clock, no random numbers and no I/O. It does not know who
 //! is alive, and does not judge requests: the coordinator on the leader does that before it sends a command.
@@ -7,9 +7,11 @@
 
 mod clock;
 mod command;
+mod consumers;
 mod generation;
 mod offset_table;
 mod pending;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -31,6 +33,7 @@ use crate::coordinator::{LogTime, Store, newer_version};
 
 pub use clock::CLOCK_SKEW_MAX;
 pub use command::{Applied, Command, Entry};
+pub use consumers::{ClassicProtocol, Consumers, Interest, StoredConsumer};
 pub use generation::{Membership, StoredGeneration, StoredMember};
 
 /// The size at which a store refuses to grow, in bytes: room for about half a million offsets.
@@ -42,10 +45,6 @@ const GROUP_BYTES: usize = 168;
 const MEMBER_BYTES: usize = 192;
 const TOPIC_BYTES: usize = 56;
 const OFFSET_BYTES: usize = 72;
-
-/// Begins the snapshot of a store that has known a transaction. It is too long for a varint, so an older program refuses the
-/// snapshot. It would ignore trailing bytes, and lose the pending offsets.
-const WITH_TRANSACTIONS: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80T";
 
 /// All groups of one coordinator, as the log has them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,22 +70,29 @@ struct StoredGroup {
     /// When the generation was stored.
     since: LogTime,
     offsets: OffsetTable,
+    /// The members, if the group uses the consumer protocol. Then `generation` has its epoch, and no members.
+    #[serde(skip)]
+    consumers: Option<Consumers>,
 }
 
 impl StoredGroup {
     fn bytes(&self, name: &GroupName) -> u64 {
-        (GROUP_BYTES + name.as_str().len()) as u64 + self.generation.bytes() + self.offsets.bytes()
+        let members = self.generation.bytes() + self.consumers.as_ref().map_or(0, Consumers::bytes);
+        (GROUP_BYTES + name.as_str().len()) as u64 + members + self.offsets.bytes()
     }
 
     fn has_members(&self) -> bool {
-        self.generation.membership.is_some()
+        self.generation.membership.is_some() || self.consumers.as_ref().is_some_and(|it| !it.is_empty())
     }
 
     /// Calls `with` with the rule for this group's offsets (KIP-211). Without members, all offsets may expire. Consumers
     /// keep those of their topics. The topics of other members are unknown, so they keep all.
     fn expiring<T>(&self, now: LogTime, retention: Duration, with: impl FnOnce(&Expiry<'_>) -> T) -> T {
-        let subscribed =
-            if self.has_members() { self.generation.subscribed_topics() } else { Some([].into()) };
+        let subscribed = match &self.consumers {
+            Some(consumers) => consumers.subscribed_topics(),
+            None if self.has_members() => self.generation.subscribed_topics(),
+            None => Some([].into()),
+        };
         let is_subscribed = |topic: &str| subscribed.as_ref().is_none_or(|topics| topics.contains(topic));
         let idle_since = if self.has_members() { LogTime::default() } else { self.since };
         with(&Expiry { now, idle_since, retention, is_subscribed: &is_subscribed })
@@ -124,6 +130,7 @@ impl Store for GroupStore {
             Command::CommitTxnOffsets { group, begin, topics } => {
                 self.commit_txn_offsets(group, begin, topics)
             }
+            Command::ChangeMembers { group, epoch, members } => self.change_members(group, epoch, members),
             Command::EndTxn(marker) => self.end_txn(marker),
             Command::DeleteOffsets { group, topics } => {
                 self.supersede(
@@ -181,30 +188,10 @@ impl GroupStore {
         }
     }
 
-    /// Writes the whole state, for a snapshot.
-    fn write(&self, mut out: impl io::Write) -> postcard::Result<()> {
-        if let Some(pending) = &self.pending {
-            out.write_all(WITH_TRANSACTIONS).map_err(|_| postcard::Error::SerializeBufferFull)?;
-            return postcard::to_io(&(self, &self.rewinds, pending), out).map(drop);
-        }
-        let out = postcard::to_io(self, out)?;
-        self.rewinds.as_ref().map_or(Ok(()), |rewinds| postcard::to_io(rewinds, out).map(drop))
-    }
-
-    /// Reads what [`write`](Self::write) has written.
-    fn read(bytes: &[u8]) -> postcard::Result<Self> {
-        if let Some(content) = bytes.strip_prefix(WITH_TRANSACTIONS) {
-            let (store, rewinds, pending) = postcard::from_bytes(content)?;
-            return Ok(Self { rewinds, pending: Some(pending), ..store });
-        }
-        let (store, rest) = postcard::take_from_bytes(bytes)?;
-        let rewinds = if rest.is_empty() { None } else { Some(postcard::from_bytes(rest)?) };
-        Ok(Self { rewinds, ..store })
-    }
-
-    /// The last generation of each group, sorted by name: what a new coordinator starts with.
+    /// The last generation of each classic group, sorted by name: what a new coordinator starts with.
     pub fn generations(&self) -> impl Iterator<Item = (&GroupName, &StoredGeneration)> {
-        self.groups.iter().map(|(name, stored)| (name, &stored.generation))
+        let classic = self.groups.iter().filter(|(_, stored)| stored.consumers.is_none());
+        classic.map(|(name, stored)| (name, &stored.generation))
     }
 
     /// All committed offsets of a group, sorted by topic id and partition. Empty if there is no such group.
@@ -266,7 +253,7 @@ impl GroupStore {
         self.bytes = self.bytes - before + after;
         let since = self.now;
         let stored = self.groups.entry(group).or_default();
-        (stored.generation, stored.since) = (generation, since);
+        (stored.generation, stored.since, stored.consumers) = (generation, since, None);
         Applied::Done
     }
 
@@ -341,8 +328,10 @@ impl GroupStore {
     /// Whether all sizes are right, and no topic is without offsets. Otherwise this is not the state of a coordinator.
     pub(crate) fn is_sound(&self) -> bool {
         let bytes = self.groups.iter().map(|(name, stored)| stored.bytes(name));
-        self.groups.values().all(|stored| stored.offsets.is_sound())
-            && self.bytes == bytes.sum::<u64>()
+        self.groups.values().all(|stored| {
+            stored.offsets.is_sound()
+                && (stored.consumers.is_none() || stored.generation.membership.is_none())
+        }) && self.bytes == bytes.sum::<u64>()
             && self.pending.as_ref().is_none_or(PendingOffsets::is_sound)
     }
 

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::coordinator::{COMMANDS_MAX, CoordinatorError, Log, NotReplicated, Replicating, Store};
 use crate::group::GroupRuntime;
-use crate::group::classic::Settings;
+use crate::group::Settings;
 use crate::group::store::{Applied, Entry, GroupStore};
 
 /// Commits each entry after a second, or fails.

@@ -77,6 +77,9 @@ pub enum GroupError {
     /// The name belongs to a group of another type, which cannot change its type now.
     #[error("the group is a {0} group")]
     OtherType(GroupType),
+    /// A classic group has members that could not go on under the consumer protocol.
+    #[error("the classic group cannot change to the consumer protocol while it has members: {0}")]
+    NotConvertible(&'static str),
     /// A heartbeat has an epoch that the member does not have. The member must give up its partitions.
     #[error("the member has another epoch; give up all partitions, and join again")]
     FencedMemberEpoch,

@@ -3,9 +3,10 @@
 use async_trait::async_trait;
 use raft_core::NodeId;
 
+use super::consumer::{ConsumerGroupDescription, ConsumerHeartbeat, ConsumerPlace};
 use super::error::GroupError;
 use super::membership::{Heartbeat, JoinGroup, Joined, Leaving, SyncGroup, Synced};
-use super::names::GroupName;
+use super::names::{Generation, GroupName, MemberId};
 use super::offsets::{CommitOffsets, GroupOffsets, StillSubscribed, TopicPartitions};
 use super::overview::{GroupDescription, ListedGroup};
 
@@ -32,6 +33,20 @@ pub trait Groups: Send + Sync + 'static {
         members: Vec<Leaving>,
     ) -> Result<Vec<Result<(), GroupError>>, GroupError>;
 
+    /// Takes a heartbeat of the consumer protocol. Returns `None` if the member leaves or steps away.
+    async fn consumer_heartbeat(
+        &self,
+        request: ConsumerHeartbeat,
+    ) -> Result<Option<ConsumerPlace>, GroupError>;
+
+    /// Checks that a member that asks for committed offsets knows its epoch. Classic groups accept anybody.
+    async fn check_member_epoch(
+        &self,
+        group: GroupName,
+        member: MemberId,
+        epoch: Option<Generation>,
+    ) -> Result<(), GroupError>;
+
     /// Commits offsets. Returns when a majority has them on disk.
     async fn commit_offsets(&self, request: CommitOffsets) -> Result<(), GroupError>;
 
@@ -53,8 +68,12 @@ pub trait Groups: Send + Sync + 'static {
     /// Lists the groups that this broker coordinates.
     async fn list_groups(&self) -> Result<Vec<ListedGroup>, GroupError>;
 
-    /// Describes a group; `None` if there is none with this name.
+    /// Describes a classic group; `None` if there is no group with this name. Others are [`GroupError::OtherType`].
     async fn describe_group(&self, group: GroupName) -> Result<Option<GroupDescription>, GroupError>;
+
+    /// Describes a group of the consumer protocol.
+    async fn describe_consumer_group(&self, group: GroupName)
+    -> Result<ConsumerGroupDescription, GroupError>;
 
     /// Deletes a group that has no members, and its offsets.
     async fn delete_group(&self, group: GroupName) -> Result<(), GroupError>;

@@ -1,7 +1,8 @@
 //! Groups of clients that share the partitions of topics, and the offsets that they commit.
 //!
-//! These are the words of Kafka's classic group protocol. `group` has its rules.
+//! These are the words of Kafka's two group protocols. The group coordinator has their rules.
 
+mod consumer;
 mod error;
 mod groups;
 mod membership;
@@ -9,6 +10,10 @@ mod names;
 mod offsets;
 mod overview;
 
+pub use consumer::{
+    Assignor, ConsumerDescription, ConsumerGroupDescription, ConsumerHeartbeat, ConsumerPlace, PartitionSet,
+    Presence, Viewer,
+};
 pub use error::GroupError;
 pub use groups::Groups;
 pub use membership::{

@@ -1,6 +1,6 @@
 //! The names of groups, members and protocols.
 //!
-//! Clients choose all of them, except member ids. [`NAME_BYTES_MAX`] bounds their length.
+//! Clients choose all of them, except the ids of classic members. [`NAME_BYTES_MAX`] bounds their length.
 
 use core::borrow::Borrow;
 use core::fmt;
@@ -51,7 +51,7 @@ macro_rules! names {
 names! {
     /// The name of a group: a client's `group.id`. Raft groups have a [`raft_core::GroupId`] instead.
     GroupName
-    /// The id that the coordinator gave to a member. A client that starts again gets another one.
+    /// The id of a member. A client that starts again gets another one.
     MemberId
     /// The name of a static member: a client's `group.instance.id` (KIP-345). It stays the same when the client starts
     /// again.
@@ -67,7 +67,8 @@ impl ProtocolType {
     pub const CONSUMER: &'static str = "consumer";
 }
 
-/// Counts the rebalances of a group. A member that names an older generation has missed one.
+/// Counts the rebalances of a group. A member that names an older generation has missed one. The consumer protocol calls
+/// it an epoch, and each member has its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Generation(i32);
 

@@ -274,5 +274,5 @@ fn empty_protocols_count_as_memory() {
     let mut broker = Broker::new();
     let empty = Protocol { name: ProtocolName::new(""), metadata: Bytes::new() };
     broker.start_join(JoinGroup { protocols: vec![empty; 64], ..client("a") });
-    assert!(broker.coordinator.memory > 64 * size_of::<Protocol>());
+    assert!(broker.coordinator.classic.memory > 64 * size_of::<Protocol>());
 }

@@ -17,9 +17,9 @@ use bytes::Bytes;
 use raft_core::Time;
 use uuid::Uuid;
 
-use super::{GroupCoordinator, Reply, Settings};
 use crate::coordinator::{Coordinator, LogTime, NotReplicated, Output, ProposalId, Store, Ticket};
 use crate::group::store::{Applied, Command, Entry, GroupStore};
+use crate::group::{GroupCoordinator, Reply, Settings};
 
 const SESSION: Duration = Duration::from_secs(10);
 const REBALANCE: Duration = Duration::from_secs(60);

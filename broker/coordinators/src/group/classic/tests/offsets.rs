@@ -7,7 +7,7 @@ use broker_core::service::transaction::Txn;
 use manager_metadata::{PartitionId, TopicId, TopicName};
 
 use super::*;
-use crate::group::classic::RETENTION;
+use crate::group::RETENTION;
 
 fn topic(name: &str) -> GroupTopic {
     GroupTopic {

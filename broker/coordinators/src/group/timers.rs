@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use broker_core::service::group::GroupName;
 use raft_core::Time;
 
-use super::group::Group;
-
 /// The groups by their next deadline.
 ///
 /// A heartbeat only moves a deadline back, so it leaves the timer as it is. Then the coordinator looks at the group too
@@ -25,18 +23,13 @@ impl Timers {
         self.0.pop_first().map(|(_, name)| name)
     }
 
-    /// Sets the timer of a group to its next deadline.
-    pub(super) fn update(&mut self, group: &mut Group) {
-        self.remove(group);
-        group.wake_at = group.next_deadline();
-        if let Some(at) = group.wake_at {
-            self.0.insert((at, group.name.clone()));
+    /// Moves the timer of a group from `wake_at` to `due`, and notes that in `wake_at`.
+    pub(super) fn set(&mut self, name: &GroupName, wake_at: &mut Option<Time>, due: Option<Time>) {
+        if let Some(at) = core::mem::replace(wake_at, due) {
+            self.0.remove(&(at, name.clone()));
         }
-    }
-
-    pub(super) fn remove(&mut self, group: &mut Group) {
-        if let Some(at) = group.wake_at.take() {
-            self.0.remove(&(at, group.name.clone()));
+        if let Some(at) = due {
+            self.0.insert((at, name.clone()));
         }
     }
 }

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 use broker_core::participant::Begin;
 use broker_core::service::group::{
-    CommitOffsets, GroupError, GroupName, JoinGroup, Joined, StillSubscribed, SyncGroup, Synced,
-    TopicPartitions,
+    CommitOffsets, ConsumerHeartbeat, ConsumerPlace, GroupError, GroupName, JoinGroup, Joined,
+    StillSubscribed, SyncGroup, Synced, TopicPartitions,
 };
 use broker_core::service::transaction::{Marker, TransactionError};
 use manager_metadata::TopicName;
 
+use super::store::{Applied, Command};
 use crate::coordinator::{self, NotReplicated, ProposalId, Ticket};
-use crate::group::store::{Applied, Command};
 
 pub(super) type Output = coordinator::Output<Reply, Command>;
 
@@ -22,6 +22,8 @@ pub enum Request {
     Join(JoinGroup),
     /// Kafka's SyncGroup.
     Sync(SyncGroup),
+    /// Kafka's ConsumerGroupHeartbeat.
+    ConsumerHeartbeat(ConsumerHeartbeat),
     /// Kafka's OffsetCommit.
     CommitOffsets(CommitOffsets),
     /// Kafka's TxnOffsetCommit, after the transaction's coordinator has admitted it.
@@ -41,12 +43,28 @@ pub enum Reply {
     Joined(Result<Joined, GroupError>),
     /// To [`Request::Sync`].
     Synced(Result<Synced, GroupError>),
+    /// To [`Request::ConsumerHeartbeat`]. `None` if the member has left or stepped away.
+    Placed(Result<Option<ConsumerPlace>, GroupError>),
     /// To [`Request::CommitOffsets`], [`Request::CommitTxnOffsets`] and [`Request::EndTxn`].
     Committed(Result<(), GroupError>),
     /// To [`Request::DeleteOffsets`].
     OffsetsDeleted(Result<StillSubscribed, GroupError>),
     /// To [`Request::DeleteGroup`].
     GroupDeleted(Result<(), GroupError>),
+}
+
+impl Reply {
+    /// A refusal of the same request.
+    pub(super) fn refused(&self, error: GroupError) -> Self {
+        match self {
+            Self::Joined(_) => Self::Joined(Err(error)),
+            Self::Synced(_) => Self::Synced(Err(error)),
+            Self::Placed(_) => Self::Placed(Err(error)),
+            Self::Committed(_) => Self::Committed(Err(error)),
+            Self::OffsetsDeleted(_) => Self::OffsetsDeleted(Err(error)),
+            Self::GroupDeleted(_) => Self::GroupDeleted(Err(error)),
+        }
+    }
 }
 
 /// Why a command was sent, and who waits for it.
@@ -60,6 +78,10 @@ pub(super) enum Purpose {
     StaticMember {
         group: GroupName,
         place: Box<Joined>,
+    },
+    /// Members of this group of the consumer protocol have changed.
+    Members {
+        group: GroupName,
     },
     Commit {
         ticket: Ticket,
@@ -125,7 +147,7 @@ impl Outbox {
                 }
                 Purpose::DeleteGroup { ticket, .. } => self.answer(ticket, Reply::GroupDeleted(Err(error))),
                 // The members have the tickets of these.
-                Purpose::Assignment { .. } | Purpose::StaticMember { .. } => {}
+                Purpose::Assignment { .. } | Purpose::StaticMember { .. } | Purpose::Members { .. } => {}
                 Purpose::Expire | Purpose::Record => {}
             }
         }

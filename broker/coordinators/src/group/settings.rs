@@ -5,7 +5,10 @@ use core::time::Duration;
 /// How long offsets are kept after the last member of their group has left. Kafka's default. Old clients may choose less.
 pub const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Limits and times of a coordinator. All limits are inclusive.
+/// The shortest time that a group waits for a member.
+const REBALANCE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
+/// Limits and times of a coordinator. All limits are inclusive. Those of a whole coordinator apply to each protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// How long a group without members waits for more of them after the first one has joined. Each new member makes it
@@ -18,6 +21,8 @@ pub struct Settings {
     pub session_timeout_max: Duration,
     /// The longest time that a group waits for a member when it rebalances. If a member asks for more, it gets this.
     pub rebalance_timeout_max: Duration,
+    /// Members of a group that subscribe with a pattern.
+    pub patterns_max: usize,
     /// Members of a group.
     pub members_max: usize,
     /// What the members of one group tell each other, in bytes, and separately the size of their assignment.
@@ -38,6 +43,7 @@ impl Default for Settings {
             session_timeout_min: Duration::from_secs(6),
             session_timeout_max: Duration::from_secs(30 * 60),
             rebalance_timeout_max: Duration::from_millis(i32::MAX as u64),
+            patterns_max: 1_000,
             members_max: 10_000,
             group_bytes_max: 3 << 20,
             groups_max: 100_000,
@@ -51,5 +57,10 @@ impl Settings {
     /// For one person at a terminal: a consumer gets its partitions at once.
     pub fn dev() -> Self {
         Self { initial_rebalance_delay: Duration::ZERO, ..Self::default() }
+    }
+
+    /// How long a group waits for a member that asks for `requested`.
+    pub(super) fn rebalance_timeout(&self, requested: Duration) -> Duration {
+        requested.min(self.rebalance_timeout_max).max(REBALANCE_TIMEOUT_MIN)
     }
 }

@@ -1,0 +1,109 @@
+//! When a group needs a new target, and what it does with one.
+//!
+//! Only heartbeats move members, so the requests of members also start the assignor. An idle group costs nothing when the
+//! metadata changes.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use broker_core::service::group::{Assignor, MemberId};
+use manager_metadata::TopicId;
+use raft_core::Time;
+
+use super::group::{Group, Turn};
+use super::job::{AssignmentJob, Target};
+use super::members::{Member, TARGET_BYTES};
+
+/// The shortest time between two runs of the assignor for one group. Members that start together share a run.
+const PAUSE: Duration = Duration::from_millis(200);
+/// The same after a run whose result did not fit.
+const FULL_PAUSE: Duration = Duration::from_secs(10);
+/// The most partitions of a group. With more, a command could be too large for the log.
+const PARTITIONS_MAX: usize = 100_000;
+
+/// How up to date the target of a group is.
+#[derive(Debug, Default)]
+pub(super) struct Assigning {
+    /// Whether members or their subscriptions have changed since the last job began.
+    pub(super) is_stale: bool,
+    /// The version of the metadata for which the target is right.
+    version: Option<u64>,
+    /// The number of the job that runs.
+    running: Option<u64>,
+    next_at: Time,
+    /// The topics that members subscribed to then, also by patterns.
+    pub(super) topics: BTreeSet<TopicId>,
+}
+
+impl Group {
+    pub(super) fn begin_assignment(&mut self, now: Time, version: u64, number: u64) -> Option<AssignmentJob> {
+        let assigning = &mut self.assigning;
+        let is_needed = assigning.is_stale || assigning.version.is_none_or(|known| known < version);
+        if !is_needed || self.members.is_empty() || assigning.running.is_some() || now < assigning.next_at {
+            return None;
+        }
+        (assigning.is_stale, assigning.running) = (false, Some(number));
+        let members = self.members.iter().map(|(id, member)| (id.clone(), member.clone())).collect();
+        Some(AssignmentJob { group: self.name.clone(), number, assignor: self.assignor(), members })
+    }
+
+    pub(super) fn end_assignment(
+        &mut self,
+        turn: &mut Turn<'_>,
+        job: &AssignmentJob,
+        target: Option<Target>,
+    ) {
+        if self.assigning.running.take_if(|running| *running == job.number).is_none() {
+            return;
+        }
+        let Some(Target { mut members, topics, version }) = target.filter(|it| self.has_room_for(turn, it))
+        else {
+            (self.assigning.is_stale, self.assigning.next_at) = (true, turn.now.after(FULL_PAUSE));
+            return;
+        };
+        (self.assigning.version, self.assigning.topics) = (version, topics);
+        self.assigning.next_at = turn.now.after(PAUSE);
+        let mut has_changed = false;
+        self.members.retarget(|id, member| {
+            // The member may have changed its subscription while the assignor ran.
+            let is_same = |then: &Member| then.stored.interest == member.stored.interest;
+            let target = members.remove(id).filter(|_| job.members.get(id).is_some_and(is_same))?;
+            has_changed |= !member.aims_at(&target);
+            Some(Arc::new(target))
+        });
+        self.assigning.is_stale = !self.has_target();
+        if has_changed {
+            self.epoch = self.epoch.next();
+            let (group, epoch) = (&self.name, self.epoch.as_i32());
+            tracing::info!(?group, epoch, members = self.members.len(), "new target assignment");
+        }
+    }
+
+    fn has_room_for(&self, turn: &Turn<'_>, target: &Target) -> bool {
+        let size = |(_, member): (&MemberId, &Member)| member.target.as_ref().map_or(0, |it| it.len());
+        let before: usize = self.members.iter().map(size).sum();
+        let partitions: usize = target.members.values().map(BTreeSet::len).sum();
+        let fits =
+            partitions <= PARTITIONS_MAX && partitions.saturating_sub(before) * TARGET_BYTES <= turn.room;
+        if !fits {
+            tracing::warn!(group = ?self.name, partitions, "no room for the assignment of a group");
+        }
+        fits
+    }
+
+    /// The assignor that most members prefer. `uniform` wins a tie.
+    pub(super) fn assignor(&self) -> Assignor {
+        let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
+        for assignor in self.members.iter().filter_map(|(_, member)| member.stored.interest.assignor) {
+            *votes.entry(assignor).or_default() += 1;
+        }
+        // The last of several maxima wins.
+        votes.into_iter().rev().max_by_key(|(_, votes)| *votes).map(|(it, _)| it).unwrap_or_default()
+    }
+
+    /// Whether the target is for the members as they are.
+    pub(super) fn has_target(&self) -> bool {
+        !self.assigning.is_stale && self.members.iter().all(|(_, member)| member.target.is_some())
+    }
+}

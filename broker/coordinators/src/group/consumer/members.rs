@@ -1,0 +1,187 @@
+//! The members of a group, with the indexes and sizes that follow from them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_core::service::group::{GroupError, InstanceId, MemberId, PartitionSet};
+use manager_metadata::{PartitionId, TopicId};
+use raft_core::Time;
+
+use crate::group::store::StoredConsumer;
+
+/// The memory for a partition in a target and in the index of held ones, in bytes, roughly.
+pub(super) const TARGET_BYTES: usize = 64;
+
+/// A member, as its coordinator sees it now.
+#[derive(Clone, Debug)]
+pub(super) struct Member {
+    /// What the log has, or soon will.
+    pub(super) stored: Arc<StoredConsumer>,
+    /// The partitions that it should have. `None` until the assignor has seen what it subscribes to; so long it keeps
+    /// what it has.
+    pub(super) target: Option<Arc<PartitionSet>>,
+    pub(super) clocks: Clocks,
+}
+
+/// What a heartbeat changes even if it changes nothing else.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Clocks {
+    pub(super) heard_at: Time,
+    /// When it is removed unless it has given up its partitions, or, if it is classic, has joined again.
+    pub(super) follow_by: Option<Time>,
+    /// Whether this coordinator has sent it its assignment.
+    pub(super) is_told: bool,
+}
+
+impl Member {
+    pub(super) fn session_end(&self) -> Time {
+        self.clocks.heard_at.after(self.stored.session_timeout)
+    }
+
+    /// When it is removed if nothing else happens.
+    pub(super) fn deadline(&self) -> Time {
+        self.clocks.follow_by.map_or(self.session_end(), |by| by.min(self.session_end()))
+    }
+
+    /// Whether `target` is what it should have already, or, without a target, what it has.
+    pub(super) fn aims_at(&self, target: &PartitionSet) -> bool {
+        self.target.as_deref().map_or_else(|| self.stored.assigned.keys().eq(target), |own| own == target)
+    }
+
+    /// The partitions of its target that it does not have yet.
+    pub(super) fn awaited(&self) -> impl Iterator<Item = &(TopicId, PartitionId)> {
+        let target = self.target.iter().flat_map(|target| target.iter());
+        target.filter(|partition| !self.stored.assigned.contains_key(partition))
+    }
+
+    fn memory(&self, id: &MemberId) -> usize {
+        self.stored.bytes(id) + TARGET_BYTES * self.target.as_ref().map_or(0, |target| target.len())
+    }
+}
+
+/// All members of a group.
+#[derive(Debug, Default)]
+pub(super) struct Members {
+    by_id: BTreeMap<MemberId, Member>,
+    instances: BTreeMap<InstanceId, MemberId>,
+    /// The partitions that a member may be using.
+    held: PartitionSet,
+    patterns: usize,
+    texts: usize,
+    memory: usize,
+}
+
+impl Members {
+    pub(super) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    pub(super) fn get(&self, id: &MemberId) -> Option<&Member> {
+        self.by_id.get(id)
+    }
+
+    pub(super) fn clocks(&mut self, id: &MemberId) -> Option<&mut Clocks> {
+        self.by_id.get_mut(id).map(|member| &mut member.clocks)
+    }
+
+    /// All members, sorted by id.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&MemberId, &Member)> {
+        self.by_id.iter()
+    }
+
+    /// The id of the client that is this static member now.
+    pub(super) fn instance(&self, instance: &InstanceId) -> Option<&MemberId> {
+        self.instances.get(instance)
+    }
+
+    /// Finds a member by the id and the name in a request.
+    ///
+    /// # Errors
+    /// [`GroupError::FencedInstance`] if another client is this static member, [`GroupError::UnknownMember`].
+    pub(super) fn check(&self, id: &MemberId, instance: Option<&InstanceId>) -> Result<&Member, GroupError> {
+        match instance.map(|instance| self.instances.get(instance)) {
+            Some(None) => Err(GroupError::UnknownMember),
+            Some(Some(current)) if current != id => Err(GroupError::FencedInstance),
+            _ => self.by_id.get(id).ok_or(GroupError::UnknownMember),
+        }
+    }
+
+    pub(super) fn is_held(&self, partition: &(TopicId, PartitionId)) -> bool {
+        self.held.contains(partition)
+    }
+
+    /// How many members have a pattern.
+    pub(super) fn patterns(&self) -> usize {
+        self.patterns
+    }
+
+    /// The size of all members' texts, in bytes.
+    pub(super) fn texts(&self) -> usize {
+        self.texts
+    }
+
+    /// How much memory all members take, in bytes, roughly.
+    pub(super) fn memory(&self) -> usize {
+        self.memory
+    }
+
+    /// Adds a member, or replaces it.
+    pub(super) fn insert(&mut self, id: &MemberId, member: Member) {
+        self.remove(id);
+        let stored = &member.stored;
+        self.instances.extend(stored.instance.iter().map(|instance| (instance.clone(), id.clone())));
+        self.held.extend(stored.held());
+        self.patterns += usize::from(stored.interest.pattern.is_some());
+        self.texts += stored.texts(id);
+        self.memory += member.memory(id);
+        self.by_id.insert(id.clone(), member);
+    }
+
+    pub(super) fn remove(&mut self, id: &MemberId) -> Option<Member> {
+        let member = self.by_id.remove(id)?;
+        let stored = &member.stored;
+        if let Some(instance) = &stored.instance {
+            self.instances.remove(instance);
+        }
+        for partition in stored.held() {
+            self.held.remove(partition);
+        }
+        self.patterns -= usize::from(stored.interest.pattern.is_some());
+        self.texts -= stored.texts(id);
+        self.memory -= member.memory(id);
+        Some(member)
+    }
+
+    /// Replaces the target of each member.
+    pub(super) fn retarget(
+        &mut self,
+        mut target: impl FnMut(&MemberId, &Member) -> Option<Arc<PartitionSet>>,
+    ) {
+        let size = |member: &Member| TARGET_BYTES * member.target.as_ref().map_or(0, |target| target.len());
+        for (id, member) in &mut self.by_id {
+            self.memory -= size(member);
+            member.target = target(id, member);
+            self.memory += size(member);
+        }
+    }
+
+    /// Checks that no partition has two holders, and that the indexes and sizes are right.
+    ///
+    /// # Panics
+    /// If not.
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self) {
+        let mut again = Self::default();
+        self.by_id.iter().for_each(|(id, member)| again.insert(id, member.clone()));
+        assert_eq!((&again.instances, &again.held), (&self.instances, &self.held));
+        assert_eq!((again.patterns, again.texts, again.memory), (self.patterns, self.texts, self.memory));
+        let held = self.by_id.values().flat_map(|member| member.stored.held());
+        assert_eq!(held.count(), self.held.len(), "one holder for a partition: {self:?}");
+        let named = self.by_id.values().filter(|member| member.stored.instance.is_some());
+        assert_eq!(named.count(), self.instances.len(), "one member for a name: {self:?}");
+    }
+}

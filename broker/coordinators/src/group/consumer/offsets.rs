@@ -1,0 +1,65 @@
+//! The rules for OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete.
+
+use std::collections::BTreeSet;
+
+use broker_core::service::group::{
+    CommitOffsets, Generation, GroupError, GroupTopic, MemberId, TopicPartitions,
+};
+use manager_metadata::TopicName;
+
+use super::group::Group;
+
+impl Group {
+    /// Checks that the client may commit offsets. If the group has members, only they may, and transactions that name none.
+    ///
+    /// A commit may race the heartbeat that brings a new epoch. So an earlier epoch counts for the partitions that the
+    /// member has had ever since (KIP-1251).
+    pub(in crate::group) fn check_commit(
+        &self,
+        request: &CommitOffsets,
+        is_transactional: bool,
+    ) -> Result<(), GroupError> {
+        let is_anonymous = request.member.is_none() && request.instance.is_none();
+        if request.generation.is_none() && (self.members.is_empty() || is_transactional && is_anonymous) {
+            return Ok(());
+        }
+        let id = request.member.as_ref().ok_or(GroupError::UnknownMember)?;
+        let member = &self.members.check(id, request.instance.as_ref())?.stored;
+        let has_since = |epoch, partition| {
+            let since = member.assigned.get(&partition).or_else(|| member.revoking.get(&partition));
+            since.is_some_and(|since| *since <= epoch)
+        };
+        let mut partitions = request.topics.iter().flat_map(|offsets| {
+            offsets.partitions.iter().map(|(partition, _)| (offsets.topic.id, *partition))
+        });
+        match request.generation.filter(|_| !member.is_away) {
+            Some(epoch) if epoch == member.epoch => Ok(()),
+            Some(epoch) if epoch < member.epoch && partitions.all(|it| has_since(epoch, it)) => Ok(()),
+            // Producers and classic consumers do not know the other error.
+            _ if is_transactional || member.classic.is_some() => Err(GroupError::IllegalGeneration),
+            _ => Err(GroupError::StaleMemberEpoch),
+        }
+    }
+
+    pub(in crate::group) fn check_fetch(
+        &self,
+        id: &MemberId,
+        epoch: Option<Generation>,
+    ) -> Result<(), GroupError> {
+        let member = &self.members.check(id, None)?.stored;
+        if epoch == Some(member.epoch) { Ok(()) } else { Err(GroupError::StaleMemberEpoch) }
+    }
+
+    /// Takes the topics that the group still reads out of a request to delete offsets, and returns their names.
+    pub(in crate::group) fn keep_subscribed(&self, topics: &mut Vec<TopicPartitions>) -> Vec<TopicName> {
+        let interests = self.members.iter().map(|(_, member)| &member.stored.interest);
+        let named: BTreeSet<&str> = interests.flat_map(|it| &it.topics).map(String::as_str).collect();
+        // A pattern that the assignor has not seen yet may match anything.
+        let (has_patterns, has_target) = (self.members.patterns() > 0, self.has_target());
+        let is_read = |topic: &GroupTopic| {
+            named.contains(topic.name.as_str())
+                || has_patterns && (!has_target || self.assigning.topics.contains(&topic.id))
+        };
+        topics.extract_if(.., |it| is_read(&it.topic)).map(|it| it.topic.name).collect()
+    }
+}

@@ -1,0 +1,102 @@
+//! The regular expression of a subscription. Kafka's syntax is that of RE2, and a pattern must match the whole name.
+
+use broker_core::service::group::GroupError;
+use regex::bytes::{Regex, RegexBuilder};
+
+/// The longest pattern, in bytes.
+pub const PATTERN_BYTES_MAX: usize = 4096;
+/// The most memory for a compiled pattern, and again for its cache. Matching takes time in proportion to it.
+const COMPILED_BYTES_MAX: usize = 256 << 10;
+
+/// A compiled pattern.
+#[derive(Debug)]
+pub(in crate::group) struct Pattern(Regex);
+
+impl Pattern {
+    /// # Errors
+    /// [`GroupError::InvalidPattern`]
+    pub(in crate::group) fn new(text: &str) -> Result<Self, GroupError> {
+        if text.len() > PATTERN_BYTES_MAX {
+            return Err(GroupError::InvalidPattern(format!("it has more than {PATTERN_BYTES_MAX} bytes")));
+        }
+        let text = unquoted(text);
+        // Alone first, because `a)|(b` would be valid within the group.
+        compile(&text)?;
+        compile(&format!("^(?:{text})$")).map(Self)
+    }
+
+    pub(super) fn matches(&self, topic: &str) -> bool {
+        self.0.is_match(topic.as_bytes())
+    }
+}
+
+fn compile(text: &str) -> Result<Regex, GroupError> {
+    let mut builder = RegexBuilder::new(text);
+    // The names of topics are ASCII.
+    builder.unicode(false).size_limit(COMPILED_BYTES_MAX).dfa_size_limit(COMPILED_BYTES_MAX);
+    builder.build().map_err(|error| {
+        // The lines before the last one repeat the pattern.
+        let error = error.to_string();
+        let cause = error.lines().last().unwrap_or_default();
+        GroupError::InvalidPattern(cause.trim_start_matches("error: ").to_owned())
+    })
+}
+
+/// Replaces `\Q...\E`, which Java's `Pattern.quote` makes and the regex crate lacks.
+fn unquoted(mut rest: &str) -> String {
+    let mut text = String::new();
+    while let Some((plain, escaped)) = rest.split_once('\\') {
+        text.push_str(plain);
+        if let Some(quoted) = escaped.strip_prefix('Q') {
+            let (literal, after) = quoted.split_once("\\E").unwrap_or((quoted, ""));
+            text.push_str(&regex::escape(literal));
+            rest = after;
+        } else {
+            let mut characters = escaped.chars();
+            text.push('\\');
+            text.extend(characters.next());
+            rest = characters.as_str();
+        }
+    }
+    text + rest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_matches_whole_names() {
+        for (pattern, name, expected) in [
+            ("^topic", "topic-1", false),
+            ("^topic.*", "topic-1", true),
+            ("a|ab", "ab", true),
+            ("a|b", "ab", false),
+            ("(^a.*)|(^b\\d+)", "b12", true),
+            ("(?i)ORDERS", "orders", true),
+            ("\\Qa.b\\E-\\w", "a.b-1", true),
+            ("\\Qa.b\\E-\\w", "axb-1", false),
+            ("\\Qa.b", "a.b", true),
+            ("\\\\Q|x.", "xy", true),
+        ] {
+            assert_eq!(Pattern::new(pattern).expect("valid").matches(name), expected, "{pattern} and {name}");
+        }
+    }
+
+    #[test]
+    fn an_invalid_or_huge_pattern_is_refused_with_the_cause() {
+        let long = "a".repeat(PATTERN_BYTES_MAX + 1);
+        for (pattern, cause) in [
+            ("[", "unclosed character class"),
+            ("a)|(b", "unopened group"),
+            ("(?=a)", "look-around"),
+            ("a\\", "incomplete escape"),
+            ("(a{1000}){1000}", "size limit"),
+            (&long, "more than 4096 bytes"),
+        ] {
+            let error = Pattern::new(pattern).expect_err("invalid").to_string();
+            assert!(error.contains(cause) && !error.contains('\n'), "{error}");
+        }
+        assert!(Pattern::new(&long[1..]).is_ok());
+    }
+}
