@@ -5,12 +5,16 @@
 //! - [`record`]: record batches as bytes.
 //! - [`service`]: the traits through which the protocol reaches a broker. Start here.
 //! - [`participant`]: the rules by which partitions and groups take part in transactions.
+//! - [`search`]: finds records by time.
+//! - [`share`]: the delivery state of share groups.
 //! - [`partition`]: the state machine of a partition, and its reader.
 #![forbid(unsafe_code)]
 
 pub mod participant;
 pub mod partition;
 pub mod record;
+pub mod search;
 pub mod service;
+pub mod share;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

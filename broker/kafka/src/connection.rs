@@ -148,6 +148,7 @@ where
         closed = lacks_login(&context, &session) => closed,
         written = &mut writer => return written.err().unwrap_or(Closed::Frame(FrameError::Closed)),
     };
+    session.share_sessions.end();
     if matches!(closed, Closed::Frame(FrameError::Closed) | Closed::Stopping) {
         // The client may have closed only its sending half, and still read.
         drop(reader);
@@ -455,7 +456,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     async fn await_debt(&mut self) -> Result<(), Closed> {
         let kind = match ApiKey::try_from(self.frames.api_key().await?) {
             Ok(ApiKey::Produce) => QuotaKind::Produce,
-            Ok(ApiKey::Fetch) => QuotaKind::Fetch,
+            Ok(ApiKey::Fetch | ApiKey::ShareFetch) => QuotaKind::Fetch,
             _ => return Ok(()),
         };
         if !self.settled.contains(&kind) {

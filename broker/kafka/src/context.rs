@@ -13,6 +13,7 @@ use crate::pool::Share;
 use crate::request_metrics::RequestMetrics;
 use crate::response_budget::ResponseBudget;
 use crate::sasl::Authenticator;
+use crate::share_session::ShareSessions;
 use crate::throttle::Throttle;
 use crate::wire::Api;
 
@@ -38,6 +39,8 @@ pub(crate) struct ServerContext {
     pub(crate) audit: Arc<Audit>,
     /// Slows down clients that write or read too much.
     pub(crate) throttle: Arc<Throttle>,
+    /// The share sessions of all connections.
+    pub(crate) share_sessions: Arc<ShareSessions>,
 }
 
 impl ServerContext {
@@ -54,6 +57,7 @@ impl ServerContext {
             request_metrics: Arc::new(RequestMetrics::new(served)),
             audit: Arc::default(),
             throttle: Arc::default(),
+            share_sessions: Arc::default(),
             limits,
         }
     }
@@ -76,6 +80,7 @@ impl ServerContext {
             request_metrics: self.request_metrics.clone(),
             audit: self.audit.clone(),
             throttle: self.throttle.clone(),
+            share_sessions: self.share_sessions.clone(),
         }
     }
 

@@ -37,6 +37,7 @@ mod response_budget;
 pub mod sasl;
 mod server;
 pub mod session;
+mod share_session;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]

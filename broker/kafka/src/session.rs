@@ -17,6 +17,7 @@ use crate::clients::Slot;
 use crate::outside::OutsideAddresses;
 use crate::principal::Principal;
 use crate::sasl::{LoginError, SaslState};
+use crate::share_session::OpenedSessions;
 
 /// Facts about the client of one connection, for its requests and for log lines.
 #[derive(Debug)]
@@ -36,6 +37,8 @@ pub struct Session {
     paused_until: Mutex<Option<Instant>>,
     software: OnceLock<Software>,
     fetch_session: Mutex<Option<Box<FetchSession>>>,
+    /// The share sessions that end with this connection.
+    pub(crate) share_sessions: OpenedSessions,
     /// `None` if the client did not come through the Kafka port.
     slot: Option<Slot>,
 }
@@ -71,6 +74,7 @@ impl Session {
             paused_until: Mutex::default(),
             software: OnceLock::new(),
             fetch_session: Mutex::default(),
+            share_sessions: OpenedSessions::default(),
             slot: None,
         }
     }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::record::Offset;
+use crate::share::Settle;
 
 /// A command to all replicas of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,13 +103,33 @@ impl UseTransactions {
     }
 }
 
+impl Settle {
+    /// The answer of the state machine if it has applied the changes. Otherwise the answer is empty.
+    pub const APPLIED: &[u8] = b"applied";
+
+    /// Encodes the command.
+    pub fn to_bytes(&self) -> Bytes {
+        // Numbers are written into a growing vector, which cannot fail.
+        postcard::to_allocvec(&AnyCommand::Settle(self.clone())).map(Bytes::from).unwrap_or_default()
+    }
+
+    /// Decodes the command. `None` if the bytes are anything else.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        match AnyCommand::from_bytes(bytes)? {
+            AnyCommand::Settle(settle) => Some(settle),
+            _ => None,
+        }
+    }
+}
+
 /// All commands, as they are encoded in the log. [`Command`] is exhaustive, so later ones are added only here.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum AnyCommand {
     StartAt(Offset),
     Seal(Seal),
     BeginPass(BeginPass),
     UseTransactions(UseTransactions),
+    Settle(Settle),
 }
 
 impl AnyCommand {

@@ -38,6 +38,7 @@ use super::summary::{BatchKind, BatchSummary, Placed};
 use super::transactions::TxnEvent;
 use crate::record::{LeaderEpoch, Offset, patch};
 use crate::service::{ActiveProducer, Leadership, OpenTransaction, PartitionView};
+use crate::share::Settle;
 
 /// The replicated state of one partition: its next offset, its producers, its leader epochs and the positions of its
 /// batches.
@@ -400,6 +401,12 @@ impl LogMachine for PartitionMachine {
                 }
                 Ok(answer)
             }
+            Some(AnyCommand::Settle(settle)) => {
+                match self.state.settle(&settle, LeaderEpoch::from_term(id.term)) {
+                    true => Ok(Bytes::from_static(Settle::APPLIED)),
+                    false => Ok(answer),
+                }
+            }
             None => {
                 self.publish();
                 Ok(answer)
@@ -412,20 +419,40 @@ impl LogMachine for PartitionMachine {
     }
 
     fn snapshot(&self) -> Option<WriteState> {
-        let Inner { index, epochs, start, end, seals, base, transactions } = self.state.with(Inner::clone);
+        let Inner { index, epochs, start, end, seals, base, transactions, deliveries } =
+            self.state.with(Inner::clone);
         let (applied, producers) = (self.applied, self.state.producers.lock().table.store());
         Some(Box::new(move |out| {
-            Stored { applied, start, end, epochs, producers, index: index.store(), seals, base, transactions }
-                .write(out)
+            Stored {
+                applied,
+                start,
+                end,
+                epochs,
+                producers,
+                index: index.store(),
+                seals,
+                base,
+                transactions,
+                deliveries,
+            }
+            .write(out)
         }))
     }
 
     fn restore(&mut self, state: &mut dyn io::Read) -> Result<(), CannotApply> {
         let stored = Stored::read(state).map_err(|error| CannotApply(error.to_string()))?;
-        let Stored { applied, start, end, epochs, producers, index, seals, base, transactions } =
+        let Stored { applied, start, end, epochs, producers, index, seals, base, transactions, deliveries } =
             stored.ok_or_else(newer)?;
-        let inner =
-            Inner { index: BatchIndex::restore(index), epochs, start, end, seals, base, transactions };
+        let inner = Inner {
+            index: BatchIndex::restore(index),
+            epochs,
+            start,
+            end,
+            seals,
+            base,
+            transactions,
+            deliveries,
+        };
         (self.first_needed, self.stable) = (inner.first_needed(), inner.stable());
         (self.applied, self.start, self.committed_end) = (applied, start, end);
         self.state.producers.lock().table.restore(producers);

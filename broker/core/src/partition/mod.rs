@@ -15,6 +15,7 @@ mod answer;
 mod base;
 pub mod cleaner;
 mod command;
+mod deliveries;
 mod early;
 mod ends;
 mod epochs;

@@ -149,7 +149,7 @@ impl<'a> BatchRead<'a> {
         mut range: LogRange,
         entries: &[Entry],
     ) -> Result<Option<Place>, MissingRecords> {
-        let (piece, mut read, mut has_step) = (self.piece(), 0, false);
+        let (piece, mut read, mut has_passed) = (self.piece(), 0, false);
         self.from = self.from.max(range.dirty_from);
         for entry in entries {
             read += entry.payload.len();
@@ -158,10 +158,10 @@ impl<'a> BatchRead<'a> {
             let summary =
                 (entry.kind == EntryKind::Batch).then(|| BatchSummary::of(&entry.payload)).flatten();
             let Some(summary) = summary.filter(|it| it.base_offset == range.from.base_offset) else {
-                has_step |= is_step(&entry.payload);
+                has_passed |= entry.kind == EntryKind::Command || is_step(&entry.payload);
                 continue;
             };
-            (range.from.base_offset, has_step) = (summary.end(), false);
+            (range.from.base_offset, has_passed) = (summary.end(), false);
             if summary.end() > self.from {
                 if summary.end() > self.until || !self.fits(entry.payload.len()) {
                     return Ok(None);
@@ -173,8 +173,8 @@ impl<'a> BatchRead<'a> {
         if range.from.index > range.last {
             return if self.batches.is_empty() { Err(MissingRecords(self.from)) } else { Ok(None) };
         }
-        // Gigabytes of chunks may follow. The next batch begins a block, so the index knows its entry.
-        if has_step && let Some(Place::Dirty(next)) = self.state.locate(self.from) {
+        // Gigabytes of chunks or acknowledgements may follow. The next batch then begins a block, so the index knows its entry.
+        if has_passed && let Some(Place::Dirty(next)) = self.state.locate(self.from) {
             let is_further = next.from.index > range.from.index;
             return Ok(Some(Place::Dirty(if is_further { next } else { range })));
         }

@@ -6,6 +6,7 @@ use raft_core::LogId;
 use serde::{Deserialize, Serialize};
 
 use super::base::Base;
+use super::deliveries::Deliveries;
 use super::epochs::EpochTable;
 use super::index::StoredIndex;
 use super::producers::{self, ProducerId, Window};
@@ -22,6 +23,8 @@ const FORMAT_WITH_SEALS: u8 = 2;
 const FORMAT_WITH_BASE: u8 = 3;
 /// The format after [`UseTransactions`](super::UseTransactions): optional seals, an optional base and the transactions follow.
 const FORMAT_WITH_TRANSACTIONS: u8 = 4;
+/// The format after a [`Settle`](crate::share::Settle): those three follow, each optional, and then the deliveries.
+const FORMAT_WITH_DELIVERIES: u8 = 5;
 
 /// The state after the entry `applied`.
 #[derive(Debug, Serialize, Deserialize)]
@@ -39,11 +42,17 @@ pub(super) struct Stored {
     pub(super) base: Option<Base>,
     #[serde(skip)]
     pub(super) transactions: Option<Transactions>,
+    #[serde(skip)]
+    pub(super) deliveries: Option<Deliveries>,
 }
 
 impl Stored {
     pub(super) fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
         let written = match (&self.seals, &self.base, &self.transactions) {
+            (seals, base, transactions) if self.deliveries.is_some() => postcard::to_io(
+                &(FORMAT_WITH_DELIVERIES, self, seals, base, transactions, &self.deliveries),
+                out,
+            ),
             (None, None, None) => postcard::to_io(&(FORMAT, self), out),
             (Some(seals), None, None) => postcard::to_io(&(FORMAT_WITH_SEALS, self, seals), out),
             (seals, Some(base), None) => postcard::to_io(&(FORMAT_WITH_BASE, self, seals, base), out),
@@ -76,6 +85,11 @@ impl Stored {
                     .ok()
                     .map(|(stored, seals, base, it)| Self { seals, base, transactions: Some(it), ..stored })
             }
+            Some((&FORMAT_WITH_DELIVERIES, content)) => {
+                postcard::from_bytes(content).ok().map(|(stored, seals, base, transactions, deliveries)| {
+                    Self { seals, base, transactions, deliveries, ..stored }
+                })
+            }
             _ => None,
         };
         if stored.as_ref().is_some_and(|stored| !stored.is_sound()) {
@@ -95,5 +109,6 @@ impl Stored {
             && self.seals.as_ref().is_none_or(|seals| seals.is_sound() && seals.last <= self.end)
             && self.base.as_ref().is_none_or(|base| base.is_sound(self.start, self.end))
             && self.transactions.as_ref().is_none_or(|transactions| transactions.is_sound(self.end))
+            && self.deliveries.as_ref().is_none_or(|deliveries| deliveries.ledger.is_sound())
     }
 }

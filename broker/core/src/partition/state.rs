@@ -10,6 +10,7 @@ use raft_core::LogIndex;
 
 use super::base::Base;
 use super::command::BeginPass;
+use super::deliveries::Deliveries;
 use super::ends::ReadEnds;
 use super::epochs::EpochTable;
 use super::expiry::Expired;
@@ -25,6 +26,7 @@ use crate::participant::MarkerCount;
 use crate::record::{BatchHeader, LeaderEpoch, Offset};
 use crate::service::transaction::Txn;
 use crate::service::{CompactionStatus, ProducerIdentity};
+use crate::share::{Ledger, Settle};
 
 /// The positions of a partition's committed batches, and its leader epochs.
 #[derive(Debug, Default)]
@@ -49,6 +51,7 @@ pub(super) struct Inner {
     pub(super) seals: Option<Seals>,
     pub(super) base: Option<Base>,
     pub(super) transactions: Option<Transactions>,
+    pub(super) deliveries: Option<Deliveries>,
 }
 
 impl Inner {
@@ -176,11 +179,12 @@ impl PartitionState {
         let follows_seal = inner.seals.as_ref().is_some_and(|seals| seals.last == place.base_offset);
         // A block that spanned chunks would pin them, and readers would scan them.
         let follows_step = inner.base.as_ref().is_some_and(|base| base.stepped_at == place.base_offset);
+        let follows_settles = inner.deliveries.as_mut().is_some_and(Deliveries::take_mark);
         inner.index.note(
             place,
             batch.summary.bytes,
             batch.summary.max_timestamp,
-            follows_seal || follows_step,
+            follows_seal || follows_step || follows_settles,
         );
         inner.end = batch.summary.end();
         inner.stable()
@@ -223,6 +227,21 @@ impl PartitionState {
 
     pub(super) fn appended(&self) -> MutexGuard<'_, Option<OpenTxns>> {
         self.appended.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Applies a [`Settle`] that the leader of `epoch` has appended. Returns whether that leader has made it.
+    pub(super) fn settle(&self, settle: &Settle, epoch: LeaderEpoch) -> bool {
+        let counts = settle.epoch == epoch;
+        self.lock().deliveries.get_or_insert_default().note(settle, counts);
+        counts
+    }
+
+    /// Looks at the committed delivery state of the share groups.
+    pub fn ledger<T>(&self, look: impl FnOnce(&Ledger) -> T) -> T {
+        match &self.lock().deliveries {
+            Some(deliveries) => look(&deliveries.ledger),
+            None => look(&Ledger::default()),
+        }
     }
 
     /// Applies a [`Seal`](super::Seal).

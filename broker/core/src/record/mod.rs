@@ -14,6 +14,7 @@
 //! - `lookup`: finds records by time.
 //! - `content`: reads keys and values, for HTTP and for our client.
 //! - `control`, `isolation`: the markers of transactions, and what consumers do with them.
+//! - `excerpt`: cuts single records out of a batch, for share groups.
 //! - `decoded`, `rewrite`: read, filter and merge stored batches, for the cleaner.
 
 pub mod builder;
@@ -24,6 +25,7 @@ mod content;
 mod control;
 mod decoded;
 mod error;
+mod excerpt;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 pub(crate) mod header;
@@ -45,6 +47,7 @@ pub use content::{Content, contents};
 pub use control::ControlBatch;
 pub use decoded::{DecodedBatch, StoredRecord};
 pub use error::{BatchError, RecordError};
+pub use excerpt::{excerpt, record_offsets};
 pub use header::{BatchHeader, HEADER_BYTES, MAGIC};
 pub use isolation::{Isolation, Visibility};
 pub use lookup::{Located, first_at_or_after, newest};

@@ -78,6 +78,11 @@ impl<'a> Records<'a> {
         body.is_empty().then_some(WholeRecord { head, key, value, headers, content })
     }
 
+    /// Takes the next record, and reads only its beginning.
+    pub(super) fn next_head(&mut self) -> Option<Record> {
+        take_head(&mut self.body()?)
+    }
+
     /// Takes the next record, without its length.
     fn body(&mut self) -> Option<&'a [u8]> {
         let length = usize::try_from(varint(&mut self.rest)?).ok()?;

@@ -9,6 +9,7 @@
 //! - [`Partitions`]: appends record batches to a partition, and opens it for reading ([`PartitionRead`]).
 //! - [`Security`]: who may do what.
 //! - [`Groups`](group::Groups): shares the partitions of topics among the members of a group, and keeps their offsets.
+//! - [`SharePartitions`](share::SharePartitions): locks records for the members of share groups, and settles them.
 //! - [`Transactions`](transaction::Transactions): coordinates transactions, and takes part in them.
 //!
 //! Brokers are [`NodeId`](raft_core::NodeId)s; topics have the names and ids of [`manager_metadata`]. Errors say what happened.
@@ -49,12 +50,28 @@ pub use topic_admin::{CreatedTopic, Intent, NewTopic, TopicError};
 ///
 /// It is used as a trait object, so that the request handlers are compiled once, in their own crate.
 pub trait Backend:
-    Catalog + Admin + Configs + Quorum + Partitions + Security + group::Groups + transaction::Transactions
+    Catalog
+    + Admin
+    + Configs
+    + Quorum
+    + Partitions
+    + Security
+    + group::Groups
+    + share::SharePartitions
+    + transaction::Transactions
 {
 }
 
 impl<
-    T: Catalog + Admin + Configs + Quorum + Partitions + Security + group::Groups + transaction::Transactions,
+    T: Catalog
+        + Admin
+        + Configs
+        + Quorum
+        + Partitions
+        + Security
+        + group::Groups
+        + share::SharePartitions
+        + transaction::Transactions,
 > Backend for T
 {
 }

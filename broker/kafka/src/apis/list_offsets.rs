@@ -7,12 +7,11 @@
 //! Kafka answers the replica id -2 from any replica's own state, for tools that only look. We skip the confirmation for it,
 //! so that polling thousands of partitions takes no round trip for each.
 
-mod search;
-
 use std::collections::HashMap;
 use std::time::Duration;
 
 use broker_core::record::{Isolation, LeaderEpoch, Located, Offset};
+use broker_core::search::{Search, first_batch};
 use broker_core::service::{Backend, PartitionError, PartitionView, TopicKey};
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
@@ -24,7 +23,6 @@ use kafka_protocol::messages::list_offsets_response::{
 use manager_metadata::access::Operation;
 use tokio::time::Instant;
 
-use self::search::{Search, first_batch};
 use super::call::{Call, CallError};
 use super::leader_epoch::check_leader_epoch;
 use crate::context::ServerContext;

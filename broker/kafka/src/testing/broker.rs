@@ -17,6 +17,7 @@ use raft_core::{LogIndex, NodeId};
 use tokio::sync::{oneshot, watch};
 
 use super::groups::FakeGroups;
+use super::share_partitions::FakeShareRuntimes;
 use super::transactions::FakeTransactions;
 
 pub(crate) use super::partitions::FakePartition;
@@ -65,6 +66,7 @@ pub struct FakeBroker {
     pub(crate) meanwhile: Mutex<Option<AccessChange>>,
     pub(crate) groups: OnceLock<FakeGroups>,
     pub(super) transactions: OnceLock<FakeTransactions>,
+    pub(super) share_runtimes: Mutex<FakeShareRuntimes>,
 }
 
 pub(crate) fn epoch(number: i32) -> LeaderEpoch {
@@ -99,6 +101,7 @@ impl FakeBroker {
             metadata: Mutex::new(Self::metadata()),
             groups: OnceLock::new(),
             transactions: OnceLock::new(),
+            share_runtimes: Mutex::default(),
         }
     }
 

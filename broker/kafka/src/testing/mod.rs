@@ -6,6 +6,7 @@ mod configs;
 pub mod fuzz;
 mod groups;
 mod partitions;
+mod share_partitions;
 mod transactions;
 
 pub use broker::{Commits, FakeBroker, broker};

@@ -6,6 +6,7 @@
 //! - `header` reads which `Api` a request is for, and in which version.
 //! - `guard` walks over the body and checks its counts; `shape` describes the body to it.
 //! - `codec` decodes the body, and later encodes the response. `errors` tells whether that reports an error.
+//! - `extended` adds the versions that the generated codecs lack.
 //! - `reply` holds the encoded response until it is sent.
 //!
 //! `cursor` reads single numbers and strings for all of them.
@@ -15,6 +16,7 @@ pub mod client;
 mod codec;
 mod cursor;
 mod errors;
+mod extended;
 mod frame;
 mod guard;
 mod header;
@@ -25,6 +27,7 @@ pub(crate) use api::Api;
 pub(crate) use codec::{CheckedBody, EncodeError, encode, encode_as, text};
 pub(crate) use cursor::{Cursor, Layout, Malformed};
 pub(crate) use errors::ResponseBody;
+pub(crate) use extended::Extended;
 pub(crate) use frame::{FrameError, FrameMemory, FrameReader};
 pub(crate) use guard::ELEMENTS_MAX;
 pub(crate) use header::{HeaderError, Request, RequestMemory};

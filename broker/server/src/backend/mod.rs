@@ -5,7 +5,9 @@ mod assignment;
 mod catalog;
 mod configs;
 mod coordinators;
+mod dead_letters;
 mod first_use;
+mod forward;
 mod groups;
 mod history;
 mod participation;
@@ -16,6 +18,8 @@ mod producer_ids;
 mod quorum;
 pub(crate) mod reassignments;
 pub(crate) mod remote_leaders;
+mod share_partitions;
+mod share_upkeep;
 mod topic_changes;
 pub(crate) mod topic_defaults;
 mod topic_errors;
@@ -39,10 +43,12 @@ use raft_core::{GroupId, NodeId};
 use raft_net::{Founders, GroupStatus, HostPort, NodeHandle, Queue};
 use tokio::time::{Instant, sleep};
 
+use self::forward::Transfers;
 use self::history::History;
 use self::produce::Producing;
 use self::producer_ids::ProducerIdPool;
 use self::remote_leaders::RemoteLeaders;
+use self::share_partitions::ShareRuntimes;
 use self::topic_changes::TopicChanges;
 use self::topic_defaults::TopicDefaults;
 use crate::leaders;
@@ -63,6 +69,8 @@ pub struct ClusterBackend {
     history: Mutex<History>,
     producing: Producing,
     producer_ids: ProducerIdPool,
+    share_runtimes: ShareRuntimes,
+    transfers: Transfers,
     topic_changes: TopicChanges,
     settings: BrokerSettings,
     managers: Vec<(NodeId, HostPort)>,
@@ -90,6 +98,8 @@ impl ClusterBackend {
             history: Mutex::default(),
             producing,
             producer_ids: ProducerIdPool::default(),
+            share_runtimes: ShareRuntimes::new(),
+            transfers: Transfers::default(),
             topic_changes,
             settings,
             managers: managers.iter().map(|(id, address)| (id, address.clone())).collect(),

@@ -17,8 +17,8 @@ use raft_core::GroupId;
 use raft_net::IncomingCall;
 use tokio::task::JoinSet;
 
-use super::ClusterBackend;
 use super::partitions::Usage;
+use super::{ClusterBackend, forward};
 
 /// How long a participant waits for the coordinator, which may wait a second for the last markers.
 const JOIN_TIME: Duration = Duration::from_secs(3);
@@ -39,6 +39,10 @@ impl ClusterBackend {
     }
 
     async fn serve_call(self: Arc<Self>, call: IncomingCall) {
+        if call.request().first() == Some(&forward::PART) {
+            let response = Box::pin(self.take_part(call.caller(), call.request())).await;
+            return self.handle().respond(call, response).await;
+        }
         let response = match Call::from_bytes(call.request()) {
             Some(Call::Join(join)) => Response::Joined(self.join_here(join).await),
             Some(Call::Mark { marker, participants }) => {

@@ -1,5 +1,10 @@
 //! Share groups (KIP-932): the members of a group share each partition, and acknowledge its records one by one.
 
+mod delivery;
 mod progress;
 
+pub use delivery::{
+    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, LEASE_EPOCH_TAG, LockOwner,
+    NO_SESSION, ShareError, SharePartition, SharePartitions,
+};
 pub use progress::{SHARE_PROGRESS_TAG, ShareProgress};

@@ -5,25 +5,26 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use broker_core::record::{Batch, Batches, Compression, Located, Offset, first_from, newest_from};
-use broker_core::service::{PartitionError, PartitionRead, ReadLimit};
+use crate::record::{Batch, Batches, Compression, Located, Offset, first_from, newest_from};
+use crate::service::{PartitionError, PartitionRead, ReadLimit};
 use tokio::sync::Semaphore;
 
 /// A search reads this many bytes at once, which is most often a whole block of the index.
 const SCAN_BYTES: usize = 128 << 10;
 
 /// A search in one partition.
-pub(super) struct Search<'a> {
-    pub(super) partition: &'a dyn PartitionRead,
+pub struct Search<'a> {
+    /// Its records.
+    pub partition: &'a dyn PartitionRead,
     /// The log start. It may lie in the middle of a batch.
-    pub(super) start: Offset,
+    pub start: Offset,
     /// Limits how many threads decompress batches.
-    pub(super) turns: &'a Arc<Semaphore>,
+    pub turns: &'a Arc<Semaphore>,
 }
 
 impl Search<'_> {
     /// The first record with this timestamp or a later one.
-    pub(super) async fn first_at_or_after(&self, time: i64) -> Result<Option<Located>, PartitionError> {
+    pub async fn first_at_or_after(&self, time: i64) -> Result<Option<Located>, PartitionError> {
         let (start, mut from) = (self.start, self.start);
         while let Some(range) = self.partition.search_range(from, time) {
             let (batches, next) = self.read(range).await?;
@@ -37,7 +38,7 @@ impl Search<'_> {
     }
 
     /// The record with the largest timestamp, or the first of several.
-    pub(super) async fn newest(&self) -> Result<Option<Located>, PartitionError> {
+    pub async fn newest(&self) -> Result<Option<Located>, PartitionError> {
         let mut best = None;
         if let Some(guess) = self.partition.latest_from(self.start)
             && let Some(batch) = first_batch(self.partition, guess).await?
@@ -81,30 +82,41 @@ impl Search<'_> {
         Ok((batches, next))
     }
 
-    /// Calls `find`, on another thread if that can take milliseconds.
     async fn examine(
         &self,
         batches: Vec<Batch>,
         find: impl FnOnce(&[Batch]) -> Option<Located> + Send + 'static,
     ) -> Result<Option<Located>, PartitionError> {
-        let is_quick =
-            |it: &Batch| it.header().compression() == Ok(Compression::None) && it.bytes().len() <= SCAN_BYTES;
-        if batches.iter().all(is_quick) {
-            tokio::task::consume_budget().await;
-            return Ok(find(&batches));
-        }
-        // No one closes this semaphore. The work goes on if the client disconnects, so the thread holds the permit.
-        let turn = self.turns.clone().acquire_owned().await.ok();
-        let working = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
-            find(&batches)
-        });
-        working.await.map_err(|_| PartitionError::Stopping)
+        examine(self.turns, batches.iter().all(is_quick), move || find(&batches)).await
     }
 }
 
+/// Whether the records of a batch can be read in much less than a millisecond.
+pub(crate) fn is_quick(batch: &Batch) -> bool {
+    batch.header().compression() == Ok(Compression::None) && batch.bytes().len() <= SCAN_BYTES
+}
+
+/// Does work on batches, on another thread unless it [is quick](is_quick). `turns` limits the number of such threads.
+pub(crate) async fn examine<T: Send + 'static>(
+    turns: &Arc<Semaphore>,
+    is_quick: bool,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, PartitionError> {
+    if is_quick {
+        tokio::task::consume_budget().await;
+        return Ok(work());
+    }
+    // No one closes this semaphore. The work goes on if the client disconnects, so the thread holds the permit.
+    let turn = turns.clone().acquire_owned().await.ok();
+    let working = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        work()
+    });
+    working.await.map_err(|_| PartitionError::Stopping)
+}
+
 /// The batch that contains `offset`; `None` at the high watermark.
-pub(super) async fn first_batch(
+pub async fn first_batch(
     partition: &dyn PartitionRead,
     offset: Offset,
 ) -> Result<Option<Batch>, PartitionError> {

@@ -1,0 +1,184 @@
+//! Acquiring the records of a share-partition, and acknowledging them.
+
+use std::hash::Hasher;
+use std::ops::Range;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use manager_metadata::TopicId;
+use siphasher::sip128::{Hasher128, SipHasher13};
+
+use crate::record::{LeaderEpoch, Offset};
+use crate::service::PartitionError;
+
+/// The session epoch of a ShareFetch or ShareAcknowledge without a share session, as the HTTP API sends them. The member id is
+/// then the owner of the locks, which outlive the connection.
+pub const NO_SESSION: i32 = i32::MIN;
+
+/// A tagged field of a partition in a ShareAcknowledge without a session: the leader epoch in which its records were acquired.
+pub const LEASE_EPOCH_TAG: i32 = 10_002;
+
+/// Who holds an acquisition lock: a share session, or a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LockOwner(pub u128);
+
+impl LockOwner {
+    /// An owner that nobody else can name.
+    pub fn random() -> Self {
+        Self(uuid::Uuid::new_v4().as_u128())
+    }
+
+    /// The owner with this name, on every broker.
+    pub fn named(name: &str) -> Self {
+        let mut hasher = SipHasher13::new();
+        hasher.write(name.as_bytes());
+        Self(hasher.finish128().as_u128())
+    }
+}
+
+/// What a member says of a record that it has acquired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AcknowledgeType {
+    /// No record has this offset.
+    Gap,
+    /// It is processed.
+    Accept,
+    /// Deliver it again.
+    Release,
+    /// It cannot be processed.
+    Reject,
+    /// The member needs the lock for another period (KIP-1222).
+    Renew,
+}
+
+impl AcknowledgeType {
+    /// Reads the number in a request.
+    pub fn from_wire(number: i8) -> Option<Self> {
+        let all = [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew];
+        all.get(usize::try_from(number).ok()?).copied()
+    }
+}
+
+/// The acknowledgements of one request for one partition. They take effect together or not at all.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Acknowledgements {
+    /// Who has acquired the records.
+    pub owner: LockOwner,
+    /// The leader epoch in which it did, if it says so.
+    pub leased_in: Option<LeaderEpoch>,
+    /// Sorted, not empty and not overlapping.
+    pub ranges: Vec<(Range<Offset>, AcknowledgeType)>,
+}
+
+/// How much one call may acquire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AcquireLimit {
+    /// The number of records.
+    pub records: u64,
+    /// Whether that holds even in the middle of a batch (KIP-1206).
+    pub is_strict: bool,
+    /// The size of the batches.
+    pub bytes: usize,
+    /// Whether the response has no records yet. Its first batch may exceed `bytes`.
+    pub is_first: bool,
+}
+
+/// Consecutive records that are locked now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AcquiredRecords {
+    /// Their offsets.
+    pub offsets: Range<Offset>,
+    /// The number of this delivery, from 1.
+    pub delivery_count: u16,
+}
+
+/// What a member has acquired in one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Acquired {
+    /// The locked records, in the order of their offsets.
+    pub records: Vec<AcquiredRecords>,
+    /// Batches that hold them, and perhaps others.
+    pub batches: Vec<Bytes>,
+    /// Whether this is the last delivery of a record, which must not share its response with others.
+    pub is_alone: bool,
+}
+
+impl Acquired {
+    /// The number of locked records.
+    pub fn count(&self) -> u64 {
+        self.records.iter().map(|it| it.offsets.end.since(it.offsets.start)).sum()
+    }
+}
+
+/// Why records were not acquired or acknowledged. Nothing has changed, except perhaps after [`PartitionError::Unknown`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ShareError {
+    /// The partition cannot be used here.
+    #[error(transparent)]
+    Partition(#[from] PartitionError),
+    /// No member of the group has asked for the topic.
+    #[error("the share group is not subscribed to this topic")]
+    NotSubscribed,
+    /// The lock has expired, has ended with its session or its leader, or has never been this member's.
+    #[error("this member holds no acquisition lock on offset {0}")]
+    LockLost(Offset),
+    /// The group does not allow renewals.
+    #[error("the group's share.renew.acknowledge.enable is false")]
+    RenewDisabled,
+    /// The managers refuse the group or its subscription, for this reason.
+    #[error("{0}")]
+    Refused(String),
+    /// The group or its subscription is new, and the managers have not answered.
+    #[error("a new subscription needs the managers, which do not answer; try again")]
+    NoManagers,
+}
+
+/// One partition for one share group, on its leader.
+#[async_trait]
+pub trait SharePartition: Send + Sync + 'static {
+    /// The epoch of the leader.
+    fn leader_epoch(&self) -> LeaderEpoch;
+
+    /// Commits where the group starts, unless that is done.
+    async fn begin(&self) -> Result<(), ShareError>;
+
+    /// Whether [`acquire`](Self::acquire) has anything to do: there may be records, or an error.
+    fn is_ready(&self) -> bool;
+
+    /// Waits until it [is ready](Self::is_ready).
+    async fn ready(&self);
+
+    /// Locks the first available records. Does not wait for any.
+    async fn acquire(&self, owner: LockOwner, limit: AcquireLimit) -> Result<Acquired, ShareError>;
+
+    /// Ends or renews locks. Returns once the result is committed.
+    async fn acknowledge(&self, acknowledgements: &Acknowledgements) -> Result<(), ShareError>;
+}
+
+/// The share-partitions that this broker leads.
+#[async_trait]
+pub trait SharePartitions: Send + Sync + 'static {
+    /// Opens a partition for a group, by this broker's metadata.
+    ///
+    /// # Errors
+    /// [`ShareError::NotSubscribed`], and [`ShareError::Partition`] unless this broker leads it.
+    fn share_partition(
+        &self,
+        group: &str,
+        topic: TopicId,
+        partition: i32,
+    ) -> Result<Box<dyn SharePartition>, ShareError>;
+
+    /// Creates the group unless it exists, and gives it a start in the topics in which it has none.
+    ///
+    /// # Errors
+    /// [`ShareError::Refused`], [`ShareError::NoManagers`].
+    async fn subscribe(&self, group: &str, topics: Vec<TopicId>) -> Result<(), ShareError>;
+
+    /// How long an acquisition lock of the group lasts.
+    fn lock_duration(&self, group: &str) -> Duration;
+
+    /// Releases all locks of an owner. Does not wait for the commit.
+    fn release_locks(&self, owner: LockOwner);
+}

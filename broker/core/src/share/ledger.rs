@@ -1,0 +1,189 @@
+//! The replicated delivery state of a partition. It is deterministic, and part of the partition's snapshot.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use rangemap::RangeMap;
+use serde::{Deserialize, Serialize};
+
+use super::settle::{Cause, Change, Outcome, Subscription, Transition};
+use crate::record::Offset;
+use crate::service::share::ShareProgress;
+
+/// The delivery state of all share groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ledger {
+    groups: BTreeMap<u64, GroupLedger>,
+}
+
+/// The delivery state of one group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupLedger {
+    reset: u64,
+    /// Kafka's share-partition start offset. All records before it are settled.
+    start: Offset,
+    /// The records from there on that were delivered or skipped.
+    #[serde(with = "listed")]
+    states: RangeMap<Offset, RecordState>,
+    archived: u64,
+    dead_lettered: u64,
+}
+
+/// The replicated state of a record. It only rises in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum RecordState {
+    /// It can be acquired, after this many failed deliveries.
+    Available(u16),
+    /// It waits for the dead-letter topic.
+    Archiving(Cause),
+    /// It is never delivered again.
+    Settled,
+}
+
+impl Ledger {
+    /// Applies a committed change.
+    pub fn apply(&mut self, change: &Change) {
+        let Subscription { group, reset } = change.of;
+        match (&change.transition, self.groups.get_mut(&group)) {
+            (Transition::Begin(start), known) if known.as_ref().is_none_or(|known| known.reset < reset) => {
+                self.groups.insert(group, GroupLedger::new(reset, *start));
+            }
+            (Transition::Forget, Some(known)) if known.reset == reset => drop(self.groups.remove(&group)),
+            (Transition::Records(offsets, outcome), Some(known)) if known.reset == reset => {
+                known.advance(offsets, *outcome);
+            }
+            _ => {}
+        }
+    }
+
+    /// The state of a group.
+    pub fn group(&self, group: u64) -> Option<&GroupLedger> {
+        self.groups.get(&group)
+    }
+
+    /// The state of each group.
+    pub fn groups(&self) -> impl Iterator<Item = (Subscription, &GroupLedger)> {
+        self.groups
+            .iter()
+            .map(|(group, ledger)| (Subscription { group: *group, reset: ledger.reset }, ledger))
+    }
+
+    /// Whether commands can lead to this state.
+    pub fn is_sound(&self) -> bool {
+        self.groups.values().all(|group| {
+            group.states.first_range_value().is_none_or(|(first, state)| {
+                first.start > group.start || first.start == group.start && *state != RecordState::Settled
+            })
+        })
+    }
+}
+
+impl GroupLedger {
+    /// The state of a group that starts at `start`.
+    pub fn new(reset: u64, start: Offset) -> Self {
+        Self { reset, start, states: RangeMap::new(), archived: 0, dead_lettered: 0 }
+    }
+
+    /// The number of the reset that it belongs to.
+    pub fn reset(&self) -> u64 {
+        self.reset
+    }
+
+    /// The first offset that is not settled.
+    pub fn start(&self) -> Offset {
+        self.start
+    }
+
+    /// The state of one record.
+    pub fn state(&self, offset: Offset) -> RecordState {
+        let unlisted = if offset < self.start { RecordState::Settled } else { RecordState::Available(0) };
+        self.states.get(&offset).copied().unwrap_or(unlisted)
+    }
+
+    /// The records after the start that were delivered or skipped.
+    pub fn states(&self) -> impl Iterator<Item = (&Range<Offset>, &RecordState)> {
+        self.states.iter()
+    }
+
+    /// Counts the records, of which the group can read the offsets `readable`. Only the leader knows the locked ones.
+    pub fn progress(&self, readable: Range<Offset>) -> ShareProgress {
+        let from = self.start.max(readable.start);
+        let mut progress = ShareProgress {
+            start_offset: Some(from.as_i64()),
+            lag: readable.end.since(from),
+            archived: self.archived,
+            dead_lettered: self.dead_lettered,
+            ..ShareProgress::default()
+        };
+        for (offsets, state) in self.states() {
+            let (all, kept) = (count(offsets), offsets.end.min(readable.end).since(offsets.start.max(from)));
+            match state {
+                RecordState::Available(_) => progress.retried += kept,
+                // Its letter is written even if retention has deleted the record.
+                RecordState::Archiving(_) => {
+                    progress.archiving += all;
+                    progress.lag += all - kept;
+                }
+                RecordState::Settled => progress.lag -= kept,
+            }
+        }
+        progress
+    }
+
+    fn advance(&mut self, offsets: &Range<Offset>, outcome: Outcome) {
+        let offsets = offsets.start.max(self.start)..offsets.end;
+        if offsets.is_empty() {
+            return;
+        }
+        let state = match outcome {
+            Outcome::Failed(count) => RecordState::Available(count),
+            Outcome::Archiving(cause) => RecordState::Archiving(cause),
+            Outcome::Settled | Outcome::Archived | Outcome::DeadLettered => RecordState::Settled,
+        };
+        let further = self.states.overlapping(&offsets).filter(|(_, known)| **known >= state);
+        let further: Vec<_> = further.map(|(range, known)| (overlap(range, &offsets), *known)).collect();
+        let moved = count(&offsets) - further.iter().map(|(range, _)| count(range)).sum::<u64>();
+        self.states.insert(offsets, state);
+        self.states.extend(further);
+        if matches!(outcome, Outcome::Archived | Outcome::DeadLettered) {
+            self.archived = self.archived.saturating_add(moved);
+        }
+        if outcome == Outcome::DeadLettered {
+            self.dead_lettered = self.dead_lettered.saturating_add(moved);
+        }
+        if let Some((first, RecordState::Settled)) = self.states.get_key_value(&self.start) {
+            let first = first.clone();
+            self.start = first.end;
+            self.states.remove(first);
+        }
+    }
+}
+
+pub(super) fn count(offsets: &Range<Offset>) -> u64 {
+    offsets.end.since(offsets.start)
+}
+
+pub(super) fn overlap(one: &Range<Offset>, other: &Range<Offset>) -> Range<Offset> {
+    one.start.max(other.start)..one.end.min(other.end)
+}
+
+/// Ranges as a sorted list.
+mod listed {
+    use serde::de::Error;
+    use serde::{Deserializer, Serializer};
+
+    use super::*;
+
+    type States = RangeMap<Offset, RecordState>;
+
+    pub(super) fn serialize<S: Serializer>(states: &States, out: S) -> Result<S::Ok, S::Error> {
+        states.iter().collect::<Vec<_>>().serialize(out)
+    }
+
+    pub(super) fn deserialize<'a, D: Deserializer<'a>>(bytes: D) -> Result<States, D::Error> {
+        let list = Vec::<(Range<Offset>, RecordState)>::deserialize(bytes)?;
+        let is_sound = list.iter().all(|(range, _)| Offset::ZERO <= range.start && range.start < range.end)
+            && list.is_sorted_by(|(one, _), (next, _)| one.end <= next.start);
+        is_sound.then(|| list.into_iter().collect()).ok_or_else(|| D::Error::custom("the ranges overlap"))
+    }
+}

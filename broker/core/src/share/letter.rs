@@ -1,0 +1,118 @@
+//! The records for a dead-letter topic (KIP-1191).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::Semaphore;
+
+use super::settle::{Cause, Subscription};
+use crate::record::builder::{self, NewRecord, Sequence};
+use crate::record::{Batch, Batches, Content, HEADER_BYTES, MAX_BATCH_BYTES, Offset, contents};
+use crate::search::{examine, is_quick};
+use crate::service::{PartitionError, PartitionRead, ReadLimit};
+
+/// How much is read for one batch of letters.
+const READ_BYTES: usize = 1 << 20;
+/// How much of a batch is decompressed to find its records.
+const PLAIN_BYTES_MAX: u64 = 64 << 20;
+
+/// Records that wait for the dead-letter topic of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Archiving {
+    /// The group.
+    pub of: Subscription,
+    /// Sorted, and not empty.
+    pub records: Vec<(Offset, Cause)>,
+}
+
+/// Writes the letters of one share-partition.
+#[derive(Clone, Copy, Debug)]
+pub struct DeadLetters<'a> {
+    /// The name of the group.
+    pub group: &'a str,
+    /// The topic that the records are in.
+    pub topic: &'a str,
+    /// Their partition.
+    pub partition: u32,
+    /// The largest batch that the dead-letter topic takes.
+    pub max_bytes: usize,
+}
+
+impl DeadLetters<'_> {
+    /// Reads the first of the records, and drops the others from `archiving`. One that retention or compaction has removed is not
+    /// in the result.
+    ///
+    /// # Errors
+    /// Those of [`PartitionRead::read`].
+    pub async fn originals(
+        partition: &dyn PartitionRead,
+        turns: &Arc<Semaphore>,
+        archiving: &mut Archiving,
+    ) -> Result<BTreeMap<Offset, Content>, PartitionError> {
+        let log_start = partition.watch().borrow().log_start;
+        let mut wanted: Vec<_> =
+            archiving.records.iter().map(|(at, _)| *at).filter(|at| *at >= log_start).collect();
+        let Some(first) = wanted.first() else { return Ok(BTreeMap::new()) };
+        let runs = partition.read(*first, ReadLimit::AtLeastOneBatch(READ_BYTES)).await?;
+        let batches: Result<Vec<Batch>, _> = runs.into_iter().flat_map(Batches::new).collect();
+        let mut batches = batches.map_err(|_| PartitionError::Storage)?;
+        let mut end = batches.last().map_or(first.plus(1), Batch::end_offset);
+        wanted.retain(|at| *at < end);
+        batches.retain(|it| wanted.iter().any(|at| (it.base_offset()..it.end_offset()).contains(at)));
+        let (originals, end) = examine(turns, batches.iter().all(is_quick), move || {
+            let (mut originals, mut bytes) = (BTreeMap::new(), 0);
+            let all =
+                batches.iter().flat_map(|it| contents(it, PLAIN_BYTES_MAX).into_iter().flatten().flatten());
+            for record in all.filter(|record| wanted.binary_search(&record.offset).is_ok()) {
+                if bytes >= MAX_BATCH_BYTES {
+                    end = record.offset;
+                    break;
+                }
+                bytes += [&record.key, &record.value].into_iter().flatten().map(Bytes::len).sum::<usize>();
+                originals.insert(record.offset, Content { headers: Bytes::new(), ..record });
+            }
+            (originals, end)
+        })
+        .await?;
+        archiving.records.retain(|(at, _)| *at < end);
+        Ok(originals)
+    }
+
+    /// One batch with the letters of the first records. Drops the others from `archiving`. A letter has the key and the value of its
+    /// original if that is given, and is not too large for the topic.
+    pub fn encode(&self, archiving: &mut Archiving, mut originals: BTreeMap<Offset, Content>) -> Bytes {
+        let most = self.max_bytes.saturating_sub(HEADER_BYTES);
+        let (mut letters, mut bytes) = (Vec::new(), 0);
+        for (offset, cause) in &archiving.records {
+            let bare = self.letter(*offset, *cause);
+            let copy =
+                originals.remove(offset).map(|it| NewRecord { key: it.key, value: it.value, ..bare.clone() });
+            let letter = copy.filter(|copy| copy.size() <= most).unwrap_or(bare);
+            bytes += letter.size();
+            if bytes > most && !letters.is_empty() {
+                break;
+            }
+            letters.push(letter);
+        }
+        archiving.records.truncate(letters.len());
+        builder::encode(Sequence { producer: -1, epoch: -1, first: -1 }, &letters)
+    }
+
+    fn letter(&self, offset: Offset, cause: Cause) -> NewRecord {
+        let (delivery_count, message) = match cause {
+            Cause::Rejected(count) => (count, "Offset rejected by client."),
+            Cause::Exhausted(count) => (count, "Offset delivery count exceeded the threshold."),
+        };
+        let headers = [
+            ("topic", self.topic.to_owned()),
+            ("partition", self.partition.to_string()),
+            ("offset", offset.to_string()),
+            ("group", self.group.to_owned()),
+            ("delivery.count", delivery_count.to_string()),
+            ("message", message.to_owned()),
+        ];
+        let headers = headers.map(|(name, value)| (format!("__dlq.errors.{name}"), Some(value.into_bytes())));
+        NewRecord { headers: headers.into(), ..NewRecord::default() }
+    }
+}

@@ -1,0 +1,37 @@
+//! The records of one partition as a queue for share groups (KIP-932).
+//!
+//! ```text
+//!   acquire, acknowledge, time                          committed entries
+//!         |                                                    |
+//!         v                                                    v
+//!   ShareLeader (soft, only on the leader)              Ledger (replicated)
+//!   acquisition locks, their owners                     for each group: its start offset, and the state
+//!   and deadlines                                       and delivery count of the records after it
+//!         |                                                    ^
+//!         +---- Settle ----> the partition's own log ----------+
+//! ```
+//!
+//! Acquiring and renewing write nothing. Every other end of a lock is a [`Change`], and nobody can acquire the record until
+//! that is committed. A new leader has no locks, so it delivers all unsettled records again.
+//!
+//! [`ShareRuntime`] runs a [`ShareLeader`] with a clock and a log; all else does no I/O. `docs/share-groups.md` explains the
+//! design.
+
+mod handle;
+mod leader;
+mod ledger;
+mod letter;
+mod offer;
+mod queue;
+mod runtime;
+mod settle;
+#[cfg(test)]
+mod tests;
+
+pub use leader::ShareLeader;
+pub use ledger::{GroupLedger, Ledger, RecordState};
+pub use letter::{Archiving, DeadLetters};
+pub use offer::Offer;
+pub use queue::{ARCHIVING_RANGES_MAX, SharePolicy};
+pub use runtime::{ShareLog, ShareRuntime};
+pub use settle::{Cause, Change, Outcome, Settle, Subscription, Transition};

@@ -1,0 +1,197 @@
+//! Runs a [`ShareLeader`] for one epoch: gives it the time, replicates its changes, and wakes the requests that wait.
+
+use std::future::pending;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use raft_core::Time;
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::leader::ShareLeader;
+use super::letter::Archiving;
+use super::settle::{Outcome, Settle, Transition};
+use crate::record::LeaderEpoch;
+use crate::service::{Leadership, PartitionError, PartitionRead, PartitionView};
+
+/// How long an answer waits for its commit. Kafka's default for a write of share state.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause before a command is repeated.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// The log of the partition.
+pub trait ShareLog: Send + Sync + 'static {
+    /// Replicates a command. Returns whether it is known to be applied in its epoch, after a bounded time.
+    fn settle(&self, settle: &Settle) -> impl Future<Output = bool> + Send;
+}
+
+/// A running [`ShareLeader`].
+pub struct ShareRuntime {
+    leader: Mutex<ShareLeader>,
+    pub(super) epoch: LeaderEpoch,
+    pub(super) partition: Box<dyn PartitionRead>,
+    pub(super) view: watch::Receiver<PartitionView>,
+    /// Limits how many threads decompress batches.
+    pub(super) turns: Arc<Semaphore>,
+    started: Instant,
+    /// See [`ShareLeader::committed`]. `None` once the leadership has ended.
+    committed: watch::Sender<Option<u64>>,
+    /// There are changes, or there is an earlier deadline.
+    has_work: Notify,
+    /// A commit has made records available.
+    pub(super) has_records: Notify,
+    has_letters: Notify,
+}
+
+impl ShareRuntime {
+    /// Runs a leader until the partition is no longer served in `epoch`.
+    pub fn start(
+        leader: ShareLeader,
+        epoch: LeaderEpoch,
+        partition: Box<dyn PartitionRead>,
+        turns: Arc<Semaphore>,
+        log: impl ShareLog,
+    ) -> Arc<Self> {
+        let runtime = Arc::new(Self {
+            leader: Mutex::new(leader),
+            epoch,
+            view: partition.watch(),
+            partition,
+            turns,
+            started: Instant::now(),
+            committed: watch::Sender::new(Some(0)),
+            has_work: Notify::new(),
+            has_records: Notify::new(),
+            has_letters: Notify::new(),
+        });
+        tokio::spawn(runtime.clone().run(log));
+        runtime
+    }
+
+    /// The epoch in which it leads.
+    pub fn epoch(&self) -> LeaderEpoch {
+        self.epoch
+    }
+
+    /// The partition's records.
+    pub fn partition(&self) -> &dyn PartitionRead {
+        &*self.partition
+    }
+
+    /// Uses the leader. What that changes is replicated.
+    pub fn with<T>(&self, call: impl FnOnce(&mut ShareLeader, Time) -> T) -> T {
+        let mut leader = self.lock();
+        let (had_changes, deadline) = (leader.has_changes(), leader.next_deadline());
+        let result = call(&mut leader, self.now());
+        let has_work = leader.has_changes() != had_changes || leader.next_deadline() != deadline;
+        drop(leader);
+        if has_work {
+            self.has_work.notify_one();
+        }
+        result
+    }
+
+    /// Waits until records wait for dead-letter topics: see [`ShareLeader::archiving`].
+    pub async fn archiving(&self, most: usize) -> Vec<Archiving> {
+        loop {
+            let waiting = self.lock().archiving(most);
+            if !waiting.is_empty() {
+                return waiting;
+            }
+            self.has_letters.notified().await;
+        }
+    }
+
+    /// Whether the leadership has ended.
+    pub fn has_ended(&self) -> bool {
+        self.committed.borrow().is_none()
+    }
+
+    /// Waits until the leadership has ended.
+    pub async fn ended(&self) {
+        let _ = self.committed.subscribe().wait_for(Option::is_none).await;
+    }
+
+    /// The view of the partition, while this replica serves it in this epoch.
+    pub(super) fn serving(&self) -> Result<PartitionView, PartitionError> {
+        let view = *self.view.borrow();
+        let is_current = view.serving()? == self.epoch && !self.has_ended();
+        if is_current { Ok(view) } else { Err(PartitionError::NotLeader { leader: None }) }
+    }
+
+    /// Waits until the change with this number is committed.
+    pub(super) async fn commit_of(&self, number: u64) -> Result<(), PartitionError> {
+        let mut committed = self.committed.subscribe();
+        let waiting = committed.wait_for(|committed| committed.is_none_or(|committed| committed >= number));
+        let _ = timeout(COMMIT_TIMEOUT, async { waiting.await.map(drop) }).await;
+        if self.lock().committed() >= number { Ok(()) } else { Err(PartitionError::Unknown) }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, ShareLeader> {
+        self.leader.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn now(&self) -> Time {
+        Time::ZERO.after(self.started.elapsed())
+    }
+
+    async fn run(self: Arc<Self>, log: impl ShareLog) {
+        let mut view = self.view.clone();
+        tokio::select! {
+            biased;
+            () = self.replicate(&log) => {}
+            _ = view.wait_for(|view| view.leadership != Leadership::Serving(self.epoch)) => {}
+        }
+        self.committed.send_replace(None);
+        self.has_records.notify_waiters();
+    }
+
+    async fn replicate(&self, log: &impl ShareLog) {
+        loop {
+            // The panic of a client's task only closes its connection. That of this task ends the broker, whose locks can no
+            // longer be trusted.
+            assert!(!self.leader.is_poisoned(), "a share-partition has panicked while it handled a request");
+            let (settle, deadline) = {
+                let mut leader = self.lock();
+                leader.tick(self.now());
+                (leader.next_settle(), leader.next_deadline())
+            };
+            match settle {
+                Some(settle) if log.settle(&settle).await => self.settled(&settle),
+                Some(_) => sleep(PAUSE).await,
+                None => tokio::select! {
+                    biased;
+                    () = self.has_work.notified() => {}
+                    () = self.until(deadline) => {}
+                },
+            }
+        }
+    }
+
+    fn settled(&self, settle: &Settle) {
+        let view = *self.view.borrow();
+        let (committed, has_records) = {
+            let mut leader = self.lock();
+            leader.settled(settle);
+            (leader.committed(), leader.has_wanted(&view))
+        };
+        self.committed.send_replace(Some(committed));
+        if has_records {
+            self.has_records.notify_waiters();
+        }
+        if settle
+            .changes
+            .iter()
+            .any(|it| matches!(it.transition, Transition::Records(_, Outcome::Archiving(_))))
+        {
+            self.has_letters.notify_one();
+        }
+    }
+
+    async fn until(&self, deadline: Option<Time>) {
+        match deadline {
+            Some(deadline) => sleep_until(self.started + deadline.since(Time::ZERO)).await,
+            None => pending().await,
+        }
+    }
+}

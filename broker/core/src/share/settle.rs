@@ -1,0 +1,71 @@
+//! The command that changes the delivery state. The log has its postcard encoding, so never reorder variants or fields.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use crate::record::{LeaderEpoch, Offset};
+
+/// Changes of any share groups of a partition. Applying it twice changes nothing.
+///
+/// Propose it only from feature level 9 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settle {
+    /// The leader that made it. It is ignored in an entry of another one, to which a node may have forwarded it.
+    pub epoch: LeaderEpoch,
+    /// In their order.
+    pub changes: Vec<Change>,
+}
+
+/// A share group between two resets of its offsets. The cluster metadata has both numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Subscription {
+    /// The number of the group.
+    pub group: u64,
+    /// The number of its last reset.
+    pub reset: u64,
+}
+
+/// A change of one group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// Whose state it changes.
+    pub of: Subscription,
+    /// How.
+    pub transition: Transition,
+}
+
+/// What a [`Change`] does.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Transition {
+    /// The group starts anew at this offset, unless it has had this reset or a later one.
+    Begin(Offset),
+    /// The state of this reset is dropped, because the group or its offsets are deleted.
+    Forget,
+    /// These records move on, if the group is at this reset. None moves back.
+    Records(Range<Offset>, Outcome),
+}
+
+/// What has become of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// This many deliveries have failed, and it is available again.
+    Failed(u16),
+    /// It is accepted, or the offset has no record for the group.
+    Settled,
+    /// It gets no further delivery, and the group has no dead-letter topic.
+    Archived,
+    /// It gets no further delivery, and waits for the dead-letter topic.
+    Archiving(Cause),
+    /// It is in the dead-letter topic.
+    DeadLettered,
+}
+
+/// Why a record is archived, with the number of its last delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Cause {
+    /// A member has rejected it.
+    Rejected(u16),
+    /// It has reached the delivery count limit.
+    Exhausted(u16),
+}

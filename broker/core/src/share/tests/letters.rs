@@ -1,0 +1,88 @@
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::record::{Batches, CheckedBatch, Content, contents};
+
+const WITH_LETTERS: SharePolicy = SharePolicy { has_dead_letters: true, delivery_count_limit: 2, ..POLICY };
+
+fn waiting(bench: &Bench) -> Vec<(i64, Cause)> {
+    let all = bench.leader.archiving(100).into_iter().flat_map(|it| it.records);
+    all.map(|(offset, cause)| (offset.as_i64(), cause)).collect()
+}
+
+#[test]
+fn a_record_waits_for_its_letter_across_leaders_and_retention_while_others_go_on() {
+    let mut bench = Bench::new(&[4], WITH_LETTERS);
+    bench.acquire(ANN, 2);
+    bench.acknowledge_all(ANN, &[(0..1, Reject), (1..2, Release)]).expect("locked");
+    assert_eq!(waiting(&bench), [], "a letter is written only once the rejection is committed");
+    bench.commit();
+    assert_eq!(bench.acquire(ANN, 3), [(1, 1, 2), (2, 3, 1)]);
+    bench.settle(ANN, 2..4, Accept);
+    bench.pass(LOCK);
+    bench.commit();
+    let expected = [(0, Cause::Rejected(1)), (1, Cause::Exhausted(2))];
+    assert_eq!(waiting(&bench), expected);
+
+    // The leader writes the letters, and dies before its second commit.
+    bench.leader.archived(&bench.leader.archiving(100)[0], true);
+    bench.view.log_start = Offset::new(4);
+    bench.elect();
+    assert_eq!(bench.acquire(ANN, 4), []);
+    bench.commit();
+    assert_eq!(
+        (waiting(&bench), bench.progress().lag, bench.progress().archiving),
+        (expected.to_vec(), 2, 2)
+    );
+    bench.leader.archived(&bench.leader.archiving(100)[0], true);
+    let settle = bench.leader.next_settle().expect("a command");
+    bench.apply(&settle);
+    bench.commit();
+    assert_eq!((bench.start(), bench.progress().dead_lettered, waiting(&bench)), (4, 2, vec![]));
+}
+
+#[test]
+fn too_many_ranges_without_letters_stop_the_deliveries() {
+    let end = 2 * ARCHIVING_RANGES_MAX as i64;
+    let mut bench = Bench::new(&[end + 1], SharePolicy { max_record_locks: 10_000, ..WITH_LETTERS });
+    bench.acquire(ANN, end as u64);
+    let alternating: Vec<_> =
+        (0..end).map(|at| (at..at + 1, if at % 2 == 0 { Reject } else { Accept })).collect();
+    bench.acknowledge_all(ANN, &alternating).expect("locked");
+    bench.commit();
+    assert_eq!(bench.acquire(ANN, 1), []);
+    bench.leader.archived(&bench.leader.archiving(1)[0], true);
+    assert_eq!(bench.acquire(ANN, 1), [(end, end, 1)]);
+}
+
+#[test]
+fn letters_have_kafkas_headers_and_a_copy_if_that_fits() {
+    let original = |offset, bytes| {
+        let (offset, value) = (Offset::new(offset), Some(vec![7; bytes].into()));
+        (offset, Content { offset, timestamp_ms: 0, key: Some("key".into()), value, headers: Bytes::new() })
+    };
+    let originals = BTreeMap::from([original(5, 10), original(6, 5_000), original(8, 1_900)]);
+    let records = [5, 6, 7, 8].map(|at| (Offset::new(at), Cause::Exhausted(3))).to_vec();
+    let mut archiving = Archiving { of: Subscription { group: 7, reset: 1 }, records };
+    let letters = DeadLetters { group: "workers", topic: "jobs", partition: 2, max_bytes: 2_500 };
+    let bytes = letters.encode(&mut archiving, originals);
+    CheckedBatch::parse(bytes.clone(), 2_500).expect("the topic takes it");
+    let batch = Batches::new(bytes).next().expect("one").expect("whole");
+    let read: Vec<_> = contents(&batch, 0).expect("plain").map(|it| it.expect("a record")).collect();
+    let sizes: Vec<_> = read.iter().map(|it| it.value.as_ref().map(Bytes::len)).collect();
+    assert_eq!((sizes, archiving.records.len()), (vec![Some(10), None, None], 3));
+    let text = |bytes| String::from_utf8_lossy(bytes);
+    let headers =
+        read[0].headers().map(|(name, value)| format!("{}={}", text(name), text(value.unwrap_or_default())));
+    assert_eq!(
+        headers.collect::<Vec<_>>(),
+        [
+            "__dlq.errors.topic=jobs",
+            "__dlq.errors.partition=2",
+            "__dlq.errors.offset=5",
+            "__dlq.errors.group=workers",
+            "__dlq.errors.delivery.count=3",
+            "__dlq.errors.message=Offset delivery count exceeded the threshold.",
+        ]
+    );
+}

@@ -1,0 +1,166 @@
+//! A leader and its ledger over a log in memory, in virtual time.
+
+mod letters;
+mod locks;
+mod model;
+mod reading;
+mod runtime;
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::Time;
+
+use super::*;
+use crate::record::{Isolation, LeaderEpoch, Offset};
+use crate::service::share::AcknowledgeType::{self, *};
+use crate::service::share::{Acknowledgements, AcquireLimit, Acquired, LockOwner, ShareError};
+use crate::service::{CommittedRead, Leadership, PartitionView};
+use crate::testing::sample::{self, Sample};
+
+const ANN: LockOwner = LockOwner(1);
+const BOB: LockOwner = LockOwner(2);
+const LOCK: Duration = Duration::from_secs(30);
+const POLICY: SharePolicy = SharePolicy {
+    lock_duration: LOCK,
+    delivery_count_limit: 5,
+    max_record_locks: 2_000,
+    is_renew_enabled: true,
+    isolation: Isolation::ReadUncommitted,
+    has_dead_letters: false,
+};
+
+fn offsets(range: Range<i64>) -> Range<Offset> {
+    Offset::new(range.start)..Offset::new(range.end)
+}
+
+fn epoch(number: i32) -> LeaderEpoch {
+    LeaderEpoch::from_wire(number).expect("not negative")
+}
+
+fn batch(range: Range<i64>) -> Bytes {
+    sample::batch(&Sample { base_offset: range.start, timestamps: range.collect(), ..Sample::default() })
+}
+
+fn strictly(records: u64) -> AcquireLimit {
+    AcquireLimit { records, is_strict: true, bytes: 1 << 20, is_first: true }
+}
+
+/// The first offset, the last one and the delivery count of each range.
+fn listed(acquired: &Acquired) -> Vec<(i64, i64, u16)> {
+    let records = acquired.records.iter();
+    records.map(|it| (it.offsets.start.as_i64(), it.offsets.end.as_i64() - 1, it.delivery_count)).collect()
+}
+
+fn lost(offset: i64) -> Result<u64, ShareError> {
+    Err(ShareError::LockLost(Offset::new(offset)))
+}
+
+struct Bench {
+    log: CommittedRead,
+    view: PartitionView,
+    ledger: Ledger,
+    leader: ShareLeader,
+    epoch: i32,
+    policy: SharePolicy,
+    of: Subscription,
+    now: Time,
+}
+
+impl Bench {
+    /// A group that starts at 0, in batches that end at these offsets.
+    fn new(ends: &[i64], policy: SharePolicy) -> Self {
+        let starts = [0].into_iter().chain(ends.iter().copied());
+        let batches = starts.zip(ends).map(|(start, end)| batch(start..*end)).collect();
+        Self::with_log(CommittedRead { batches, aborted: Vec::new() }, ends[ends.len() - 1], policy)
+    }
+
+    fn with_log(log: CommittedRead, end: i64, policy: SharePolicy) -> Self {
+        let (end, of) = (Offset::new(end), Subscription { group: 7, reset: 1 });
+        let empty = PartitionView::empty(Leadership::Serving(epoch(1)));
+        let view = PartitionView { high_watermark: end, last_stable: end, ..empty };
+        let leader = ShareLeader::load(epoch(1), &Ledger::default(), |_| policy);
+        let mut bench =
+            Self { log, view, ledger: Ledger::default(), leader, epoch: 1, policy, of, now: Time::ZERO };
+        bench.leader.begin(of, Offset::ZERO, policy);
+        bench.commit();
+        bench
+    }
+
+    fn acquire_with(&mut self, owner: LockOwner, limit: AcquireLimit) -> Acquired {
+        self.leader.start_at(self.of.group, self.view.log_start);
+        let Some((wanted, _)) = self.leader.wanted(self.of.group, &self.view) else {
+            return Acquired::default();
+        };
+        let offer = Offer::new(wanted, self.log.clone()).expect("whole batches");
+        let acquired = self.leader.acquire(self.now, self.of.group, owner, &offer, limit);
+        Acquired { batches: offer.cut(&acquired.records), ..acquired }
+    }
+
+    fn acquire(&mut self, owner: LockOwner, records: u64) -> Vec<(i64, i64, u16)> {
+        listed(&self.acquire_with(owner, strictly(records)))
+    }
+
+    fn acknowledge_all(
+        &mut self,
+        owner: LockOwner,
+        ranges: &[(Range<i64>, AcknowledgeType)],
+    ) -> Result<u64, ShareError> {
+        let ranges = ranges.iter().map(|(range, kind)| (offsets(range.clone()), *kind)).collect();
+        self.leader.acknowledge(self.now, self.of, &Acknowledgements { owner, leased_in: None, ranges })
+    }
+
+    fn acknowledge(
+        &mut self,
+        owner: LockOwner,
+        range: Range<i64>,
+        kind: AcknowledgeType,
+    ) -> Result<u64, ShareError> {
+        self.acknowledge_all(owner, &[(range, kind)])
+    }
+
+    /// Acknowledges and commits.
+    fn settle(&mut self, owner: LockOwner, range: Range<i64>, kind: AcknowledgeType) {
+        let number = self.acknowledge(owner, range, kind).expect("the owner has the locks");
+        self.commit();
+        assert!(self.leader.committed() >= number);
+    }
+
+    fn apply(&mut self, settle: &Settle) {
+        settle.changes.iter().for_each(|change| self.ledger.apply(change));
+        assert!(self.ledger.is_sound());
+    }
+
+    fn commit(&mut self) {
+        while let Some(settle) = self.leader.next_settle() {
+            self.apply(&settle);
+            self.leader.settled(&settle);
+        }
+    }
+
+    fn pass(&mut self, time: Duration) {
+        self.now = self.now.after(time);
+        self.leader.tick(self.now);
+    }
+
+    /// Another replica takes over, from a snapshot.
+    fn elect(&mut self) {
+        self.epoch += 1;
+        self.ledger =
+            postcard::from_bytes(&postcard::to_allocvec(&self.ledger).expect("bytes")).expect("a ledger");
+        self.leader = ShareLeader::load(epoch(self.epoch), &self.ledger, |_| self.policy);
+    }
+
+    fn group(&self) -> &GroupLedger {
+        self.ledger.group(self.of.group).expect("the group has begun")
+    }
+
+    fn start(&self) -> i64 {
+        self.group().start().as_i64()
+    }
+
+    fn progress(&self) -> crate::service::share::ShareProgress {
+        self.group().progress(self.view.log_start..self.view.high_watermark)
+    }
+}

@@ -1,0 +1,65 @@
+//! Random members, commits and elections, against the state of each single record.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+
+use super::*;
+
+const END: i64 = 40;
+const MAX_LOCKS: u32 = 8;
+
+proptest! {
+    #[test]
+    fn each_record_has_one_lock_at_most_and_is_finally_settled(
+        steps in proptest::collection::vec((0..10u8, 0..3u128, any::<u8>()), 0..150),
+    ) {
+        let policy = SharePolicy { max_record_locks: MAX_LOCKS, delivery_count_limit: 3, ..POLICY };
+        let mut bench = Bench::new(&[3, 4, 20, END], policy);
+        let mut locks = BTreeMap::<i64, (LockOwner, Time)>::new();
+        for (step, owner, choice) in steps {
+            let (owner, before) = (LockOwner(owner), bench.group().clone());
+            match step {
+                0..=2 => {
+                    for (first, last, delivery) in bench.acquire(owner, u64::from(choice % 6)) {
+                        for offset in first..=last {
+                            prop_assert_eq!(before.state(Offset::new(offset)), RecordState::Available(delivery - 1));
+                            prop_assert_eq!(locks.insert(offset, (owner, bench.now.after(LOCK))), None);
+                        }
+                    }
+                }
+                3..=5 => {
+                    let offset = locks.keys().nth(usize::from(choice) % (locks.len() + 1)).copied().unwrap_or(0);
+                    let kind = [Accept, Release, Reject][usize::from(step - 3)];
+                    let had_lock = locks.get(&offset).is_some_and(|(holder, _)| *holder == owner);
+                    let result = bench.acknowledge(owner, offset..offset + 1, kind);
+                    prop_assert!(result.is_ok() == had_lock || kind == Accept && !locks.contains_key(&offset));
+                    locks.retain(|at, _| *at != offset || !had_lock);
+                }
+                6 | 7 => bench.commit(),
+                8 => {
+                    bench.pass(LOCK / 3);
+                    locks.retain(|_, (_, deadline)| *deadline > bench.now);
+                }
+                _ => {
+                    let in_flight = bench.leader.next_settle();
+                    (0..choice % 3).for_each(|_| in_flight.iter().for_each(|settle| bench.apply(settle)));
+                    bench.elect();
+                    locks.clear();
+                }
+            }
+            prop_assert_eq!(bench.leader.locked(7), locks.len() as u64);
+            prop_assert!(locks.len() <= MAX_LOCKS as usize);
+            prop_assert!(bench.group().states().count() <= 2 * MAX_LOCKS as usize);
+            prop_assert!((0..END).map(Offset::new).all(|at| bench.group().state(at) >= before.state(at)));
+        }
+        bench.pass(LOCK);
+        bench.commit();
+        for _ in 0..END {
+            for (first, last, _) in bench.acquire(ANN, 5) {
+                bench.settle(ANN, first..last + 1, Accept);
+            }
+        }
+        prop_assert_eq!((bench.start(), bench.group().states().count()), (END, 0));
+    }
+}

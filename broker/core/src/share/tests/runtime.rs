@@ -1,0 +1,130 @@
+//! The runtime, with a log that commits when the test says so.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use manager_metadata::groups::{AutoOffsetReset, GroupConfigs, ShareStart, StartAt};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::time::Instant;
+
+use super::*;
+use crate::record::now_ms;
+use crate::service::share::SharePartition;
+use crate::service::{PartitionError, PartitionRead, ReadLimit};
+
+/// One batch of three records, which are three hours, two hours and one minute old.
+struct OneBatch(watch::Receiver<PartitionView>);
+
+#[async_trait]
+impl PartitionRead for OneBatch {
+    fn watch(&self) -> watch::Receiver<PartitionView> {
+        self.0.clone()
+    }
+
+    async fn read(&self, _: Offset, _: ReadLimit) -> Result<Vec<Bytes>, PartitionError> {
+        let timestamps = [180, 120, 1].map(|minutes| now_ms() - minutes * 60_000).to_vec();
+        Ok(vec![sample::batch(&Sample { timestamps, ..Sample::default() })])
+    }
+
+    async fn read_committed(&self, from: Offset, limit: ReadLimit) -> Result<CommittedRead, PartitionError> {
+        Ok(CommittedRead { batches: self.read(from, limit).await?, aborted: Vec::new() })
+    }
+
+    fn bytes_from(&self, _: Offset) -> u64 {
+        100
+    }
+
+    fn latest(&self) -> Option<Offset> {
+        None
+    }
+
+    fn end_of_epoch(&self, _: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        None
+    }
+}
+
+type Proposal = (Settle, oneshot::Sender<bool>);
+
+impl ShareLog for mpsc::UnboundedSender<Proposal> {
+    async fn settle(&self, settle: &Settle) -> bool {
+        let (answer, outcome) = oneshot::channel();
+        self.send((settle.clone(), answer)).is_ok() && outcome.await == Ok(true)
+    }
+}
+
+struct Running {
+    partition: Box<dyn SharePartition>,
+    view: watch::Sender<PartitionView>,
+    log: mpsc::UnboundedReceiver<Proposal>,
+}
+
+/// A group that has begun, and its start offset.
+async fn begun(at: StartAt, auto_offset_reset: AutoOffsetReset) -> (Running, i64) {
+    let (view, watch) = watch::channel(Bench::new(&[3], POLICY).view);
+    let (sender, mut log) = mpsc::unbounded_channel::<Proposal>();
+    let leader = ShareLeader::load(epoch(1), &Ledger::default(), |_| POLICY);
+    let runtime =
+        ShareRuntime::start(leader, epoch(1), Box::new(OneBatch(watch)), Arc::new(Semaphore::new(1)), sender);
+    let mut configs = GroupConfigs::default();
+    configs.auto_offset_reset = auto_offset_reset;
+    let partition = runtime.open(7, ShareStart { reset: 1, at }, &configs);
+    let (result, start) = tokio::join!(partition.begin(), answer(&mut log, true));
+    assert_eq!(result, Ok(()));
+    let [Transition::Begin(start)] = start[..] else { panic!("{start:?}") };
+    (Running { partition, view, log }, start.as_i64())
+}
+
+async fn answer(log: &mut mpsc::UnboundedReceiver<Proposal>, is_applied: bool) -> Vec<Transition> {
+    let (settle, answer) = log.recv().await.expect("a command");
+    answer.send(is_applied).expect("the runtime waits");
+    settle.changes.into_iter().map(|change| change.transition).collect()
+}
+
+fn accepting(range: Range<i64>) -> Acknowledgements {
+    Acknowledgements { owner: ANN, leased_in: None, ranges: vec![(offsets(range), Accept)] }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_begins_where_its_config_or_its_reset_says() {
+    let an_hour = AutoOffsetReset::ByDuration(Duration::from_secs(3600));
+    for (at, config, expected) in [
+        (StartAt::Configured, AutoOffsetReset::Latest, 3),
+        (StartAt::Configured, AutoOffsetReset::Earliest, 0),
+        (StartAt::Configured, an_hour, 2),
+        (StartAt::Earliest, AutoOffsetReset::Latest, 0),
+        (StartAt::Offset(1), AutoOffsetReset::Latest, 1),
+    ] {
+        assert_eq!(begun(at, config).await.1, expected, "{at:?} {config:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expired_lock_wakes_a_waiting_member_once_that_is_committed() {
+    let (Running { partition, mut log, view: _view }, _) =
+        begun(StartAt::Earliest, AutoOffsetReset::Latest).await;
+    let acquired_at = Instant::now();
+    assert_eq!(partition.acquire(ANN, strictly(3)).await.map(|it| it.count()), Ok(3));
+    let first = answer(&mut log, false).await;
+    assert!(acquired_at.elapsed() >= LOCK && !partition.is_ready());
+    let ((), second) = tokio::join!(partition.ready(), answer(&mut log, true));
+    assert_eq!([first, second], [(); 2].map(|()| [Transition::Records(offsets(0..3), Outcome::Failed(1))]));
+    assert_eq!(partition.acquire(BOB, strictly(3)).await.map(|it| listed(&it)), Ok(vec![(0, 2, 2)]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_acknowledgement_without_a_commit_has_an_unknown_outcome() {
+    let (Running { partition, mut log, view }, _) = begun(StartAt::Earliest, AutoOffsetReset::Latest).await;
+    partition.acquire(ANN, strictly(3)).await.expect("records");
+    let (first, second) = (accepting(0..1), accepting(1..2));
+    assert_eq!(partition.acknowledge(&first).await, Err(PartitionError::Unknown.into()));
+    assert_eq!(tokio::join!(partition.acknowledge(&first), answer(&mut log, true)).0, Ok(()));
+
+    let deposing = async {
+        let in_flight = log.recv().await;
+        view.send_modify(|view| view.leadership = Leadership::Elsewhere { leader: None });
+        in_flight
+    };
+    let (result, _in_flight, ()) = tokio::join!(partition.acknowledge(&second), deposing, partition.ready());
+    assert_eq!(result, Err(PartitionError::Unknown.into()));
+    assert_eq!(partition.acknowledge(&second).await, Err(PartitionError::NotLeader { leader: None }.into()));
+}

@@ -1,0 +1,101 @@
+//! ShareAcknowledge: a member of a share group accepts, releases, rejects or renews records (KIP-932). The response waits until that
+//! is committed.
+
+use kafka_protocol::messages::share_acknowledge_response::{
+    LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
+};
+use kafka_protocol::messages::{ApiKey, ShareAcknowledgeRequest};
+use manager_metadata::TopicId;
+use manager_metadata::access::Operation;
+
+use super::call::{Call, CallError};
+use super::share_consumer::{AT_ONCE, Failure, Hints, Named, ShareConsumer, TOPIC, by_topic, lock_timeout_ms};
+use crate::broker_id::broker_id;
+use crate::gather;
+use crate::need::Need;
+use crate::response_budget::Response;
+use crate::wire::{Api, Extended, Field, Shape, text};
+
+pub(super) const API: Api = Api {
+    key: ApiKey::ShareAcknowledge,
+    versions: 1..=2,
+    needs: &[Need::group(Operation::Read), Need::topic(Operation::Read)],
+    fields: &[
+        Field::new("group id", Shape::Text),
+        Field::new("member id", Shape::Text),
+        Field::new("share session epoch", Shape::Fixed(4)),
+        Field::new("is renew ack", Shape::Fixed(1)).since(2),
+        Field::new("topics", Shape::Structs(TOPIC)),
+    ],
+};
+
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
+    let request = call.decode().await?;
+    let response = acknowledge(&call, &request).await.unwrap_or_else(|failure| {
+        let (error_code, message) = Failure::fields(Some(&failure));
+        let base = ShareAcknowledgeResponse::default().with_error_code(error_code).with_error_message(message);
+        Extended { base, added: [0; 4] }
+    });
+    call.answer(&response)
+}
+
+async fn acknowledge(
+    call: &Call<'_>,
+    Extended { base: request, added: [is_renew_ack, ..] }: &Extended<ShareAcknowledgeRequest>,
+) -> Result<Extended<ShareAcknowledgeResponse>, Failure> {
+    let names = (request.group_id.as_deref(), request.member_id.as_ref());
+    let consumer = ShareConsumer::of(call, names, request.share_session_epoch, false, *is_renew_ack != 0)?;
+    let mut named = Named::merged(request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| {
+            let batches = partition.acknowledgement_batches.iter();
+            let batches = batches.map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..])).collect();
+            let key = (TopicId::new(topic.topic_id), partition.partition_index);
+            Named::new(key, batches, &partition.unknown_tagged_fields)
+        })
+    }));
+    named.retain(|named| !named.batches.is_empty());
+    let results = gather::each(&named, AT_ONCE, |named| consumer.acknowledge(call, named)).await;
+    consumer.finish();
+
+    let mut hints = Hints::default();
+    let partitions = named.iter().zip(&results).map(|(Named { key, .. }, result)| {
+        let ((error_code, message), (id, epoch)) =
+            (Failure::fields(result.as_ref().err()), hints.leader(call, *key, result.as_ref().err()));
+        let partition = PartitionData::default()
+            .with_partition_index(key.1)
+            .with_error_code(error_code)
+            .with_error_message(message)
+            .with_current_leader(LeaderIdAndEpoch::default().with_leader_id(id).with_leader_epoch(epoch));
+        (*key, partition)
+    });
+    let topics = by_topic(partitions)
+        .map(|(id, all)| ShareAcknowledgeTopicResponse::default().with_topic_id(id).with_partitions(all));
+    let response = ShareAcknowledgeResponse::default().with_responses(topics.collect());
+    let endpoints = hints.brokers(call).into_iter().map(|broker| {
+        NodeEndpoint::default()
+            .with_node_id(broker_id(broker.id))
+            .with_host(text(broker.host))
+            .with_port(broker.port.into())
+            .with_rack(broker.rack.map(text))
+    });
+    let base = response.with_node_endpoints(endpoints.collect());
+    Ok(Extended { base, added: lock_timeout_ms(call, &consumer).to_be_bytes() })
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub(super) fn full_request(version: i16) -> Extended<ShareAcknowledgeRequest> {
+    use broker_core::service::share::NO_SESSION;
+    use kafka_protocol::messages::share_acknowledge_request::{
+        AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+    };
+
+    let batch = AcknowledgementBatch::default().with_last_offset(1).with_acknowledge_types(vec![1, 3]);
+    let partition = AcknowledgePartition::default().with_acknowledgement_batches(vec![batch]);
+    let topic = AcknowledgeTopic::default().with_topic_id(uuid::Uuid::from_u128(7)).with_partitions(vec![partition]);
+    let base = ShareAcknowledgeRequest::default()
+        .with_group_id(Some(text("group").into()))
+        .with_member_id(Some(text("member")))
+        .with_share_session_epoch(NO_SESSION)
+        .with_topics(vec![topic]);
+    Extended { base, added: [u8::from(version >= 2), 0, 0, 0] }
+}

@@ -1,0 +1,230 @@
+//! ShareFetch: a member of a share group acknowledges records, and acquires the next ones (KIP-932).
+//!
+//! The acknowledgements are committed first, so the locks that they free count for the same request. It is answered as soon as it
+//! has any record, or a partition has an error. One that asks for no records waits until there are some, and acquires none.
+
+mod acquiring;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker_core::service::share::{AcquireLimit, Acquired};
+use kafka_protocol::messages::share_fetch_response::{
+    AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse, ShareFetchableTopicResponse,
+};
+use kafka_protocol::messages::{ApiKey, ShareFetchRequest};
+use manager_metadata::TopicId;
+use manager_metadata::access::{Operation, QuotaKind};
+use tokio::time::Instant;
+
+use self::acquiring::{Acquiring, Slot};
+use super::call::{Call, CallError};
+use super::share_consumer::{
+    AT_ONCE, CATCH_UP, Failure, Hints, Named, ShareConsumer, TOPIC, by_topic, lock_timeout_ms,
+};
+use crate::broker_id::broker_id;
+use crate::gather;
+use crate::need::Need;
+use crate::response_budget::{Reserved, Response};
+use crate::share_session::{INITIAL_EPOCH, PartitionKey};
+use crate::throttle::ClientQuota;
+use crate::traffic::{Direction, Volume};
+use crate::wire::{Api, Extended, Field, Shape, encode, text};
+
+pub(super) const API: Api = Api {
+    key: ApiKey::ShareFetch,
+    versions: 1..=2,
+    needs: &[Need::group(Operation::Read), Need::topic(Operation::Read)],
+    fields: &[
+        Field::new("group id", Shape::Text),
+        Field::new("member id", Shape::Text),
+        Field::new("share session epoch", Shape::Fixed(4)),
+        Field::new("max wait", Shape::Fixed(4)),
+        Field::new("min bytes", Shape::Fixed(4)),
+        Field::new("max bytes", Shape::Fixed(4)),
+        Field::new("max records", Shape::Fixed(4)),
+        Field::new("batch size", Shape::Fixed(4)),
+        Field::new("share acquire mode", Shape::Fixed(1)).since(2),
+        Field::new("is renew ack", Shape::Fixed(1)).since(2),
+        Field::new("topics", Shape::Structs(TOPIC)),
+        Field::new("forgotten topics", Shape::Structs(FORGOTTEN_TOPIC)),
+    ],
+};
+
+const FORGOTTEN_TOPIC: &[Field] =
+    &[Field::new("topic id", Shape::Fixed(16)), Field::new("partitions", Shape::Numbers(4))];
+
+/// The longest wait for records, as for Fetch.
+const LONGEST_WAIT: Duration = Duration::from_secs(60);
+/// The most bytes of records in a response, apart from its first batch. Encoding copies them.
+const MAX_BYTES: usize = 8 << 20;
+/// The ShareAcquireMode with a strict limit of records.
+const RECORD_LIMIT: u8 = 1;
+
+pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
+    let request = call.decode().await?;
+    let (base, memory) = fetch(&call, &request).await.unwrap_or_else(|failure| {
+        let (error_code, message) = Failure::fields(Some(&failure));
+        (ShareFetchResponse::default().with_error_code(error_code).with_error_message(message), Reserved::default())
+    });
+    let reply = encode(call.request, &Extended { base, added: [0; 4] })?;
+    Ok(call.answer_encoded(reply, memory))
+}
+
+async fn fetch(
+    call: &Call<'_>,
+    Extended { base: request, added: [mode, is_renew_ack, ..] }: &Extended<ShareFetchRequest>,
+) -> Result<(ShareFetchResponse, Reserved), Failure> {
+    let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
+    let deadline = Instant::now() + wait.min(LONGEST_WAIT);
+    let mut named = named(request);
+    let (epoch, is_renew_ack) = (request.share_session_epoch, *is_renew_ack != 0);
+    if epoch == INITIAL_EPOCH && named.iter().any(|named| !named.batches.is_empty()) {
+        return Err(Failure::invalid("a request that opens a share session cannot acknowledge records"));
+    }
+    if is_renew_ack && [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records] != [0; 4] {
+        return Err(Failure::invalid("with IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0"));
+    }
+    let names = (request.group_id.as_deref(), request.member_id.as_ref());
+    let consumer = ShareConsumer::of(call, names, epoch, true, is_renew_ack)?;
+    let added = named.iter().map(|named| named.key);
+    let partitions = match &consumer.session {
+        _ if consumer.is_final() => Vec::new(),
+        Some(session) => session.update(added, forgotten(request), &call.context.responses)?,
+        None => added.map(|key| (key, true)).collect(),
+    };
+    if epoch == INITIAL_EPOCH {
+        // The group's offsets or configs may have been changed through another broker a moment ago.
+        let _ = call.backend().catch_up(CATCH_UP).await;
+    }
+
+    named.retain(|named| !named.batches.is_empty());
+    let results = gather::each(&named, AT_ONCE, |named| consumer.acknowledge(call, named)).await;
+    consumer.finish();
+    let acknowledged: BTreeMap<_, _> = named.iter().map(|named| named.key).zip(results).collect();
+
+    let quota = call.quota(QuotaKind::Fetch);
+    let most = call.context.limits.max_fetch_bytes.min(quota.as_ref().map_or(usize::MAX, ClientQuota::fetch_limit));
+    let limit = AcquireLimit {
+        records: u64::try_from(request.max_records).unwrap_or(0),
+        is_strict: *mode == RECORD_LIMIT || consumer.session.is_none(),
+        bytes: usize::try_from(request.max_bytes).unwrap_or(0).min(most).min(MAX_BYTES),
+        is_first: true,
+    };
+    let mut acquiring = Acquiring::open(call, &consumer, partitions).await;
+    // The client should learn at once that it has lost a lock.
+    let deadline = if acknowledged.values().all(Result::is_ok) { deadline } else { Instant::now() };
+    let memory = acquiring.acquire(limit, deadline).await;
+    let slots = acquiring.slots;
+    let bytes = slots.iter().map(|slot| count(call, slot)).sum();
+    let throttled = quota.map_or(Duration::ZERO, |quota| quota.take(bytes));
+    let response = response(call, &consumer, slots, acknowledged)
+        .with_acquisition_lock_timeout_ms(lock_timeout_ms(call, &consumer))
+        .with_throttle_time_ms(throttled.as_millis().try_into().unwrap_or(i32::MAX));
+    Ok((response, memory))
+}
+
+fn named(request: &ShareFetchRequest) -> Vec<Named<'_>> {
+    Named::merged(request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| {
+            let batches = partition.acknowledgement_batches.iter();
+            let batches = batches.map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..])).collect();
+            let key = (TopicId::new(topic.topic_id), partition.partition_index);
+            Named::new(key, batches, &partition.unknown_tagged_fields)
+        })
+    }))
+}
+
+fn forgotten(request: &ShareFetchRequest) -> impl Iterator<Item = PartitionKey> {
+    let topics = request.forgotten_topics_data.iter();
+    topics.flat_map(|topic| topic.partitions.iter().map(|index| (TopicId::new(topic.topic_id), *index)))
+}
+
+/// Adds the records of a partition to the metrics, and returns their size.
+fn count(call: &Call<'_>, slot: &Slot) -> u64 {
+    let volume = Volume { bytes: slot.bytes() as u64, records: slot.acquired.count() };
+    if volume.bytes > 0
+        && let Some(name) = call.backend().topic_name(slot.key.0)
+    {
+        call.context.request_metrics.traffic.add(&name, Direction::Fetched, volume);
+    }
+    volume.bytes
+}
+
+/// Lists the partitions that are new in the session, or have records, an error or acknowledgements.
+fn response(
+    call: &Call<'_>,
+    consumer: &ShareConsumer,
+    slots: Vec<Slot>,
+    mut acknowledged: BTreeMap<PartitionKey, Result<(), Failure>>,
+) -> ShareFetchResponse {
+    let (mut hints, mut partitions) = (Hints::default(), Vec::new());
+    let mut list = |key: PartitionKey, failure: Option<Failure>, of_acks: Option<Failure>, acquired: Acquired, epoch| {
+        let ((error_code, message), (ack_code, ack_message)) =
+            (Failure::fields(failure.as_ref()), Failure::fields(of_acks.as_ref()));
+        let (leader, hinted) = hints.leader(call, key, failure.or(of_acks).as_ref());
+        let records = acquired.records.iter().map(|it| {
+            AcquiredRecords::default()
+                .with_first_offset(it.offsets.start.as_i64())
+                .with_last_offset(it.offsets.end.as_i64() - 1)
+                .with_delivery_count(it.delivery_count.try_into().unwrap_or(i16::MAX))
+        });
+        let batches = match &acquired.batches[..] {
+            [one] => one.clone(),
+            all => all.concat().into(),
+        };
+        let partition = PartitionData::default()
+            .with_partition_index(key.1)
+            .with_error_code(error_code)
+            .with_error_message(message)
+            .with_acknowledge_error_code(ack_code)
+            .with_acknowledge_error_message(ack_message)
+            .with_current_leader(
+                LeaderIdAndEpoch::default().with_leader_id(leader).with_leader_epoch(Option::unwrap_or(epoch, hinted)),
+            )
+            .with_records(Some(batches))
+            .with_acquired_records(records.collect());
+        partitions.push((key, partition));
+    };
+    for Slot { key, is_new, partition, acquired } in slots {
+        let of_acks = acknowledged.remove(&key);
+        if is_new || of_acks.is_some() || partition.is_err() || !acquired.records.is_empty() {
+            let lease_epoch = partition.as_ref().ok().filter(|_| consumer.session.is_none());
+            let lease_epoch = lease_epoch.map(|partition| partition.leader_epoch().as_i32());
+            list(key, partition.err().map(Failure::from), of_acks.and_then(Result::err), acquired, lease_epoch);
+        }
+    }
+    for (key, result) in acknowledged {
+        list(key, None, result.err(), Acquired::default(), None);
+    }
+    let topics = by_topic(partitions.into_iter())
+        .map(|(id, all)| ShareFetchableTopicResponse::default().with_topic_id(id).with_partitions(all));
+    let endpoints = hints.brokers(call).into_iter().map(|broker| {
+        NodeEndpoint::default()
+            .with_node_id(broker_id(broker.id))
+            .with_host(text(broker.host))
+            .with_port(broker.port.into())
+            .with_rack(broker.rack.map(text))
+    });
+    ShareFetchResponse::default().with_responses(topics.collect()).with_node_endpoints(endpoints.collect())
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub(super) fn full_request(version: i16) -> Extended<ShareFetchRequest> {
+    use broker_core::service::share::NO_SESSION;
+    use kafka_protocol::messages::share_fetch_request::{
+        AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
+    };
+
+    let id = uuid::Uuid::from_u128(7);
+    let batch = AcknowledgementBatch::default().with_last_offset(1).with_acknowledge_types(vec![1, 3]);
+    let partition = FetchPartition::default().with_acknowledgement_batches(vec![batch]);
+    let base = ShareFetchRequest::default()
+        .with_group_id(Some(text("group").into()))
+        .with_member_id(Some(text("member")))
+        .with_share_session_epoch(NO_SESSION)
+        .with_max_records(5)
+        .with_topics(vec![FetchTopic::default().with_topic_id(id).with_partitions(vec![partition])])
+        .with_forgotten_topics_data(vec![ForgottenTopic::default().with_topic_id(id).with_partitions(vec![1, 2])]);
+    Extended { base, added: [u8::from(version >= 2), 0, 0, 0] }
+}

@@ -1,0 +1,200 @@
+//! Share sessions: the partitions from which a member of a share group fetches on this broker, and the owner of its locks.
+//!
+//! A session ends with the connection that has opened it, and its locks are released then. Other connections may use it
+//! meanwhile: franz-go acknowledges on a second one.
+
+use std::collections::{BTreeSet, HashMap};
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use broker_core::service::Backend;
+use broker_core::service::share::LockOwner;
+use kafka_protocol::ResponseError;
+use manager_metadata::TopicId;
+use tokio_util::sync::CancellationToken;
+
+use crate::response_budget::{Reserved, ResponseBudget};
+
+/// The epoch of a request that opens a session, and of one that closes it.
+pub(crate) const INITIAL_EPOCH: i32 = 0;
+pub(crate) const FINAL_EPOCH: i32 = -1;
+/// How many sessions one connection can have open. A client needs one.
+const PER_CONNECTION_MAX: usize = 100;
+/// The memory of a session without its names and partitions, and that of a partition.
+const SESSION_BYTES: usize = 512;
+const PARTITION_BYTES: usize = 48;
+
+/// A topic and the number of a partition.
+pub(crate) type PartitionKey = (TopicId, i32);
+/// A group id and a member id.
+type Member = (String, String);
+
+/// The sessions of all connections.
+#[derive(Default)]
+pub(crate) struct ShareSessions(Mutex<HashMap<Member, Weak<ShareSession>>>);
+
+/// The sessions that one connection has opened.
+#[derive(Debug, Default)]
+pub(crate) struct OpenedSessions {
+    sessions: Mutex<Vec<Arc<ShareSession>>>,
+    has_ended: CancellationToken,
+}
+
+/// One share session.
+pub(crate) struct ShareSession {
+    pub(crate) owner: LockOwner,
+    /// Cancelled when it acquires nothing any more.
+    pub(crate) closing: CancellationToken,
+    member: Member,
+    all: Arc<ShareSessions>,
+    backend: Arc<dyn Backend>,
+    has_acquired: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// That of its last request.
+    epoch: i32,
+    partitions: BTreeSet<PartitionKey>,
+    /// The partition that has returned records last. The next request begins after it.
+    served: Option<PartitionKey>,
+    memory: Reserved,
+}
+
+impl ShareSessions {
+    /// Opens a session without partitions. It replaces the member's earlier one, whose locks it keeps if that has the same
+    /// connection.
+    pub(crate) fn open(
+        self: &Arc<Self>,
+        (group, member): (&str, &str),
+        connection: &OpenedSessions,
+        backend: &Arc<dyn Backend>,
+    ) -> Result<Arc<ShareSession>, ResponseError> {
+        let (member, mut opened) = ((group.to_owned(), member.to_owned()), lock(&connection.sessions));
+        opened.retain(|session| !session.closing.is_cancelled());
+        if let Some(session) = opened.iter().find(|session| session.member == member) {
+            *lock(&session.state) = State::default();
+            return Ok(session.clone());
+        }
+        if opened.len() >= PER_CONNECTION_MAX {
+            return Err(ResponseError::ShareSessionLimitReached);
+        }
+        let session = Arc::new(ShareSession {
+            owner: LockOwner::random(),
+            closing: connection.has_ended.child_token(),
+            member: member.clone(),
+            all: self.clone(),
+            backend: backend.clone(),
+            has_acquired: AtomicBool::new(false),
+            state: Mutex::default(),
+        });
+        opened.push(session.clone());
+        let earlier = lock(&self.0).insert(member, Arc::downgrade(&session));
+        earlier.and_then(|earlier| earlier.upgrade()).inspect(|earlier| earlier.close());
+        Ok(session)
+    }
+
+    /// Finds the session of a request with a later epoch, or with the final one.
+    pub(crate) fn resume(
+        &self,
+        (group, member): (&str, &str),
+        epoch: i32,
+    ) -> Result<Arc<ShareSession>, ResponseError> {
+        if epoch < FINAL_EPOCH || epoch == INITIAL_EPOCH {
+            return Err(ResponseError::InvalidShareSessionEpoch);
+        }
+        let found = lock(&self.0).get(&(group.to_owned(), member.to_owned())).cloned();
+        let session = found.and_then(|it| it.upgrade()).ok_or(ResponseError::ShareSessionNotFound)?;
+        let mut state = lock(&session.state);
+        if epoch != FINAL_EPOCH && epoch != state.epoch.checked_add(1).unwrap_or(1) {
+            return Err(ResponseError::InvalidShareSessionEpoch);
+        }
+        state.epoch = epoch;
+        drop(state);
+        Ok(session)
+    }
+}
+
+impl OpenedSessions {
+    /// The client has gone. Its acknowledgements in flight still count, but its fetches stop waiting.
+    pub(crate) fn end(&self) {
+        self.has_ended.cancel();
+    }
+}
+
+impl ShareSession {
+    /// Adds and removes partitions. Returns all of them in the order in which to serve them, each with whether it is new. Closes
+    /// the session if there is no memory for them.
+    pub(crate) fn update(
+        &self,
+        added: impl Iterator<Item = PartitionKey>,
+        forgotten: impl Iterator<Item = PartitionKey>,
+        budget: &ResponseBudget,
+    ) -> Result<Vec<(PartitionKey, bool)>, ResponseError> {
+        let mut state = lock(&self.state);
+        let new: BTreeSet<_> = added.filter(|key| state.partitions.insert(*key)).collect();
+        for key in forgotten {
+            state.partitions.remove(&key);
+        }
+        let names = 2 * (self.member.0.len() + self.member.1.len());
+        let bytes = SESSION_BYTES + names + PARTITION_BYTES * state.partitions.len();
+        if bytes > state.memory.bytes() {
+            let Some(more) = budget.fetch_session(bytes - state.memory.bytes()) else {
+                drop(state);
+                self.close();
+                return Err(ResponseError::ShareSessionLimitReached);
+            };
+            state.memory.merge(more);
+        }
+        state.memory.shrink_to(bytes);
+        let mut all: Vec<_> = state.partitions.iter().map(|key| (*key, new.contains(key))).collect();
+        let before = all.partition_point(|(key, _)| Some(*key) <= state.served);
+        all.rotate_left(before);
+        Ok(all)
+    }
+
+    /// Notes that a request is about to acquire records.
+    pub(crate) fn will_acquire(&self) {
+        self.has_acquired.store(true, Ordering::SeqCst);
+    }
+
+    /// Notes the first partition in which a request has acquired records.
+    pub(crate) fn has_acquired(&self, partition: PartitionKey) {
+        lock(&self.state).served = Some(partition);
+        if self.closing.is_cancelled() {
+            self.backend.release_locks(self.owner);
+        }
+    }
+
+    /// Ends the session, and releases its locks.
+    pub(crate) fn close(&self) {
+        self.closing.cancel();
+        *lock(&self.state) = State::default();
+        let mut all = lock(&self.all.0);
+        if all.get(&self.member).is_some_and(|listed| std::ptr::eq(listed.as_ptr(), self)) {
+            all.remove(&self.member);
+        }
+        drop(all);
+        if self.has_acquired.load(Ordering::SeqCst) {
+            self.backend.release_locks(self.owner);
+        }
+    }
+}
+
+impl Drop for ShareSession {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+impl fmt::Debug for ShareSession {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ShareSession").field(&self.member).finish()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

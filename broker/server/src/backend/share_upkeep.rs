@@ -1,0 +1,91 @@
+//! What share-partitions need while no member asks: a runtime on each new leader, current configs, a task for dead letters, and the
+//! removal of deleted groups.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::share::{ShareRuntime, Subscription};
+use flotilla_ops::{rounds, task};
+use manager_metadata::Metadata;
+use raft_core::GroupId;
+use tokio::task::JoinSet;
+
+use super::ClusterBackend;
+use super::share_partitions::policy;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The state of a share group in a partition.
+type Found = (GroupId, Arc<ShareRuntime>, Subscription);
+
+impl ClusterBackend {
+    /// Runs until the node stops.
+    pub(crate) async fn keep_share_partitions(self: Arc<Self>) {
+        let rounds = async {
+            let mut ticks = rounds::every(INTERVAL);
+            loop {
+                ticks.tick().await;
+                self.forget_deleted(self.refresh_share_partitions()).await;
+            }
+        };
+        let letters = async {
+            let mut tasks = JoinSet::new();
+            loop {
+                for (group, runtime) in self.share_runtimes.started().await {
+                    tasks.spawn(task::named("dead letters", self.clone().send_dead_letters(group, runtime)));
+                }
+                while tasks.try_join_next().is_some() {}
+            }
+        };
+        tokio::join!(rounds, letters);
+    }
+
+    /// Returns the states that this broker's metadata does not know.
+    fn refresh_share_partitions(&self) -> Vec<Found> {
+        drop(self.share_runtimes.all());
+        let (metadata, mut unknown) = (self.metadata(), Vec::new());
+        for group in self.registry.groups() {
+            let Some(reader) = self.registry.get(group) else { continue };
+            let states: Vec<_> = reader.state().ledger(|ledger| ledger.groups().map(|(of, _)| of).collect());
+            if states.is_empty() {
+                continue;
+            }
+            let Ok(runtime) = self.share_runtime(group, &reader) else { continue };
+            for of in states {
+                if is_current(&metadata, group, of) {
+                    runtime.with(|leader, _| leader.configure(of.group, policy(&metadata, of.group)));
+                } else {
+                    unknown.push((group, runtime.clone(), of));
+                }
+            }
+        }
+        unknown
+    }
+
+    /// Drops the states that the managers do not know either. They were found before the read, so none is newer than its result.
+    async fn forget_deleted(&self, unknown: Vec<Found>) {
+        if unknown.is_empty() {
+            return;
+        }
+        let Ok(metadata) = self.client.read_current().await else { return };
+        // Managers that were restored from a backup may know less than a broker.
+        if self.client.check_followers(&metadata).is_err() {
+            return;
+        }
+        for (_, runtime, of) in
+            unknown.into_iter().filter(|(group, _, of)| !is_current(&metadata, *group, *of))
+        {
+            runtime.with(|leader, _| leader.forget(of));
+        }
+    }
+}
+
+/// Whether the group still reads the partition. A state of an earlier reset stays until the group begins anew, so that its dead
+/// letters are written, and a leader with old metadata cannot begin it again.
+fn is_current(metadata: &Metadata, group: GroupId, of: Subscription) -> bool {
+    let start = || {
+        let (topic, partition) = metadata.partition_of(group)?;
+        metadata.share_group_by_number(of.group)?.start(topic.id, partition)
+    };
+    start().is_some_and(|start| start.reset >= of.reset)
+}
