@@ -2,6 +2,7 @@
 //!
 //! - [`coordinator`]: the runtime for any coordinator.
 //! - [`group`]: consumer groups and their offsets.
+//! - [`share`]: the members of share groups.
 //! - [`transaction`]: the transaction coordinator.
 #![forbid(unsafe_code)]
 
@@ -9,4 +10,5 @@ pub mod coordinator;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod group;
+pub mod share;
 pub mod transaction;

@@ -181,7 +181,7 @@ pub(crate) fn of_group(error: &GroupError) -> ResponseError {
         GroupError::FencedInstance => ResponseError::FencedInstanceId,
         GroupError::InconsistentProtocol => ResponseError::InconsistentGroupProtocol,
         GroupError::RebalanceInProgress => ResponseError::RebalanceInProgress,
-        GroupError::GroupFull => ResponseError::GroupMaxSizeReached,
+        GroupError::GroupFull | GroupError::Limit(_) => ResponseError::GroupMaxSizeReached,
         GroupError::NotFound => ResponseError::GroupIdNotFound,
         GroupError::NotEmpty => ResponseError::NonEmptyGroup,
         GroupError::TooLarge => ResponseError::UnknownServerError,

@@ -105,7 +105,8 @@ impl<C: Coordinator> Runtime<C> {
         self.shared.changed.notify_one();
     }
 
-    pub(super) fn epoch(&self) -> LeaderEpoch {
+    /// The leader epoch in which it runs.
+    pub fn epoch(&self) -> LeaderEpoch {
         self.shared.epoch
     }
 

@@ -1,9 +1,10 @@
 //! What coordinators and participants ask of each other. Brokers exchange the postcard encoding, so never reorder variants or
 //! fields.
 
+use broker_core::service::share::ShareProgress;
 use broker_core::service::transaction::{Marker, TransactionError, Txn, TxnProducer};
 use bytes::Bytes;
-use raft_core::GroupId;
+use raft_core::{GroupId, LogIndex};
 use serde::{Deserialize, Serialize};
 
 use crate::coordinator::encode;
@@ -23,6 +24,19 @@ pub enum Call {
         /// Their Raft groups.
         participants: Vec<GroupId>,
     },
+    /// From the coordinator of a share group to a leader. From feature level 9 on.
+    ShareProgress(ProgressQuestion),
+}
+
+/// Asks how far a share group has come in some partitions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProgressQuestion {
+    /// The name of the share group.
+    pub group: String,
+    /// The leader's metadata must be at least this new.
+    pub changed_at: LogIndex,
+    /// The Raft groups of the partitions.
+    pub partitions: Vec<GroupId>,
 }
 
 /// Asks whether participants belong to a producer's open transaction (KIP-890 part 1). In protocol V2, adds them (part 2).
@@ -64,6 +78,8 @@ pub enum Response {
     Joined(Result<Joined, TransactionError>),
     /// To [`Call::Mark`]: the participants that have committed the marker.
     Marked(Vec<GroupId>),
+    /// To [`Call::ShareProgress`], in its order: `None` for a partition that the broker does not lead.
+    ShareProgress(Vec<Option<ShareProgress>>),
 }
 
 impl Call {

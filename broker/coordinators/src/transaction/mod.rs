@@ -25,7 +25,7 @@ pub mod store;
 #[cfg(test)]
 mod tests;
 
-pub use calls::{Call, Join, Joined, PARTICIPANTS_PER_CALL, Response};
+pub use calls::{Call, Join, Joined, PARTICIPANTS_PER_CALL, ProgressQuestion, Response};
 pub use coordinator::{Delivery, Reply, Request, Settings, TransactionCoordinator};
 pub use store::TransactionStore;
 

@@ -1,10 +1,11 @@
-//! The configs of topics and brokers.
+//! The configs of topics, brokers and groups.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use manager_metadata::configs::{BrokerConfigs, ConfigChange, ConfigDef, table};
+use manager_metadata::groups::{GroupRefused, GroupSettings, MAX_CONFIGURED_GROUPS, MAX_GROUP_NAME_BYTES};
 use manager_metadata::{Rack, TopicName, TopicSettings};
 use raft_core::NodeId;
 
@@ -74,6 +75,22 @@ pub enum ConfigTarget {
     WholeTopic(TopicName),
     /// A broker. `None` stands for the default of all brokers.
     Broker(Option<NodeId>),
+    /// A group of any type. It need not exist.
+    Group(String),
+}
+
+/// Why the configs of a group were not changed.
+impl From<GroupRefused> for TopicError {
+    fn from(refused: GroupRefused) -> Self {
+        const _: () = assert!(MAX_CONFIGURED_GROUPS == 10_000 && MAX_GROUP_NAME_BYTES == 255);
+        let feature = match refused {
+            GroupRefused::Setting(error) => return Self::Setting(error),
+            GroupRefused::BadName => "a config of a group whose name has more than 255 bytes",
+            GroupRefused::TooManyConfigured => "setting configs for more than 10,000 groups",
+            _ => "this change of a group",
+        };
+        Self::Unsupported { feature }
+    }
 }
 
 /// Describes and changes configs.
@@ -84,6 +101,12 @@ pub trait Configs: Catalog {
 
     /// The configs that clients have set for a broker or, with `None`, as the default of all.
     fn broker_configs(&self, broker: Option<NodeId>) -> BrokerConfigs;
+
+    /// The configs that clients have set for a group of any type. It need not exist.
+    fn group_settings(&self, group: &str) -> GroupSettings;
+
+    /// The groups for which clients have set configs, sorted.
+    fn configured_groups(&self) -> Vec<String>;
 
     /// Makes all changes or, if one is refused, none. With [`Intent::Do`] it returns once they are committed and applied on
     /// this broker. Others can apply them a moment later.

@@ -4,12 +4,13 @@
 //!
 //! - [`Catalog`]: which brokers, topics and leaders there are.
 //! - [`Admin`]: changes topics and their placement, allocates producer ids, describes the disk.
-//! - [`Configs`]: the configs of topics and brokers.
+//! - [`Configs`]: the configs of topics, brokers and groups.
 //! - [`Quorum`]: the state of the managers' group.
 //! - [`Partitions`]: appends record batches to a partition, and opens it for reading ([`PartitionRead`]).
 //! - [`Security`]: who may do what.
 //! - [`Groups`](group::Groups): shares the partitions of topics among the members of a group, and keeps their offsets.
 //! - [`SharePartitions`](share::SharePartitions): locks records for the members of share groups, and settles them.
+//! - [`ShareGroups`](share::ShareGroups): the members of share groups, and where these begin to read.
 //! - [`Transactions`](transaction::Transactions): coordinates transactions, and takes part in them.
 //!
 //! Brokers are [`NodeId`](raft_core::NodeId)s; topics have the names and ids of [`manager_metadata`]. Errors say what happened.
@@ -58,6 +59,7 @@ pub trait Backend:
     + Security
     + group::Groups
     + share::SharePartitions
+    + share::ShareGroups
     + transaction::Transactions
 {
 }
@@ -71,6 +73,7 @@ impl<
         + Security
         + group::Groups
         + share::SharePartitions
+        + share::ShareGroups
         + transaction::Transactions,
 > Backend for T
 {

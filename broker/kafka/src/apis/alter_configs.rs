@@ -1,4 +1,4 @@
-//! AlterConfigs: replaces the configs of topics and brokers. Those that the request does not name get their defaults.
+//! AlterConfigs: replaces the configs of topics, brokers and groups. Those that the request does not name get their defaults.
 //!
 //! Clients should prefer IncrementalAlterConfigs, which changes nothing else (KIP-339).
 
@@ -9,7 +9,7 @@ use kafka_protocol::messages::alter_configs_request::{
 };
 use kafka_protocol::messages::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
 use manager_metadata::access::Operation;
-use manager_metadata::configs::{ConfigChange, table};
+use manager_metadata::configs::{ConfigChange, group_table, table};
 
 use super::call::{CHANGED_AT_ONCE, Call, CallError};
 use super::configs::{self, Alteration};
@@ -22,7 +22,11 @@ use crate::{error_code, gather};
 pub(super) const API: Api = Api {
     key: ApiKey::AlterConfigs,
     versions: 0..=2,
-    needs: &[Need::topic(Operation::AlterConfigs), Need::cluster(Operation::AlterConfigs)],
+    needs: &[
+        Need::topic(Operation::AlterConfigs),
+        Need::group(Operation::AlterConfigs),
+        Need::cluster(Operation::AlterConfigs),
+    ],
     fields: &[
         Field::new("resources", Shape::Structs(RESOURCE)),
         Field::new("validate only", Shape::Fixed(1)),
@@ -63,8 +67,11 @@ fn replacement(resource: &AlterConfigsResource) -> Result<Vec<ConfigChange>, Top
     let set = |config: &AlterableConfig| {
         Ok(ConfigChange::set(&config.name, &configs::required(config.value.as_deref())?))
     };
-    let known =
-        if resource.resource_type == configs::BROKER { table::BROKER_CONFIGS } else { table::TOPIC_CONFIGS };
+    let known = match resource.resource_type {
+        configs::BROKER => table::BROKER_CONFIGS,
+        configs::GROUP => group_table::GROUP_CONFIGS,
+        _ => table::TOPIC_CONFIGS,
+    };
     let others = known
         .iter()
         .filter(|known| !resource.configs.iter().any(|config| config.name.as_str() == known.name));

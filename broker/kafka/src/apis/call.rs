@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_core::service::{Backend, Denied, SecurityError, TopicError};
 use kafka_protocol::messages::ApiKey;
-use kafka_protocol::protocol::{Decodable, Encodable};
+use kafka_protocol::protocol::{Decodable, Encodable, Message};
 use manager_metadata::FeatureLevel;
 use manager_metadata::access::{Access, Operation, QuotaKind};
 use tokio::time::Instant;
@@ -138,7 +138,7 @@ impl<'a> Call<'a> {
     ///
     /// # Errors
     /// [`CallError::Malformed`]
-    pub(super) async fn decode<T: Decodable>(&mut self) -> Result<T, CallError> {
+    pub(super) async fn decode<T: Decodable + Message>(&mut self) -> Result<T, CallError> {
         let request = &*self.request;
         let malformed = |why| CallError::malformed(request, why);
         let body = CheckedBody::of(request).map_err(malformed)?;

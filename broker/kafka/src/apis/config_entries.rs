@@ -1,9 +1,10 @@
 //! Configs as clients see them: each with its value, where that comes from, and the values that it overrides.
 
 use broker_core::service::{BrokerSettings, Listener, TopicConfigs};
-use manager_metadata::configs::{BrokerConfigs, ConfigDef, Syntax, table};
+use manager_metadata::configs::{BrokerConfigs, ConfigDef, Syntax, group_table, table};
+use manager_metadata::groups::GroupSettings;
 
-/// More than the entries of any topic or broker.
+/// More than the entries of any topic, broker or group.
 pub(super) const ENTRIES_MAX: usize = table::TOPIC_CONFIGS.len() + 16;
 
 /// Where a value comes from, with the numbers of Kafka's `ConfigSource`.
@@ -14,6 +15,7 @@ pub(super) enum Source {
     DynamicDefaultBroker = 3,
     StaticBroker = 4,
     Default = 5,
+    DynamicGroup = 8,
 }
 
 /// The type of a value, with the numbers of Kafka's `ConfigType`.
@@ -52,7 +54,7 @@ impl Entry {
     /// A config with these synonyms. Without any, it has its default.
     fn new(config: &'static ConfigDef, synonyms: Vec<Synonym>) -> Self {
         let kind = match config.syntax {
-            Syntax::Boolean => Kind::Boolean,
+            Syntax::Boolean | Syntax::Enabled => Kind::Boolean,
             Syntax::Int { .. } => Kind::Int,
             Syntax::Long { .. } => Kind::Long,
             Syntax::Ratio => Kind::Double,
@@ -79,6 +81,18 @@ pub(super) fn of_topic(configs: &TopicConfigs) -> Vec<Entry> {
         Entry::new(config, synonyms.collect())
     };
     table::TOPIC_CONFIGS.iter().map(entry).collect()
+}
+
+/// All configs of a group.
+pub(super) fn of_group(settings: &GroupSettings) -> Vec<Entry> {
+    let entry = |config: &'static ConfigDef| {
+        let set = settings.get(config).map(|value| (Source::DynamicGroup, config.name, value.to_owned()));
+        let default = config.broker_synonym.map(|name| (Source::Default, name, config.default_value()));
+        let synonyms =
+            set.into_iter().chain(default).map(|(source, name, value)| Synonym { source, name, value });
+        Entry::new(config, synonyms.collect())
+    };
+    group_table::GROUP_CONFIGS.iter().map(entry).collect()
 }
 
 /// The broker configs that clients have set, from these sources in order of precedence.

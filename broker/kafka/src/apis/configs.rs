@@ -3,7 +3,7 @@
 use broker_core::record::MAX_BATCH_BYTES;
 use broker_core::service::{Backend, ConfigTarget, Intent, TopicError};
 use manager_metadata::access::Operation;
-use manager_metadata::configs::{ConfigChange, ConfigOperation, table};
+use manager_metadata::configs::{ConfigChange, ConfigOperation, group_table, table};
 use manager_metadata::{SettingError, TopicName, TopicSettings};
 use raft_core::NodeId;
 
@@ -15,6 +15,8 @@ use crate::authorizer::Authorizer;
 pub(super) const TOPIC: i8 = 2;
 /// Kafka's resource type of a broker.
 pub(super) const BROKER: i8 = 4;
+/// Kafka's resource type of a group.
+pub(super) const GROUP: i8 = 32;
 
 /// The configs of a new topic. If a name is repeated, its last value counts.
 ///
@@ -59,6 +61,14 @@ pub(super) fn broker_named(backend: &dyn Backend, name: &str) -> Result<Option<N
     }
 }
 
+/// The group that a resource names.
+pub(super) fn group_named(name: &str) -> Result<&str, TopicError> {
+    match name {
+        "" => Err(TopicError::Unsupported { feature: "a default config of all groups" }),
+        _ => Ok(name),
+    }
+}
+
 /// The value of a change that needs one.
 pub(super) fn required(value: Option<&str>) -> Result<String, TopicError> {
     value.map(str::to_owned).ok_or(TopicError::Unsupported { feature: "a null value of a config" })
@@ -87,6 +97,7 @@ impl Alteration<'_> {
     ) -> Result<(), TopicError> {
         match self.kind {
             TOPIC => authorizer.topic(Operation::AlterConfigs, self.name)?,
+            GROUP => authorizer.group(Operation::AlterConfigs, self.name)?,
             _ => authorizer.cluster(Operation::AlterConfigs)?,
         }
         if self.is_repeated {
@@ -108,9 +119,10 @@ impl Alteration<'_> {
                 (target(name), table::TOPIC_CONFIGS)
             }
             BROKER => (ConfigTarget::Broker(broker_named(backend, self.name)?), table::BROKER_CONFIGS),
+            GROUP => (ConfigTarget::Group(group_named(self.name)?.to_owned()), group_table::GROUP_CONFIGS),
             _ => {
                 return Err(TopicError::Unsupported {
-                    feature: "changing configs of anything but topics and brokers",
+                    feature: "changing configs of anything but topics, brokers and groups",
                 });
             }
         };

@@ -1,4 +1,4 @@
-//! DescribeConfigs: the configs of topics, and of the broker that is asked. Any broker can describe a topic.
+//! DescribeConfigs: the configs of topics and groups, and of the broker that is asked. Any broker can describe a topic or a group.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
 use super::config_entries::{self, ENTRIES_MAX, Entry, Source};
-use super::configs::{BROKER, TOPIC, broker_named};
+use super::configs::{BROKER, GROUP, TOPIC, broker_named, group_named};
 use crate::authorizer::Authorizer;
 use crate::error_code;
 use crate::need::Need;
@@ -25,7 +25,11 @@ use crate::wire::{Api, Field, Shape, encode, text};
 pub(super) const API: Api = Api {
     key: ApiKey::DescribeConfigs,
     versions: 1..=4,
-    needs: &[Need::topic(Operation::DescribeConfigs), Need::cluster(Operation::DescribeConfigs)],
+    needs: &[
+        Need::topic(Operation::DescribeConfigs),
+        Need::group(Operation::DescribeConfigs),
+        Need::cluster(Operation::DescribeConfigs),
+    ],
     fields: &[
         Field::new("resources", Shape::Structs(RESOURCE)),
         Field::new("include synonyms", Shape::Fixed(1)),
@@ -88,6 +92,7 @@ fn entries(
 ) -> Result<Vec<Entry>, TopicError> {
     match kind {
         TOPIC => authorizer.topic(Operation::DescribeConfigs, name)?,
+        GROUP => authorizer.group(Operation::DescribeConfigs, name)?,
         _ => authorizer.cluster(Operation::DescribeConfigs)?,
     }
     match kind {
@@ -97,6 +102,7 @@ fn entries(
                 backend.topic_configs(name.as_str()).ok_or(TopicError::Absent { name: name.to_string() })?;
             Ok(config_entries::of_topic(&configs))
         }
+        GROUP => Ok(config_entries::of_group(&backend.group_settings(group_named(name)?))),
         BROKER => {
             let defaults = (Source::DynamicDefaultBroker, backend.broker_configs(None));
             let Some(id) = broker_named(backend, name)? else {
@@ -109,7 +115,9 @@ fn entries(
             ]));
             Ok(entries)
         }
-        _ => Err(TopicError::Unsupported { feature: "a description of anything but topics and brokers" }),
+        _ => Err(TopicError::Unsupported {
+            feature: "a description of anything but topics, brokers and groups",
+        }),
     }
 }
 

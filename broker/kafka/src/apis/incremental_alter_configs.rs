@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs: changes some configs of topics and brokers, and leaves the others (KIP-339).
+//! IncrementalAlterConfigs: changes some configs of topics, brokers and groups, and leaves the others (KIP-339).
 
 use broker_core::service::TopicError;
 use kafka_protocol::messages::ApiKey;
@@ -22,7 +22,11 @@ use crate::{error_code, gather};
 pub(super) const API: Api = Api {
     key: ApiKey::IncrementalAlterConfigs,
     versions: 0..=1,
-    needs: &[Need::topic(Operation::AlterConfigs), Need::cluster(Operation::AlterConfigs)],
+    needs: &[
+        Need::topic(Operation::AlterConfigs),
+        Need::group(Operation::AlterConfigs),
+        Need::cluster(Operation::AlterConfigs),
+    ],
     fields: &[
         Field::new("resources", Shape::Structs(RESOURCE)),
         Field::new("validate only", Shape::Fixed(1)),

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ResponseHeader;
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request as WireRequest};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request as WireRequest};
 
 use crate::wire::{Api, CheckedBody, Layout, Malformed, Request};
 
@@ -21,9 +21,11 @@ impl Sample {
         api: &'static Api,
         full_request: fn(i16) -> T,
     ) -> Self {
-        let encode = move |version| {
+        let encode = move |version: i16| {
             let mut body = BytesMut::new();
-            full_request(version).encode(&mut body, version).expect("the crate encodes it");
+            full_request(version)
+                .encode(&mut body, version.min(T::VERSIONS.max))
+                .expect("the crate encodes it");
             body
         };
         Self { api, encode: Box::new(encode), decode: decode::<T>, show: show::<T> }
@@ -54,16 +56,15 @@ impl Sample {
     }
 }
 
-fn decode<T: Decodable + Encodable + Debug>(request: &Request) -> Result<(), Malformed> {
+fn decode<T: Decodable + Encodable + Message + Debug>(request: &Request) -> Result<(), Malformed> {
     let decoded: T = CheckedBody::of(request)?.decode()?;
     // Texts are compared, because a quota can be NaN, which does not equal itself.
     let text = format!("{decoded:?}");
     // The crate encodes unknown tagged fields wrongly if their numbers have 32 bits. Brokers never encode requests.
     if !text.contains("unknown_tagged_fields: {-") {
-        let mut again = BytesMut::new();
-        decoded.encode(&mut again, request.version).expect("a decoded request can be encoded");
-        let again =
-            T::decode(&mut again.freeze(), request.version).expect("an encoded request can be decoded");
+        let (mut again, version) = (BytesMut::new(), request.version.min(T::VERSIONS.max));
+        decoded.encode(&mut again, version).expect("a decoded request can be encoded");
+        let again = T::decode(&mut again.freeze(), version).expect("an encoded request can be decoded");
         assert_eq!(format!("{again:?}"), text);
     }
     Ok(())

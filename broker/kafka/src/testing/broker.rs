@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use broker_coordinators::share::ShareCoordinator;
 use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::*;
 use manager_metadata::access::{Access, AccessChange};
@@ -58,12 +59,13 @@ pub struct FakeBroker {
     next_producer: Mutex<Option<i64>>,
     /// The settings that were chosen for every topic.
     pub(super) settings: Mutex<TopicSettings>,
-    /// Only for users, their rights, and the configs of brokers.
+    /// Only for users, their rights, share groups, and the configs of brokers and groups.
     pub(super) metadata: Mutex<Metadata>,
     /// A change that is committed, and that this broker knows only once it catches up.
     pub(crate) unseen: Mutex<Option<AccessChange>>,
     /// A change that another client makes just before the next one of this broker.
     pub(crate) meanwhile: Mutex<Option<AccessChange>>,
+    pub(super) share_coordinator: OnceLock<ShareCoordinator>,
     pub(crate) groups: OnceLock<FakeGroups>,
     pub(super) transactions: OnceLock<FakeTransactions>,
     pub(super) share_runtimes: Mutex<FakeShareRuntimes>,
@@ -99,6 +101,7 @@ impl FakeBroker {
             next_producer: Mutex::new(Some(1000)),
             settings: Mutex::new(TopicSettings::new([Setting::RetentionMs(Some(5000))]).expect("valid")),
             metadata: Mutex::new(Self::metadata()),
+            share_coordinator: OnceLock::new(),
             groups: OnceLock::new(),
             transactions: OnceLock::new(),
             share_runtimes: Mutex::default(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_core::service::*;
 use manager_metadata::configs::{BrokerConfigs, ConfigChange, ConfigResource};
+use manager_metadata::groups::{GroupChange, GroupSettings};
 use manager_metadata::{Command, FeatureLevel};
 use raft_core::{DiskId, LogIndex, NodeId, ReplicaId, Term};
 
@@ -34,6 +35,14 @@ impl Configs for FakeBroker {
         lock(&self.metadata).dynamic_configs().of_broker(broker)
     }
 
+    fn group_settings(&self, group: &str) -> GroupSettings {
+        lock(&self.metadata).group_settings(group).cloned().unwrap_or_default()
+    }
+
+    fn configured_groups(&self) -> Vec<String> {
+        lock(&self.metadata).configured_groups().map(str::to_owned).collect()
+    }
+
     async fn alter_configs(
         &self,
         target: ConfigTarget,
@@ -48,6 +57,12 @@ impl Configs for FakeBroker {
                 let altered = configs.set.altered(&changes)?;
                 if intent == Intent::Do {
                     *lock(&self.settings) = altered;
+                }
+            }
+            ConfigTarget::Group(name) => {
+                self.group_settings(&name).altered(&changes)?;
+                if intent == Intent::Do {
+                    self.change_group(&name, GroupChange::Configs(changes))?;
                 }
             }
             ConfigTarget::Broker(id) => {

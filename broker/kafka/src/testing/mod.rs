@@ -6,6 +6,7 @@ mod configs;
 pub mod fuzz;
 mod groups;
 mod partitions;
+mod share_groups;
 mod share_partitions;
 mod transactions;
 

@@ -8,11 +8,16 @@ use std::time::Duration;
 use broker_core::service::{Catalog, Security};
 use broker_core::testing::sample as batch;
 use bytes::Buf;
+use kafka_protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
 };
 use kafka_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 use kafka_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use kafka_protocol::messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use kafka_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+};
 use kafka_protocol::messages::fetch_request::FetchTopic;
 use kafka_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use kafka_protocol::messages::offset_commit_request::{
@@ -90,6 +95,12 @@ const DENIED: &[(ApiKey, RangeInclusive<i16>, i16)] = &[
     (ApiKey::ListTransactions, 0..=1, 0),
     (ApiKey::ConsumerGroupHeartbeat, 0..=1, GROUP),
     (ApiKey::ConsumerGroupDescribe, 0..=1, GROUP),
+    (ApiKey::ListConfigResources, 0..=1, CLUSTER),
+    (ApiKey::ShareGroupHeartbeat, 1..=1, GROUP),
+    (ApiKey::ShareGroupDescribe, 1..=1, GROUP),
+    (ApiKey::DescribeShareGroupOffsets, 0..=0, GROUP),
+    (ApiKey::AlterShareGroupOffsets, 0..=0, GROUP),
+    (ApiKey::DeleteShareGroupOffsets, 0..=0, GROUP),
 ];
 
 fn ann() -> UserName {
@@ -187,6 +198,10 @@ async fn with_the_rights_that_an_api_names_a_user_gets_the_same_response_as_with
         // The crate does not know the oldest versions of Produce, which are refused anyway.
         let known = sample.api.key.valid_versions().min;
         for version in sample.api.versions.clone().filter(|version| *version >= known) {
+            // Nor can it read this response.
+            if (sample.api.key, version) == (ApiKey::DescribeShareGroupOffsets, 1) {
+                continue;
+            }
             let mut responses = Vec::new();
             for is_limited in [false, true] {
                 let broker = FakeBroker::with_lines(Commits::AtOnce);
@@ -279,6 +294,40 @@ async fn a_group_does_not_open_its_topics() {
             let found = response(&broker, &session(Some(ann())), sample, version).await;
             assert!(has_code(&found, TOPIC) && !has_code(&found, GROUP), "{key:?} {version}: {found}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_share_group_does_not_open_its_topics_and_its_configs_need_a_right_on_it() {
+    let (broker, requests) = (FakeBroker::with_lines(Commits::AtOnce), requests());
+    let ask = async |key, version| {
+        let sample = requests.iter().find(|sample| sample.api.key == key).expect("a request");
+        response(&broker, &session(Some(ann())), sample, version).await
+    };
+    assert!(has_code(&ask(ApiKey::AlterShareGroupOffsets, 0).await, 0), "the group exists");
+    restrict(&broker, &[(Operation::All, Resource::Group(Pattern::exactly("jobs").expect("a name")))]).await;
+    let id = broker.topic("lines").expect("it is there").id.to_string();
+    let changing = [(ApiKey::AlterShareGroupOffsets, 0), (ApiKey::DeleteShareGroupOffsets, 0)];
+    for (key, version) in changing.into_iter().chain([(ApiKey::ShareGroupHeartbeat, 1)]) {
+        let found = ask(key, version).await;
+        assert!(has_code(&found, TOPIC) && !has_code(&found, GROUP) && !found.contains(&id), "{found}");
+    }
+    let all = |_| {
+        let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(text("jobs").into());
+        DescribeShareGroupOffsetsRequest::default().with_groups(vec![group.with_topics(None)])
+    };
+    let found = to_ann(&broker, ApiKey::DescribeShareGroupOffsets, 0, all).await;
+    assert!(has_code(&found, 0) && !found.contains("lines"), "{found}");
+
+    restrict(&broker, &[(Operation::All, Resource::Topic(Pattern::Any))]).await;
+    assert!(to_ann(&broker, ApiKey::DescribeShareGroupOffsets, 0, all).await.contains("lines"));
+    for (name, code) in [("jobs", 0), ("lines", GROUP)] {
+        let group = DescribeConfigsResource::default().with_resource_type(32).with_resource_name(text(name));
+        let request = DescribeConfigsRequest::default().with_resources(vec![group]);
+        assert!(has_code(&ask_as_ann(&broker, ApiKey::DescribeConfigs, 4, request).await, code), "{name}");
+        let group = AlterConfigsResource::default().with_resource_type(32).with_resource_name(text(name));
+        let request = AlterConfigsRequest::default().with_resources(vec![group]);
+        assert!(has_code(&ask_as_ann(&broker, ApiKey::AlterConfigs, 2, request).await, code), "{name}");
     }
 }
 

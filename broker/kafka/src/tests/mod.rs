@@ -17,6 +17,7 @@ mod quorum;
 mod quotas;
 mod request_metrics;
 mod settings;
+mod share_groups;
 mod shares;
 mod topics;
 mod users;

@@ -1,6 +1,6 @@
 //! The decoders and encoders that the `kafka-protocol` crate generates from Kafka's definitions.
 
-use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use kafka_protocol::protocol::{Decodable, Encodable, Message, StrBytes};
 
 use super::cursor::{Layout, Malformed};
 use super::errors::ResponseBody;
@@ -32,13 +32,13 @@ impl<'a> CheckedBody<'a> {
         self.elements
     }
 
-    /// Decodes the body.
+    /// Decodes the body. A version that `T` does not know is served only if its request is the same as in the last known one.
     ///
     /// # Errors
     /// [`Malformed::Decode`]
-    pub(crate) fn decode<T: Decodable>(self) -> Result<T, Malformed> {
+    pub(crate) fn decode<T: Decodable + Message>(self) -> Result<T, Malformed> {
         let mut body = self.request.frame.slice(self.request.body_at..self.end);
-        T::decode(&mut body, self.request.version).map_err(|_| Malformed::Decode)
+        T::decode(&mut body, self.request.version.min(T::VERSIONS.max)).map_err(|_| Malformed::Decode)
     }
 }
 

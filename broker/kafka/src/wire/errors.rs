@@ -93,6 +93,11 @@ responses! {
     ListTransactionsResponse: itself;
     ConsumerGroupHeartbeatResponse: itself;
     ConsumerGroupDescribeResponse: groups;
+    ListConfigResourcesResponse: itself;
+    ShareGroupHeartbeatResponse: itself;
+    ShareGroupDescribeResponse: groups;
+    AlterShareGroupOffsetsResponse: itself, responses.partitions;
+    DeleteShareGroupOffsetsResponse: itself, responses;
 }
 
 impl ResponseBody for AddPartitionsToTxnResponse {

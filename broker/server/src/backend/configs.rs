@@ -1,16 +1,18 @@
-//! The configs of topics and brokers, as a service.
+//! The configs of topics, brokers and groups, as a service.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_core::service::{ConfigTarget, Configs, Intent, TopicConfigs, TopicError};
-use manager_metadata::FeatureLevel;
+use manager_metadata::client::RequestError;
 use manager_metadata::configs::{BrokerConfigs, ConfigChange, ConfigResource};
+use manager_metadata::groups::{GroupChange, GroupSettings};
+use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
 use raft_core::NodeId;
 use tokio::time::Instant;
 
 use super::ClusterBackend;
-use super::topic_errors::{read_error, settings_error};
+use super::topic_errors::{read_error, request_error, settings_error};
 
 #[async_trait]
 impl Configs for ClusterBackend {
@@ -26,6 +28,14 @@ impl Configs for ClusterBackend {
 
     fn broker_configs(&self, broker: Option<NodeId>) -> BrokerConfigs {
         self.metadata().dynamic_configs().of_broker(broker)
+    }
+
+    fn group_settings(&self, group: &str) -> GroupSettings {
+        self.metadata().group_settings(group).cloned().unwrap_or_default()
+    }
+
+    fn configured_groups(&self) -> Vec<String> {
+        self.metadata().configured_groups().map(str::to_owned).collect()
     }
 
     async fn alter_configs(
@@ -69,6 +79,9 @@ impl Configs for ClusterBackend {
                 let name = broker.map_or_else(|| "all brokers".to_owned(), |id| format!("broker {id}"));
                 (ConfigResource::Broker(broker), name, before.altered(&changes)? == before, None)
             }
+            ConfigTarget::Group(name) => {
+                return alter_group(&client(), &metadata, &name, changes, intent).await;
+            }
         };
         // MirrorMaker 2 repeats the configs of all topics every ten minutes, which need not enter the log.
         if intent == Intent::Validate || is_same {
@@ -83,4 +96,28 @@ impl Configs for ClusterBackend {
         tracing::info!(of = %name, changes = %listed, "change configs");
         Ok(())
     }
+}
+
+/// Changes the configs of a group. `metadata` is current.
+async fn alter_group(
+    client: &ManagerClient,
+    metadata: &Metadata,
+    name: &str,
+    changes: Vec<ConfigChange>,
+    intent: Intent,
+) -> Result<(), TopicError> {
+    let failed = |error| match error {
+        RequestError::Refused(refused) => TopicError::from(refused),
+        other => request_error(other, client.timeout()),
+    };
+    let before = metadata.group_settings(name).cloned().unwrap_or_default();
+    let is_same = before.altered(&changes)? == before;
+    let listed = changes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let change = GroupChange::Configs(changes);
+    metadata.check_group_change(name, &change)?;
+    if intent == Intent::Do && !is_same {
+        client.change_group(name, change).await.map_err(failed)?;
+        tracing::info!(group = ?name, changes = %listed, "change configs");
+    }
+    Ok(())
 }

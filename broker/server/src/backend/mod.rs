@@ -18,6 +18,8 @@ mod producer_ids;
 mod quorum;
 pub(crate) mod reassignments;
 pub(crate) mod remote_leaders;
+mod share_groups;
+mod share_lag;
 mod share_partitions;
 mod share_upkeep;
 mod topic_changes;
@@ -31,6 +33,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use broker_coordinators::share::ShareCoordinator;
 use broker_core::record::LeaderEpoch;
 use broker_core::service::{
     BrokerSettings, Catalog, ClusterInfo, Security, SecurityError, TopicInfo, TopicKey,
@@ -72,6 +75,7 @@ pub struct ClusterBackend {
     share_runtimes: ShareRuntimes,
     transfers: Transfers,
     topic_changes: TopicChanges,
+    share_coordinator: ShareCoordinator,
     settings: BrokerSettings,
     managers: Vec<(NodeId, HostPort)>,
     /// Whether strangers may reach this broker, so that clients may have to log in.
@@ -101,6 +105,7 @@ impl ClusterBackend {
             share_runtimes: ShareRuntimes::new(),
             transfers: Transfers::default(),
             topic_changes,
+            share_coordinator: ShareCoordinator::default(),
             settings,
             managers: managers.iter().map(|(id, address)| (id, address.clone())).collect(),
             has_strangers,

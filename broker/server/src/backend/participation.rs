@@ -48,6 +48,9 @@ impl ClusterBackend {
             Some(Call::Mark { marker, participants }) => {
                 Response::Marked(self.courier.mark_here(marker, &participants).await)
             }
+            Some(Call::ShareProgress(question)) => {
+                Response::ShareProgress(self.progress_here(question).await)
+            }
             None => return,
         };
         self.handle().respond(call, response.to_bytes()).await;

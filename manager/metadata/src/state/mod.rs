@@ -19,6 +19,7 @@ pub(crate) mod command;
 mod compaction;
 pub mod configs;
 mod encoding;
+mod group_queries;
 pub mod groups;
 mod internal;
 mod invariants;

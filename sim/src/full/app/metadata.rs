@@ -16,6 +16,7 @@ use raft_net::HostPort;
 use uuid::Uuid;
 
 use super::reassignments::Reassignments;
+use super::share_starts::{ShareStarts, Topics};
 use super::{Effect, Hosted, Model, Verdict, demand};
 use crate::full::mutant::Mutant;
 use crate::invariant::Invariant;
@@ -51,6 +52,7 @@ pub(super) struct Admins {
     /// Whether the cluster has the newest feature level.
     is_upgraded: bool,
     reassignments: Reassignments,
+    share_starts: ShareStarts,
     topics: BTreeMap<TopicName, Topic>,
     /// The first producer id that no broker has.
     next_producer: i64,
@@ -97,6 +99,9 @@ impl Admins {
         let names = ["orders", "clicks", "logs", "bills", "mails"];
         let name = rng.pick(&names).and_then(|name| TopicName::new(*name).ok()).expect("a valid name");
         let known = self.topics.get(&name);
+        if let Some(topic) = known.filter(|_| self.is_upgraded && rng.below(4) == 0) {
+            return ShareStarts::draw(topic.id, rng);
+        }
         match (rng.below(10), known) {
             (0, _) => introduce(broker),
             (1, _) => Command::AllocateProducerIds { broker: NodeId::new(broker) },
@@ -136,6 +141,10 @@ impl Admins {
         self.topics.values_mut().find(|topic| topic.id == id)
     }
 
+    fn partition_counts(&self) -> Topics {
+        self.topics.values().map(|topic| (topic.id, topic.partitions)).collect()
+    }
+
     /// Does what a command says. Returns whether that is possible.
     fn execute(&mut self, command: &Command) -> bool {
         match command.clone() {
@@ -172,6 +181,9 @@ impl Admins {
                 topic.settings.altered(&changes).map(|altered| topic.settings = altered).is_ok()
             }
             Command::Assign(change) => self.reassignments.execute(change),
+            Command::ChangeGroup { name, change } => {
+                self.share_starts.execute(name, change, &self.partition_counts())
+            }
             _ => true,
         }
     }
@@ -189,6 +201,7 @@ fn is_done(response: &Response) -> bool {
         Response::RegisterManager(result) => result.is_ok(),
         Response::RaiseLevel(result) => result.is_ok(),
         Response::SetReplicas(result) => result.is_ok(),
+        Response::ChangeGroup(result) => result.is_ok(),
         _ => false,
     }
 }
@@ -237,6 +250,7 @@ impl Model for Admins {
         });
         let expected = self.topics.iter().map(|(name, topic)| (name.clone(), Some(topic.clone())));
         demand!(topics.eq(expected), "has other topics after {command:?} than {:?}", self.topics);
+        self.share_starts.check(&metadata, &self.partition_counts())?;
         self.reassignments.check(&metadata)
     }
 

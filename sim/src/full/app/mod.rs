@@ -10,6 +10,7 @@ pub(crate) mod groups;
 mod metadata;
 pub(crate) mod partition;
 mod reassignments;
+mod share_starts;
 pub(crate) mod transactions;
 pub(crate) mod txn_offsets;
 pub(crate) mod txn_partition;

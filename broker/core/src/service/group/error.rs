@@ -98,4 +98,7 @@ pub enum GroupError {
     /// The request breaks a rule of the protocol, or a limit.
     #[error("{0}")]
     InvalidRequest(String),
+    /// A share group would have too many members, or there would be too many share groups.
+    #[error("{0}")]
+    Limit(String),
 }

@@ -1,10 +1,15 @@
 //! Share groups (KIP-932): the members of a group share each partition, and acknowledge its records one by one.
 
 mod delivery;
+mod groups;
 mod progress;
 
 pub use delivery::{
     AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, LEASE_EPOCH_TAG, LockOwner,
     NO_SESSION, ShareError, SharePartition, SharePartitions,
+};
+pub use groups::{
+    ShareAssignment, ShareGroupDescription, ShareGroups, ShareHeartbeat, ShareMemberDescription,
+    ShareMembership,
 };
 pub use progress::{SHARE_PROGRESS_TAG, ShareProgress};

@@ -5,6 +5,7 @@
 mod access;
 mod assignments;
 mod configs;
+mod groups;
 mod nodes;
 mod topics;
 

@@ -10,6 +10,7 @@ mod store;
 
 pub use change::{GroupChange, GroupRefused, OffsetReset};
 pub use configs::{GroupConfigs, GroupSettings};
+pub(super) use share::Subscription;
 pub use share::{ShareGroup, ShareStart, StartAt};
 pub(super) use store::Groups;
 
@@ -30,6 +31,6 @@ pub const MAX_SHARE_STARTS: usize = 100_000;
 /// The most groups for which configs are set.
 pub const MAX_CONFIGURED_GROUPS: usize = 10_000;
 
-fn is_valid_name(name: &str) -> bool {
+pub(super) fn is_valid_name(name: &str) -> bool {
     (1..=MAX_GROUP_NAME_BYTES).contains(&name.len())
 }

@@ -13,7 +13,7 @@ pub struct ShareGroup {
     pub name: String,
     /// No other share group ever has this number, not even a later one of the same name.
     pub number: u64,
-    pub(super) topics: BTreeMap<TopicId, Subscription>,
+    pub(in crate::state) topics: BTreeMap<TopicId, Subscription>,
 }
 
 /// Where a share group begins to read a partition.
@@ -39,13 +39,13 @@ pub enum StartAt {
 
 /// What a group knows about one of its topics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Subscription {
+pub(in crate::state) struct Subscription {
     /// The [`ShareStart::reset`] of the partitions that are not in `resets`.
-    pub(super) number: u64,
+    pub(in crate::state) number: u64,
     /// How many partitions the topic had at first.
-    pub(super) partitions: usize,
+    pub(in crate::state) partitions: usize,
     /// The number and the offset of the last reset.
-    pub(super) resets: BTreeMap<PartitionId, (u64, i64)>,
+    pub(in crate::state) resets: BTreeMap<PartitionId, (u64, i64)>,
 }
 
 impl ShareGroup {
@@ -54,6 +54,7 @@ impl ShareGroup {
     pub fn start(&self, topic: TopicId, partition: PartitionId) -> Option<ShareStart> {
         let subscription = self.topics.get(&topic)?;
         let (reset, at) = match subscription.resets.get(&partition) {
+            Some(&(reset, ..0)) => (reset, StartAt::Configured),
             Some(&(reset, offset)) => (reset, StartAt::Offset(offset)),
             None if partition.as_usize() < subscription.partitions => {
                 (subscription.number, StartAt::Configured)
@@ -74,7 +75,7 @@ impl ShareGroup {
     }
 
     /// What it counts towards [`super::MAX_SHARE_STARTS`].
-    pub(super) fn starts(&self) -> usize {
+    pub(in crate::state) fn starts(&self) -> usize {
         self.topics.values().map(|subscription| 1 + subscription.resets.len()).sum()
     }
 }

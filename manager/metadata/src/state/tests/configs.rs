@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use super::*;
+use crate::state::configs::group_table;
 use crate::state::configs::table::{self, BROKER_CONFIGS, TOPIC_CONFIGS};
 use crate::state::configs::{ConfigChange, ConfigDef, ConfigOperation, ConfigResource};
 
@@ -263,12 +264,15 @@ fn the_reference_lists_every_config() {
         }
         rows
     };
-    let page = include_str!("topic-configs.in")
+    let topics = include_str!("topic-configs.in")
         .replace("{topics}\n", &table(TOPIC_CONFIGS))
         .replace("{brokers}\n", &table(BROKER_CONFIGS));
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/topic-configs.md");
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(path, &page).unwrap();
+    let groups = include_str!("group-configs.in").replace("{groups}\n", &table(group_table::GROUP_CONFIGS));
+    for (name, page) in [("topic-configs", topics), ("group-configs", groups)] {
+        let path = format!("{}/../../docs/reference/{name}.md", env!("CARGO_MANIFEST_DIR"));
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            std::fs::write(&path, &page).unwrap();
+        }
+        assert_eq!(std::fs::read_to_string(path).unwrap(), page, "run this test with UPDATE_DOCS=1");
     }
-    assert_eq!(std::fs::read_to_string(path).unwrap(), page, "run this test with UPDATE_DOCS=1");
 }

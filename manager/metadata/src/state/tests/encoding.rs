@@ -7,8 +7,8 @@ fn a_state_that_no_commands_lead_to_does_not_decode() {
     let mut metadata = apply_all(&[register(1), create("a", 1, &[&[1]])]);
     metadata.next_group = 1;
     assert!(matches!(Metadata::decode(&metadata.encode()), Err(DecodeError::Invalid { .. })));
-    let level = FeatureLevel::new(9);
-    assert_eq!(Metadata::decode(&[9]), Err(DecodeError::TooNew { level }));
+    let level = FeatureLevel::new(99);
+    assert_eq!(Metadata::decode(&[99]), Err(DecodeError::TooNew { level }));
     assert_eq!(Metadata::decode(&[]), Err(DecodeError::Malformed { bytes: 0 }));
 }
 

@@ -4,6 +4,7 @@ mod access;
 mod assignments;
 mod configs;
 mod encoding;
+mod groups;
 mod levels;
 mod nodes;
 mod properties;

@@ -1,0 +1,20 @@
+//! The members of share groups (KIP-932).
+//!
+//! Membership is not replicated. Members share partitions, and the partitions' leaders hand out the records, so two coordinators
+//! that disagree do no harm. A new coordinator learns the members from their next heartbeats. Which groups exist, and where they
+//! begin to read, is in the cluster's metadata: see [`manager_metadata::groups`].
+//!
+//! - `assignor`: which member fetches from which partition.
+//! - `group`: the members of one group, and their epochs.
+//! - `roster`: all groups of a broker, their limits, and what a new coordinator may assume.
+//! - `coordinator`: the requests, with the changes of the metadata that they need. Only this part waits.
+
+mod assignor;
+mod coordinator;
+mod group;
+mod roster;
+#[cfg(test)]
+mod tests;
+
+pub use coordinator::{Cluster, ShareCoordinator};
+pub use roster::{MEMBER_ID_CHARS_MAX, MEMBERS_MAX, MEMORY_MAX, TOPICS_MAX, Tenure};

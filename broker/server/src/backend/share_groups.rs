@@ -1,0 +1,121 @@
+//! The members of share groups, and the offsets at which the groups begin.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use broker_coordinators::group::GroupPartition;
+use broker_coordinators::share::{Cluster, Tenure};
+use broker_core::service::PartitionError;
+use broker_core::service::group::{GroupError, GroupName, GroupType, Groups, ListedGroup};
+use broker_core::service::share::{
+    ShareGroupDescription, ShareGroups, ShareHeartbeat, ShareMembership, ShareProgress,
+};
+use manager_metadata::client::RequestError;
+use manager_metadata::groups::{GroupChange, GroupRefused, OffsetReset, ShareGroup};
+use manager_metadata::{InternalTopic, Metadata, PartitionId, TopicId};
+use raft_core::Time;
+
+use super::ClusterBackend;
+
+impl ClusterBackend {
+    /// The share groups that this broker coordinates, sorted by name.
+    pub fn listed_share_groups(&self) -> Result<Vec<ListedGroup>, GroupError> {
+        self.share_coordinator.list(self)
+    }
+
+    /// Deletes a share group that has no members. The leaders of its partitions then drop their state.
+    pub async fn delete_share_group(&self, group: &GroupName) -> Result<(), GroupError> {
+        self.share_coordinator.change_empty(self, group, GroupChange::Delete).await?;
+        tracing::info!(?group, "delete a share group");
+        Ok(())
+    }
+
+    fn offsets_partition(&self, group: &GroupName) -> Result<Arc<GroupPartition>, GroupError> {
+        let found = self.coordinating_group(InternalTopic::ConsumerOffsets, group.as_str());
+        found.and_then(|found| self.registry().group_partition(found)).ok_or(GroupError::NotCoordinator)
+    }
+}
+
+#[async_trait]
+impl ShareGroups for ClusterBackend {
+    fn share_group(&self, name: &str) -> Option<Arc<ShareGroup>> {
+        self.metadata().share_group(name).cloned()
+    }
+
+    async fn share_heartbeat(&self, request: ShareHeartbeat) -> Result<ShareMembership, GroupError> {
+        self.share_coordinator.heartbeat(self, request).await
+    }
+
+    async fn describe_share_group(&self, group: GroupName) -> Result<ShareGroupDescription, GroupError> {
+        self.share_coordinator.describe(self, &group)
+    }
+
+    async fn share_offsets(
+        &self,
+        group: GroupName,
+        partitions: Vec<(TopicId, PartitionId)>,
+    ) -> Result<Vec<Result<ShareProgress, PartitionError>>, GroupError> {
+        self.tenure(&group)?;
+        Ok(self.gather_progress(group.as_str(), &partitions).await)
+    }
+
+    async fn reset_share_offsets(
+        &self,
+        group: GroupName,
+        resets: Vec<OffsetReset>,
+    ) -> Result<(), GroupError> {
+        let partitions = resets.len();
+        self.share_coordinator.change_empty(self, &group, GroupChange::Reset(resets)).await?;
+        tracing::info!(?group, partitions, "reset the offsets of a share group");
+        Ok(())
+    }
+
+    async fn delete_share_offsets(&self, group: GroupName, topics: Vec<TopicId>) -> Result<(), GroupError> {
+        let count = topics.len();
+        self.share_coordinator.change_empty(self, &group, GroupChange::DeleteOffsets(topics)).await?;
+        tracing::info!(?group, topics = count, "delete the offsets of a share group");
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Cluster for ClusterBackend {
+    fn metadata(&self) -> Arc<Metadata> {
+        self.client.view().current()
+    }
+
+    fn tenure(&self, group: &GroupName) -> Result<Tenure, GroupError> {
+        let runtime = self.offsets_partition(group)?.runtime()?;
+        Ok(Tenure { epoch: runtime.epoch(), age: runtime.with(|_, now| now.since(Time::ZERO))? })
+    }
+
+    async fn confirm(&self, group: &GroupName, timeout: Duration) -> Result<(), GroupError> {
+        self.offsets_partition(group)?.read(|_| ()).await?;
+        self.client.with_timeout(timeout).read_current().await.map(drop).map_err(|_| GroupError::Unavailable)
+    }
+
+    async fn check_name(&self, group: &GroupName) -> Result<(), GroupError> {
+        match self.describe_group(group.clone()).await {
+            Ok(None) | Err(GroupError::OtherType(GroupType::Share)) => Ok(()),
+            Ok(Some(_)) => Err(GroupError::OtherType(GroupType::Classic)),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn change(
+        &self,
+        group: &GroupName,
+        change: GroupChange,
+        timeout: Duration,
+    ) -> Option<Result<(), GroupRefused>> {
+        match self.client.with_timeout(timeout).change_group(group.as_str(), change).await {
+            Ok(()) => Some(Ok(())),
+            Err(RequestError::Refused(refused)) => Some(Err(refused)),
+            Err(why) => {
+                tracing::debug!(?group, %why, "cannot change a share group");
+                None
+            }
+        }
+    }
+}

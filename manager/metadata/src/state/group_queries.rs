@@ -1,0 +1,92 @@
+//! How to read the share groups and the configs of groups, and their invariants.
+
+use std::sync::Arc;
+
+use super::groups::{
+    GroupConfigs, GroupSettings, Groups, MAX_CONFIGURED_GROUPS, MAX_SHARE_GROUPS, MAX_SHARE_GROUPS_PER_TOPIC,
+    MAX_SHARE_STARTS, OffsetReset, ShareGroup, Subscription, is_valid_name,
+};
+use super::invariants::rule;
+use super::level::FeatureLevel;
+use super::metadata::Metadata;
+use super::names::TopicId;
+
+impl Metadata {
+    /// The share group with this name.
+    pub fn share_group(&self, name: &str) -> Option<&Arc<ShareGroup>> {
+        self.groups.by_name.get(name)
+    }
+
+    /// The share group with this number. `None` if it was deleted, or if this version is older than the group.
+    pub fn share_group_by_number(&self, number: u64) -> Option<&Arc<ShareGroup>> {
+        self.groups.by_number.get(&number)
+    }
+
+    /// All share groups, sorted by name.
+    pub fn share_groups(&self) -> impl ExactSizeIterator<Item = &Arc<ShareGroup>> {
+        self.groups.by_name.values()
+    }
+
+    /// The share groups that have a start in this topic, the oldest first.
+    pub fn share_groups_of(&self, topic: TopicId) -> impl Iterator<Item = &Arc<ShareGroup>> {
+        let numbers = self.groups.readers.get(&topic).into_iter().flatten();
+        numbers.filter_map(|number| self.share_group_by_number(*number))
+    }
+
+    /// The configs that count for a group of any kind. It need not exist.
+    pub fn group_configs(&self, name: &str) -> GroupConfigs {
+        self.group_settings(name).map_or_else(GroupConfigs::default, |settings| settings.configs().clone())
+    }
+
+    /// The configs that were set for a group. `None` if there are none.
+    pub fn group_settings(&self, name: &str) -> Option<&GroupSettings> {
+        self.groups.settings.get(name)
+    }
+
+    /// The groups for which configs are set, sorted.
+    pub fn configured_groups(&self) -> impl ExactSizeIterator<Item = &str> {
+        self.groups.settings.keys().map(String::as_str)
+    }
+
+    pub(super) fn check_groups(&self) -> Result<(), &'static str> {
+        let groups = &self.groups;
+        rule(
+            self.level >= FeatureLevel::SHARE_GROUPS || *groups == Groups::default(),
+            "there are no groups below their level",
+        )?;
+        rule(groups.by_number.size() == groups.by_name.size(), "the number of a share group is used once")?;
+        rule(
+            groups.by_name.size() <= MAX_SHARE_GROUPS
+                && groups.starts <= MAX_SHARE_STARTS
+                && groups.settings.size() <= MAX_CONFIGURED_GROUPS
+                && groups.readers.values().all(|readers| readers.len() <= MAX_SHARE_GROUPS_PER_TOPIC),
+            "groups have a bound",
+        )?;
+        let mut names = groups.by_name.keys().chain(groups.settings.keys());
+        rule(names.all(|name| is_valid_name(name)), "a group has a valid name")?;
+        rule(groups.settings.values().all(|it| !it.is_empty()), "only configs that were set are stored")?;
+        for group in self.share_groups() {
+            rule((1..=groups.last_number).contains(&group.number), "a share group's number was given out")?;
+            group
+                .topics
+                .iter()
+                .try_for_each(|(id, subscription)| self.check_subscription(*id, subscription))?;
+        }
+        Ok(())
+    }
+
+    fn check_subscription(&self, topic: TopicId, subscription: &Subscription) -> Result<(), &'static str> {
+        let topic = self.topic_by_id(topic).filter(|topic| !topic.kind.is_internal());
+        let topic = topic.ok_or("a share group reads only existing topics of records")?;
+        let (first, last) = (subscription.number, self.groups.last_number);
+        rule((1..=last).contains(&first), "a subscription's number was given out")?;
+        rule(subscription.partitions <= topic.partitions.len(), "a topic does not lose partitions")?;
+        subscription.resets.iter().try_for_each(|(partition, (number, offset))| {
+            rule(first < *number && *number <= last, "a reset is newer than its subscription")?;
+            rule(
+                topic.partition(*partition).is_some() && *offset >= OffsetReset::CONFIGURED,
+                "a reset names an offset",
+            )
+        })
+    }
+}
