@@ -12,7 +12,7 @@ use manager_metadata::access::UserName;
 use raft_net::Owner;
 use tokio::time::Instant;
 
-use crate::apis::FetchSession;
+use crate::apis::{FetchSession, Routes};
 use crate::clients::Slot;
 use crate::outside::OutsideAddresses;
 use crate::principal::Principal;
@@ -39,6 +39,7 @@ pub struct Session {
     fetch_session: Mutex<Option<Box<FetchSession>>>,
     /// The share sessions that end with this connection.
     pub(crate) share_sessions: OpenedSessions,
+    fetch_routes: Mutex<Option<Box<Routes>>>,
     /// `None` if the client did not come through the Kafka port.
     slot: Option<Slot>,
 }
@@ -75,6 +76,7 @@ impl Session {
             software: OnceLock::new(),
             fetch_session: Mutex::default(),
             share_sessions: OpenedSessions::default(),
+            fetch_routes: Mutex::default(),
             slot: None,
         }
     }
@@ -211,6 +213,11 @@ impl Session {
     /// The fetch session of this connection, while no request uses it.
     pub(crate) fn fetch_session(&self) -> MutexGuard<'_, Option<Box<FetchSession>>> {
         self.fetch_session.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Where this consumer was sent, if it names its rack and no request uses that.
+    pub(crate) fn fetch_routes(&self) -> MutexGuard<'_, Option<Box<Routes>>> {
+        self.fetch_routes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The client's software; `None` until it has named it. Old clients never do.

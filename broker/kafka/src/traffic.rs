@@ -56,6 +56,8 @@ pub(crate) struct Traffic {
     total: Counters,
     topics: RwLock<BTreeMap<Arc<str>, Counters>>,
     others: Counters,
+    follower_bytes: AtomicU64,
+    redirects: AtomicU64,
 }
 
 impl Traffic {
@@ -76,6 +78,16 @@ impl Traffic {
         topics.entry(topic.clone()).or_default().add(direction, volume);
     }
 
+    /// A consumer gets this many bytes from a follower. They count as [`Direction::Fetched`], too.
+    pub(crate) fn add_from_follower(&self, bytes: u64) {
+        self.follower_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// A leader sends a consumer to a follower.
+    pub(crate) fn add_redirect(&self) {
+        self.redirects.fetch_add(1, Ordering::Relaxed);
+    }
+
     pub(crate) fn add_totals(&self, page: &mut MetricsText) {
         let metrics = [
             ("flotilla_produced_bytes_total", "Size of the batches that were committed."),
@@ -86,6 +98,16 @@ impl Traffic {
         for (position, (name, help)) in metrics.into_iter().enumerate() {
             page.counter(name, help, self.total.read(position));
         }
+        page.counter(
+            "flotilla_follower_fetched_bytes_total",
+            "Size of the batches that consumers got from this broker as a follower.",
+            self.follower_bytes.load(Ordering::Relaxed),
+        );
+        page.counter(
+            "flotilla_follower_redirects_total",
+            "How often this broker, as a leader, sent a consumer to a follower in its rack.",
+            self.redirects.load(Ordering::Relaxed),
+        );
     }
 
     /// Forgets the topics that are deleted, and adds those of the others that are shown.

@@ -363,6 +363,7 @@ impl LogMachine for PartitionMachine {
         };
         self.applied = id;
         self.state.note_epoch(LeaderEpoch::from_term(id.term));
+        self.state.followed.note_entry();
         self.gate.applied(id.index);
         if let Some((Step::Keep(keep), chunk)) = step {
             self.first_needed = self.state.keep(keep, chunk, id.index);
@@ -475,9 +476,9 @@ impl LogMachine for PartitionMachine {
         postcard::to_allocvec(&self.active_producers()).map(Bytes::from).unwrap_or_default()
     }
 
-    /// Clients read and write a partition through its leader.
+    /// Most clients read and write a partition through its leader.
     fn needs_prompt_commits(&self) -> bool {
-        false
+        self.state.followed.has_readers()
     }
 
     fn role_changed(&mut self, state: SoftState) {

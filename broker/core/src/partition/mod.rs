@@ -20,6 +20,7 @@ mod early;
 mod ends;
 mod epochs;
 mod expiry;
+mod followed;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 mod gate;
@@ -46,6 +47,7 @@ pub use answer::{Answer, BatchRefusal};
 pub use command::{BeginPass, Command, Seal, UseTransactions};
 pub use epochs::EpochTable;
 pub use expiry::{Expired, Expiry};
+pub use followed::Followed;
 pub use history::{HISTORY_TAG, ProducerHistory};
 pub use machine::{PartitionMachine, producers_of};
 pub use membership::next_change;

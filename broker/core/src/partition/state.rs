@@ -33,6 +33,8 @@ use crate::share::{Ledger, Settle};
 pub struct PartitionState {
     inner: Mutex<Inner>,
     pub(super) read_ends: ReadEnds,
+    /// Whether consumers read from this replica while it follows.
+    pub followed: super::Followed,
     pub(super) producers: Arc<SharedProducers>,
     /// The open transactions after all appended entries, committed or not.
     appended: Mutex<Option<OpenTxns>>,

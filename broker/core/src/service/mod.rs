@@ -40,7 +40,9 @@ pub use compaction::{COMPACTION_TAG, CompactionStatus};
 pub use configs::{BrokerSettings, ConfigTarget, Configs, Listener, TopicConfigs};
 pub use disk::DataDir;
 pub use partition::{CommittedRead, Leadership, PartitionError, PartitionRead, PartitionView, ReadLimit};
-pub use partitions::{ActiveProducer, BatchRules, OpenTransaction, Partitions, Pending, Produced, TopicKey};
+pub use partitions::{
+    ActiveProducer, BatchRules, OpenTransaction, Partitions, Pending, Produced, RackBrokers, TopicKey,
+};
 pub use placement::MovingPartition;
 pub use producer_ids::{ProducerIdError, ProducerIdentity};
 pub use quorum::{Quorum, QuorumReplica, QuorumState};

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use manager_metadata::{TimestampType, TopicId};
+use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::partition::{PartitionError, PartitionRead};
-use crate::record::{CheckedBatch, DEFAULT_MAX_BATCH_BYTES, Offset, RecordRules};
+use crate::record::{CheckedBatch, DEFAULT_MAX_BATCH_BYTES, LeaderEpoch, Offset, RecordRules};
 
 /// A committed batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +77,17 @@ impl<'a> From<&'a str> for TopicKey<'a> {
     fn from(name: &'a str) -> Self {
         Self::Name(name)
     }
+}
+
+/// Which brokers are in a client's rack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RackBrokers {
+    /// No broker.
+    None,
+    /// This broker, and perhaps others.
+    This,
+    /// Only other brokers.
+    Others,
 }
 
 /// Finds partitions by topic and partition number.
@@ -175,6 +187,31 @@ pub trait Partitions: Send + Sync + 'static {
         let _ = timeout;
         let view = self.partition(topic, partition).map(|partition| *partition.watch().borrow());
         view.and_then(|view| view.serving()).map(drop)
+    }
+
+    /// Which brokers are in a rack.
+    fn rack_brokers(&self, rack: &str) -> RackBrokers {
+        let _ = rack;
+        RackBrokers::None
+    }
+
+    /// On the leader of a partition, a follower in this rack that is connected and in sync (KIP-392).
+    fn read_replica(&self, topic: TopicKey<'_>, partition: i32, rack: &str) -> Option<NodeId> {
+        let _ = (topic, partition, rack);
+        None
+    }
+
+    /// The leader epoch under which this broker serves a consumer as a follower. It learns of the next commits at once then.
+    /// `None` if it has lost its leader, is behind or damaged, or is being removed.
+    fn serve_as_follower(&self, topic: TopicKey<'_>, partition: i32) -> Option<LeaderEpoch> {
+        let _ = (topic, partition);
+        None
+    }
+
+    /// The other broker that has last announced that it leads a partition, even if this one cannot reach it now.
+    fn last_leader(&self, topic: TopicKey<'_>, partition: i32) -> Option<NodeId> {
+        let _ = (topic, partition);
+        None
     }
 
     /// What this broker remembers of one producer in all partitions that have had this topic name and number, also in

@@ -91,7 +91,7 @@ mod txn_offset_commit;
 mod write_txn_markers;
 
 pub(crate) use call::{Call, CallError};
-pub(crate) use fetch::FetchSession;
+pub(crate) use fetch::{FetchSession, Routes};
 use kafka_protocol::messages::ApiKey;
 use manager_metadata::FeatureLevel;
 

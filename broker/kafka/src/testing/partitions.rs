@@ -9,9 +9,10 @@ use broker_core::record::{Batch, BatchHeader, Batches, CheckedBatch, LeaderEpoch
 use broker_core::service::*;
 use bytes::Bytes;
 use manager_metadata::Setting;
+use raft_core::NodeId;
 use tokio::sync::{oneshot, watch};
 
-use super::broker::{Commits, FakeBroker, epoch, lock};
+use super::broker::{Commits, FakeBroker, broker, epoch, lock};
 
 /// A partition in memory.
 #[derive(Clone)]
@@ -29,6 +30,9 @@ struct Log {
     end: Offset,
     /// How often the log was read.
     reads: usize,
+    is_damaged: bool,
+    /// Whether the follower may not serve, be it this replica or another one.
+    is_follower_unfit: bool,
 }
 
 impl FakePartition {
@@ -61,6 +65,16 @@ impl FakePartition {
 
     pub fn lead(&self, leadership: Leadership) {
         self.change(|view| view.leadership = leadership);
+    }
+
+    /// Makes all reads fail.
+    pub fn damage(&self) {
+        lock(&self.state).is_damaged = true;
+    }
+
+    /// Lets the follower serve no more. The view does not show that.
+    pub fn spoil_follower(&self) {
+        lock(&self.state).is_follower_unfit = true;
     }
 
     fn change(&self, change: impl FnOnce(&mut PartitionView)) {
@@ -111,6 +125,9 @@ impl PartitionRead for FakePartition {
 
     async fn read(&self, from: Offset, limit: ReadLimit) -> Result<Vec<Bytes>, PartitionError> {
         lock(&self.state).reads += 1;
+        if lock(&self.state).is_damaged {
+            return Err(PartitionError::Storage);
+        }
         let mut found = Vec::new();
         let mut bytes = 0;
         for batch in self.committed() {
@@ -174,6 +191,27 @@ impl Partitions for FakeBroker {
         let view = *self.partition(topic, partition)?.watch().borrow();
         view.serving()?;
         if self.is_cut_off { Err(PartitionError::NotLeader { leader: None }) } else { Ok(()) }
+    }
+
+    /// This broker is in the rack `here`, and broker 2 in `there`.
+    fn rack_brokers(&self, rack: &str) -> RackBrokers {
+        match rack {
+            "here" => RackBrokers::This,
+            "there" => RackBrokers::Others,
+            _ => RackBrokers::None,
+        }
+    }
+
+    fn read_replica(&self, topic: TopicKey<'_>, partition: i32, _: &str) -> Option<NodeId> {
+        self.serve_as_follower(topic, partition).map(|_| broker(2))
+    }
+
+    fn serve_as_follower(&self, topic: TopicKey<'_>, partition: i32) -> Option<LeaderEpoch> {
+        (!lock(&self.find(topic, partition).ok()?.state).is_follower_unfit).then(|| epoch(3))
+    }
+
+    fn last_leader(&self, _: TopicKey<'_>, _: i32) -> Option<NodeId> {
+        Some(broker(2))
     }
 
     fn batch_rules(&self, _topic: TopicKey<'_>) -> BatchRules {

@@ -10,6 +10,7 @@ mod describing;
 mod encrypted;
 mod fetch_sessions;
 mod fetching;
+mod followers;
 mod groups;
 mod outside;
 mod producing;

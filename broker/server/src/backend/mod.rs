@@ -7,6 +7,7 @@ mod configs;
 mod coordinators;
 mod dead_letters;
 mod first_use;
+mod followers;
 mod forward;
 mod groups;
 mod history;

@@ -4,19 +4,21 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_core::partition::{Command, PartitionReader, producers_of};
-use broker_core::record::{CheckedBatch, Compression, MAX_BATCH_BYTES, Offset, RecordRules};
+use broker_core::record::{CheckedBatch, Compression, LeaderEpoch, MAX_BATCH_BYTES, Offset, RecordRules};
 use broker_core::service::{
     ActiveProducer, BatchRules, Leadership, PartitionError, PartitionRead, PartitionView, Partitions,
-    Pending, TopicKey,
+    Pending, RackBrokers, TopicKey,
 };
 use bytes::Bytes;
 use manager_metadata::configs::table;
-use manager_metadata::{FeatureLevel, PartitionId, Setting, Topic, TopicKind, TopicSettings};
-use raft_core::GroupId;
+use manager_metadata::{
+    Broker, FeatureLevel, Metadata, Partition, PartitionId, Setting, Topic, TopicKind, TopicSettings,
+};
+use raft_core::{GroupId, NodeId};
 use raft_net::{Consistency, Outcome, ProposeOptions};
 use tokio::time::Instant;
 
-use super::{ClusterBackend, catalog, produce};
+use super::{ClusterBackend, catalog, followers, produce};
 use crate::leaders;
 
 /// How long the state machine of a partition may take to answer.
@@ -181,6 +183,39 @@ impl Partitions for ClusterBackend {
         self.confirm(group, &reader, timeout).await
     }
 
+    fn rack_brokers(&self, rack: &str) -> RackBrokers {
+        let metadata = self.metadata();
+        if metadata.broker(self.handle().id()).is_some_and(|me| is_in(me, rack)) {
+            RackBrokers::This
+        } else if metadata.brokers().any(|broker| is_in(broker, rack)) {
+            RackBrokers::Others
+        } else {
+            RackBrokers::None
+        }
+    }
+
+    fn read_replica(&self, topic: TopicKey<'_>, partition: i32, rack: &str) -> Option<NodeId> {
+        let metadata = self.metadata();
+        let Partition { group, replicas, .. } = with_records(&metadata, topic, partition)?;
+        let is_near = |node: &NodeId| metadata.broker(*node).is_some_and(|broker| is_in(broker, rack));
+        let near = replicas.as_slice().iter().copied().filter(is_near);
+        self.handle().read_status(|status| followers::choose(status, *group, near))
+    }
+
+    fn serve_as_follower(&self, topic: TopicKey<'_>, partition: i32) -> Option<LeaderEpoch> {
+        let (metadata, me) = (self.metadata(), self.handle().id());
+        let Partition { group, replicas, .. } = with_records(&metadata, topic, partition)?;
+        let epoch =
+            self.handle().read_status(|status| followers::epoch(status, *group, replicas.as_slice(), me))?;
+        self.registry.get(*group)?.state().followed.note_reader();
+        Some(epoch)
+    }
+
+    fn last_leader(&self, topic: TopicKey<'_>, partition: i32) -> Option<NodeId> {
+        let (_, leader) = self.handle().leader(with_records(&self.metadata(), topic, partition)?.group)?;
+        (leader != self.handle().id()).then_some(leader)
+    }
+
     fn producer_history(&self, topic: &str, partition: i32, producer: i64) -> Vec<ActiveProducer> {
         self.registry.producers.find(topic, partition, producer)
     }
@@ -245,6 +280,16 @@ impl Partitions for ClusterBackend {
         let answer = self.handle().query(group, Bytes::new(), Consistency::Local, QUERY_TIMEOUT).await;
         producers_of(&produce::done(answer)?).ok_or(PartitionError::Storage)
     }
+}
+
+/// A partition of a topic that is not internal.
+fn with_records<'a>(metadata: &'a Metadata, topic: TopicKey<'_>, partition: i32) -> Option<&'a Partition> {
+    let topic = catalog::find(metadata, topic).filter(|topic| !topic.kind.is_internal())?;
+    topic.partition(PartitionId::from_kafka(partition)?)
+}
+
+fn is_in(broker: &Broker, rack: &str) -> bool {
+    broker.rack.as_ref().is_some_and(|own| own.as_str() == rack)
 }
 
 /// What a topic demands of new batches.

@@ -1,4 +1,5 @@
-//! Consumers with `read_committed`. They read the real log of any replica, and drop what a real client drops.
+//! Consumers with `read_committed`. They read the real log of any replica, and drop what a real client drops. A follower
+//! that they read asks for prompt commits.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -101,6 +102,7 @@ impl Cluster {
         if self.mutant == Some(Mutant::M131) && open.all(|txn| !state.is_open(txn.producer)) {
             last_stable = high_watermark;
         }
+        state.followed.note_reader();
         let version = state.compaction().written_bytes;
         let mut rest = Box::pin(replica.clone().fetch(from, last_stable, bytes, self.mutant));
         (from < last_stable && rest.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending())

@@ -6,20 +6,23 @@ use manager_metadata::access::Operation;
 use tokio::time::{Instant, sleep_until};
 
 use super::response::FetchedTopic;
+use super::routes::{Router, Routes};
 use super::session::FetchSession;
 use super::slot::Slot;
 use crate::apis::list_offsets::confirm_leaders;
 use crate::authorizer::Authorizer;
 use crate::gather;
 
-pub(super) struct Fetching {
+pub(super) struct Fetching<'a> {
     /// In the order in which they are read. In a session, only those that are due.
     pub(super) slots: Vec<Slot>,
     pub(super) session: Option<Box<FetchSession>>,
     pub(super) isolation: Isolation,
+    /// `None` if only leaders serve this client.
+    pub(super) router: Option<Router<'a>>,
 }
 
-impl Fetching {
+impl Fetching<'_> {
     /// Looks up the partitions that are not open, once for each topic.
     pub(super) fn open(&mut self, backend: &dyn Backend, authorizer: &Authorizer<'_>) {
         for of_topic in self.slots.chunk_by_mut(|one, next| one.topic == next.topic) {
@@ -35,28 +38,41 @@ impl Fetching {
         }
     }
 
-    /// Waits until there are `min_bytes`, but no longer than until `deadline`. An error ends the wait, since the client should
-    /// learn of it at once.
+    /// Waits until there are `min_bytes`, but no longer than until `deadline`. An error or a redirect ends the wait, since the
+    /// client should learn of it at once.
     pub(super) async fn wait_for(&mut self, min_bytes: usize, deadline: Instant) {
         loop {
-            self.slots.iter_mut().for_each(|slot| slot.look(self.isolation));
+            if self.router.as_mut().is_some_and(Router::begin_review) {
+                self.review_followed();
+            }
+            self.slots.iter_mut().for_each(|slot| slot.look(self.isolation, self.router.as_mut()));
             let is_empty =
                 self.slots.is_empty() && self.session.as_ref().is_none_or(|session| session.is_empty());
-            let is_done = is_empty || self.slots.iter().any(Slot::has_failed) || self.bytes() >= min_bytes;
+            let is_done = is_empty || self.slots.iter().any(Slot::is_urgent) || self.bytes() >= min_bytes;
             if is_done || Instant::now() >= deadline {
                 return;
             }
             let due = self.session.as_ref().map(|session| session.next_due());
+            let review = self.router.as_ref().and_then(Router::review_at).filter(|at| *at < deadline);
             tokio::select! {
                 biased;
                 () = gather::any(self.slots.iter().filter_map(Slot::changed)) => {}
                 () = gather::any(due) => {}
-                () = sleep_until(deadline) => return,
+                () = sleep_until(review.unwrap_or(deadline)) => if review.is_none() { return },
             }
             if let Some(session) = &mut self.session {
                 session.take_due(&mut self.slots);
             }
         }
+    }
+
+    /// Makes the next look check the partitions that this broker serves as a follower. Their bounds do not show all its faults.
+    fn review_followed(&mut self) {
+        if let Some(session) = &mut self.session {
+            session.review_followed();
+            session.take_due(&mut self.slots);
+        }
+        self.slots.iter_mut().filter(|slot| slot.is_followed()).for_each(Slot::look_again);
     }
 
     /// Checks again the partitions whose offsets lie beyond their ends, once their leaders are confirmed. A leader that
@@ -67,7 +83,7 @@ impl Fetching {
         let confirmed = confirm_leaders(backend, &partitions).await;
         for (slot, confirmed) in slots.into_iter().zip(confirmed) {
             slot.open(confirmed.and_then(|()| backend.partition(slot.topic.key(), slot.index)));
-            slot.look(self.isolation);
+            slot.look(self.isolation, self.router.as_mut());
         }
     }
 
@@ -100,7 +116,7 @@ impl Fetching {
                 _ if room == 0 => break,
                 _ => ReadLimit::AtMost(limit),
             };
-            bytes += slot.read(limit, self.isolation).await;
+            bytes += slot.read(limit, self.isolation, self.router.as_mut()).await;
             if limit == ReadLimit::AtMost(room) && !slot.has_failed() && !slot.has_records() {
                 break;
             }
@@ -108,20 +124,21 @@ impl Fetching {
         bytes
     }
 
-    /// The partitions with news, and the session for the next request.
-    pub(super) fn finish(mut self) -> (Vec<FetchedTopic>, Option<Box<FetchSession>>) {
+    /// The partitions with news, and the session and the routes for the next request.
+    pub(super) fn finish(mut self) -> (Vec<FetchedTopic>, Option<Box<FetchSession>>, Option<Box<Routes>>) {
         if let Some(session) = &mut self.session {
             session.rotate(&mut self.slots);
         }
         let topics = self.slots.chunk_by_mut(|one, next| one.topic == next.topic).filter_map(|of_topic| {
-            let partitions: Vec<_> = of_topic.iter_mut().filter_map(Slot::take_response).collect();
+            let partitions: Vec<_> =
+                of_topic.iter_mut().filter_map(|slot| slot.take_response(self.router.as_mut())).collect();
             (!partitions.is_empty()).then(|| FetchedTopic { topic: of_topic[0].topic.clone(), partitions })
         });
         let topics = topics.collect();
         if let Some(session) = &mut self.session {
             session.put_back(self.slots);
         }
-        (topics, self.session)
+        (topics, self.session, self.router.map(|router| router.routes))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Fetch: returns committed batches from the leader, at once or as soon as there are enough.
+//! Fetch: returns committed batches, at once or as soon as there are enough.
 //!
 //! A request is answered at once if enough bytes are available, a partition has an error, or the client does not want
 //! to wait. Otherwise it waits until a high watermark or a leadership changes, or its time is over. Meanwhile the
@@ -8,10 +8,12 @@
 //! A response has only whole batches below the high watermark, or with `read_committed` below the last stable offset. The first partition that has records returns at least
 //! one batch, whatever the limits say; otherwise a consumer could not get past a large batch.
 //!
-//! With a fetch [`session`], a request and its response name only the partitions that have changed.
+//! With a fetch [`session`], a request and its response name only the partitions that have changed. The leader serves, unless
+//! the client names a rack with a follower: see [`routes`].
 
 mod fetching;
 mod response;
+mod routes;
 mod session;
 mod slot;
 
@@ -28,6 +30,8 @@ use tokio::time::Instant;
 
 use self::fetching::Fetching;
 use self::response::{FetchedTopic, RequestedTopic};
+use self::routes::Router;
+pub(crate) use self::routes::Routes;
 pub(crate) use self::session::FetchSession;
 use self::session::{FINAL_EPOCH, INITIAL_EPOCH};
 use self::slot::Slot;
@@ -100,6 +104,8 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes.max(1));
     let version = call.request.version;
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
+    let kept = || call.session.fetch_routes().take();
+    fetching.router = Router::new(backend, &context.responses, &request.rack_id, kept);
     fetching.open(backend, call.authorizer());
     fetching.wait_for(min_bytes, begun + wait.min(LONGEST_WAIT)).await;
     if fetching.slots.iter().any(Slot::is_beyond_end) {
@@ -111,7 +117,10 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         let read = fetching.read(memory.bytes().min(max_bytes)).await;
         memory.shrink_to(read);
     }
-    let (mut topics, session) = fetching.finish();
+    let (mut topics, session, routes) = fetching.finish();
+    if routes.is_some() {
+        *call.session.fetch_routes() = routes;
+    }
     let session_id = session.as_ref().map_or(0, |session| session.id);
     if session.is_some() {
         *call.session.fetch_session() = session;
@@ -120,7 +129,15 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let mut fetched = Volume::default();
     for FetchedTopic { topic, partitions } in &topics {
         let mut volume = Volume::default();
-        partitions.iter().for_each(|partition| volume += partition.volume());
+        for partition in partitions {
+            let own = partition.volume();
+            volume += own;
+            if partition.is_from_follower {
+                context.request_metrics.traffic.add_from_follower(own.bytes);
+            } else if partition.preferred.is_some() && partition.error.is_none() {
+                context.request_metrics.traffic.add_redirect();
+            }
+        }
         fetched += volume;
         let name = match topic {
             _ if volume.bytes == 0 => None,
@@ -140,11 +157,11 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
 
 /// Finds the partitions to look at, and takes the session out of the connection. An error is that of the whole request, and makes
 /// the client name all its partitions again.
-fn begin(
+fn begin<'a>(
     call: &Call<'_>,
     request: &mut FetchRequest,
     isolation: Isolation,
-) -> Result<Fetching, ResponseError> {
+) -> Result<Fetching<'a>, ResponseError> {
     let (version, budget) = (call.request.version, &call.context.responses);
     let mut kept = call.session.fetch_session();
     let mut session = match request.session_epoch {
@@ -176,7 +193,7 @@ fn begin(
     }
     // A request that forgets the last partition ends its session.
     session.take_if(|session| session.is_empty() && request.session_epoch != INITIAL_EPOCH);
-    Ok(Fetching { slots, session, isolation })
+    Ok(Fetching { slots, session, isolation, router: None })
 }
 
 /// Removes partitions that a client names again. Each would cost a read of the log, and keep its buffer.

@@ -9,9 +9,11 @@ use broker_core::record::{Batches, Isolation, Offset};
 use broker_core::service::{BrokerAddress, CommittedRead, TopicKey};
 use kafka_protocol::ResponseError;
 use manager_metadata::TopicId;
+use raft_core::NodeId;
 use uuid::Uuid;
 
 use crate::apis::leader_hint::LeaderHint;
+use crate::broker_id::broker_id;
 use crate::traffic::Volume;
 use crate::wire::{Reply, ReplyWriter, Request};
 
@@ -38,6 +40,10 @@ pub(crate) struct FetchedPartition {
     pub(crate) error: Option<ResponseError>,
     /// The leader, if it is another broker. Versions below 16 do not have it.
     pub(crate) leader: Option<LeaderHint>,
+    /// The replica that the client should read from instead. There are no records then. Versions below 11 do not have it.
+    pub(crate) preferred: Option<NodeId>,
+    /// Whether this broker answers as a follower.
+    pub(crate) is_from_follower: bool,
     /// `None` if this broker does not know them.
     pub(crate) bounds: Option<Bounds>,
     /// Whole batches. Empty if there is an error. Only `read_committed` lists aborted transactions.
@@ -145,7 +151,7 @@ fn write_partition(out: &mut ReplyWriter, version: i16, isolation: Isolation, pa
         out.no_tags();
     }
     if version >= 11 {
-        out.i32(-1); // preferred read replica: none, since only the leader serves
+        out.i32(partition.preferred.map_or(-1, |replica| broker_id(replica).0));
     }
     out.shared(partition.records.batches);
     LeaderHint::write(partition.leader, out, 1);
@@ -162,7 +168,6 @@ mod tests {
     use bytes::{Buf, BufMut, Bytes, BytesMut};
     use kafka_protocol::messages::fetch_response::FetchResponse as WireResponse;
     use kafka_protocol::protocol::Decodable;
-    use raft_core::NodeId;
 
     use super::*;
     use crate::apis::fetch::API;
@@ -194,13 +199,32 @@ mod tests {
         let aborted = vec![AbortedTxn { producer: 7, first_offset: Offset::new(3) }];
         let records =
             CommittedRead { batches: vec![Bytes::from_static(b"one"), Bytes::from_static(b"two")], aborted };
-        let full = FetchedPartition { index: 0, error: None, leader: None, bounds, records };
-        let empty = FetchedPartition { index: 1, records: CommittedRead::default(), ..full.clone() };
+        let full = FetchedPartition {
+            index: 0,
+            error: None,
+            leader: None,
+            preferred: None,
+            is_from_follower: false,
+            bounds,
+            records,
+        };
+        let empty = FetchedPartition {
+            index: 1,
+            preferred: Some(NodeId::new(4)),
+            records: CommittedRead::default(),
+            ..full.clone()
+        };
         let error = Some(ResponseError::NotLeaderOrFollower);
         let epoch = LeaderEpoch::from_wire(5).expect("not negative");
         let leader = (version >= 16).then_some(LeaderHint { leader: NodeId::new(2), epoch });
-        let failed =
-            FetchedPartition { index: 2, error, leader, bounds: None, records: CommittedRead::default() };
+        let failed = FetchedPartition {
+            index: 2,
+            error,
+            leader,
+            bounds: None,
+            records: CommittedRead::default(),
+            ..full
+        };
         let last = FetchedPartition {
             index: 3,
             records: CommittedRead { batches: vec![Bytes::from_static(b"x")], aborted: Vec::new() },
@@ -255,6 +279,7 @@ mod tests {
                 (vec![(7, 3)], &Some(vec![]))
             );
             assert_eq!(full.preferred_read_replica, -1);
+            assert_eq!(empty.preferred_read_replica, if version >= 11 { 4 } else { -1 });
             assert_eq!((empty.partition_index, empty.records.as_deref()), (1, Some(&b""[..])));
             assert_eq!((failed.error_code, failed.high_watermark), (6, -1));
             assert_eq!(failed.records.as_deref(), Some(&b""[..]), "never null");

@@ -171,6 +171,12 @@ impl FetchSession {
         }
     }
 
+    /// Makes the partitions due that this broker serves as a follower.
+    pub(super) fn review_followed(&mut self) {
+        let followed = self.partitions.iter().filter(|(_, resting)| resting.slot.is_followed());
+        self.due.keys().extend(followed.map(|(key, _)| key.clone()));
+    }
+
     /// Moves the partitions that are due to `slots`, which stay in the order of their ranks.
     pub(super) fn take_due(&mut self, slots: &mut Vec<Slot>) {
         let due = std::mem::take(&mut *self.due.keys());

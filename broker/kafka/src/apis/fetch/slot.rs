@@ -1,14 +1,21 @@
 //! One partition of a Fetch request: what the client asks for, and what the partition has.
 
 use broker_core::record::{Isolation, Offset};
-use broker_core::service::{CommittedRead, PartitionError, PartitionRead, PartitionView, ReadLimit};
+use broker_core::service::{
+    CommittedRead, Leadership, PartitionError, PartitionRead, PartitionView, ReadLimit,
+};
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::FetchPartition;
+use raft_core::NodeId;
 use tokio::sync::watch;
 
 use super::response::{Bounds, FetchedPartition, RequestedTopic};
+use super::routes::{PartitionKey, Router};
 use crate::apis::leader_epoch::check_leader_epoch;
 use crate::error_code;
+
+/// What a follower says in place of any other error: the leader knows better.
+const ASK_THE_LEADER: PartitionError = PartitionError::NotLeader { leader: None };
 
 pub(super) struct Slot {
     pub(super) topic: RequestedTopic,
@@ -21,8 +28,20 @@ pub(super) struct Slot {
     records: CommittedRead,
     /// In a fetch session, partitions with a lower rank are read first.
     pub(super) rank: u64,
-    /// The bounds in the session's last response for this partition. `None` after an error.
-    reported: Option<Bounds>,
+    /// The bounds in the session's last response for this partition. `None` before the first one, and after an error.
+    reported: Option<Option<Bounds>>,
+    /// Who serves the partition, as of the last look at it.
+    source: Source,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// This broker as the leader, or no one.
+    Leader,
+    /// This broker as a follower.
+    Follower,
+    /// The follower that this leader names.
+    Other(NodeId),
 }
 
 struct Open {
@@ -63,6 +82,26 @@ impl Requested {
         }
         Ok(Offset::new(self.offset))
     }
+
+    /// The same on a follower. The offset may lie above its high watermark, because the leader learns of commits first.
+    fn check_on_follower(
+        &self,
+        view: &PartitionView,
+        key: PartitionKey<'_>,
+        router: &mut Router<'_>,
+    ) -> Result<Offset, PartitionError> {
+        let epoch = router.follow(key).ok_or(ASK_THE_LEADER)?;
+        // After UNKNOWN_LEADER_EPOCH, the Java client would ask this follower again at once.
+        check_leader_epoch(epoch, self.leader_epoch).map_err(|error| match error {
+            PartitionError::FencedLeaderEpoch { .. } => error,
+            _ => ASK_THE_LEADER,
+        })?;
+        let is_ahead = self.offset > view.high_watermark.as_i64();
+        if self.offset < view.log_start.as_i64() || is_ahead && !router.waits_for(key, self.offset) {
+            return Err(ASK_THE_LEADER);
+        }
+        Ok(Offset::new(self.offset))
+    }
 }
 
 impl Slot {
@@ -78,6 +117,7 @@ impl Slot {
             records: CommittedRead::default(),
             rank,
             reported: None,
+            source: Source::Leader,
         }
     }
 
@@ -93,7 +133,7 @@ impl Slot {
 
     pub(super) fn open(&mut self, found: Result<Box<dyn PartitionRead>, PartitionError>) {
         self.open = found.map(|partition| Open { watch: partition.watch(), partition, is_seen: false });
-        self.bounds = None;
+        (self.bounds, self.source) = (None, Source::Leader);
     }
 
     /// Makes the next request look the partition up again.
@@ -103,6 +143,23 @@ impl Slot {
 
     pub(super) fn has_failed(&self) -> bool {
         self.open.is_err()
+    }
+
+    /// Whether the client must ask another broker, or has an error to handle.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.has_failed() || matches!(self.source, Source::Other(_))
+    }
+
+    /// Whether this broker serves it as a follower.
+    pub(super) fn is_followed(&self) -> bool {
+        self.source == Source::Follower
+    }
+
+    /// Makes the next look check the partition even if it has not changed.
+    pub(super) fn look_again(&mut self) {
+        if let Ok(open) = &mut self.open {
+            open.is_seen = false;
+        }
     }
 
     pub(super) fn is_beyond_end(&self) -> bool {
@@ -123,21 +180,53 @@ impl Slot {
     }
 
     /// Looks at the partition, unless this request has done so since its last change.
-    pub(super) fn look(&mut self, isolation: Isolation) {
+    pub(super) fn look(&mut self, isolation: Isolation, router: Option<&mut Router<'_>>) {
         let Ok(open) = &mut self.open else { return self.available = 0 };
-        if open.is_seen && !open.watch.has_changed().unwrap_or(true) {
+        let is_unchanged = open.is_seen && !open.watch.has_changed().unwrap_or(true);
+        if is_unchanged || matches!(self.source, Source::Other(_)) {
             return;
         }
-        match open.look(&self.requested, isolation) {
-            Ok((bounds, available)) => (self.bounds, self.available) = (Some(bounds), available),
-            Err(error) => (self.open, self.available) = (Err(error), 0),
-        }
+        let Some(view) = open.view() else { return self.fail(PartitionError::Absent) };
+        let (key, requested) = ((&self.topic, self.index), &self.requested);
+        let checked = match (router, view.leadership) {
+            (Some(router), Leadership::Elsewhere { leader: Some(_) }) if router.is_near => {
+                requested.check_on_follower(&view, key, router).map(|from| (from, Source::Follower))
+            }
+            (router, _) => requested.check(&view).map(|from| {
+                let follower = router.and_then(|router| router.redirect(key, requested.offset));
+                (from, follower.map_or(Source::Leader, Source::Other))
+            }),
+        };
+        let (from, source) = match checked {
+            Ok(checked) => checked,
+            Err(error) => return (self.open, self.available) = (Err(error), 0),
+        };
+        // The bytes of open transactions count too, but only if there are stable ones. Otherwise the consumer would spin.
+        let has_records = from < view.end(isolation) && !matches!(source, Source::Other(_));
+        let available = if has_records { open.partition.bytes_from(from) } else { 0 };
+        self.available = usize::try_from(available).unwrap_or(usize::MAX);
+        // A consumer that knows more than this follower would compute a negative lag from its bounds.
+        let is_outdated = source == Source::Follower && from > view.end(isolation);
+        let PartitionView { log_start, high_watermark, last_stable, .. } = view;
+        self.bounds = (!is_outdated).then_some(Bounds { log_start, high_watermark, last_stable });
+        self.source = source;
+    }
+
+    /// The replica is gone or cannot be read. That of a follower says nothing about the partition.
+    fn fail(&mut self, error: PartitionError) {
+        self.open = Err(if self.is_followed() { ASK_THE_LEADER } else { error });
+        self.available = 0;
     }
 
     /// Reads batches for the response, and returns their size.
-    pub(super) async fn read(&mut self, limit: ReadLimit, isolation: Isolation) -> usize {
+    pub(super) async fn read(
+        &mut self,
+        limit: ReadLimit,
+        isolation: Isolation,
+        router: Option<&mut Router<'_>>,
+    ) -> usize {
         // This broker may have lost its leadership while the request waited for memory.
-        self.look(isolation);
+        self.look(isolation, router);
         if let (Ok(open), true) = (&self.open, self.available > 0) {
             let from = Offset::new(self.requested.offset);
             let read = match isolation {
@@ -150,7 +239,7 @@ impl Slot {
             };
             match read {
                 Ok(records) => self.records = records,
-                Err(error) => self.open = Err(error),
+                Err(error) => self.fail(error),
             }
         }
         self.records.batches.iter().map(Bytes::len).sum()
@@ -161,43 +250,43 @@ impl Slot {
     }
 
     /// Ends the request for this partition. `None` if it has no records and no error, and the session's client knows its bounds.
-    pub(super) fn take_response(&mut self) -> Option<FetchedPartition> {
+    pub(super) fn take_response(&mut self, router: Option<&mut Router<'_>>) -> Option<FetchedPartition> {
         let (mut bounds, records) = (self.bounds, std::mem::take(&mut self.records));
-        if let Ok(open) = &mut self.open {
-            open.is_seen = false;
-        }
+        self.look_again();
         let error = self.open.as_ref().err();
         if let Some(PartitionError::OffsetOutOfRange { log_start, high_watermark, .. }) = error {
             let last_stable = bounds.map_or(*log_start, |bounds| bounds.last_stable).max(*log_start);
             bounds = Some(Bounds { log_start: *log_start, high_watermark: *high_watermark, last_stable });
         }
-        let reported = std::mem::replace(&mut self.reported, bounds.filter(|_| error.is_none()));
-        let is_news = error.is_some() || !records.batches.is_empty() || reported != bounds;
+        let is_refused = matches!(error, Some(PartitionError::NotLeader { .. }));
+        let mut preferred = router.and_then(|router| router.answered((&self.topic, self.index), is_refused));
         let error = error.map(error_code::of_partition);
-        is_news.then_some(FetchedPartition { index: self.index, error, leader: None, bounds, records })
+        if let Source::Other(follower) = self.source {
+            preferred = Some(follower);
+            // So it stays due in a session. A client that comes back does not name it again.
+            self.close();
+        }
+        let is_served = error.is_none() && preferred.is_none();
+        let reported = std::mem::replace(&mut self.reported, is_served.then_some(bounds));
+        let is_news = !is_served || !records.batches.is_empty() || reported != Some(bounds);
+        let (index, is_from_follower) = (self.index, self.is_followed());
+        is_news.then_some(FetchedPartition {
+            index,
+            error,
+            leader: None,
+            preferred,
+            is_from_follower,
+            bounds,
+            records,
+        })
     }
 }
 
 impl Open {
-    /// Checks whether the partition may be read. Returns its bounds, and how many bytes there are to read.
-    fn look(
-        &mut self,
-        requested: &Requested,
-        isolation: Isolation,
-    ) -> Result<(Bounds, usize), PartitionError> {
-        // This marks the view as seen. A later change ends the next wait.
+    /// The present view, which counts as seen: a later change ends the next wait. `None` if the replica is gone.
+    fn view(&mut self) -> Option<PartitionView> {
         let view = *self.watch.borrow_and_update();
         self.is_seen = true;
-        if self.watch.has_changed().is_err() {
-            return Err(PartitionError::Absent);
-        }
-        let from = requested.check(&view)?;
-        let PartitionView { log_start, high_watermark, last_stable, .. } = view;
-        // The bytes of open transactions count too, but only if there are stable ones. Otherwise the consumer would spin.
-        let available = if from < view.end(isolation) { self.partition.bytes_from(from) } else { 0 };
-        Ok((
-            Bounds { log_start, high_watermark, last_stable },
-            usize::try_from(available).unwrap_or(usize::MAX),
-        ))
+        self.watch.has_changed().is_ok().then_some(view)
     }
 }
