@@ -45,6 +45,7 @@ POINTS = {
     "consumer-protocol": "consumer_protocol",
     "share-groups": "share_groups",
     "job-faults": "job_faults",
+    "follower-fetch": "follower_fetch",
     "faults": "faults",
     "retention": "retention",
     "compaction": "compaction",
@@ -74,7 +75,7 @@ POINTS = {
 }
 # Points that take much time. .ci/long runs them.
 ONLY_BY_NAME = ["frameworks", "restored", "exactly-once", "flink", "connect-source", "scarce-cpu", "mirror", "upgrade"]
-ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-faults"]
+ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-faults", "follower-fetch"]
 
 
 class OutOfTime(Exception):
