@@ -9,6 +9,7 @@
 
 use broker_core::record::{BatchError, RecordError};
 use broker_core::service::group::GroupError;
+use broker_core::service::share::ShareError;
 use broker_core::service::transaction::TransactionError;
 use broker_core::service::{Denied, PartitionError, ProducerIdError, SecurityError, TopicError};
 use kafka_protocol::ResponseError;
@@ -81,6 +82,18 @@ pub(crate) fn of_partition(error: &PartitionError) -> ResponseError {
         PartitionError::FencedLeaderEpoch { .. } => ResponseError::FencedLeaderEpoch,
         PartitionError::UnknownLeaderEpoch { .. } => ResponseError::UnknownLeaderEpoch,
         PartitionError::Storage => ResponseError::KafkaStorageError,
+    }
+}
+
+/// The error number for an error of a share-partition.
+pub(crate) fn of_share(error: &ShareError) -> ResponseError {
+    match error {
+        ShareError::Partition(error) => of_partition(error),
+        // Clients refresh their metadata, and try again.
+        ShareError::NotSubscribed => ResponseError::UnknownTopicOrPartition,
+        ShareError::LockLost(_) | ShareError::RenewDisabled => ResponseError::InvalidRecordState,
+        ShareError::Refused(_) => ResponseError::PolicyViolation,
+        ShareError::NoManagers => ResponseError::RequestTimedOut,
     }
 }
 

@@ -132,6 +132,7 @@ impl Broker {
         tasks.spawn("reconciler", reconciler.run());
         tasks.spawn("calls of brokers", backend.clone().serve_calls());
         tasks.spawn("retention", retention::run(client.clone(), registry));
+        tasks.spawn("share-partitions", backend.clone().keep_share_partitions());
         tasks.spawn("log cleaner", cleaner.clone().run());
         tasks.spawn("replication throttles", crate::replicas::throttles::run(client.clone()));
         tasks.spawn("membership changes", members::run(client.clone()));

@@ -37,3 +37,121 @@ impl Deliveries {
         is_due
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use raft_core::{LogId, LogIndex, Term};
+    use raft_net::{Body, LogMachine};
+    use raft_wal::{Entry, EntryKind};
+
+    use super::*;
+    use crate::partition::{BatchRead, PartitionMachine};
+    use crate::record::{LeaderEpoch, Offset};
+    use crate::service::ReadLimit;
+    use crate::share::{Cause, Change, Outcome, Subscription, Transition};
+    use crate::testing::sample::{self, Sample};
+
+    fn settle(term: u64, transitions: impl IntoIterator<Item = Transition>) -> Body {
+        let changes = transitions
+            .into_iter()
+            .map(|transition| Change { of: Subscription { group: 7, reset: 9 }, transition });
+        Body::Command(
+            Settle { epoch: LeaderEpoch::from_term(Term::new(term)), changes: changes.collect() }.to_bytes(),
+        )
+    }
+
+    fn record(offset: i64, outcome: Outcome) -> Transition {
+        Transition::Records(Offset::new(offset)..Offset::new(offset + 1), outcome)
+    }
+
+    fn commit(machine: &mut PartitionMachine, index: usize, body: &Body) -> Bytes {
+        let id = LogId::new(Term::new(2), LogIndex::new(index as u64));
+        machine.appended(id, body);
+        machine.apply(id, body).expect("it knows the entry")
+    }
+
+    fn snapshot(machine: &PartitionMachine) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        machine.snapshot().expect("a snapshot")(&mut bytes).expect("a vector takes everything");
+        bytes
+    }
+
+    #[test]
+    fn a_command_that_was_forwarded_to_a_later_leader_changes_nothing() {
+        let mut machine = PartitionMachine::new(1);
+        assert_eq!(commit(&mut machine, 1, &settle(2, [Transition::Begin(Offset::ZERO)])), Settle::APPLIED);
+        assert_eq!(commit(&mut machine, 2, &settle(1, [record(0, Outcome::Settled)])), "");
+        assert_eq!(machine.state().ledger(|ledger| ledger.group(7).map(|it| it.start())), Some(Offset::ZERO));
+    }
+
+    /// Every later version must read these bytes.
+    #[test]
+    fn the_command_and_the_snapshot_of_level_9_keep_their_bytes() {
+        let outcomes = [
+            Outcome::Settled,
+            Outcome::Failed(3),
+            Outcome::Archived,
+            Outcome::Archiving(Cause::Rejected(1)),
+            Outcome::Archiving(Cause::Exhausted(5)),
+            Outcome::DeadLettered,
+        ];
+        let records = (10..).zip(outcomes).map(|(offset, outcome)| record(offset, outcome));
+        let body =
+            settle(2, [Transition::Forget, Transition::Begin(Offset::new(10))].into_iter().chain(records));
+        let (mut machine, mut restored) = (PartitionMachine::new(1), PartitionMachine::new(1));
+        commit(&mut machine, 1, &body);
+        let (Body::Command(command), state) = (body, snapshot(&machine)) else { unreachable!() };
+        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        assert_eq!(
+            hex(&command),
+            "0404080709010709001407090214160107090216180003070902181a020709021a1c0300010709021c1e0301050709021e2004"
+        );
+        assert_eq!(
+            hex(&state),
+            "0502010000010400000000000000000001010709160516180003181a021a1c0100011c1e0101051e20020201e401"
+        );
+        restored.restore(&mut &state[..]).expect("its own format");
+        assert_eq!(restored.state().ledger(Ledger::clone), machine.state().ledger(Ledger::clone));
+        assert_eq!(snapshot(&restored), state);
+    }
+
+    #[test]
+    fn a_reader_passes_any_number_of_acknowledgements_between_two_batches() {
+        let batch = |base_offset| Body::Batch(sample::batch(&Sample { base_offset, ..Sample::default() }));
+        let between = std::iter::repeat_n(settle(2, [record(0, Outcome::Settled)]), 50_000);
+        let log: Vec<_> = [batch(0)].into_iter().chain(between).chain([batch(3)]).collect();
+        let mut machine = PartitionMachine::new(1);
+        (1..).zip(&log).for_each(|(index, body)| drop(commit(&mut machine, index, body)));
+
+        let state = machine.state();
+        let mut read = BatchRead::new(&state, Offset::ZERO, Offset::new(6), ReadLimit::AtMost(1 << 20));
+        let mut pieces = 0;
+        while let Some(wanted) = read.wanted() {
+            let indexes = (wanted.first.as_u64()..=wanted.last.as_u64()).take(1_000);
+            let entries = indexes.map(|index| {
+                let (kind, payload) = match log[index as usize - 1].clone() {
+                    Body::Batch(bytes) => (EntryKind::Batch, bytes),
+                    _ => (EntryKind::Command, Bytes::new()),
+                };
+                Entry { id: LogId::new(Term::new(2), LogIndex::new(index)), kind, payload: payload.into() }
+            });
+            read.take(&entries.collect::<Vec<_>>()).expect("the entries of the log");
+            pieces += 1;
+        }
+        assert_eq!((read.finish().len(), pieces), (2, 2));
+    }
+
+    #[test]
+    fn a_partition_without_records_needs_none_of_its_acknowledgements() {
+        let mut machine = PartitionMachine::new(1);
+        commit(&mut machine, 1, &Body::Batch(sample::batch(&Sample::default())));
+        commit(
+            &mut machine,
+            2,
+            &Body::Command(crate::partition::Command::StartAt(Offset::new(3)).to_bytes()),
+        );
+        commit(&mut machine, 3, &settle(2, [Transition::Begin(Offset::ZERO), record(0, Outcome::Settled)]));
+        assert_eq!(machine.needs_from(), Some(LogIndex::new(4)));
+    }
+}

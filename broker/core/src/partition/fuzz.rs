@@ -1,5 +1,6 @@
 //! Logs and snapshots that no partition writes.
 
+use manager_metadata::groups::GroupConfigs;
 use raft_core::{LogId, LogIndex, RoleKind, SoftState, Term};
 use raft_net::{Body, LogMachine, Prepared};
 
@@ -11,6 +12,7 @@ use crate::participant::{Begin, MarkerCount};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::ProducerIdentity;
 use crate::service::transaction::{Marker, Txn};
+use crate::share::{Cause, Change, Outcome, Settle, ShareLeader, SharePolicy, Subscription, Transition};
 use crate::testing::edits::edited;
 use crate::testing::sample;
 
@@ -66,6 +68,15 @@ impl Replica {
         let _ = (state.compaction(), state.latest(), state.search_hint(1000), state.end_of_epoch(epoch));
         let _ = (state.latest_from(Offset::new(2)), state.block_from(Offset::new(2), 1000));
         let _ = state.start_for(Retention { bytes: Some(1), ms: Some(1) }, i64::MAX);
+        let view = *self.machine.watch().borrow();
+        let mut leader = state.ledger(|ledger| {
+            assert!(ledger.is_sound());
+            ledger.groups().for_each(|(_, group)| _ = group.progress(view.log_start..view.high_watermark));
+            ShareLeader::load(epoch, ledger, |_| SharePolicy::from(&GroupConfigs::default()))
+        });
+        leader.start_at(1, view.log_start);
+        leader.archiving(3).iter().for_each(|waiting| leader.archived(waiting, true));
+        leader.next_settle().inspect(|settle| leader.settled(settle));
     }
 }
 
@@ -116,6 +127,9 @@ pub fn partition(input: &[u8]) {
             3 if kind / 8 % 2 == 1 => Seal { time_ms: 5 }.to_bytes().to_vec(),
             3 => Command::StartAt(Offset::new(2)).to_bytes().to_vec(),
             4 => replica.snapshot(),
+            6 if kind / 8 % 2 == 1 => {
+                settle(LeaderEpoch::from_term(replica.last.term), kind / 16).to_bytes().to_vec()
+            }
             _ => Vec::new(),
         };
         rest = edited(&mut bytes, edits);
@@ -135,11 +149,24 @@ pub fn partition(input: &[u8]) {
                 replica.machine.truncated(LogIndex::ZERO);
                 replica.waiting.clear();
             }
+            6 if !bytes.is_empty() => replica.append(Body::Command(bytes.into())),
             6 => replica.last = LogId::new(replica.last.term.next(), replica.last.index),
             _ => replica.apply(),
         }
         replica.read();
     }
+}
+
+fn settle(epoch: LeaderEpoch, choice: u8) -> Settle {
+    let outcomes =
+        [Outcome::Failed(1), Outcome::Settled, Outcome::Archiving(Cause::Rejected(1)), Outcome::DeadLettered];
+    let first = Offset::new((choice / 4).into());
+    let transitions = [
+        Transition::Begin(Offset::ZERO),
+        Transition::Records(first..first.plus(2), outcomes[usize::from(choice % 4)]),
+    ];
+    let of = Subscription { group: 1, reset: 1 };
+    Settle { epoch, changes: transitions.map(|transition| Change { of, transition }).into() }
 }
 
 fn restore(replica: &mut Replica, state: &[u8]) {

@@ -27,8 +27,8 @@ pub fn record_offsets(batch: &Batch) -> Vec<Range<Offset>> {
     if is_read { runs } else { std::iter::once(batch.base_offset()..batch.end_offset()).collect() }
 }
 
-/// An uncompressed batch with only the records at the `wanted` offsets, which are sorted. Like a compacted batch, it keeps its first
-/// and last offset. It is the whole batch if that is smaller, or cannot be read.
+/// An uncompressed batch with only the records at the `wanted` offsets, which are sorted. It keeps the base offset, to which they
+/// are relative. It is the whole batch if that is smaller, or cannot be read.
 pub fn excerpt(batch: &Batch, wanted: &[Range<Offset>]) -> Bytes {
     let smaller = encode(batch, wanted).filter(|part| part.len() < batch.bytes().len());
     smaller.map_or_else(|| batch.bytes().clone(), Bytes::from)
@@ -42,17 +42,19 @@ fn encode(batch: &Batch, mut wanted: &[Range<Offset>]) -> Option<Vec<u8>> {
         compression => decompress_all(compression, batch.records()).ok()?.into(),
     };
     let (mut records, mut kept, mut record_count) = (Records::new(&plain), Vec::new(), 0);
+    let mut last_offset_delta = 0;
     while !wanted.is_empty() && !records.rest().is_empty() {
         let before = records.rest();
-        let offset = batch.base_offset().plus(records.next_head()?.offset_delta.try_into().ok()?);
+        let delta = records.next_head()?.offset_delta;
+        let offset = batch.base_offset().plus(delta.try_into().ok()?);
         wanted = &wanted[wanted.partition_point(|range| range.end <= offset)..];
         if wanted.first().is_some_and(|range| range.contains(&offset)) {
             kept.extend_from_slice(&before[..before.len() - records.rest().len()]);
-            record_count += 1;
+            (record_count, last_offset_delta) = (record_count + 1, delta);
         }
     }
     let attributes = batch.header().attributes & !CODEC_MASK;
-    BatchHeader { attributes, record_count, ..*batch.header() }.encode(&kept).ok()
+    BatchHeader { attributes, record_count, last_offset_delta, ..*batch.header() }.encode(&kept).ok()
 }
 
 #[cfg(test)]

@@ -83,6 +83,9 @@ pub(crate) mod sample;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod sent_offsets;
+mod share_acknowledge;
+mod share_consumer;
+mod share_fetch;
 mod share_group_describe;
 mod share_group_heartbeat;
 mod sync_group;
@@ -202,6 +205,8 @@ served! {
     list_config_resources,
     share_group_heartbeat,
     share_group_describe,
+    share_fetch,
+    share_acknowledge,
     describe_share_group_offsets,
     alter_share_group_offsets,
     delete_share_group_offsets,
@@ -235,7 +240,10 @@ mod tests {
         assert!(SERVED.is_sorted_by_key(|api| api.key as i16));
         for api in SERVED {
             // These have code of their own for one more version.
-            let own = i16::from(matches!(api.key, ApiKey::DescribeShareGroupOffsets));
+            let own = i16::from(matches!(
+                api.key,
+                ApiKey::ShareFetch | ApiKey::ShareAcknowledge | ApiKey::DescribeShareGroupOffsets
+            ));
             assert!(*api.versions.end() <= api.key.valid_versions().max + own, "{:?}", api.key);
         }
     }

@@ -9,7 +9,9 @@ use manager_metadata::TopicId;
 use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
-use super::share_consumer::{AT_ONCE, Failure, Hints, Named, ShareConsumer, TOPIC, by_topic, lock_timeout_ms};
+use super::share_consumer::{
+    AT_ONCE, Failure, Hints, Named, ShareConsumer, TOPIC, by_topic, lock_timeout_ms,
+};
 use crate::broker_id::broker_id;
 use crate::gather;
 use crate::need::Need;
@@ -33,7 +35,8 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request = call.decode().await?;
     let response = acknowledge(&call, &request).await.unwrap_or_else(|failure| {
         let (error_code, message) = Failure::fields(Some(&failure));
-        let base = ShareAcknowledgeResponse::default().with_error_code(error_code).with_error_message(message);
+        let base =
+            ShareAcknowledgeResponse::default().with_error_code(error_code).with_error_message(message);
         Extended { base, added: [0; 4] }
     });
     call.answer(&response)
@@ -48,7 +51,8 @@ async fn acknowledge(
     let mut named = Named::merged(request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| {
             let batches = partition.acknowledgement_batches.iter();
-            let batches = batches.map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..])).collect();
+            let batches =
+                batches.map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..])).collect();
             let key = (TopicId::new(topic.topic_id), partition.partition_index);
             Named::new(key, batches, &partition.unknown_tagged_fields)
         })
@@ -91,7 +95,8 @@ pub(super) fn full_request(version: i16) -> Extended<ShareAcknowledgeRequest> {
 
     let batch = AcknowledgementBatch::default().with_last_offset(1).with_acknowledge_types(vec![1, 3]);
     let partition = AcknowledgePartition::default().with_acknowledgement_batches(vec![batch]);
-    let topic = AcknowledgeTopic::default().with_topic_id(uuid::Uuid::from_u128(7)).with_partitions(vec![partition]);
+    let topic =
+        AcknowledgeTopic::default().with_topic_id(uuid::Uuid::from_u128(7)).with_partitions(vec![partition]);
     let base = ShareAcknowledgeRequest::default()
         .with_group_id(Some(text("group").into()))
         .with_member_id(Some(text("member")))

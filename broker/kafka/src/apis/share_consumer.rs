@@ -71,7 +71,9 @@ impl From<ResponseError> for Failure {
 impl From<ShareError> for Failure {
     fn from(error: ShareError) -> Self {
         let message = match error {
-            ShareError::Partition(PartitionError::Unknown) => "the acknowledgement may or may not be committed".to_owned(),
+            ShareError::Partition(PartitionError::Unknown) => {
+                "the acknowledgement may or may not be committed".to_owned()
+            }
             _ => error.to_string(),
         };
         Self { error: error_code::of_share(&error), message }
@@ -133,7 +135,11 @@ impl ShareConsumer {
     }
 
     /// Opens a partition, if the client may read it.
-    pub(super) fn open(&self, call: &Call<'_>, (topic, index): PartitionKey) -> Result<Box<dyn SharePartition>, ShareError> {
+    pub(super) fn open(
+        &self,
+        call: &Call<'_>,
+        (topic, index): PartitionKey,
+    ) -> Result<Box<dyn SharePartition>, ShareError> {
         if !call.authorizer().are_unlimited() {
             let name = call.backend().topic_name(topic).ok_or(PartitionError::AbsentId)?;
             call.authorizer().topic(Operation::Read, &name).map_err(PartitionError::from)?;
@@ -164,7 +170,11 @@ pub(super) struct Named<'a> {
 }
 
 impl<'a> Named<'a> {
-    pub(super) fn new(key: PartitionKey, batches: Vec<AcknowledgementBatch<'a>>, tags: &BTreeMap<i32, Bytes>) -> Self {
+    pub(super) fn new(
+        key: PartitionKey,
+        batches: Vec<AcknowledgementBatch<'a>>,
+        tags: &BTreeMap<i32, Bytes>,
+    ) -> Self {
         let epoch = tags.get(&LEASE_EPOCH_TAG).and_then(|bytes| bytes[..].try_into().ok());
         Self { key, batches, leased_in: epoch.map(i32::from_be_bytes).and_then(LeaderEpoch::from_wire) }
     }
@@ -188,7 +198,9 @@ fn ranges(batches: &[AcknowledgementBatch<'_>]) -> Result<Vec<(Range<Offset>, Ac
     let (mut ranges, mut next) = (Vec::new(), 0);
     for &(first, last, types) in batches {
         if first < next || last < first || last == i64::MAX {
-            return Err(Failure::invalid("acknowledgement batches must have ascending offsets, and must not overlap"));
+            return Err(Failure::invalid(
+                "acknowledgement batches must have ascending offsets, and must not overlap",
+            ));
         }
         next = last + 1;
         if types.len() != 1 && types.len() as i64 != next - first {
@@ -196,7 +208,8 @@ fn ranges(batches: &[AcknowledgementBatch<'_>]) -> Result<Vec<(Range<Offset>, Ac
         }
         let mut start = first;
         for same in types.chunk_by(|one, other| one == other) {
-            let kind = AcknowledgeType::from_wire(same[0]).ok_or_else(|| Failure::invalid("unknown acknowledge type"))?;
+            let kind = AcknowledgeType::from_wire(same[0])
+                .ok_or_else(|| Failure::invalid("unknown acknowledge type"))?;
             let end = if types.len() == 1 { next } else { start + same.len() as i64 };
             ranges.push((Offset::new(start)..Offset::new(end), kind));
             start = end;
@@ -211,8 +224,14 @@ pub(super) struct Hints(BTreeSet<raft_core::NodeId>);
 
 impl Hints {
     /// The id and the epoch of a partition's leader if that explains the failure, and otherwise -1 for both.
-    pub(super) fn leader(&mut self, call: &Call<'_>, (topic, index): PartitionKey, failure: Option<&Failure>) -> (i32, i32) {
-        let hint = failure.and_then(|it| LeaderHint::find(call.backend(), TopicKey::Id(topic), index, it.error));
+    pub(super) fn leader(
+        &mut self,
+        call: &Call<'_>,
+        (topic, index): PartitionKey,
+        failure: Option<&Failure>,
+    ) -> (i32, i32) {
+        let hint =
+            failure.and_then(|it| LeaderHint::find(call.backend(), TopicKey::Id(topic), index, it.error));
         self.0.extend(hint.map(|hint| hint.leader));
         hint.map_or((-1, -1), |hint| (broker_id(hint.leader).0, hint.epoch.as_i32()))
     }
@@ -228,7 +247,9 @@ impl Hints {
 }
 
 /// Groups the partitions of a response by topic.
-pub(super) fn by_topic<P>(partitions: impl Iterator<Item = (PartitionKey, P)>) -> impl Iterator<Item = (uuid::Uuid, Vec<P>)> {
+pub(super) fn by_topic<P>(
+    partitions: impl Iterator<Item = (PartitionKey, P)>,
+) -> impl Iterator<Item = (uuid::Uuid, Vec<P>)> {
     let mut topics = BTreeMap::<_, Vec<P>>::new();
     partitions.for_each(|((topic, _), partition)| topics.entry(topic.as_uuid()).or_default().push(partition));
     topics.into_iter()

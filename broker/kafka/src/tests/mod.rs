@@ -18,6 +18,7 @@ mod quorum;
 mod quotas;
 mod request_metrics;
 mod settings;
+mod share_fetching;
 mod share_groups;
 mod shares;
 mod topics;

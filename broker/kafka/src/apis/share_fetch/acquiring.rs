@@ -47,7 +47,12 @@ impl<'a> Acquiring<'a> {
         consumer: &'a ShareConsumer,
         partitions: Vec<(PartitionKey, bool)>,
     ) -> Self {
-        let slot = |(key, is_new)| Slot { key, is_new, partition: consumer.open(call, key), acquired: Acquired::default() };
+        let slot = |(key, is_new)| Slot {
+            key,
+            is_new,
+            partition: consumer.open(call, key),
+            acquired: Acquired::default(),
+        };
         let mut acquiring = Self { call, consumer, slots: partitions.into_iter().map(slot).collect() };
         if acquiring.unsubscribed().next().is_some() {
             Box::pin(acquiring.subscribe()).await;
@@ -120,7 +125,8 @@ impl<'a> Acquiring<'a> {
         session.inspect(|session| session.will_acquire());
         let (mut bytes, mut first) = (0, None);
         for slot in &mut self.slots {
-            let Some(partition) = slot.partition.as_ref().ok().filter(|partition| partition.is_ready()) else {
+            let Some(partition) = slot.partition.as_ref().ok().filter(|partition| partition.is_ready())
+            else {
                 continue;
             };
             match partition.acquire(self.consumer.owner, limit).await {

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use broker_core::service::share::{AcquireLimit, Acquired};
 use kafka_protocol::messages::share_fetch_response::{
-    AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse, ShareFetchableTopicResponse,
+    AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse,
+    ShareFetchableTopicResponse,
 };
 use kafka_protocol::messages::{ApiKey, ShareFetchRequest};
 use manager_metadata::TopicId;
@@ -65,7 +66,10 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request = call.decode().await?;
     let (base, memory) = fetch(&call, &request).await.unwrap_or_else(|failure| {
         let (error_code, message) = Failure::fields(Some(&failure));
-        (ShareFetchResponse::default().with_error_code(error_code).with_error_message(message), Reserved::default())
+        (
+            ShareFetchResponse::default().with_error_code(error_code).with_error_message(message),
+            Reserved::default(),
+        )
     });
     let reply = encode(call.request, &Extended { base, added: [0; 4] })?;
     Ok(call.answer_encoded(reply, memory))
@@ -82,8 +86,12 @@ async fn fetch(
     if epoch == INITIAL_EPOCH && named.iter().any(|named| !named.batches.is_empty()) {
         return Err(Failure::invalid("a request that opens a share session cannot acknowledge records"));
     }
-    if is_renew_ack && [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records] != [0; 4] {
-        return Err(Failure::invalid("with IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0"));
+    if is_renew_ack
+        && [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records] != [0; 4]
+    {
+        return Err(Failure::invalid(
+            "with IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0",
+        ));
     }
     let names = (request.group_id.as_deref(), request.member_id.as_ref());
     let consumer = ShareConsumer::of(call, names, epoch, true, is_renew_ack)?;
@@ -104,7 +112,8 @@ async fn fetch(
     let acknowledged: BTreeMap<_, _> = named.iter().map(|named| named.key).zip(results).collect();
 
     let quota = call.quota(QuotaKind::Fetch);
-    let most = call.context.limits.max_fetch_bytes.min(quota.as_ref().map_or(usize::MAX, ClientQuota::fetch_limit));
+    let most =
+        call.context.limits.max_fetch_bytes.min(quota.as_ref().map_or(usize::MAX, ClientQuota::fetch_limit));
     let limit = AcquireLimit {
         records: u64::try_from(request.max_records).unwrap_or(0),
         is_strict: *mode == RECORD_LIMIT || consumer.session.is_none(),
@@ -128,7 +137,8 @@ fn named(request: &ShareFetchRequest) -> Vec<Named<'_>> {
     Named::merged(request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| {
             let batches = partition.acknowledgement_batches.iter();
-            let batches = batches.map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..])).collect();
+            let batches =
+                batches.map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..])).collect();
             let key = (TopicId::new(topic.topic_id), partition.partition_index);
             Named::new(key, batches, &partition.unknown_tagged_fields)
         })
@@ -159,39 +169,48 @@ fn response(
     mut acknowledged: BTreeMap<PartitionKey, Result<(), Failure>>,
 ) -> ShareFetchResponse {
     let (mut hints, mut partitions) = (Hints::default(), Vec::new());
-    let mut list = |key: PartitionKey, failure: Option<Failure>, of_acks: Option<Failure>, acquired: Acquired, epoch| {
-        let ((error_code, message), (ack_code, ack_message)) =
-            (Failure::fields(failure.as_ref()), Failure::fields(of_acks.as_ref()));
-        let (leader, hinted) = hints.leader(call, key, failure.or(of_acks).as_ref());
-        let records = acquired.records.iter().map(|it| {
-            AcquiredRecords::default()
-                .with_first_offset(it.offsets.start.as_i64())
-                .with_last_offset(it.offsets.end.as_i64() - 1)
-                .with_delivery_count(it.delivery_count.try_into().unwrap_or(i16::MAX))
-        });
-        let batches = match &acquired.batches[..] {
-            [one] => one.clone(),
-            all => all.concat().into(),
+    let mut list =
+        |key: PartitionKey, failure: Option<Failure>, of_acks: Option<Failure>, acquired: Acquired, epoch| {
+            let ((error_code, message), (ack_code, ack_message)) =
+                (Failure::fields(failure.as_ref()), Failure::fields(of_acks.as_ref()));
+            let (leader, hinted) = hints.leader(call, key, failure.or(of_acks).as_ref());
+            let records = acquired.records.iter().map(|it| {
+                AcquiredRecords::default()
+                    .with_first_offset(it.offsets.start.as_i64())
+                    .with_last_offset(it.offsets.end.as_i64() - 1)
+                    .with_delivery_count(it.delivery_count.try_into().unwrap_or(i16::MAX))
+            });
+            let batches = match &acquired.batches[..] {
+                [one] => one.clone(),
+                all => all.concat().into(),
+            };
+            let partition = PartitionData::default()
+                .with_partition_index(key.1)
+                .with_error_code(error_code)
+                .with_error_message(message)
+                .with_acknowledge_error_code(ack_code)
+                .with_acknowledge_error_message(ack_message)
+                .with_current_leader(
+                    LeaderIdAndEpoch::default()
+                        .with_leader_id(leader)
+                        .with_leader_epoch(Option::unwrap_or(epoch, hinted)),
+                )
+                .with_records(Some(batches))
+                .with_acquired_records(records.collect());
+            partitions.push((key, partition));
         };
-        let partition = PartitionData::default()
-            .with_partition_index(key.1)
-            .with_error_code(error_code)
-            .with_error_message(message)
-            .with_acknowledge_error_code(ack_code)
-            .with_acknowledge_error_message(ack_message)
-            .with_current_leader(
-                LeaderIdAndEpoch::default().with_leader_id(leader).with_leader_epoch(Option::unwrap_or(epoch, hinted)),
-            )
-            .with_records(Some(batches))
-            .with_acquired_records(records.collect());
-        partitions.push((key, partition));
-    };
     for Slot { key, is_new, partition, acquired } in slots {
         let of_acks = acknowledged.remove(&key);
         if is_new || of_acks.is_some() || partition.is_err() || !acquired.records.is_empty() {
             let lease_epoch = partition.as_ref().ok().filter(|_| consumer.session.is_none());
             let lease_epoch = lease_epoch.map(|partition| partition.leader_epoch().as_i32());
-            list(key, partition.err().map(Failure::from), of_acks.and_then(Result::err), acquired, lease_epoch);
+            list(
+                key,
+                partition.err().map(Failure::from),
+                of_acks.and_then(Result::err),
+                acquired,
+                lease_epoch,
+            );
         }
     }
     for (key, result) in acknowledged {
@@ -225,6 +244,8 @@ pub(super) fn full_request(version: i16) -> Extended<ShareFetchRequest> {
         .with_share_session_epoch(NO_SESSION)
         .with_max_records(5)
         .with_topics(vec![FetchTopic::default().with_topic_id(id).with_partitions(vec![partition])])
-        .with_forgotten_topics_data(vec![ForgottenTopic::default().with_topic_id(id).with_partitions(vec![1, 2])]);
+        .with_forgotten_topics_data(vec![
+            ForgottenTopic::default().with_topic_id(id).with_partitions(vec![1, 2]),
+        ]);
     Extended { base, added: [u8::from(version >= 2), 0, 0, 0] }
 }
