@@ -9,6 +9,7 @@ use broker_core::service::Backend;
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::task;
 use manager_metadata::MetadataView;
+use manager_metadata::access::QuotaKind;
 use manager_metadata::alerts::Offender;
 use raft_net::{Certificates, Owner, Queue};
 use raft_wal::open_files;
@@ -118,6 +119,13 @@ impl Port {
     /// Checks who clients are, also for other ports.
     pub fn authenticator(&self) -> Authenticator {
         self.context.authenticator.clone()
+    }
+
+    /// Counts bytes that a client has read on another port against its fetch quota. Returns how long its next read waits.
+    pub fn count_read(&self, session: &Session, bytes: u64) -> Duration {
+        let access = self.context.backend.access();
+        let quota = self.context.throttle.quota(&access, QuotaKind::Fetch, session, "");
+        quota.map_or(Duration::ZERO, |quota| quota.take(bytes))
     }
 
     /// The memory that requests and responses take, with its limits.

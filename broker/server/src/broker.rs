@@ -95,7 +95,7 @@ impl Broker {
             config.id,
             kafka,
             listeners.certificates.clone(),
-            port.authenticator(),
+            port.clone(),
             is_serving.clone(),
         ));
         backend.set_peers(Peers::new(config.id, kafka, listeners.certificates.clone()));

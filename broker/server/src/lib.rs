@@ -6,12 +6,13 @@
 //! - `broker` starts and stops everything, and `health` serves the probes and the metrics.
 //! - `backend` serves requests: it implements the traits of [`broker_core::service`].
 //! - `replicas` works in the background: it opens, moves, trims and removes replicas.
-//! - `http` is the queue over HTTP.
+//! - `http` is the queue over HTTP. It shares [`group_view`] with the command line.
 #![forbid(unsafe_code)]
 
 mod backend;
 mod broker;
 mod config;
+pub mod group_view;
 mod health;
 mod http;
 mod join;

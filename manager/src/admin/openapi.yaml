@@ -340,16 +340,22 @@ paths:
                       required: [group, state, members, lag, topics]
                       properties:
                         group: {type: string}
+                        group_type: {type: string, enum: [classic, consumer, share]}
                         state: {type: string, description: 'As in Kafka: `Stable`, `Empty` and so on'}
                         members: {type: integer}
                         lag:
                           type: [integer, 'null']
                           description: >-
-                            The records after the committed offsets. Null if a partition has no leader that responds
+                            The records after the committed offsets, or those that a share group has not settled. Null
+                            if a partition has no leader that responds
                         topics:
                           type: object
                           additionalProperties: {type: [integer, 'null']}
                           description: The lag in each topic in which the group has offsets
+                        records:
+                          type: [object, 'null']
+                          additionalProperties: {type: integer}
+                          description: The records of a share group by their state, as in the broker's document
                   complete: {type: boolean, description: False if some groups may be missing}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}

@@ -33,6 +33,7 @@ use super::error::{HttpError, json};
 use super::gateway::{
     Failed, Gateway, PATIENCE, PAUSE, SMALL_BYTES, UNSENT_BYTES, persist, repeatable, unavailable,
 };
+use super::jobs::registering::{Settings, Start};
 use super::message::Message;
 use super::offsets::{Positions, consumer};
 use super::query::Query;
@@ -40,15 +41,15 @@ use super::response::{self, Page};
 use super::shares::{ClientKey, Lease};
 
 /// The longest wait for messages.
-const LONGEST_WAIT: Duration = Duration::from_secs(30);
+pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(30);
 /// Messages in an answer, unless the client chooses another number.
 const MESSAGES: usize = 100;
 /// The largest number of messages in an answer.
-const MESSAGES_MAX: usize = 1000;
+pub(super) const MESSAGES_MAX: usize = 1000;
 /// Size of the messages in an answer, in bytes, unless the first one alone is larger.
 const ANSWER_BYTES: usize = 4 << 20;
 /// Bytes that each leader is asked for. It returns at least one batch.
-const FETCH_BYTES: usize = 1 << 20;
+pub(super) const FETCH_BYTES: usize = 1 << 20;
 /// How much of a compressed batch is decompressed.
 pub(super) const PLAIN_BYTES: u64 = 16 << 20;
 /// The largest response, in bytes. As JSON, values can be 6 times as long, and headers 12 times.
@@ -67,6 +68,12 @@ pub(super) async fn register(
     struct Wanted {
         topic: String,
         consumer: Option<String>,
+        #[serde(default)]
+        shared: bool,
+        start: Option<Start>,
+        lock_ms: Option<u32>,
+        max_deliveries: Option<u32>,
+        dead_letter_topic: Option<String>,
     }
     #[derive(Serialize)]
     struct Registered<'a> {
@@ -74,16 +81,22 @@ pub(super) async fn register(
         topic: &'a str,
     }
     Query::parse(&uri, &[])?;
-    let wanted: Wanted =
+    let Wanted { topic, consumer: name, shared, start, lock_ms, max_deliveries, dead_letter_topic } =
         gateway.receive_json(&principal, request, r#"{"topic": "lines", "consumer": "reader"}"#).await?;
-    let name = wanted.consumer.unwrap_or_else(|| Uuid::new_v4().to_string());
+    let settings = Settings { start, lock_ms, max_deliveries, dead_letter_topic };
+    if !shared && settings != Settings::default() {
+        return Err(HttpError::invalid(
+            r#"start, lock_ms, max_deliveries and dead_letter_topic need "shared": true"#,
+        ));
+    }
+    let name = name.unwrap_or_else(|| Uuid::new_v4().to_string());
     let name = consumer(Some(&name))?;
-    gateway.check_reader(&principal, &wanted.topic, name)?;
-    let topic = gateway.topic(&wanted.topic).await?;
-    let count = topic.partitions.len();
-    let committed = persist(|| gateway.committed(&topic.name, name)).await?;
-    if committed.is_empty() {
-        let positions = (0..count as i32).map(|partition| (partition, 0)).collect();
+    gateway.check_reader(&principal, &topic, name)?;
+    let topic = gateway.topic(&topic).await?;
+    if shared {
+        gateway.register_shared(&principal, &topic, name, &settings).await?;
+    } else if persist(|| gateway.committed(&topic.name, name)).await?.is_empty() {
+        let positions = (0..topic.partitions.len() as i32).map(|partition| (partition, 0)).collect();
         gateway.commit(&topic, name, &positions).await?;
     }
     Ok(json(StatusCode::CREATED, &Registered { consumer: name, topic: &topic.name }))
@@ -180,7 +193,12 @@ pub(super) struct Reading<'a> {
 
 impl Gateway {
     /// Checks the rights of a consumer: it reads the topic, and belongs to its group.
-    fn check_reader(&self, principal: &Principal, topic: &str, consumer: &str) -> Result<(), HttpError> {
+    pub(super) fn check_reader(
+        &self,
+        principal: &Principal,
+        topic: &str,
+        consumer: &str,
+    ) -> Result<(), HttpError> {
         self.check(principal, Operation::Read, Resource::Topic(topic))?;
         self.check(principal, Operation::Read, Resource::Group(consumer))
     }
@@ -259,10 +277,7 @@ impl Gateway {
             if Instant::now() >= deadline {
                 return Ok((Vec::new(), None));
             }
-            let _place = self.waiting.try_acquire(client, 1).ok_or_else(|| {
-                let message = "too many consumers wait on this broker: use another one, or wait_ms=0";
-                HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message)
-            })?;
+            let _place = self.place_to_wait(client)?;
             self.wait_for_messages(reading, &positions, deadline).await;
         }
     }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use broker_core::service::{Backend, TopicError, TopicInfo};
+use broker_kafka::Port;
 use broker_kafka::peer_client::{PeerError, Peers};
-use broker_kafka::sasl::Authenticator;
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 use manager_metadata::TopicName;
@@ -19,15 +19,18 @@ use raft_net::Certificates;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::auth::HttpAuth;
+use super::auth::{HttpAuth, Principal};
 use super::error::HttpError;
-use super::metrics::Lag;
-use super::shares::Pool;
+use super::jobs::waiting::Lines;
+use super::metrics::Scraped;
+use super::shares::{ClientKey, Lease, Pool};
 
 /// How long a request is repeated while its partition has no leader. An election takes less than a second.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 /// The pause between two attempts.
 pub(super) const PAUSE: Duration = Duration::from_millis(50);
+/// How often a request that waits for a leader checks that it still leads.
+const LEADER_CHECK: Duration = Duration::from_millis(200);
 /// The largest number of requests that wait for messages. One client gets half.
 const WAITING_MAX: u32 = 128;
 /// The largest number of requests that read messages or list groups at the same time. Each needs some megabytes. One client
@@ -47,6 +50,8 @@ pub(super) const SMALL_BYTES: usize = 64 << 10;
 pub(crate) struct Gateway {
     pub(super) backend: Arc<dyn Backend>,
     pub(super) peers: Peers,
+    /// This broker's Kafka port, which keeps the quotas.
+    port: Port,
     /// Holds true once the backend knows the cluster.
     is_serving: watch::Receiver<bool>,
     /// Chooses the partition of the next message whose producer does not care.
@@ -56,6 +61,8 @@ pub(crate) struct Gateway {
     pub(super) requests: Pool,
     /// Requests that wait for messages.
     pub(super) waiting: Pool,
+    /// Those of them that wait for a lease.
+    pub(super) lines: Lines,
     /// Requests that read messages or list groups.
     pub(super) reading: Pool,
     /// Bytes of responses that their clients have not read yet.
@@ -63,7 +70,7 @@ pub(crate) struct Gateway {
     /// Bytes of request bodies.
     pub(super) bodies: Pool,
     /// The groups that this broker coordinates, as a scrape has found them.
-    pub(super) scraped_groups: tokio::sync::Mutex<Option<(Instant, Arc<Vec<Lag>>)>>,
+    pub(super) scraped_groups: tokio::sync::Mutex<Option<(Instant, Arc<Scraped>)>>,
 }
 
 /// Why an attempt failed.
@@ -91,10 +98,16 @@ impl Failed {
             }
             ResponseError::UnknownMemberId
             | ResponseError::IllegalGeneration
+            | ResponseError::StaleMemberEpoch
             | ResponseError::RebalanceInProgress => Self::Refused(HttpError::new(
                 StatusCode::CONFLICT,
                 "Kafka clients read as this consumer group now: stop them, or choose another consumer",
             )),
+            ResponseError::GroupIdNotFound => Self::Refused(HttpError::new(
+                StatusCode::CONFLICT,
+                "a group of another type has this name: choose another consumer",
+            )),
+            ResponseError::GroupMaxSizeReached => refused(StatusCode::CONFLICT),
             // A partition that was just created, and offsets that were just deleted.
             ResponseError::UnknownTopicOrPartition | ResponseError::OffsetOutOfRange => Self::Again(text),
             error if error.is_retriable() => Self::Again(text),
@@ -164,13 +177,15 @@ impl Gateway {
         me: NodeId,
         kafka: SocketAddr,
         certificates: Option<Arc<Certificates>>,
-        authenticator: Authenticator,
+        port: Port,
         is_serving: watch::Receiver<bool>,
     ) -> Self {
         Self {
             backend,
             peers: Peers::new(me, kafka, certificates),
-            auth: HttpAuth::new(authenticator),
+            auth: HttpAuth::new(port.authenticator()),
+            port,
+            lines: Lines::default(),
             is_serving,
             turn: AtomicUsize::default(),
             requests: Pool::new(super::LIMITS.connections as u32, REQUESTS_OF_PRINCIPAL),
@@ -237,6 +252,38 @@ impl Gateway {
             PeerError::NotSent(why) => Failed::Again(why),
             PeerError::Unanswered(why) => Failed::Unknown(why),
         })
+    }
+
+    /// Counts bytes that a worker has leased against its quota. Returns how long its next lease waits.
+    pub(super) fn count_read(&self, principal: &Principal, bytes: u64) -> Duration {
+        match principal {
+            // Without encryption, the leader takes this broker for an anonymous client, and counts them itself.
+            Principal::Client(session) if self.peers.are_encrypted() => self.port.count_read(session, bytes),
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// Lets a request wait for messages while it keeps the result.
+    pub(super) fn place_to_wait(&self, client: &ClientKey) -> Result<Lease, HttpError> {
+        self.waiting.try_acquire(client, 1).ok_or_else(|| {
+            let message = "too many consumers wait on this broker: use another one, or wait_ms=0";
+            HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message)
+        })
+    }
+
+    /// The leader of a partition.
+    pub(super) fn leader(&self, topic: &str, partition: i32) -> Result<NodeId, Failed> {
+        let leaders = self.leaders(topic, [partition])?;
+        leaders.into_keys().next().ok_or_else(|| Failed::Again("no leader".to_owned()))
+    }
+
+    /// Ends some time after a partition has got another leader. The old one has had a moment to answer by then.
+    pub(super) async fn replaced(&self, topic: &str, partition: i32, old: NodeId) {
+        sleep(LEADER_CHECK).await;
+        while self.leader(topic, partition).ok().is_none_or(|leader| leader == old) {
+            sleep(LEADER_CHECK).await;
+        }
+        sleep(LEADER_CHECK).await;
     }
 
     /// Sorts partitions by their leaders.

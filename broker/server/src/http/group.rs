@@ -1,4 +1,4 @@
-//! One consumer group: its members and its lag, and changes to its offsets.
+//! One group: its members and its lag, and changes to its offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,52 +7,117 @@ use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use broker_coordinators::group::subscription;
 use broker_core::record::Isolation;
-use broker_core::service::group::GroupState;
+use broker_core::service::TopicInfo;
+use broker_core::service::group::GroupType;
 use broker_kafka::gather;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{DeleteGroupsRequest, DescribeGroupsRequest, OffsetFetchRequest};
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, OffsetFetchRequest,
+    ShareGroupDescribeRequest,
+};
+use manager_metadata::FeatureLevel;
 use manager_metadata::access::{Operation, Resource};
+use raft_core::NodeId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::auth::Principal;
 use super::error::{HttpError, json};
-use super::gateway::{Failed, Gateway, persist, repeatable};
-use super::groups::{DESCRIBE_GROUPS, OFFSET_FETCH};
+use super::gateway::{Failed, Gateway, PATIENCE, persist, repeatable, unavailable};
+use super::groups::OFFSET_FETCH;
 use super::offsets::{BROKERS_AT_ONCE, Positions, Seek, WITHIN, consumer, text};
 use super::query::Query;
+use crate::group_view::{Describe, GroupView, Place, share};
 
-/// The committed offsets of a group, by topic.
+/// The committed offsets of a group, or the start offsets of a share group, by topic.
 type Committed = BTreeMap<String, Positions>;
 
+fn check(code: i16) -> Result<(), Failed> {
+    repeatable(Failed::from_code(code, None).map_or(Ok(()), Err))
+}
+
 impl Gateway {
-    /// The members and the offsets of a group.
-    async fn group(&self, name: &str) -> Result<(DescribedGroup, Committed), HttpError> {
+    /// The group with this name, of whichever type.
+    pub(super) async fn group_view(&self, name: &str) -> Result<Option<GroupView>, HttpError> {
         let name = consumer(Some(name))?;
-        let attempt = || async {
-            let coordinator = self.coordinator(name).await?;
-            let check = |code| Failed::from_code(code, None).map_or(Ok(()), Err);
-            let request = DescribeGroupsRequest::default().with_groups(vec![text(name).into()]);
-            let group =
-                repeatable(self.call(coordinator, &request, DESCRIBE_GROUPS, WITHIN).await)?.groups.pop();
+        persist(|| async {
+            let (coordinator, level) = (self.coordinator(name).await?, self.backend.feature_level());
+            let mut found = self.view_as::<DescribeGroupsRequest>(coordinator, name).await?;
+            if found.is_none() && level >= FeatureLevel::CONSUMER_GROUPS {
+                found = self.view_as::<ConsumerGroupDescribeRequest>(coordinator, name).await?;
+            }
+            if found.is_none() && level >= FeatureLevel::SHARE_GROUPS {
+                found = self.view_as::<ShareGroupDescribeRequest>(coordinator, name).await?;
+            }
+            Ok(found)
+        })
+        .await
+    }
+
+    async fn view_as<R: Describe>(
+        &self,
+        coordinator: NodeId,
+        name: &str,
+    ) -> Result<Option<GroupView>, Failed> {
+        let request = R::of(vec![text(name).into()]);
+        let response = repeatable(self.call(coordinator, &request, R::VERSION, WITHIN).await)?;
+        R::groups(&response).pop().unwrap_or(Ok(None)).or_else(|code| check(code).map(|()| None))
+    }
+
+    /// The offsets of a group, and for a share group its records.
+    async fn group_offsets(
+        &self,
+        name: &str,
+        is_share: bool,
+    ) -> Result<(Committed, share::Progress), HttpError> {
+        persist(|| async {
+            let (coordinator, mut committed) = (self.coordinator(name).await?, Committed::new());
+            if is_share {
+                let request = share::progress_request([text(name).into()]);
+                let mut response =
+                    repeatable(self.call(coordinator, &request, share::VERSION, WITHIN).await)?;
+                let group = response.groups.pop().unwrap_or_default();
+                check(group.error_code)?;
+                let progress = share::progress(&group);
+                for ((topic, number), progress) in &progress {
+                    let start = progress.and_then(|it| it.start_offset);
+                    committed.entry(topic.clone()).or_default().extend(start.map(|start| (*number, start)));
+                }
+                return Ok((committed, progress));
+            }
             let wanted =
                 OffsetFetchRequestGroup::default().with_group_id(text(name).into()).with_topics(None);
             let request = OffsetFetchRequest::default().with_groups(vec![wanted]);
-            let offsets =
-                repeatable(self.call(coordinator, &request, OFFSET_FETCH, WITHIN).await)?.groups.pop();
-            let (group, offsets) = (group.unwrap_or_default(), offsets.unwrap_or_default());
-            check(group.error_code).and(check(offsets.error_code))?;
-            let committed = offsets.topics.into_iter().map(|topic| {
+            let mut response = repeatable(self.call(coordinator, &request, OFFSET_FETCH, WITHIN).await)?;
+            let group = response.groups.pop().unwrap_or_default();
+            check(group.error_code)?;
+            committed.extend(group.topics.into_iter().map(|topic| {
                 let offsets = topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset));
                 (topic.name.to_string(), offsets.filter(|(_, offset)| *offset >= 0).collect())
-            });
-            Ok((group, committed.collect()))
-        };
-        persist(attempt).await
+            }));
+            Ok((committed, share::Progress::new()))
+        })
+        .await
+    }
+
+    /// Sets the start offsets of a share group in one topic.
+    async fn reset_shared(&self, topic: &TopicInfo, name: &str, after: &Positions) -> Result<(), HttpError> {
+        let offsets = after.iter().map(|(number, offset)| ((topic.name.to_string(), *number), *offset));
+        let request = share::reset_request(text(name).into(), &offsets.collect());
+        // It is not repeated after an unknown outcome, because workers may have settled records since.
+        persist(|| async {
+            let coordinator = self.coordinator(name).await?;
+            self.check_same(topic).map_err(Failed::Refused)?;
+            match share::reset_error(&self.call(coordinator, &request, share::VERSION, PATIENCE).await?) {
+                code if code == ResponseError::NonEmptyGroup.code() => {
+                    Err(Failed::Refused(has_members(name)))
+                }
+                code => Failed::from_code(code, None).map_or(Ok(()), Err),
+            }
+        })
+        .await
     }
 }
 
@@ -73,52 +138,49 @@ pub(super) async fn describe(
     Query::parse(&uri, &[])?;
     gateway.check(&principal, Operation::Describe, Resource::Group(&name))?;
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
-    let (group, committed) = gateway.group(&name).await?;
-    if group.group_state.as_str() == GroupState::Dead.as_str() {
-        return Err(absent(&name));
-    }
-    // The member, if there is one, of each partition that has a member or an offset.
-    let mut owners: BTreeMap<&str, BTreeMap<i32, Option<&str>>> = BTreeMap::new();
+    let group = gateway.group_view(&name).await?.ok_or_else(|| absent(&name))?;
+    let is_share = group.group_type == GroupType::Share;
+    let (committed, progress) = gateway.group_offsets(&name, is_share).await?;
+    let configs = gateway.shown_configs(&principal, &group).await?;
+    // The members of each partition that has a member or an offset.
+    let mut owners: BTreeMap<&str, BTreeMap<i32, Vec<&str>>> = BTreeMap::new();
     for (topic, offsets) in &committed {
-        owners.insert(topic, offsets.keys().map(|number| (*number, None)).collect());
+        owners.insert(topic, offsets.keys().map(|number| (*number, Vec::new())).collect());
     }
-    for member in group.members.iter().filter(|_| group.protocol_type.as_str() == "consumer") {
-        for (topic, numbers) in subscription::assigned(&member.member_assignment).unwrap_or_default() {
-            owners
-                .entry(topic)
-                .or_default()
-                .extend(numbers.into_iter().map(|number| (number, Some(&*member.member_id))));
-        }
+    for (topic, number) in progress.keys() {
+        owners.entry(topic).or_default().entry(*number).or_default();
+    }
+    for ((topic, number), member) in group.assignments() {
+        owners.entry(topic).or_default().entry(*number).or_default().push(member);
     }
     owners.retain(|topic, _| gateway.may(&principal, Operation::Describe, &Resource::Topic(topic)));
     let topics: Vec<_> = owners
         .into_iter()
         .filter_map(|(name, owners)| Some((gateway.backend.topic(name)?, owners)))
         .collect();
-    let (gateway, committed) = (&gateway, &committed);
+    let (gateway, committed, progress) = (&gateway, &committed, &progress);
     let partitions = gather::each(&topics, BROKERS_AT_ONCE, |(topic, owners)| async move {
         let numbers: Vec<i32> = owners.keys().copied().collect();
         let bounds = gateway.known_bounds(topic, &numbers, Isolation::ReadUncommitted).await;
-        let partition = |(number, member): (&i32, &Option<&str>)| {
+        let partition = |(number, members): (&i32, &Vec<&str>)| {
             let (offset, bounds) =
                 (committed.get(&*topic.name).and_then(|it| it.get(number)), bounds.get(number));
+            let records = progress.get(&(topic.name.to_string(), *number)).copied().flatten();
+            let (member, lag) = match is_share {
+                true => (None, records.map(|it| it.lag as i64)),
+                false => (members.last(), bounds.zip(offset).map(|(bounds, offset)| bounds.lag(*offset))),
+            };
             json!({
-                "topic": &*topic.name, "partition": number, "member": member, "committed": offset,
-                "end": bounds.map(|bounds| bounds.end), "lag": bounds.zip(offset).map(|(bounds, offset)| bounds.lag(*offset)),
+                "topic": &*topic.name, "partition": number, "member": member, "members": members, "committed": offset,
+                "end": bounds.map(|bounds| bounds.end), "lag": lag, "records": records.map(|it| share::counts(&it, '_')),
             })
         };
         owners.iter().map(partition).collect::<Vec<_>>()
     });
     let partitions: Value = partitions.await.into_iter().flatten().collect();
-    let members = group.members.iter().map(|member| {
-        json!({
-            "member": member.member_id.as_str(), "instance": member.group_instance_id.as_deref(),
-            "client": member.client_id.as_str(), "host": member.client_host.as_str(),
-        })
-    });
     let described = json!({
-        "group": name, "state": group.group_state.as_str(), "assignor": group.protocol_data.as_str(),
-        "members": members.collect::<Value>(), "partitions": partitions,
+        "group": name, "group_type": group.group_type.as_str(), "state": group.state, "assignor": group.assignor,
+        "members": group.members, "partitions": partitions, "configs": configs,
     });
     Ok(json(StatusCode::OK, &described))
 }
@@ -133,7 +195,7 @@ pub(super) async fn delete(
     gateway.check(&principal, Operation::Delete, Resource::Group(&name))?;
     let request = DeleteGroupsRequest::default().with_groups_names(vec![text(consumer(Some(&name))?).into()]);
     let attempt = || async {
-        let response = gateway.call(gateway.coordinator(&name).await?, &request, 2, WITHIN).await?;
+        let response = gateway.call(gateway.coordinator(&name).await?, &request, 2, PATIENCE).await?;
         let code = response.results.first().map_or(0, |result| result.error_code);
         match ResponseError::try_from_code(code) {
             Some(ResponseError::GroupIdNotFound) => Err(Failed::Refused(absent(&name))),
@@ -171,10 +233,12 @@ pub(super) async fn reset(
         return Err(HttpError::invalid("name either to or shift_by, and a partition only with its topic"));
     }
     gateway.check(&principal, Operation::Read, Resource::Group(&name))?;
-    let (group, committed) = gateway.group(&name).await?;
-    if !reset.dry_run && !group.members.is_empty() {
+    let group = gateway.group_view(&name).await?;
+    if !reset.dry_run && group.as_ref().is_some_and(|group| !group.members.is_empty()) {
         return Err(has_members(&name));
     }
+    let is_share = group.is_some_and(|group| group.group_type == GroupType::Share);
+    let (committed, progress) = gateway.group_offsets(&name, is_share).await?;
     let topics: BTreeSet<&String> =
         reset.topic.as_ref().map_or_else(|| committed.keys().collect(), |topic| [topic].into());
     // Nothing is committed until all new offsets are known.
@@ -184,11 +248,15 @@ pub(super) async fn reset(
         let (before, topic) =
             (committed.get(topic).cloned().unwrap_or_default(), gateway.topic(topic).await?);
         let is_chosen = |number: &i32| {
-            let needs_offset = reset.topic.is_none() || reset.shift_by.is_some();
+            let needs_offset = reset.topic.is_none() && !is_share || reset.shift_by.is_some();
             reset.partition.is_none_or(|chosen| chosen == *number)
                 && (before.contains_key(number) || !needs_offset)
         };
         let numbers: Vec<i32> = (0..topic.partitions.len() as i32).filter(is_chosen).collect();
+        let is_silent = |((name, _), found): (&Place, &Option<_>)| **name == *topic.name && found.is_none();
+        if reset.shift_by.is_some() && progress.iter().any(is_silent) {
+            return Err(unavailable(&format!("a leader of topic '{}' does not answer", topic.name)));
+        }
         let bounds =
             persist(|| gateway.bounds(&topic.name, numbers.iter().copied(), Isolation::ReadUncommitted))
                 .await?;
@@ -210,7 +278,11 @@ pub(super) async fn reset(
     let mut partitions = Vec::new();
     for (topic, before, after) in plans {
         if !reset.dry_run {
-            gateway.commit(&topic, &name, &after).await.map_err(|error| match partitions.len() {
+            let made = match is_share {
+                true => gateway.reset_shared(&topic, &name, &after).await,
+                false => gateway.commit(&topic, &name, &after).await,
+            };
+            made.map_err(|error| match partitions.len() {
                 0 => error,
                 _ => HttpError::new(
                     StatusCode::GATEWAY_TIMEOUT,

@@ -1,4 +1,4 @@
-//! The consumer groups of all brokers, and how many records they have not read yet.
+//! The groups of all brokers, and how many records they have not read yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,11 +10,16 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_core::record::Isolation;
 use broker_core::service::TopicInfo;
+use broker_core::service::group::GroupType;
+use broker_core::service::share::ShareProgress;
 use flotilla_ops::task;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
-use kafka_protocol::messages::{DescribeGroupsRequest, GroupId, ListGroupsRequest};
-use manager_metadata::CONSUMER_OFFSETS;
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest,
+    ShareGroupDescribeRequest,
+};
 use manager_metadata::access::{Operation, Resource};
+use manager_metadata::{CONSUMER_OFFSETS, FeatureLevel};
 use raft_core::NodeId;
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -22,30 +27,71 @@ use tokio::task::JoinSet;
 use super::auth::Principal;
 use super::error::{HttpError, json};
 use super::gateway::{Failed, Gateway};
-use super::offsets::Place;
 use super::query::Query;
+use crate::group_view::{Describe, GroupView, Place, listed_type, share};
 
 /// The most groups of one broker in an answer.
 const MAX_GROUPS: usize = 200;
 /// How long the brokers may take to answer one request.
 const WITHIN: Duration = Duration::from_secs(2);
-const LIST_GROUPS: i16 = 4;
-pub(super) const DESCRIBE_GROUPS: i16 = 5;
 /// The first version that asks for several groups.
 pub(super) const OFFSET_FETCH: i16 = 8;
 
 #[derive(Serialize)]
 pub(super) struct Group {
     pub(super) group: String,
+    pub(super) group_type: &'static str,
     /// As in Kafka: `Stable`, `Empty` and so on.
     state: String,
     pub(super) members: usize,
-    /// The records after the committed offsets. `None` if a partition has no leader now, or none that answers.
+    /// The records after the committed offsets, or those that a share group has not settled. `None` if a partition has no leader now, or none that answers.
     lag: Option<i64>,
     /// The same for each topic in which it has offsets.
     pub(super) topics: BTreeMap<String, Option<i64>>,
+    /// The records of a share group by their state, if its lag is known.
+    records: Option<BTreeMap<String, u64>>,
     #[serde(skip)]
-    committed: BTreeMap<Place, i64>,
+    offsets: Offsets,
+}
+
+enum Offsets {
+    Committed(BTreeMap<Place, i64>),
+    Shared(share::Progress),
+    /// The coordinator has not got them in time.
+    Unknown,
+}
+
+impl Group {
+    fn new(view: GroupView, offsets: Offsets) -> Self {
+        let GroupView { name, group_type, state, members, .. } = view;
+        let (group_type, members) = (group_type.as_str(), members.len());
+        Self {
+            group: name,
+            group_type,
+            state,
+            members,
+            lag: None,
+            topics: BTreeMap::new(),
+            records: None,
+            offsets,
+        }
+    }
+
+    /// The records of a share group in each topic. `None` where a leader has not answered. Empty for other groups.
+    pub(super) fn shared_topics(&self) -> BTreeMap<String, Option<ShareProgress>> {
+        let mut topics = BTreeMap::new();
+        let Offsets::Shared(partitions) = &self.offsets else { return topics };
+        for ((topic, _), progress) in partitions {
+            let sum = topics.entry(topic.clone()).or_insert(Some(ShareProgress::default()));
+            *sum = sum.zip(*progress).map(|(sum, progress)| share::total([sum, progress]));
+        }
+        topics
+    }
+
+    fn committed(&self) -> impl Iterator<Item = (&Place, &i64)> {
+        let committed = if let Offsets::Committed(it) = &self.offsets { Some(it) } else { None };
+        committed.into_iter().flatten()
+    }
 }
 
 pub(super) async fn list(
@@ -81,9 +127,13 @@ pub(super) async fn list(
     let complete = coordinators.iter().all(has_listed) && coordinators == gateway.coordinators();
     groups.retain(|group| gateway.may(&principal, Operation::Describe, &Resource::Group(&group.group)));
     for group in &mut groups {
-        group
-            .committed
-            .retain(|(topic, _), _| gateway.may(&principal, Operation::Describe, &Resource::Topic(topic)));
+        let may_see =
+            |(topic, _): &Place| gateway.may(&principal, Operation::Describe, &Resource::Topic(topic));
+        match &mut group.offsets {
+            Offsets::Committed(partitions) => partitions.retain(|place, _| may_see(place)),
+            Offsets::Shared(partitions) => partitions.retain(|place, _| may_see(place)),
+            Offsets::Unknown => {}
+        }
     }
     groups.sort_by(|one, other| one.group.cmp(&other.group));
     gateway.measure(&mut groups).await;
@@ -104,11 +154,57 @@ impl Gateway {
         broker: NodeId,
         most: usize,
     ) -> Result<(Vec<Group>, bool), Failed> {
-        let listed = self.call(broker, &ListGroupsRequest::default(), LIST_GROUPS, WITHIN).await?;
-        let (count, is_loaded) = (listed.groups.len(), listed.error_code == 0);
-        let names: Vec<GroupId> = listed.groups.into_iter().map(|group| group.group_id).take(most).collect();
+        // Below that level, all groups are classic, and some brokers may not know the version that names the type.
+        let version = if self.backend.feature_level() >= FeatureLevel::CONSUMER_GROUPS { 5 } else { 4 };
+        let listed = self.call(broker, &ListGroupsRequest::default(), version, WITHIN).await?;
+        let names = |wanted: GroupType| -> Vec<GroupId> {
+            let first = listed.groups.iter().take(most).filter(|group| listed_type(group) == wanted);
+            first.map(|group| group.group_id.clone()).collect()
+        };
+        let (classic, consumer, shared) = tokio::try_join!(
+            self.with_committed::<DescribeGroupsRequest>(broker, names(GroupType::Classic)),
+            self.with_committed::<ConsumerGroupDescribeRequest>(broker, names(GroupType::Consumer)),
+            self.with_progress(broker, names(GroupType::Share)),
+        )?;
+        let groups: Vec<Group> = [classic, consumer, shared].into_iter().flatten().collect();
+        let is_whole = listed.error_code == 0 && groups.len() == listed.groups.len();
+        Ok((groups, is_whole))
+    }
+
+    /// Those of the groups that a broker can describe.
+    async fn views<R: Describe>(
+        &self,
+        broker: NodeId,
+        names: Vec<GroupId>,
+    ) -> Result<Vec<GroupView>, Failed> {
+        let response = self.call(broker, &R::of(names), R::VERSION, WITHIN).await?;
+        Ok(R::groups(&response).into_iter().flatten().flatten().collect())
+    }
+
+    async fn with_progress(&self, broker: NodeId, names: Vec<GroupId>) -> Result<Vec<Group>, Failed> {
         if names.is_empty() {
-            return Ok((Vec::new(), is_loaded));
+            return Ok(Vec::new());
+        }
+        // The coordinator asks the leaders. If one hangs, the groups are still listed.
+        let request = share::progress_request(names.clone());
+        let answered = self.call(broker, &request, share::VERSION, WITHIN).await.unwrap_or_default();
+        let answered = answered.groups.iter().filter(|group| group.error_code == 0);
+        let mut progress: BTreeMap<_, _> =
+            answered.map(|it| (it.group_id.as_str(), share::progress(it))).collect();
+        let groups = self.views::<ShareGroupDescribeRequest>(broker, names).await?.into_iter().map(|view| {
+            let offsets = progress.remove(view.name.as_str()).map_or(Offsets::Unknown, Offsets::Shared);
+            Group::new(view, offsets)
+        });
+        Ok(groups.collect())
+    }
+
+    async fn with_committed<R: Describe>(
+        &self,
+        broker: NodeId,
+        names: Vec<GroupId>,
+    ) -> Result<Vec<Group>, Failed> {
+        if names.is_empty() {
+            return Ok(Vec::new());
         }
         let all_topics =
             |name: &GroupId| OffsetFetchRequestGroup::default().with_group_id(name.clone()).with_topics(None);
@@ -123,28 +219,17 @@ impl Gateway {
             });
             committed.insert(group.group_id.to_string(), places.filter(|(_, offset)| *offset >= 0).collect());
         }
-        let described = DescribeGroupsRequest::default().with_groups(names);
-        let described = self.call(broker, &described, DESCRIBE_GROUPS, WITHIN).await?;
-        let groups = described.groups.into_iter().filter(|group| group.error_code == 0).map(|group| {
-            let name = group.group_id.to_string();
-            Group {
-                state: group.group_state.to_string(),
-                members: group.members.len(),
-                lag: None,
-                topics: BTreeMap::new(),
-                committed: committed.remove(&name).unwrap_or_default(),
-                group: name,
-            }
+        let groups = self.views::<R>(broker, names).await?.into_iter().map(|view| {
+            let offsets = Offsets::Committed(committed.remove(&view.name).unwrap_or_default());
+            Group::new(view, offsets)
         });
-        let groups: Vec<Group> = groups.collect();
-        let is_whole = groups.len() == count;
-        Ok((groups, is_whole))
+        Ok(groups.collect())
     }
 
     /// Fills in the lag. Each partition is looked up once, however many groups read it.
     pub(super) async fn measure(&self, groups: &mut [Group]) {
         let mut topics: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
-        for (topic, partition) in groups.iter().flat_map(|group| group.committed.keys()) {
+        for ((topic, partition), _) in groups.iter().flat_map(Group::committed) {
             topics.entry(topic.clone()).or_default().insert(*partition);
         }
         let topics: Vec<_> = topics
@@ -155,9 +240,21 @@ impl Gateway {
             topics.iter().map(|(topic, numbers)| (&**topic, numbers.iter().copied().collect())).collect();
         let known = self.known_bounds_of_all(&asked, Isolation::ReadUncommitted).await;
         for group in groups {
-            for (place, offset) in &group.committed {
-                let sum = group.topics.entry(place.0.clone()).or_insert(Some(0));
-                *sum = sum.zip(known.get(place)).map(|(sum, bounds)| sum + bounds.lag(*offset));
+            match &group.offsets {
+                Offsets::Committed(committed) => {
+                    for (place, offset) in committed {
+                        let sum = group.topics.entry(place.0.clone()).or_insert(Some(0));
+                        *sum = sum.zip(known.get(place)).map(|(sum, bounds)| sum + bounds.lag(*offset));
+                    }
+                }
+                Offsets::Shared(_) => {
+                    let topics = group.shared_topics();
+                    let all: Option<Vec<_>> = topics.values().copied().collect();
+                    group.records = all.map(|all| share::counts(&share::total(all), '_'));
+                    group.topics =
+                        topics.into_iter().map(|(name, it)| (name, it.map(|it| it.lag as i64))).collect();
+                }
+                Offsets::Unknown => continue,
             }
             group.lag = group.topics.values().copied().sum();
         }

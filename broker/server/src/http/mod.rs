@@ -8,7 +8,8 @@
 //! not move it. The consumer confirms messages with the `ack` of their answer, so a lost answer loses no message.
 //!
 //! - `topics`, `producing`, `consuming`, `groups`: the endpoints of the queue. `openapi.yaml` describes all endpoints.
-//! - `topic`, `search`, `group`, `cluster`, `access`: those for operators, which the console uses.
+//! - `jobs`: the same topics as a job queue, through share groups.
+//! - `topic`, `search`, `group`, `group_configs`, `cluster`, `access`: those for operators, which the console uses.
 //! - `metrics`: the series that name a topic or a group.
 //! - `auth`: who sends a request, and what it may do.
 //! - `gateway`: finds topics and leaders, and repeats what is safe to repeat.
@@ -23,7 +24,9 @@ mod consuming;
 mod error;
 mod gateway;
 mod group;
+mod group_configs;
 mod groups;
+mod jobs;
 mod message;
 mod metrics;
 mod offsets;
@@ -71,11 +74,17 @@ GET    /topics/TOPIC/size            ?consumer=
 POST   /producers
 GET    /groups
 
+As a job queue, with any number of workers:
+
+POST   /consumers                    {\"topic\": \"jobs\", \"consumer\": \"workers\", \"shared\": true}
+POST   /topics/TOPIC/leases          ?consumer=  &max=  &wait_ms=
+POST   /topics/TOPIC/acks            ?consumer=  {\"accept\": [\"RECEIPT\"]}, or release, reject, renew
+
 For operators:
 
 GET    /topics/TOPIC                 its partitions, offsets and configs. PATCH changes it
 POST   /topics/TOPIC/search          {\"from\": \"1h\", \"filter\": \"ann\"}
-GET    /groups/GROUP                 its members and its lag. DELETE deletes it
+GET    /groups/GROUP                 its members, lag and configs. PATCH changes it, DELETE deletes it
 POST   /groups/GROUP/offsets         {\"to\": \"earliest\", \"dry_run\": true}
 GET    /brokers, /transactions, /users, /acls
 GET    /openapi.yaml                 all endpoints, with their parameters and responses
@@ -114,8 +123,10 @@ fn routes(gateway: Arc<Gateway>) -> Router {
         .route("/topics/{topic}/search", post(search::search))
         .route("/topics/{topic}/messages", get(consuming::messages).post(producing::produce))
         .route("/topics/{topic}/size", get(consuming::size))
+        .route("/topics/{topic}/leases", post(jobs::leasing::lease))
+        .route("/topics/{topic}/acks", post(jobs::acks::acknowledge))
         .route("/groups", get(groups::list))
-        .route("/groups/{group}", get(group::describe).delete(group::delete))
+        .route("/groups/{group}", get(group::describe).patch(group_configs::alter).delete(group::delete))
         .route("/groups/{group}/offsets", post(group::reset))
         .route("/brokers", get(cluster::brokers))
         .route("/transactions", get(cluster::transactions))

@@ -20,6 +20,7 @@ use raft_core::NodeId;
 
 use super::error::HttpError;
 use super::gateway::{Failed, Gateway, persist, persist_change, repeatable, unavailable};
+use crate::group_view::Place;
 
 /// How long a broker may take to look up or commit offsets.
 pub(super) const WITHIN: Duration = Duration::from_secs(5);
@@ -36,9 +37,6 @@ pub(super) const BROKERS_AT_ONCE: usize = 16;
 /// The special timestamps of ListOffsets.
 pub(super) const START: i64 = -2;
 pub(super) const END: i64 = -1;
-
-/// A partition of a topic.
-pub(super) type Place = (String, i32);
 
 /// An offset for each partition: that of the next message to read.
 pub(super) type Positions = BTreeMap<i32, i64>;

@@ -99,14 +99,7 @@ paths:
                           description: The size on the leader. Null if unknown, or without `describe` on the cluster
                   configs:
                     type: [array, 'null']
-                    items:
-                      type: object
-                      required: [name, value, is_default, documentation]
-                      properties:
-                        name: {type: string}
-                        value: {type: string}
-                        is_default: {type: boolean}
-                        documentation: {type: string}
+                    items: {$ref: '#/components/schemas/Config'}
                     description: Null without `describe-configs` on the topic
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -265,6 +258,89 @@ paths:
         '404': {$ref: '#/components/responses/NotFound'}
         '503': {$ref: '#/components/responses/Unavailable'}
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /topics/{topic}/leases:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    post:
+      operationId: lease
+      summary: Locks messages for a worker of a shared consumer, and returns each with a `receipt`
+      x-access: '`read` on the topic and the group'
+      parameters:
+        - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
+        - name: max
+          in: query
+          schema: {type: integer, minimum: 1, maximum: 1000, default: 1}
+          description: The most messages to lock, up to 1000
+        - name: wait_ms
+          in: query
+          schema: {type: integer, minimum: 0, maximum: 30000, default: 0}
+          description: How long to wait if no message is available, up to 30000
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [messages]
+                properties:
+                  messages:
+                    type: array
+                    items:
+                      allOf: [{$ref: '#/components/schemas/Message'}]
+                      required: [receipt, deliveries]
+                      properties:
+                        receipt: {type: string, description: Names the lock in an acknowledgement}
+                        deliveries: {type: integer, description: 1 for the first delivery}
+                  lock_ms: {type: integer, description: How long the locks last. Absent without messages}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /topics/{topic}/acks:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    post:
+      operationId: acknowledge
+      summary: Accepts, releases, rejects or renews up to 1000 leased messages. 409 if a lock is lost
+      x-access: '`read` on the topic and the group'
+      parameters:
+        - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                accept: {type: array, items: {type: string}, description: The receipts of messages that are done}
+                release: {type: array, items: {type: string}, description: Those to deliver again}
+                reject: {type: array, items: {type: string}, description: Those never to deliver again}
+                renew: {type: array, items: {type: string}, description: Those whose locks start anew}
+      responses:
+        '200':
+          description: All are done
+          content: {application/json: {schema: {$ref: '#/components/schemas/Acks'}}}
+        '400':
+          description: The request is invalid. The error is plain text if the path is not UTF-8
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Acks'}}
+            text/plain: {schema: {type: string}}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409':
+          description: Some locks are lost. The other acknowledgements are done
+          content: {application/json: {schema: {$ref: '#/components/schemas/Acks'}}}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503':
+          description: Nothing was changed. Retry later, preferably on another broker
+          content: {application/json: {schema: {$ref: '#/components/schemas/Acks'}}}
+        '504':
+          description: Some outcomes are unknown, or only some acknowledgements are done
+          content: {application/json: {schema: {$ref: '#/components/schemas/Acks'}}}
   /topics/{topic}/search:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
@@ -355,7 +431,7 @@ paths:
     post:
       operationId: registerConsumer
       summary: Registers a consumer at the first message of a topic. One that is already registered keeps its position
-      x-access: '`read` on the topic and the group'
+      x-access: '`read` on the topic and the group. The settings of a shared one need `alter-configs` on the group'
       requestBody:
         required: true
         content:
@@ -369,6 +445,14 @@ paths:
                 consumer:
                   type: string
                   description: "The consumer's name, which is that of its consumer group. Default: a new one"
+                shared: {type: boolean, description: 'Makes it a share group, whose workers lease messages'}
+                start:
+                  type: string
+                  enum: [earliest, latest]
+                  description: Where a shared consumer starts, `earliest` (the default) or `latest`
+                lock_ms: {type: integer, description: How long its leases last}
+                max_deliveries: {type: integer, description: How often it gets a message at most}
+                dead_letter_topic: {type: string, description: Gets a copy of each rejected or exhausted message}
       responses:
         '201':
           description: Created
@@ -390,7 +474,7 @@ paths:
     get:
       operationId: listGroups
       summary: >-
-        Lists the consumer groups with state, members and lag per topic, at most 200 per broker. `complete` is false if
+        Lists the groups with type, state, members and lag per topic, at most 200 per broker. `complete` is false if
         some may be missing
       x-access: any user; shows what it may `describe`
       responses:
@@ -406,19 +490,22 @@ paths:
                     type: array
                     items:
                       type: object
-                      required: [group, state, members, lag, topics]
+                      required: [group, group_type, state, members, lag, topics, records]
                       properties:
                         group: {type: string}
+                        group_type: {$ref: '#/components/schemas/GroupType'}
                         state: {type: string, description: 'As in Kafka: `Stable`, `Empty` and so on'}
                         members: {type: integer}
                         lag:
                           type: [integer, 'null']
                           description: >-
-                            The records after the committed offsets. Null if a partition has no leader that responds
+                            The records after the committed offsets, or those that a share group has not settled. Null
+                            if a partition has no leader that responds
                         topics:
                           type: object
                           additionalProperties: {type: [integer, 'null']}
                           description: The lag in each topic in which the group has offsets
+                        records: {$ref: '#/components/schemas/Records'}
                   complete: {type: boolean, description: False if some groups may be missing}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -428,8 +515,8 @@ paths:
     parameters: [{$ref: '#/components/parameters/group'}]
     get:
       operationId: describeGroup
-      summary: Returns the members of a group, and the member, committed offset and lag of each partition
-      x-access: '`describe` on the group; shows the topics that it may `describe`'
+      summary: Returns the type, members and configs of a group, and the members, offset and lag of each partition
+      x-access: '`describe` on the group; shows the topics that it may `describe`. Configs need `describe-configs`'
       responses:
         '200':
           description: OK
@@ -437,9 +524,10 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [group, state, assignor, members, partitions]
+                required: [group, group_type, state, assignor, members, partitions, configs]
                 properties:
                   group: {type: string}
+                  group_type: {$ref: '#/components/schemas/GroupType'}
                   state: {type: string}
                   assignor: {type: string}
                   members:
@@ -456,19 +544,51 @@ paths:
                     type: array
                     items:
                       type: object
-                      required: [topic, partition, member, committed, end, lag]
+                      required: [topic, partition, member, members, committed, end, lag, records]
                       properties:
                         topic: {type: string}
                         partition: {type: integer}
-                        member: {type: [string, 'null']}
-                        committed: {type: [integer, 'null']}
+                        member: {type: [string, 'null'], description: Null in a share group}
+                        members: {type: array, items: {type: string}}
+                        committed: {type: [integer, 'null'], description: For a share group its start offset}
                         end: {type: [integer, 'null']}
                         lag: {type: [integer, 'null']}
+                        records: {$ref: '#/components/schemas/Records'}
                     description: Those that have a member or a committed offset
+                  configs:
+                    type: [array, 'null']
+                    items: {$ref: '#/components/schemas/Config'}
+                    description: Those that apply to its type. Null without `describe-configs` on the group
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+    patch:
+      operationId: alterGroup
+      summary: Changes the configs of a group, which need not exist
+      x-access: '`alter-configs` on the group'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [configs]
+              additionalProperties: false
+              properties:
+                configs:
+                  $ref: '#/components/schemas/Configs'
+                  description: The configs to change, under Kafka's names. Null restores a default
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, required: [group], properties: {group: {type: string}}}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/TooLarge'}
         '503': {$ref: '#/components/responses/Unavailable'}
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
     delete:
@@ -815,6 +935,36 @@ components:
         partitions: {type: integer}
         replicas: {type: integer}
     Configs: {type: object, additionalProperties: {type: [string, number, boolean, 'null']}}
+    Config:
+      type: object
+      required: [name, value, is_default, documentation]
+      properties:
+        name: {type: string}
+        value: {type: string}
+        is_default: {type: boolean}
+        documentation: {type: string}
+    GroupType: {type: string, enum: [classic, consumer, share]}
+    Records:
+      description: The records of a share group. Null for other groups, and if a leader does not respond
+      type: [object, 'null']
+      required: [waiting, locked, retried, archiving, archived, dead_lettered]
+      properties:
+        waiting: {type: integer, description: Those that wait for a worker}
+        locked: {type: integer, description: Those that a worker has}
+        retried: {type: integer, description: The unsettled ones of which a delivery has failed}
+        archiving: {type: integer, description: Those that wait to be written to the dead-letter topic}
+        archived: {type: integer, description: Those that were rejected or ran out of deliveries since the last reset}
+        dead_lettered: {type: integer, description: The archived ones that are in the dead-letter topic}
+    Acks:
+      type: object
+      properties:
+        results:
+          type: object
+          additionalProperties: {type: string, enum: [done, lost, refused, unknown]}
+          description: >-
+            The outcome for each receipt. `lost` and `refused` have changed nothing. Absent if the request was refused
+            as a whole
+        error: {type: string, description: 'What went wrong, unless all are done'}
     Message:
       description: A key or value that is not UTF-8 comes as `key_base64` or `value_base64`, also in a header
       type: object

@@ -200,8 +200,7 @@ fn explained(error: HttpError, numbered: Option<Numbered>) -> HttpError {
 impl Gateway {
     /// Appends a batch to a partition. Returns its offset once it is committed.
     async fn append(&self, topic: &str, partition: i32, batch: Bytes) -> Result<i64, Failed> {
-        let leaders = self.leaders(topic, [partition])?;
-        let leader = leaders.into_keys().next().ok_or_else(|| Failed::Again("no leader".to_owned()))?;
+        let leader = self.leader(topic, partition)?;
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
         let data = TopicProduceData::default()
             .with_name(StrBytes::from_string(topic.to_owned()).into())

@@ -28,10 +28,9 @@ impl Page {
     ) -> Result<(Self, usize), HttpError> {
         loop {
             let page = Self { ack: ack::after(&messages, topic), messages };
-            let mut length = Length(0);
-            page.write(&mut length)?;
-            if length.0 <= limit || page.messages.len() <= 1 {
-                return Ok((page, length.0));
+            let length = length(&page)?;
+            if length <= limit || page.messages.len() <= 1 {
+                return Ok((page, length));
             }
             messages = page.messages;
             messages.truncate(messages.len() / 2);
@@ -41,18 +40,25 @@ impl Page {
     pub(super) fn first(&self) -> Option<&Message> {
         self.messages.first()
     }
+}
 
-    fn write(&self, to: &mut impl Write) -> Result<(), HttpError> {
-        let written =
-            serde_json::to_writer(&mut *to, self).map_err(io::Error::from).and_then(|()| to.write_all(b"\n"));
-        written.map_err(|why| HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, why))
-    }
+fn write(page: &impl Serialize, to: &mut impl Write) -> Result<(), HttpError> {
+    let written =
+        serde_json::to_writer(&mut *to, page).map_err(io::Error::from).and_then(|()| to.write_all(b"\n"));
+    written.map_err(|why| HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, why))
+}
+
+/// The length of a page's body, in bytes.
+pub(super) fn length(page: &impl Serialize) -> Result<usize, HttpError> {
+    let mut length = Length(0);
+    write(page, &mut length)?;
+    Ok(length.0)
 }
 
 /// Builds the body of a page with this `length`. The lease ends when the client has read it, or is gone.
-pub(super) fn body(page: &Page, length: usize, lease: Option<Lease>) -> Result<Bytes, HttpError> {
+pub(super) fn body(page: &impl Serialize, length: usize, lease: Option<Lease>) -> Result<Bytes, HttpError> {
     let mut json = Vec::with_capacity(length);
-    page.write(&mut json)?;
+    write(page, &mut json)?;
     Ok(leased(json, lease))
 }
 

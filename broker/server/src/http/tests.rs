@@ -1,5 +1,6 @@
 //! Tests the HTTP pages over TCP, with a broker in memory behind them and behind its Kafka port.
 
+mod jobs;
 mod limits;
 mod records;
 
@@ -51,11 +52,10 @@ impl Server {
         let kafka = listener.local_addr().expect("bound");
         let listeners = Listeners { inside: listener, outside: None, certificates: certificates.clone() };
         let port = Port::new(Limits::default(), broker_in_memory.clone(), None);
-        let authenticator = port.authenticator();
-        tokio::spawn(port.serve(listeners, CancellationToken::new()));
+        tokio::spawn(port.clone().serve(listeners, CancellationToken::new()));
         let (serving, is_serving) = watch::channel(true);
         let gateway =
-            Gateway::new(broker_in_memory.clone(), broker(1), kafka, certificates, authenticator, is_serving);
+            Gateway::new(broker_in_memory.clone(), broker(1), kafka, certificates, port, is_serving);
         let http = serve(
             SocketAddr::from(([127, 0, 0, 1], 0)),
             gateway.into(),

@@ -34,7 +34,7 @@ struct Wanted {
     configs: Configs,
 }
 
-/// Topic configs by name. A value is text, a number or a boolean; null stands for the default.
+/// Configs by name. A value is text, a number or a boolean; null stands for the default.
 #[derive(Default, Deserialize)]
 pub(super) struct Configs(BTreeMap<String, Value>);
 

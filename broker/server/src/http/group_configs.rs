@@ -1,0 +1,96 @@
+//! The configs of a group. This broker's own Kafka port checks and changes them.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use broker_core::service::group::GroupType;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use manager_metadata::access::{Operation, Resource};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::auth::Principal;
+use super::error::{HttpError, json};
+use super::gateway::{Failed, Gateway, persist, persist_change, repeatable};
+use super::offsets::{WITHIN, consumer};
+use super::query::Query;
+use super::topics::{CHANGE_WITHIN, Configs};
+use crate::group_view::{GroupView, configs};
+
+impl Gateway {
+    /// All configs of a group, which need not exist.
+    pub(super) async fn group_configs(
+        &self,
+        name: &str,
+    ) -> Result<Vec<DescribeConfigsResourceResult>, HttpError> {
+        let (me, request) = (self.backend.broker_settings().id, configs::describe_request(name));
+        persist(|| async {
+            let mut response = repeatable(self.call(me, &request, configs::DESCRIBE_VERSION, WITHIN).await)?;
+            let result = response.results.pop().unwrap_or_default();
+            let failed = Failed::from_code(result.error_code, result.error_message.as_deref());
+            repeatable(failed.map_or(Ok(result.configs), Err))
+        })
+        .await
+    }
+
+    /// The configs that count for a group of its type, as JSON. Null if the user may not see them.
+    pub(super) async fn shown_configs(
+        &self,
+        principal: &Principal,
+        group: &GroupView,
+    ) -> Result<Value, HttpError> {
+        if !self.may(principal, Operation::DescribeConfigs, &Resource::Group(&group.name)) {
+            return Ok(Value::Null);
+        }
+        if group.group_type == GroupType::Classic || self.check_share_groups().is_err() {
+            return Ok(json!([]));
+        }
+        let all = self.group_configs(&group.name).await?;
+        let shown = all.iter().filter(|config| configs::applies(config, group.group_type)).map(|config| {
+            json!({
+                "name": config.name.as_str(), "value": config.value.as_deref().unwrap_or_default(),
+                "is_default": configs::is_default(config), "documentation": config.documentation.as_deref().unwrap_or_default(),
+            })
+        });
+        Ok(shown.collect())
+    }
+
+    /// Makes all changes or none.
+    pub(super) async fn alter_group_configs(
+        &self,
+        name: &str,
+        changes: &[(&str, Option<String>)],
+    ) -> Result<(), HttpError> {
+        let (me, request) = (self.backend.broker_settings().id, configs::alter_request(name, changes));
+        persist_change(|| async {
+            let mut response = self.call(me, &request, configs::ALTER_VERSION, CHANGE_WITHIN).await?;
+            let result = response.responses.pop().unwrap_or_default();
+            Failed::from_code(result.error_code, result.error_message.as_deref()).map_or(Ok(()), Err)
+        })
+        .await
+    }
+}
+
+pub(super) async fn alter(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+    request: Request,
+) -> Result<Response, HttpError> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Wanted {
+        configs: Configs,
+    }
+    const EXAMPLE: &str = r#"{"configs": {"share.record.lock.duration.ms": "45s"}}"#;
+    Query::parse(&uri, &[])?;
+    let wanted: Wanted = gateway.receive_json(&principal, request, EXAMPLE).await?;
+    gateway.check(&principal, Operation::AlterConfigs, Resource::Group(&name))?;
+    gateway.check_share_groups()?;
+    gateway.alter_group_configs(consumer(Some(&name))?, &wanted.configs.values()?).await?;
+    Ok(json(StatusCode::OK, &json!({"group": name})))
+}

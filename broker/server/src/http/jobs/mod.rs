@@ -1,0 +1,19 @@
+//! The job queue: workers lease messages of a share group, and acknowledge each by its receipt. `docs/job-queue.md` is the guide.
+//!
+//! A worker is no member of the group, and has no share session, because its requests may reach any broker. Each lease request
+//! draws a random owner for its locks, and the receipt carries all that the partition's leader needs to find a lock again.
+//!
+//! - `registering`, `leasing`, `acks`: the endpoints.
+//! - `acquiring`: takes locks from the leaders. `acquired` picks their messages from the batches.
+//! - `waiting`: lets workers queue for the next message.
+//! - `settling`: sends acknowledgements to the leaders. `verdicts` keeps their outcomes.
+
+pub(super) mod acks;
+mod acquired;
+mod acquiring;
+pub(super) mod leasing;
+mod receipt;
+pub(super) mod registering;
+mod settling;
+mod verdicts;
+pub(super) mod waiting;

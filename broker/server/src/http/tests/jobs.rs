@@ -1,0 +1,29 @@
+//! What the job queue refuses before it asks a leader. `.ci/e2e job-queue-http` tests it with real partitions.
+
+use super::*;
+
+const RECEIPT: &str = "1f0c77ab.0.41.7.9b1e0c5d7a3f4e21b6c8d0f2a4e6c8d0";
+
+#[tokio::test]
+async fn a_bad_request_of_a_worker_is_refused_with_its_cause() {
+    let server = Server::with_lines().await;
+    let acks = "/topics/lines/acks?consumer=workers";
+    let long = "é".repeat(5000);
+    let cases = [
+        ("/topics/lines/leases", json!({}), "add ?consumer=NAME"),
+        ("/topics/lines/leases?consumer=workers&max=1001", json!({}), "use 1 to 1000"),
+        ("/topics/lines/leases?consumer=workers&wait_ms=30001", json!({}), "use 0 to 30000"),
+        (acks, json!({"ack": [RECEIPT]}), "unknown field `ack`"),
+        (acks, json!({"accept": RECEIPT}), "expected a sequence"),
+        (acks, json!({"accept": [RECEIPT, long]}), "invalid receipt"),
+        (acks, json!({"accept": [RECEIPT], "reject": [RECEIPT]}), "appears twice"),
+        (acks, json!({"accept": vec![RECEIPT; 501], "renew": vec![RECEIPT; 500]}), "at most 1000 receipts"),
+        ("/consumers", json!({"topic": "lines", "lock_ms": 5000}), r#"need "shared": true"#),
+        ("/consumers", json!({"topic": "lines", "shared": true, "start": "now"}), "`earliest` or `latest`"),
+    ];
+    for (path, body, cause) in cases {
+        let (status, answer) = server.post(path, &body.to_string()).await;
+        let error = answer["error"].as_str().unwrap_or_default();
+        assert!(status == 400 && error.contains(cause) && error.len() < 500, "{cause}: {status} {answer}");
+    }
+}
