@@ -1,4 +1,4 @@
-//! The commands about consumer groups.
+//! The commands about consumer groups and share groups.
 
 use std::str::FromStr;
 
@@ -6,17 +6,19 @@ use clap::{ArgGroup, Args, Subcommand};
 use flotilla_ops::input::{time, trim};
 
 use super::Bootstrap;
+use super::topics::setting;
 
 /// The commands of `flotilla group`.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// List the consumer groups, with their lag.
+    /// List the groups, with their type and their lag.
     List {
         /// The broker to connect to.
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Show how far a group has read each partition, how many records are left, and which member reads it.
+    /// Show how far a group has read each partition, how many records are left, and which member reads it. For a share
+    /// group, show how many records are waiting, locked, retried and dead-lettered.
     Describe {
         /// The group's name: the `group.id` of its consumers.
         name: String,
@@ -34,6 +36,42 @@ pub enum GroupCommand {
         /// Delete without confirmation.
         #[arg(long)]
         yes: bool,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Delete the offsets of a group in one topic. Stop its consumers first. Asks for confirmation in a terminal.
+    DeleteOffsets {
+        /// The group's name.
+        name: String,
+        /// The topic.
+        #[arg(long)]
+        topic: String,
+        /// Delete without confirmation.
+        #[arg(long)]
+        yes: bool,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Show the configs of a group, and which of them are set.
+    Configs {
+        /// The group's name. It need not exist yet.
+        name: String,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Change the configs of a group.
+    Alter {
+        /// The group's name. It need not exist yet.
+        name: String,
+        /// A group config under Kafka's name, such as share.record.lock.duration.ms=45s. May be repeated.
+        #[arg(long, short, value_name = "NAME=VALUE", value_parser = setting, required_unless_present = "reset")]
+        config: Vec<(String, String)>,
+        /// A config that should have its default again. May be repeated.
+        #[arg(long, value_name = "NAME")]
+        reset: Vec<String>,
         /// The broker to connect to.
         #[command(flatten)]
         at: Bootstrap,
@@ -77,6 +115,9 @@ pub struct ResetArgs {
     /// Reset only this partition of the topic.
     #[arg(long, short, value_name = "N", requires = "topic")]
     pub partition: Option<i32>,
+    /// Create a share group if the group does not exist yet.
+    #[arg(long)]
+    pub share: bool,
     /// The broker to connect to.
     #[command(flatten)]
     pub at: Bootstrap,

@@ -73,7 +73,7 @@ pub enum QueueCommand {
     /// Create, alter, list, describe and delete topics, through any broker.
     #[command(subcommand)]
     Topic(TopicCommand),
-    /// List, describe, reset and delete consumer groups, through any broker.
+    /// List, describe, configure, reset and delete consumer groups and share groups, through any broker.
     #[command(subcommand)]
     Group(GroupCommand),
     /// List, describe and abort transactions, through any broker.

@@ -86,7 +86,7 @@ pub enum TopicCommand {
 }
 
 /// Splits NAME=VALUE, and converts a duration or a size to Kafka's number.
-fn setting(text: &str) -> Result<(String, String), String> {
+pub(super) fn setting(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
     Ok((trim(name).to_owned(), units::config_value(trim(name), value).map_err(|why| why.to_string())?))
 }

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
+use broker_core::service::group::GroupType;
+use broker_core::service::share::ShareProgress;
+use broker_server::group_view::{Place, listed_type, share};
 use flotilla_ops::note;
 use flotilla_ops::table::Table;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -11,7 +14,7 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};
 use serde_json::json;
 
-use super::requests::{Cluster, Place};
+use super::requests::{Cluster, highest_version};
 use super::{DESCRIBE_PATIENCE, EARLIEST, LATEST};
 use crate::cli::args::Bootstrap;
 use crate::cli::failure::Failure;
@@ -19,7 +22,7 @@ use crate::client::Client;
 
 /// How long a broker may take to list its groups.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How many groups one OffsetFetch names.
+/// How many groups one request for offsets names.
 const GROUPS_AT_ONCE: usize = 200;
 
 /// Asks every coordinator, because each one knows only its own groups. Fails rather than leave some out, if it
@@ -30,6 +33,7 @@ pub(super) fn run(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
             .hint("try again in a moment. `flotilla cluster status` says whether brokers must be started")
     };
     let (mut cluster, mut groups) = (Cluster::connect(at)?, BTreeMap::new());
+    let (mut offsets, mut records) = (BTreeMap::new(), BTreeMap::new());
     // A user needs a right to see the topic of the groups. Without it, any broker may be a coordinator, or none.
     let are_known = !cluster.coordinators.is_empty();
     let asked: BTreeSet<_> =
@@ -37,8 +41,10 @@ pub(super) fn run(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     for id in asked {
         let address =
             cluster.brokers.get(id).ok_or_else(|| unknown("some have no coordinator".to_owned()))?;
-        let answer = Client::connect_as(address, LIST_TIMEOUT, &at.security())
-            .and_then(|mut broker| Ok((broker.call(&ListGroupsRequest::default(), 4)?, broker)));
+        let answer = Client::connect_as(address, LIST_TIMEOUT, &at.security()).and_then(|mut broker| {
+            let version = highest_version::<ListGroupsRequest>(&mut broker)?.unwrap_or(0).clamp(4, 5);
+            Ok((broker.call(&ListGroupsRequest::default(), version)?, broker))
+        });
         let (answer, mut broker) = match answer {
             Ok(answer) => answer,
             Err(error) if are_known => return Err(unknown(error.to_string())),
@@ -50,42 +56,56 @@ pub(super) fn run(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
         if answer.error_code != 0 {
             return Err(unknown(format!("broker {} still loads some", id.0)));
         }
-        for listed in answer.groups.chunks(GROUPS_AT_ONCE) {
-            let mut offsets = committed(listed, &mut broker);
-            groups.extend(
-                listed.iter().map(|group| {
-                    (group.group_id.to_string(), (group.clone(), offsets.remove(&group.group_id)))
-                }),
-            );
-        }
+        let (shared, others): (Vec<_>, Vec<_>) =
+            answer.groups.into_iter().partition(|group| listed_type(group) == GroupType::Share);
+        offsets.extend(others.chunks(GROUPS_AT_ONCE).flat_map(|listed| committed(listed, &mut broker)));
+        records.extend(shared.chunks(GROUPS_AT_ONCE).flat_map(|listed| shared_records(listed, &mut broker)));
+        groups.extend(others.into_iter().chain(shared).map(|group| (group.group_id.to_string(), group)));
     }
     if are_known && Cluster::connect(at)?.coordinators != cluster.coordinators {
         return Err(unknown("some have got another coordinator meanwhile".to_owned()));
     }
-    let places = groups.values().flat_map(|(_, offsets)| offsets).flat_map(BTreeMap::keys).cloned().collect();
+    let places = offsets.values().flat_map(BTreeMap::keys).cloned().collect();
     let ends = cluster.offsets(&places, LATEST, &DESCRIBE_PATIENCE)?;
     let starts = cluster.offsets(&ends.keys().cloned().collect(), EARLIEST, &DESCRIBE_PATIENCE)?;
     let behind =
         |(place, offset): (&Place, &i64)| Some((ends.get(place)? - offset.max(starts.get(place)?)).max(0));
-    let rows = groups.iter().map(|(name, (group, offsets))| {
-        let lag: Option<i64> = offsets.as_ref().and_then(|offsets| offsets.iter().map(behind).sum());
-        (name, group.group_state.as_str(), group.protocol_type.as_str(), lag)
+    let rows = groups.iter().map(|(name, group)| {
+        let records = records.get(&group.group_id);
+        let lag: Option<i64> = offsets.get(&group.group_id).and_then(|it| it.iter().map(behind).sum());
+        (name, group, lag.or(records.map(|it| it.lag as i64)), records)
     });
     if at.json {
-        let rows = rows
-            .map(|(name, state, kind, lag)| json!({"group": name, "state": state, "type": kind, "lag": lag}));
+        let rows = rows.map(|(name, group, lag, records)| {
+            json!({"group": name, "state": group.group_state.as_str(), "type": group.protocol_type.as_str(),
+                   "group-type": listed_type(group).as_str(), "lag": lag,
+                   "records": records.map(|it| share::counts(it, '-'))})
+        });
         return Ok(writeln!(out, "{}", json!(rows.collect::<Vec<_>>()))?);
     }
     if groups.is_empty() {
         note!("{}", at.none("groups"));
         return Ok(());
     }
-    let mut table = Table::new(["GROUP", "STATE", "TYPE", "LAG"]).aligned_by_column();
-    for (name, state, kind, lag) in rows {
-        let kind = if kind.is_empty() { "-" } else { kind };
-        table.row([name, state, kind, &lag.map_or("-".to_owned(), |lag| lag.to_string())].map(str::to_owned));
+    let mut table = Table::new(["GROUP", "STATE", "TYPE", "PROTOCOL", "LAG"]).aligned_by_column();
+    for (name, group, lag, _) in rows {
+        let protocol = if group.protocol_type.is_empty() { "-" } else { &group.protocol_type };
+        let lag = lag.map_or("-".to_owned(), |lag| lag.to_string());
+        let cells: [&str; 5] = [name, &group.group_state, listed_type(group).as_str(), protocol, &lag];
+        table.row(cells.map(str::to_owned));
     }
     Ok(write!(out, "{table}")?)
+}
+
+/// The records of those share groups for which all leaders have answered.
+fn shared_records(groups: &[ListedGroup], coordinator: &mut Client) -> BTreeMap<GroupId, ShareProgress> {
+    let request = share::progress_request(groups.iter().map(|group| group.group_id.clone()));
+    let groups = coordinator.call(&request, share::VERSION).into_iter().flat_map(|response| response.groups);
+    let records = groups.filter(|group| group.error_code == 0).filter_map(|group| {
+        let partitions: Option<Vec<_>> = share::progress(&group).into_values().collect();
+        Some((group.group_id, share::total(partitions?)))
+    });
+    records.collect()
 }
 
 /// The committed offsets of those groups for which the coordinator has them.

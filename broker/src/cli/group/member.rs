@@ -27,7 +27,7 @@ use super::super::connect::PATIENCE;
 use super::super::failure::Failure;
 use super::super::metadata::topic_name;
 use super::requests::{Cluster, is_moving};
-use super::{assigned, committed, group_id};
+use super::{committed, group_id};
 
 /// The only strategy that this member knows.
 const RANGE: &str = "range";
@@ -88,7 +88,7 @@ impl Member {
                         "the members of group '{}' share partitions in another way",
                         self.group
                     ))
-                    .hint("set partition.assignment.strategy=range for its other consumers"));
+                    .hint("set partition.assignment.strategy=range for its other consumers. If it is a share group, choose another one"));
                 }
                 _ => return Err(Failure::new(format!("cannot join group '{}': {error}", self.group))),
             }
@@ -128,8 +128,9 @@ impl Member {
             .with_member_id(self.id.clone())
             .with_assignments(assignments);
         let (synced, error) = self.ask(&sync, 3, |response| response.error_code)?;
-        let mine = assigned(&synced.assignment).into_iter().filter(|(topic, _)| *topic == self.topic);
-        Ok(error.map_or_else(|| Ok(mine.map(|(_, partition)| partition).collect()), Err))
+        let assigned = subscription::assigned(&synced.assignment).unwrap_or_default();
+        let mine = assigned.into_iter().filter(|(topic, _)| *topic == self.topic);
+        Ok(error.map_or_else(|| Ok(mine.flat_map(|(_, partitions)| partitions).collect()), Err))
     }
 
     /// Computes the partitions of every member.
@@ -336,14 +337,14 @@ mod tests {
         let share = TopicPartition::default().with_topic(topic_name("x")).with_partitions(vec![2, 3]);
         let assignment =
             ConsumerProtocolAssignment::default().with_assigned_partitions(vec![share]).with_user_data(None);
-        let read = assigned(&versioned(&assignment).expect("it is encoded"));
-        assert_eq!(read, [("x".to_owned(), 2), ("x".to_owned(), 3)]);
+        let encoded = versioned(&assignment).expect("it is encoded");
+        assert_eq!(subscription::assigned(&encoded), Some(vec![("x", vec![2, 3])]));
     }
 
     /// Six bytes of one member ended `flotilla group describe` with a failed allocation.
     #[test]
     fn a_count_that_another_member_chose_allocates_nothing() {
         let huge = Bytes::from_static(b"\0\0\x7f\xff\xff\xff");
-        assert_eq!((subscribed(&huge), assigned(&huge)), (vec![], vec![]));
+        assert_eq!((subscribed(&huge), subscription::assigned(&huge)), (vec![], None));
     }
 }

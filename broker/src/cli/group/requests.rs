@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use broker_server::group_view::Place;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
-use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, ListOffsetsRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, BrokerId, FindCoordinatorRequest, ListOffsetsRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
 use manager_metadata::CONSUMER_OFFSETS;
 
@@ -23,9 +24,6 @@ const RETRY: Duration = Duration::from_millis(100);
 
 /// How long a leader may take to look up offsets.
 const OFFSETS_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A topic and the number of one of its partitions.
-pub(in crate::cli) type Place = (String, i32);
 
 /// A connection to any broker, and the addresses of all.
 pub(in crate::cli) struct Cluster {
@@ -66,6 +64,11 @@ impl Cluster {
             coordinators,
             transaction_coordinators,
         })
+    }
+
+    /// Whether the cluster knows this request. A broker lists a new one only once all nodes are upgraded.
+    pub(super) fn serves<R: Request>(&mut self) -> Result<bool, Failure> {
+        Ok(highest_version::<R>(&mut self.client)?.is_some())
     }
 
     /// Sends a request to the coordinator of a group. Waits while the group has none. `code` finds the error in a
@@ -188,6 +191,16 @@ impl Cluster {
     }
 }
 
+/// The highest version in which a broker serves this request.
+pub(super) fn highest_version<R: Request>(broker: &mut Client) -> Result<Option<i16>, ClientError> {
+    let served = broker.call(&ApiVersionsRequest::default(), 0)?.api_keys;
+    Ok(served.iter().find(|api| api.api_key == R::KEY).map(|api| api.max_version))
+}
+
+pub(super) fn absent(group: &str) -> Failure {
+    Failure::new(format!("group '{group}' does not exist")).hint("`flotilla group list` shows all groups")
+}
+
 /// Whether another attempt may find the coordinator.
 pub(super) fn is_moving(code: i16) -> bool {
     matches!(
@@ -204,8 +217,12 @@ pub(super) fn is_moving(code: i16) -> bool {
 fn refusal(group: &str, code: i16) -> Failure {
     let error = ResponseError::try_from_code(code).unwrap_or(ResponseError::UnknownServerError);
     match error {
-        ResponseError::GroupIdNotFound => Failure::new(format!("group '{group}' does not exist"))
-            .hint("`flotilla group list` shows all groups"),
+        ResponseError::GroupIdNotFound => absent(group),
+        ResponseError::GroupSubscribedToTopic => {
+            Failure::new(format!("members of group '{group}' read this topic")).hint("stop them first")
+        }
+        ResponseError::RequestTimedOut => Failure::new(format!("group '{group}': the request has timed out"))
+            .hint("if this was a change, it may have been made: check with `flotilla group describe NAME`"),
         ResponseError::NonEmptyGroup | ResponseError::UnknownMemberId => {
             Failure::new(format!("group '{group}' has members")).hint("stop its consumers first")
         }

@@ -1,19 +1,21 @@
-//! `group reset-offsets`: commits other offsets for a group without members.
+//! `group reset-offsets`: gives a group without members other offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use broker_core::service::group::GroupType;
+use broker_server::group_view::{Place, share};
 use flotilla_ops::note;
 use flotilla_ops::table::Table;
-use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
 use kafka_protocol::protocol::StrBytes;
 use serde_json::json;
 
-use super::requests::{Cluster, Place};
-use super::{EARLIEST, LATEST, committed, described, group_id};
+use super::requests::Cluster;
+use super::{EARLIEST, LATEST, committed, described, group_id, share_progress, start_offsets};
 use crate::cli::args::{ResetArgs, Target};
 use crate::cli::connect::PATIENCE;
 use crate::cli::failure::Failure;
@@ -23,10 +25,19 @@ pub(super) fn run(args: &ResetArgs, out: &mut impl Write) -> Result<(), Failure>
     let ResetArgs { name, partition, at, .. } = args;
     let (to, topic) = (args.target(), args.topic.as_deref());
     let mut cluster = Cluster::connect(at)?;
-    if !args.is_dry_run() && !described(name, &mut cluster)?.members.is_empty() {
+    let group = described(name, &mut cluster)?;
+    if !args.is_dry_run() && group.as_ref().is_some_and(|group| !group.members.is_empty()) {
         return Err(Failure::new(format!("group '{name}' has members")).hint("stop its consumers first"));
     }
-    let before = committed(name, &mut cluster)?;
+    let is_share = group.map_or(args.share, |group| group.group_type == GroupType::Share);
+    if args.share && !is_share {
+        return Err(Failure::new(format!("group '{name}' is no share group")).hint("leave out --share"));
+    }
+    if is_share && !cluster.serves::<AlterShareGroupOffsetsRequest>()? {
+        return Err(Failure::new("this cluster has no share groups").hint("upgrade all managers and brokers"));
+    }
+    let shared = if is_share { share_progress(name, &mut cluster)? } else { share::Progress::new() };
+    let before = if is_share { start_offsets(&shared) } else { committed(name, &mut cluster)? };
     let places: BTreeSet<Place> = match topic {
         Some(topic) => {
             let is_chosen = |(name, number): &&Place| {
@@ -52,8 +63,9 @@ pub(super) fn run(args: &ResetArgs, out: &mut impl Write) -> Result<(), Failure>
     };
     let mut after = BTreeMap::new();
     for place in places {
-        let (Some(first), Some(end), Some(at_time)) =
-            (first.get(&place), end.get(&place), at_time.get(&place))
+        let is_silent = matches!((to, shared.get(&place)), (Target::Shift(_), Some(None)));
+        let (Some(first), Some(end), Some(at_time), false) =
+            (first.get(&place), end.get(&place), at_time.get(&place), is_silent)
         else {
             let (topic, number) = place;
             return Err(Failure::new(format!("no leader answers for partition {number} of topic '{topic}'"))
@@ -77,7 +89,14 @@ pub(super) fn run(args: &ResetArgs, out: &mut impl Write) -> Result<(), Failure>
         return Err(Failure::new(format!("group '{name}' has no offsets to shift there"))
             .hint("choose them with --to"));
     }
-    if !args.is_dry_run() {
+    if !args.is_dry_run() && is_share {
+        cluster.ask(
+            name,
+            &share::reset_request(group_id(name), &after),
+            share::VERSION,
+            share::reset_error,
+        )?;
+    } else if !args.is_dry_run() {
         commit(name, &after, &mut cluster)?;
     }
     print_reset(args, &before, after, out)?;

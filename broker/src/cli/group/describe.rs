@@ -1,0 +1,143 @@
+//! `group describe`: the members of a group, and how far it has come in each partition.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+
+use broker_core::service::group::GroupType;
+use broker_core::service::share::ShareProgress;
+use broker_server::group_view::{GroupView, Place, share};
+use flotilla_ops::note;
+use flotilla_ops::table::{Table, count, printable};
+use serde::{Serialize, Serializer};
+use serde_json::json;
+
+use super::requests::{Cluster, absent};
+use super::{DESCRIBE_PATIENCE, EARLIEST, LATEST, committed, described, share_progress, start_offsets};
+use crate::cli::args::Bootstrap;
+use crate::cli::failure::Failure;
+
+/// A partition of a group in the output. The field names are those in JSON, which scripts use: add new ones, and don't
+/// rename old ones.
+#[derive(Serialize)]
+#[serde(rename_all = "kebab-case")]
+struct Progress {
+    topic: String,
+    partition: i32,
+    /// The offset at which the group continues; null if it has committed none, or a negative one.
+    committed: Option<i64>,
+    /// The offset after the last record; null if the partition has no leader.
+    end: Option<i64>,
+    /// Records that the group has not read or settled, without those that are deleted.
+    lag: Option<i64>,
+    /// The member that reads the partition; null in a share group.
+    member: Option<String>,
+    /// All members that read it.
+    members: Vec<String>,
+    /// The records of a share group by their state.
+    #[serde(serialize_with = "counts")]
+    records: Option<ShareProgress>,
+}
+
+fn counts<S: Serializer>(records: &Option<ShareProgress>, serializer: S) -> Result<S::Ok, S::Error> {
+    records.map(|it| share::counts(&it, '-')).serialize(serializer)
+}
+
+pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    let mut cluster = Cluster::connect(at)?;
+    let group = described(name, &mut cluster)?.ok_or_else(|| absent(name))?;
+    let is_share = group.group_type == GroupType::Share;
+    let partitions = partitions(&group, &mut cluster)?;
+    let lag: i64 = partitions.iter().filter_map(|partition| partition.lag).sum();
+    let is_complete = partitions.iter().all(|it| if is_share { it.lag.is_some() } else { it.end.is_some() });
+    if at.json {
+        let shown = json!({"group": name, "group-type": group.group_type.as_str(), "state": group.state,
+                           "protocol": group.assignor, "lag": lag, "complete": is_complete, "members": group.members,
+                           "partitions": partitions});
+        return Ok(writeln!(out, "{shown}")?);
+    }
+    let members = count(group.members.len(), "member");
+    let or_more = if is_complete { "" } else { " or more" };
+    let (name, GroupView { state, group_type, .. }) = (printable(name), &group);
+    writeln!(out, "{name}: {state}, {members}, lag {lag}{or_more}, type {group_type}")?;
+    write!(out, "{}", if is_share { share_table(&partitions) } else { table(&partitions) })?;
+    let archiving = share::total(partitions.iter().filter_map(|it| it.records)).archiving;
+    if archiving > 0 {
+        note!(
+            "Hint: {} not in the dead-letter topic yet. If that lasts, check that the topic exists and has \
+             errors.deadletterqueue.group.enable=true",
+            count(archiving, "record") + if archiving == 1 { " is" } else { " are" }
+        );
+    }
+    Ok(())
+}
+
+/// The partitions that have an offset or a member.
+fn partitions(group: &GroupView, cluster: &mut Cluster) -> Result<Vec<Progress>, Failure> {
+    let is_share = group.group_type == GroupType::Share;
+    let shared = if is_share { share_progress(&group.name, cluster)? } else { share::Progress::new() };
+    let committed = if is_share { start_offsets(&shared) } else { committed(&group.name, cluster)? };
+    let mut readers: BTreeMap<Place, Vec<String>> = BTreeMap::new();
+    for (place, member) in group.assignments() {
+        readers.entry(place.clone()).or_default().push(member.to_owned());
+    }
+    let places: BTreeSet<Place> = committed.keys().chain(readers.keys()).cloned().collect();
+    let ends = cluster.offsets(&places, LATEST, &DESCRIBE_PATIENCE)?;
+    let starts = cluster.offsets(&ends.keys().cloned().collect(), EARLIEST, &DESCRIBE_PATIENCE)?;
+    let partitions = places.into_iter().map(|place| {
+        let (committed, end) = (committed.get(&place).copied().flatten(), ends.get(&place).copied());
+        let (records, members) =
+            (shared.get(&place).copied().flatten(), readers.remove(&place).unwrap_or_default());
+        let start = starts.get(&place).copied().unwrap_or(0);
+        let behind = committed.zip(end).map(|(committed, end)| (end - committed.max(start)).max(0));
+        let (lag, member) = if is_share {
+            (records.map(|it| it.lag as i64), None)
+        } else {
+            (behind, members.last().cloned())
+        };
+        Progress { topic: place.0, partition: place.1, committed, end, lag, member, members, records }
+    });
+    Ok(partitions.collect())
+}
+
+fn cell(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+fn table(partitions: &[Progress]) -> Table {
+    let mut table = Table::new(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"]);
+    for Progress { topic, partition, committed, end, lag, member, .. } in partitions {
+        let (topic, partition) = (topic.clone(), partition.to_string());
+        table.row([topic, partition, cell(*committed), cell(*end), cell(*lag), cell(member.as_ref())]);
+    }
+    table
+}
+
+fn share_table(partitions: &[Progress]) -> Table {
+    let mut table = Table::new([
+        "TOPIC",
+        "PARTITION",
+        "START",
+        "END",
+        "WAITING",
+        "LOCKED",
+        "RETRIED",
+        "ARCHIVED",
+        "DEAD-LETTERED",
+        "MEMBERS",
+    ]);
+    for Progress { topic, partition, committed, end, members, records, .. } in partitions {
+        table.row([
+            topic.clone(),
+            partition.to_string(),
+            cell(*committed),
+            cell(*end),
+            cell(records.map(|it| it.waiting())),
+            cell(records.map(|it| it.locked)),
+            cell(records.map(|it| it.retried)),
+            cell(records.map(|it| it.archived)),
+            cell(records.map(|it| it.dead_lettered)),
+            members.len().to_string(),
+        ]);
+    }
+    table
+}
