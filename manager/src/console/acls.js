@@ -24,7 +24,7 @@ const INTERVAL_MS = 5000;
 /** The operations that mean something for each kind of resource. @type {Record<string, string[]>} */
 const OPERATIONS = {
   topic: ["read", "write", "describe", "create", "delete", "alter", "describe-configs", "alter-configs", "all"],
-  group: ["read", "describe", "delete", "all"],
+  group: ["read", "describe", "delete", "describe-configs", "alter-configs", "all"],
   "transactional-id": ["write", "describe", "all"],
   cluster: ["describe", "create", "alter", "describe-configs", "alter-configs", "idempotent-write", "all"],
 };

@@ -1,4 +1,4 @@
-// The configs of a topic, and the dialog that changes one.
+// The configs of a topic or a group, and the dialog that changes one.
 
 import { data, path } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
@@ -8,7 +8,7 @@ import { Table } from "./table.js";
 import { badge, bar, button, field, finder, input } from "./widgets.js";
 
 /** @import { View } from "./tabs.js" */
-/** @import { Topic } from "./topic.js" */
+/** @typedef {"topic" | "group"} Kind */
 /** @typedef {{name: string, value: string, is_default: boolean, documentation: string}} Config */
 
 /** A change of these can delete records. They also come first among the defaults. */
@@ -29,8 +29,8 @@ const explanation = (text) =>
 /** @param {Config} config */
 const rank = ({ name, is_default }) => (is_default ? (DESTRUCTIVE.includes(name) ? 1 : 2) : 0);
 
-/** @param {string} topic @param {() => void} reload @returns {View<Topic>} */
-export function configsTab(topic, reload) {
+/** @param {Kind} kind @param {string} owner @param {() => void} reload @returns {View<{configs: Config[] | null}>} */
+export function configsTab(kind, owner, reload) {
   /** @type {Config[] | null} */
   let configs = null;
   const name = (/** @type {Config} */ config) =>
@@ -39,7 +39,7 @@ export function configsTab(topic, reload) {
     make("div", { className: "stack" }, make("span", {}, printable(config.value)), make("small", {}, readable(config)));
   /** @param {Config} config */
   function edit({ name }) {
-    const open = () => configs?.filter((config) => config.name === name).forEach((it) => change(topic, it, reload));
+    const open = () => configs?.filter((it) => it.name === name).forEach((it) => change(kind, owner, it, reload));
     return button("Change", open, { ariaLabel: `Change ${name}` });
   }
   /** @type {Table<Config>} */
@@ -57,7 +57,8 @@ export function configsTab(topic, reload) {
 
   function draw() {
     const found = (configs ?? []).filter(({ name }) => contains(name, box.value));
-    const empty = configs ? "No config has this in its name." : "You need the ACL describe-configs on this topic.";
+    const none = configs?.length ? "No config has this in its name." : `This ${kind} has no configs.`;
+    const empty = configs ? none : `You need the ACL describe-configs on this ${kind}.`;
     table.update(
       found.sort((one, other) => rank(one) - rank(other)),
       empty,
@@ -73,8 +74,8 @@ export function configsTab(topic, reload) {
   };
 }
 
-/** @param {string} topic @param {Config} config @param {() => void} reload */
-function change(topic, { name, value, documentation }, reload) {
+/** @param {Kind} kind @param {string} owner @param {Config} config @param {() => void} reload */
+function change(kind, owner, { name, value, documentation }, reload) {
   const wanted = input("value", { value, placeholder: "default" });
   const example = name.endsWith(".ms")
     ? "Such as 500ms, 12h or 7d. "
@@ -83,7 +84,7 @@ function change(topic, { name, value, documentation }, reload) {
       : "";
   const destroys = DESTRUCTIVE.includes(name);
   openDialog({
-    title: `Change ${name} of ${topic}`,
+    title: `Change ${name} of ${owner}`,
     content: [
       explanation(documentation),
       field("Value", wanted, `${example}Leave it empty for the default.`),
@@ -92,7 +93,7 @@ function change(topic, { name, value, documentation }, reload) {
     action: "Change",
     destroys,
     async submit() {
-      await data(path`/topics/${topic}`, {
+      await data(path`/${kind}s/${owner}`, {
         method: "PATCH",
         json: { configs: { [name]: wanted.value.trim() || null } },
       });

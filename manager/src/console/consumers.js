@@ -1,4 +1,4 @@
-// Lists of consumer groups: all of them, and those of one topic.
+// Lists of groups: all of them, and those of one topic.
 
 import { data, poll } from "./api.js";
 import { contains } from "./format.js";
@@ -9,6 +9,7 @@ import { badge, card, finder, heading, hint, link, links, notice } from "./widge
 /**
  * @typedef {object} Listed
  * @property {string} group
+ * @property {string} [group_type] An older broker names none.
  * @property {string} state
  * @property {number} members
  * @property {number | null} lag
@@ -17,6 +18,9 @@ import { badge, card, finder, heading, hint, link, links, notice } from "./widge
 
 const INTERVAL_MS = 3000;
 
+/** @param {{group_type?: string}} group */
+export const typeOf = ({ group_type }) => group_type ?? "classic";
+
 /** @param {string} state As Kafka names it. */
 const stateBadge = (state) => badge(state, state === "Stable" ? "good" : state === "Empty" ? "" : "warn");
 
@@ -24,14 +28,15 @@ const stateBadge = (state) => badge(state, state === "Stable" ? "good" : state =
  * @param {AbortSignal} signal
  * @param {(group: Listed) => boolean} isShown
  * @param {(all: Listed[]) => string} empty
- * @param {import("./table.js").Column<Listed>[]} columns After the name and the state.
+ * @param {import("./table.js").Column<Listed>[]} columns After the name, the type and the state.
  */
 function groupList(signal, isShown, empty, columns) {
   /** @type {Listed[] | undefined} */
   let groups;
   /** @type {Table<Listed>} */
-  const table = new Table("Consumer groups", ({ group }) => group, [
+  const table = new Table("Groups", ({ group }) => group, [
     { title: "Group", cell: ({ group }) => link("groups", group), order: ({ group }) => group },
+    { title: "Type", cell: typeOf, order: typeOf, className: "minor" },
     { title: "State", cell: ({ state }) => stateBadge(state), order: ({ state }) => state },
     ...columns,
   ]);
@@ -57,15 +62,14 @@ export function groupsPage(signal) {
   const list = groupList(
     signal,
     ({ group, topics }) => [group, ...Object.keys(topics)].some((name) => contains(name, box.value)),
-    (all) =>
-      all.length ? "No group has this in its name or its topics." : "There is no consumer group that you may see.",
+    (all) => (all.length ? "No group has this in its name or its topics." : "There is no group that you may see."),
     [
       { title: "Topics", cell: ({ topics }) => links("topics", Object.keys(topics)), className: "minor" },
       members,
       numeric("Lag", ({ lag }) => lag),
     ],
   );
-  return [heading("Consumer groups", box), list.problem, card(...list.content)];
+  return [heading("Groups", box), list.problem, card(...list.content)];
 }
 
 /** @param {AbortSignal} signal @param {string} topic */

@@ -1,11 +1,13 @@
-// The page of a consumer group: its lag over time, its partitions and its members.
+// The page of a group: its lag over time, its partitions, its members and its configs.
 
 import { href } from "./address.js";
 import { data, offsetsInterval, path, poll } from "./api.js";
 import { Chart } from "./chart.js";
+import { configsTab } from "./configs.js";
+import { typeOf } from "./consumers.js";
 import { openDialog, warning } from "./dialog.js";
 import { contains, number, printable, runs, total } from "./format.js";
-import { make } from "./page.js";
+import { count, make, write } from "./page.js";
 import { resetOffsets } from "./reset.js";
 import { extendLag } from "./series.js";
 import { numeric, Table } from "./table.js";
@@ -20,27 +22,52 @@ import { bar, button, figures, finder, heading, link, meter, subject, summary } 
  * @property {string} topic
  * @property {number} partition
  * @property {string | null} member
+ * @property {string[]} [members] Several in a share group. An older broker names only `member`.
  * @property {number | null} committed
  * @property {number | null} end
  * @property {number | null} lag
+ * @property {Record<string, number> | null} [records] Those of a share group, by their state.
  */
 
-/** @typedef {{group: string, state: string, assignor: string, members: Member[], partitions: Position[]}} Group */
+/**
+ * @typedef {object} Group
+ * @property {string} group
+ * @property {string} [group_type]
+ * @property {string} state
+ * @property {string} assignor
+ * @property {Member[]} members
+ * @property {Position[]} partitions
+ * @property {import("./configs.js").Config[] | null} configs
+ */
 
 /** A member's line names this many of its topics. */
 const MAX_TOPICS = 5;
+/** The states of a share group's records, by their titles. */
+const RECORDS = Object.entries({
+  Waiting: "waiting",
+  Locked: "locked",
+  Retried: "retried",
+  Archived: "archived",
+  "Dead-lettered": "dead_lettered",
+});
+
+/** @param {Group} group */
+const isShare = (group) => typeOf(group) === "share";
 
 /** @param {Position[]} positions */
 const lagOf = (positions) => total(positions.filter(({ committed }) => committed !== null).map(({ lag }) => lag));
 
+/** @param {Position[]} positions @param {string} state */
+const recordsIn = (positions, state) => total(positions.map(({ records }) => records?.[state]));
+
 /**
  * @template Key
- * @param {Position[]} positions @param {(position: Position) => Key} key
+ * @param {Position[]} positions @param {(position: Position) => Key[]} keys
  */
-function grouped(positions, key) {
+function grouped(positions, keys) {
   /** @type {Map<Key, Position[]>} */
-  const groups = new Map(positions.map((position) => [key(position), []]));
-  for (const position of positions) groups.get(key(position))?.push(position);
+  const groups = new Map(positions.flatMap(keys).map((key) => [key, []]));
+  for (const position of positions) keys(position).forEach((key) => groups.get(key)?.push(position));
   return groups;
 }
 
@@ -53,11 +80,13 @@ export function groupPage(signal, name) {
   const views = tabs(signal, [
     { name: "partitions", title: "Partitions", open: positionsTab },
     { name: "members", title: "Members", open: membersTab },
+    { name: "configs", title: "Configs", open: () => configsTab("group", name, reload) },
   ]);
   const actions = [
     button("Reset offsets", () => resetOffsets(group, reload)),
-    button("Delete group", () => deleteGroup(name), { className: "danger" }),
+    button("Delete group", () => deleteGroup(group), { className: "danger" }),
   ];
+  const stuck = warning("");
   const page = subject(actions, summary(facts.element, chart.element), views.element);
   const reload = poll(
     signal,
@@ -67,37 +96,59 @@ export function groupPage(signal, name) {
       group = await data(path`/groups/${name}`, { signal });
       const { state, assignor, members, partitions } = group;
       page.reveal();
-      facts.update({
-        Lag: number(lagOf(partitions)),
-        Members: number(members.length),
-        State: state.replace(/.*Rebalance/, "Rebalancing"),
+      const lag = isShare(group) ? total(partitions.map(({ lag }) => lag)) : lagOf(partitions);
+      const records = RECORDS.map(([title, state]) => [title, number(recordsIn(partitions, state))]);
+      const assigned = {
         Topics: number(new Set(partitions.map(({ topic }) => topic)).size),
         Partitions: number(partitions.length),
         Assignor: printable(assignor) || "\u2013",
+      };
+      facts.update({
+        Lag: number(lag),
+        Members: number(members.length),
+        State: state.replace(/.*Rebalance/, "Rebalancing"),
+        Type: typeOf(group),
+        ...(isShare(group) ? Object.fromEntries(records) : assigned),
       });
-      chart.update(extendLag(name, lagOf(partitions)));
+      const archiving = recordsIn(partitions, "archiving") ?? 0;
+      write(stuck, `Not in the dead-letter topic yet: ${count(archiving, "record")}. If that lasts, check the topic.`);
+      stuck.hidden = !archiving;
+      chart.update(extendLag(name, lag));
       views.update(group);
     },
   );
-  return [heading(name, ...actions), ...page.content];
+  stuck.hidden = true;
+  return [heading(name, ...actions), stuck, ...page.content];
 }
 
-/** @returns {View<Group>} */
-function positionsTab() {
+/** @param {AbortSignal} _ @param {Group} group @returns {View<Group>} */
+function positionsTab(_, group) {
   /** @type {Position[]} */
   let positions = [];
   /** @type {Map<string | null, string>} */
   let clients = new Map();
   let most = 0;
   const client = (/** @type {Position} */ { member }) => printable(clients.get(member) ?? "\u2013");
+  /** @type {import("./table.js").Column<Position>[]} */
+  const columns = isShare(group)
+    ? [
+        numeric("Start", ({ committed }) => committed, number, "minor"),
+        numeric("End", ({ end }) => end, number, "minor"),
+        ...RECORDS.map(([title, state], at) =>
+          numeric(title, (/** @type {Position} */ { records }) => records?.[state], number, at < 2 ? "" : "minor"),
+        ),
+      ]
+    : [
+        { title: "Client", cell: client, order: client, className: "minor" },
+        numeric("Committed", ({ committed }) => committed, number, "minor"),
+        numeric("End", ({ end }) => end, number, "minor"),
+        numeric("Lag", ({ lag }) => lag),
+      ];
   /** @type {Table<Position>} */
   const table = new Table("Partitions", ({ topic, partition }) => `${topic}/${partition}`, [
     { title: "Topic", cell: ({ topic }) => link("topics", topic), order: ({ topic }) => topic },
     numeric("Partition", ({ partition }) => partition, String),
-    { title: "Client", cell: client, order: client, className: "minor" },
-    numeric("Committed", ({ committed }) => committed, number, "minor"),
-    numeric("End", ({ end }) => end, number, "minor"),
-    numeric("Lag", ({ lag }) => lag),
+    ...columns,
     {
       title: "",
       cell: ({ lag }) => meter((lag ?? 0) / Math.max(1, most), "Share of the greatest lag"),
@@ -125,8 +176,8 @@ function positionsTab() {
   };
 }
 
-/** @returns {View<Group>} */
-function membersTab() {
+/** @param {AbortSignal} _ @param {Group} group @returns {View<Group>} */
+function membersTab(_, group) {
   /** @type {Map<string | null, Position[]>} */
   let owned = new Map();
   /** @param {Member} member */
@@ -136,7 +187,7 @@ function membersTab() {
   }
   /** @param {Member} member */
   function assignment({ member }) {
-    const topics = [...grouped(owned.get(member) ?? [], ({ topic }) => topic)];
+    const topics = [...grouped(owned.get(member) ?? [], ({ topic }) => [topic])];
     const lines = topics
       .slice(0, MAX_TOPICS)
       .map(([topic, all]) =>
@@ -155,22 +206,27 @@ function membersTab() {
       className: "minor",
     },
     { title: "Assignment", cell: assignment },
-    numeric("Lag", ({ member }) => lagOf(owned.get(member) ?? [])),
+    ...(isShare(group) ? [] : [numeric("Lag", (/** @type {Member} */ { member }) => lagOf(owned.get(member) ?? []))]),
   ]);
   return {
     content: [table.element],
     update({ members, partitions }) {
-      owned = grouped(partitions, ({ member }) => member);
-      table.update(members, "No consumer of this group is running.");
+      owned = grouped(partitions, ({ member, members }) => members ?? [member]);
+      const none = isShare(group) ? "No Kafka client is a member. Workers over HTTP are not listed." : undefined;
+      table.update(members, none ?? "No consumer of this group is running.");
     },
   };
 }
 
-/** @param {string} name */
-function deleteGroup(name) {
+/** @param {Group} group */
+function deleteGroup(group) {
+  const name = group.group;
+  const loss = isShare(group)
+    ? "This deletes which records it has settled. Its consumers then start where share.auto.offset.reset says."
+    : "This deletes its offsets. Its consumers then start where their auto.offset.reset says.";
   openDialog({
     title: `Delete group ${name}?`,
-    content: [warning("This deletes its offsets. Its consumers then start where their auto.offset.reset says.")],
+    content: [warning(loss)],
     action: "Delete group",
     destroys: true,
     async submit() {

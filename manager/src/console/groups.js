@@ -1,4 +1,4 @@
-// Consumer groups, and how their lag has changed since the page was opened.
+// Groups, and how their lag has changed since the page was opened.
 
 import { ask, count, find, make, show, write } from "./page.js";
 import { extendLag } from "./series.js";
@@ -46,10 +46,12 @@ function makeGroup({ group }) {
   return make("li", {}, make("b", { title: group }, link("groups", group)), make("small"), curve, make("span"));
 }
 
-function updateGroup(item, { group, members, lag }) {
+function updateGroup(item, { group, group_type, members, lag }) {
   const [, note, curve, text] = item.children;
-  write(note, members ? count(members, "member") : "no members");
-  write(text, lag === null ? "lag unknown" : lag ? `${lag.toLocaleString("en")} behind` : "has read all");
+  const isShare = group_type === "share";
+  write(note, (isShare ? "share group, " : "") + (members ? count(members, "member") : "no members"));
+  const [some, none] = isShare ? ["unsettled", "has settled all"] : ["behind", "has read all"];
+  write(text, lag === null ? "lag unknown" : lag ? `${lag.toLocaleString("en")} ${some}` : none);
   const samples = past.get(group).map(({ value }) => value ?? 0);
   const most = Math.max(1, ...samples);
   const points = samples.map((value, place) => `${SAMPLES - samples.length + place},${19 - (18 * value) / most}`);

@@ -28,7 +28,7 @@ GET /v1/brokers     the brokers and their addresses
 GET /v1/topics      the topics: ?prefix=  ?contains=  ?limit=  ?after=
 GET /v1/partitions  the partitions: ?prefix=  ?contains=  ?limit=  ?after=
 GET /v1/events      what has happened. With ?after=TIME_US it waits for more
-GET /v1/groups      the consumer groups, as a broker knows them
+GET /v1/groups      the groups, as a broker knows them
 GET /v1/rebalance   what moves next, or why nothing does
 GET /v1/topics/TOPIC/partitions/N  the replicas of a partition, as they are now
 ANY /v1/data/PATH   a broker's /PATH, with the ACLs of the user: /v1/data/topics

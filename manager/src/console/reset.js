@@ -21,7 +21,7 @@ function effect(changes) {
 }
 
 /** @param {import("./group.js").Group} group @param {() => void} reload */
-export function resetOffsets({ group, members, partitions }, reload) {
+export function resetOffsets({ group, group_type, members, partitions }, reload) {
   const topics = [...new Set(partitions.map(({ topic }) => topic))];
   const topic = select("topic", [
     ["", "All topics"],
@@ -92,7 +92,8 @@ export function resetOffsets({ group, members, partitions }, reload) {
         return `The offsets of ${number(partitions.length)} of the group's partitions were reset.`;
       }
       table.update(partitions, "");
-      write(outcome, effect(partitions));
+      const forgets = " It forgets its locks, and which records after the new offsets it has settled.";
+      write(outcome, effect(partitions) + (group_type === "share" ? forgets : ""));
       // A field may have changed while the broker answered.
       showPreview(JSON.stringify(json) === JSON.stringify(wanted()));
       return undefined;

@@ -48,7 +48,7 @@ export function topicPage(signal, name) {
     { name: "records", title: "Records", open: (signal, topic) => recordsTab(signal, topic, sent) },
     { name: "partitions", title: "Partitions", open: () => partitionsTab(name, () => addPartitions(topic, reload)) },
     { name: "groups", title: "Groups", open: (signal) => consumersTab(signal, name) },
-    { name: "configs", title: "Configs", open: () => configsTab(name, reload) },
+    { name: "configs", title: "Configs", open: () => configsTab("topic", name, reload) },
   ];
   const views = tabs(signal, all);
   const actions = [
