@@ -122,6 +122,22 @@ groups:
         annotations:
           summary: "The group {{ $labels.group }} is {{ $value | humanize }} offsets behind in {{ $labels.topic }}, and keeps falling back. Start or add consumers, or delete the group if it is unused."
 
+      - alert: FlotillaJobBacklogGrowing
+        expr: |
+          min by (job, group, topic) (min_over_time(flotilla_share_group_waiting_records[5m]))
+            > max by (job, group, topic) (max_over_time(flotilla_share_group_waiting_records[5m] offset 10m))
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanize }} records of {{ $labels.topic }} wait for the share group {{ $labels.group }}, and their number keeps growing. Start or add workers, or delete the group if it is unused."
+
+      - alert: FlotillaDeadLettersStuck
+        expr: max by (job, group, topic) (flotilla_share_group_archiving_records) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The share group {{ $labels.group }} cannot write {{ $value | humanize }} records of {{ $labels.topic }} to its dead-letter topic. Check that this topic exists, has a leader, and has `errors.deadletterqueue.group.enable=true`."
+
       - alert: FlotillaLagNotMonitored
         expr: flotilla_named_series_hidden == 1 and flotilla_healthy == 1
         for: 5m
