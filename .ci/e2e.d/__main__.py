@@ -44,6 +44,7 @@ POINTS = {
     "groups": "groups",
     "consumer-protocol": "consumer_protocol",
     "share-groups": "share_groups",
+    "job-queue-http": "job_queue_http",
     "job-faults": "job_faults",
     "follower-fetch": "follower_fetch",
     "faults": "faults",
@@ -75,7 +76,7 @@ POINTS = {
 }
 # Points that take much time. .ci/long runs them.
 ONLY_BY_NAME = ["frameworks", "restored", "exactly-once", "flink", "connect-source", "scarce-cpu", "mirror", "upgrade"]
-ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-faults", "follower-fetch"]
+ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-queue-http", "job-faults", "follower-fetch"]
 
 
 class OutOfTime(Exception):

@@ -31,6 +31,7 @@ GUIDES = (
     "docs/start.md",
     "docs/operate/local.md",
     "docs/reference/http.md",
+    "docs/job-queue.md",
     "docs/embedding.md",
     "docs/atm.md",
     "docs/testing.md",

@@ -36,11 +36,10 @@ def _running(visitor, api):
     visitor.reads("a group in the overview", "#group-list li", GROUP)
     visitor.check_no_markup("the overview")
     visitor.visit(f"#/topics/{TOPIC}/groups")
-    visitor.sees("the groups of a topic", lambda: visitor.rows(0, 3), [[GROUP, "7"]])
+    visitor.sees("the groups of a topic", lambda: visitor.rows(0, 4), [[GROUP, "7"]])
     visitor.visit("#/groups?q=ONERROR")
-    visitor.sees(
-        "a group by a part of its name", lambda: visitor.rows(0, 1, 2, 3, 4), [[GROUP, "Stable", TOPIC, "1", "7"]]
-    )
+    listed = [[GROUP, "classic", "Stable", TOPIC, "1", "7"]]
+    visitor.sees("a group by a part of its name", lambda: visitor.rows(0, 1, 2, 3, 4, 5), listed)
     visitor.click(GROUP, "#page a")
     lags = [["0", MARKUP, "4", "10", "6"], ["1", MARKUP, "9", "10", "1"]]
     visitor.sees("the lag of each partition", lambda: visitor.rows(1, 2, 3, 4, 5), lags)

@@ -9,6 +9,7 @@ PAGES = {
     f"#/topics/{LONG}/configs": "#page td",
     "#/groups": "#page td",
     f"#/groups/{LONG}": "#page td",
+    f"#/groups/{LONG}-shared": "#page td",
     "#/brokers": "#page td",
     "#/brokers/1": "#page td",
     "#/users": ".warning:not([hidden])",
@@ -20,6 +21,7 @@ def play(visitor, api):
     api("POST", "/topics", name=LONG, partitions=1)
     api("POST", f"/topics/{LONG}/messages?key={LONG}&header={LONG}={LONG}", text=LONG)
     api("POST", "/consumers", topic=LONG, consumer=LONG)
+    api("POST", "/consumers", topic=LONG, consumer=f"{LONG}-shared", shared=True)
     browser.emulate(375, 812, "dark")
     for address, content in PAGES.items():
         page = address.replace(LONG, "NAME") or "the overview"

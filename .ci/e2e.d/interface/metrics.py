@@ -10,8 +10,8 @@ from .recording import Name
 
 # The values of these labels depend on the release or on what clients do.
 OPEN_LABELS = {"version", "client", "resource", "topic", "group"}
-# Other metrics have a series for each API from the start.
-OPEN_IN_ONE_METRIC = {("flotilla_kafka_api_seconds", "api")}
+# Other metrics have a series for each value from the start.
+OPEN_IN_ONE_METRIC = {("flotilla_kafka_api_seconds", "api"), ("flotilla_group_info", "type")}
 
 
 @dataclass

@@ -17,7 +17,7 @@ from .routes import Server, is_console_file
 
 WITHIN = 60
 # Objects whose keys are data.
-MAPS = (".settings", ".chosen", ".restore.away", ".headers", ".marks", ".topics", ".next")
+MAPS = (".settings", ".chosen", ".restore.away", ".headers", ".marks", ".topics", ".next", ".results")
 
 
 class NotYet(Exception):

@@ -1,7 +1,7 @@
 """A person works with topics, records, groups, users and ACLs in the console. The parts are in ../console."""
 
 from browser import Browser
-from console import access, groups, large, looks, outage, records, topics
+from console import access, groups, large, looks, outage, records, share_groups, topics
 from console.visitor import Api, Visitor
 from points.dev_broken import Broken
 
@@ -17,6 +17,7 @@ def play(stage, report):
     topics.play(visitor, api)
     records.play(visitor, api, dev.bootstrap, stage.dir)
     groups.play(visitor, api, dev.bootstrap)
+    share_groups.play(visitor, api, dev.bootstrap)
     large.play(visitor)
     looks.play(visitor, api)
     outage.play(visitor, api, dev)

@@ -1,9 +1,10 @@
 """Debian's Prometheus watches `flotilla dev` with the configuration, the rules and the dashboard of docs/deploy.
 
 The files run as they are shipped, with three changes: the ports, a scrape every second, and times 30 times shorter in
-the rule for growing lag.
+the rules for growing lag.
 """
 
+import itertools
 import json
 import re
 import urllib.parse
@@ -23,7 +24,7 @@ SECONDS = 600
 WITHIN = 150
 DEPLOY = repository() / "docs/deploy"
 PROGRAMS = target_directory() / "e2e/prometheus/usr/bin"
-LAG = "FlotillaConsumerLagGrowing"
+LAG, BACKLOG = "FlotillaConsumerLagGrowing", "FlotillaJobBacklogGrowing"
 # These depend on the disk and the load of the test machine, so they may rightly fire.
 OF_THE_MACHINE = {"FlotillaDiskFillingUp", "FlotillaDiskSlow", "FlotillaCommitsSlow"}
 # Its metric has a series only while a client is at its limit.
@@ -46,8 +47,8 @@ class Prometheus:
         (name,) = config["rule_files"]
         rules = yaml.safe_load((DEPLOY / name).read_text())
         self.rules = {rule["alert"]: rule for group in rules["groups"] for rule in group["rules"]}
-        for key in ("expr", "for"):
-            self.rules[LAG][key] = re.sub(r"\b(\d+)m\b", lambda time: f"{int(time[1]) * 2}s", self.rules[LAG][key])
+        for rule, key in itertools.product((self.rules[LAG], self.rules[BACKLOG]), ("expr", "for")):
+            rule[key] = re.sub(r"\b(\d+)m\b", lambda time: f"{int(time[1]) * 2}s", rule[key])
         (stage.dir / name).write_text(yaml.safe_dump(rules))
 
         flags = [f"--config.file={stage.dir}/prometheus.yml", f"--storage.tsdb.path={stage.dir}/series"]
@@ -101,6 +102,7 @@ def play(stage, report):
         run(client("topic", "create", topic, "-p", 1), check=True)
         _produce(dev, topic, 100).finish(WITHIN)
         run(client("consume", topic, "--group", group, "--count", 10), check=True)
+    run(client("group", "reset-offsets", "workers", "--share", "--topic", "clicks", "--to", "earliest"), check=True)
     producers = [_produce(dev, "orders", 20 * SECONDS, per_second=20)]
     stage.process("steady", client("consume", "orders", "--group", "steady", "--follow")).start()
 
@@ -213,6 +215,8 @@ def _faults(report, prometheus, control):
     summary = lag["annotations"]["summary"]
     report.check("growing lag fires an alert, also after a failover", named == (MARKUP, "clicks"), str(named))
     report.check("its summary has the group's name as it is", MARKUP in summary, summary)
+    (backlog,) = prometheus.wait_for(BACKLOG, "firing")
+    report.check("so does the growing backlog of a share group", backlog["labels"]["group"] == "workers", str(backlog))
     down = [alert["labels"]["instance"] for alert in prometheus.wait_for("FlotillaNodeDown", "firing")]
     report.check("the dead broker fires an alert", down == [dead], str(down))
     report.check("so does the managers' view of it", prometheus.wait_for("FlotillaNodeAway", "firing"))
@@ -220,9 +224,9 @@ def _faults(report, prometheus, control):
     fired = sorted((labels["alertname"], labels.get("group", "")) for labels in prometheus.ever_fired())
     report.check(
         "nothing else has fired, and nothing for a group that keeps up or whose lag is constant",
-        fired == [(LAG, MARKUP), ("FlotillaNodeAway", ""), ("FlotillaNodeDown", "")],
+        fired == [(LAG, MARKUP), (BACKLOG, "workers"), ("FlotillaNodeAway", ""), ("FlotillaNodeDown", "")],
         str(fired),
     )
 
     control("start", broker)
-    until("only the lag is left after the broker's restart", lambda: prometheus.active() == {LAG}, WITHIN, every=0.5)
+    until("only the lags are left after the restart", lambda: prometheus.active() == {LAG, BACKLOG}, WITHIN, every=0.5)

@@ -11,8 +11,9 @@ import resource
 import ssl
 import time
 import urllib.request
+from contextlib import closing
 
-from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
+from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -29,7 +30,7 @@ TOPIC = "monitored"
 PARTITIONS = 6
 LINES = 100
 MARKUP = '<img src=x onerror="alert(1)"> \'{{.}}\' \\n ü\\"} 1\nflotilla_forged 1'
-MOST_TOPICS, MOST_LAGS = 1_000, 2_000
+MOST_TOPICS, MOST_LAGS, MOST_SHARED = 1_000, 2_000, 500
 
 
 class Metrics:
@@ -360,6 +361,15 @@ def _bounds(report, node):
             f"{len(series)} series, {sum(series.values())} of {page.sum(name)}",
         )
     report.check("the page has fewer than 8,000 series", len(page.samples) < 8_000, str(len(page.samples)))
+
+    with closing(ShareConsumer({**config, "group.id": "workers"})) as consumer:
+        consumer.subscribe(topics[-MOST_SHARED - 10 :])
+
+        def shared():
+            consumer.poll(0.1)
+            return len(node.page().by("share_group_waiting_records", "group", "topic"))
+
+        _check_soon(report, "of 510 topics of a share group, 500 are reported", shared, MOST_SHARED)
 
 
 def _login(report, node):

@@ -19,7 +19,7 @@ TOPIC, FETCH_BYTES = "large", 50 << 20
 
 def play(observer: Observer, cluster: Cluster) -> None:
     _api_versions(observer, cluster.kafka_port[1])
-    until("a coordinator reports a lag", lambda: _reports_lag(observer, cluster), WITHIN, every=0.2)
+    until("coordinators report both kinds of groups", lambda: _reports_lag(observer, cluster), WITHIN, every=0.2)
     cluster.create_topic(TOPIC, 1, replicas=1)
     leader = cluster.wait_led(TOPIC, 1)[0]
     server = Server("broker", cluster.queue_port[leader])
@@ -48,7 +48,8 @@ def _scrape(observer: Observer, server: Server) -> str:
 
 
 def _reports_lag(observer: Observer, cluster: Cluster) -> bool:
-    return any('group="' in _scrape(observer, Server("broker", port)) for port in cluster.queue_port.values())
+    scraped = "".join(_scrape(observer, Server("broker", port)) for port in cluster.queue_port.values())
+    return all(f"flotilla_{name}{{" in scraped for name in ("consumer_group_lag", "share_group_members"))
 
 
 def _api_versions(observer: Observer, port: int) -> None:

@@ -48,7 +48,7 @@ class Scenario:
         self.request("GET /openapi.yaml")
         self.request("GET /v1/topics?contains=INE", filled=".topics[]")
         self.request("GET /v1/topics?limit=0", case="invalid", status=400)
-        self.request("GET /v1/groups", filled=".groups[].topics.")
+        self.request("GET /v1/groups", filled=".groups[].topics. .groups[].records.")
         partition = partial(self.request, "GET /v1/topics/{topic}/partitions/{partition}", topic="lines")
         partition(partition=0, filled=".replicas[].progress. .elections[]")
         partition(partition=9, case="unknown", status=404)

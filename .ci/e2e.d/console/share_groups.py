@@ -1,0 +1,57 @@
+"""A share group whose name has markup, and a group of KIP-848."""
+
+from contextlib import closing
+from urllib.parse import quote
+
+from confluent_kafka import Consumer
+
+from until import until
+
+from .visitor import MARKUP, WITHIN
+
+GROUP = f"workers {MARKUP}"
+NAME = quote(GROUP, safe="")
+TOPIC = "jobs"
+
+
+def play(visitor, api, bootstrap):
+    api("POST", "/topics", name=TOPIC, partitions=1)
+    api("POST", "/topics", name="failed", partitions=1, configs={"errors.deadletterqueue.group.enable": True})
+    api("POST", "/consumers", topic=TOPIC, consumer=GROUP, shared=True, lock_ms=60_000, dead_letter_topic="failed")
+    for _ in range(10):
+        api("POST", f"/topics/{TOPIC}/messages", n=1)
+    _share_group(visitor, api)
+    settings = {"group.id": "modern", "client.id": MARKUP, "group.protocol": "consumer"}
+    with closing(Consumer({"bootstrap.servers": bootstrap, "max.poll.interval.ms": 900_000, **settings})) as consumer:
+        consumer.subscribe([TOPIC])
+        until("the consumer has its partition", lambda: [consumer.poll(0.1), consumer.assignment()][1], WITHIN)
+        visitor.visit("#/groups/modern")
+        visitor.sees("the type of a KIP-848 group", lambda: visitor.figure("Type"), "consumer")
+        visitor.sees("the client of its partition", lambda: visitor.rows(0, 2), [[TOPIC, MARKUP]])
+
+
+def _share_group(visitor, api):
+    def leased(most):
+        messages = api("POST", f"/topics/{TOPIC}/leases?consumer={NAME}&max={most}")["messages"]
+        return [message["receipt"] for message in messages]
+
+    receipts = leased(6)
+    api("POST", f"/topics/{TOPIC}/acks?consumer={NAME}", reject=receipts[:1], release=receipts[1:3])
+    visitor.visit(f"#/groups/{NAME}")
+    counts = [["1", "10", "6", "3", "2", "1", "1"]]
+    visitor.sees("the records of a share group's partition", lambda: visitor.rows(*range(2, 9)), counts)
+    titles = ("Type", "Waiting", "Locked", "Retried", "Dead-lettered")
+    visitor.sees("their sums", lambda: [*map(visitor.figure, titles)], ["share", "6", "3", "2", "1"])
+    visitor.check_no_markup("the name of a share group")
+    visitor.visit(f"#/topics/{TOPIC}/groups")
+    visitor.sees("a share group in a list", lambda: visitor.rows(0, 1, 4), [[GROUP, "share", "9"]])
+
+    visitor.visit(f"#/groups/{NAME}/configs?q=count.limit")
+    visitor.click("Change", "#page td button")
+    visitor.completes("that a config of a group is changed", "was changed", value=7)
+    visitor.sees("its new value", lambda: visitor.rows(1, 2), [["7", "set"]])
+    visitor.click("Reset offsets")
+    visitor.submit(to="latest")
+    visitor.reads("what a reset of a share group would do", ".preview", "forgets its locks")
+    visitor.completes("that a share group is reset", "were reset")
+    visitor.sees("that nothing waits any more", lambda: visitor.figure("Lag"), "0")
