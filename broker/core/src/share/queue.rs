@@ -18,8 +18,8 @@ use crate::service::share::{
 /// While this many ranges of records wait for the dead-letter topic, the group acquires nothing. With the limit of locks, that
 /// bounds the replicated state.
 pub const ARCHIVING_RANGES_MAX: usize = 4_096;
-/// How many ranges of accepted records keep their owner, who may repeat the acknowledgement.
-const ACCEPTED_RANGES_MAX: usize = 1_024;
+/// For how many ranges of settled records the leader remembers who has accepted them, and may repeat that.
+const REMEMBERED_RANGES_MAX: usize = 1_024;
 /// The end of all offsets.
 const END: Offset = Offset::new(i64::MAX);
 
@@ -70,7 +70,8 @@ pub(super) struct Queue {
     /// Their locks have ended, and the outcome is not committed yet.
     settling: RangeSet<Offset>,
     archiving: RangeMap<Offset, Cause>,
-    accepted: RangeMap<Offset, LockOwner>,
+    /// Who has accepted the newest records that this leader has settled. `None` if they are archived.
+    remembered: RangeMap<Offset, Option<LockOwner>>,
     /// The number of offsets in `locks` and `settling`.
     held: u64,
     /// No lock ends earlier.
@@ -87,7 +88,7 @@ impl Queue {
             locks: RangeMap::new(),
             settling: RangeSet::new(),
             archiving: RangeMap::new(),
-            accepted: RangeMap::new(),
+            remembered: RangeMap::new(),
             held: 0,
             next_deadline: None,
             outcomes: Vec::new(),
@@ -216,7 +217,7 @@ impl Queue {
             match kind {
                 AcknowledgeType::Gap => self.unlock(offsets, Outcome::Settled),
                 AcknowledgeType::Accept => {
-                    self.note_accepted(offsets.clone(), *owner);
+                    self.remember(offsets.clone(), Some(*owner));
                     self.unlock(offsets, Outcome::Settled);
                 }
                 AcknowledgeType::Release => self.unlock(offsets, self.failure(lock)),
@@ -267,7 +268,8 @@ impl Queue {
         match outcome {
             Outcome::Failed(failures) => self.available.insert(offsets, failures),
             Outcome::Archiving(cause) => self.archiving.insert(offsets, cause),
-            Outcome::Settled | Outcome::Archived | Outcome::DeadLettered => {}
+            Outcome::Archived | Outcome::DeadLettered => self.remember(offsets, None),
+            Outcome::Settled => {}
         }
     }
 
@@ -300,25 +302,25 @@ impl Queue {
         if self.policy.has_dead_letters { Outcome::Archiving(cause) } else { Outcome::Archived }
     }
 
-    fn note_accepted(&mut self, offsets: Range<Offset>, owner: LockOwner) {
-        while self.accepted.len() >= ACCEPTED_RANGES_MAX
-            && let Some((oldest, _)) = self.accepted.first_range_value()
+    fn remember(&mut self, offsets: Range<Offset>, accepted_by: Option<LockOwner>) {
+        while self.remembered.len() >= REMEMBERED_RANGES_MAX
+            && let Some((oldest, _)) = self.remembered.first_range_value()
         {
-            self.accepted.remove(oldest.clone());
+            self.remembered.remove(oldest.clone());
         }
-        self.accepted.insert(offsets, owner);
+        self.remembered.insert(offsets, accepted_by);
     }
 
     fn has_accepted(&self, owner: LockOwner, offsets: &Range<Offset>) -> bool {
-        let found = self.accepted.get_key_value(&offsets.start);
-        found.is_some_and(|(accepted, by)| *by == owner && offsets.end <= accepted.end)
+        let found = self.remembered.get_key_value(&offsets.start);
+        found.is_some_and(|(accepted, by)| *by == Some(owner) && offsets.end <= accepted.end)
     }
 
-    /// Whether unlocked records are settled, and not by a member of this leader that it still knows.
+    /// Whether unlocked records are settled, and as far as it remembers not by this leader.
     fn is_settled(&self, offsets: &Range<Offset>) -> bool {
         !(self.available.overlaps(offsets)
             || self.settling.overlaps(offsets)
             || self.archiving.overlaps(offsets)
-            || self.accepted.overlaps(offsets))
+            || self.remembered.overlaps(offsets))
     }
 }

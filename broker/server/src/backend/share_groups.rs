@@ -1,5 +1,6 @@
 //! The members of share groups, and the offsets at which the groups begin.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,9 +27,37 @@ impl ClusterBackend {
 
     /// Deletes a share group that has no members. The leaders of its partitions then drop their state.
     pub async fn delete_share_group(&self, group: &GroupName) -> Result<(), GroupError> {
+        self.check_dead_letters(group, |_| true).await?;
         self.share_coordinator.change_empty(self, group, GroupChange::Delete).await?;
         tracing::info!(?group, "delete a share group");
         Ok(())
+    }
+
+    /// Refuses to drop a group's state in topics while it has records that wait for the dead-letter topic.
+    async fn check_dead_letters(
+        &self,
+        group: &GroupName,
+        is_dropped: impl Fn(&TopicId) -> bool,
+    ) -> Result<(), GroupError> {
+        let metadata = self.metadata();
+        let (Some(found), Some(target)) =
+            (metadata.share_group(group.as_str()), metadata.group_configs(group.as_str()).dead_letter_topic)
+        else {
+            return Ok(());
+        };
+        self.tenure(group)?;
+        let topics = found.topics().filter(is_dropped).filter_map(|id| metadata.topic_by_id(id));
+        let partitions: Vec<_> =
+            topics.flat_map(|topic| topic.numbered().map(|(id, _)| (topic.id, id))).collect();
+        let progress = self.gather_progress(group.as_str(), &partitions).await;
+        match progress.into_iter().map(|it| it.map(|it| it.archiving)).sum::<Result<u64, _>>() {
+            Ok(0) => Ok(()),
+            Ok(waiting) => Err(GroupError::InvalidRequest(format!(
+                "{waiting} records wait for the dead-letter topic '{target}': repair that, or delete the group's \
+                 errors.deadletterqueue.topic.name to give them up"
+            ))),
+            Err(_) => Err(GroupError::Unavailable),
+        }
     }
 
     fn offsets_partition(&self, group: &GroupName) -> Result<Arc<GroupPartition>, GroupError> {
@@ -65,7 +94,8 @@ impl ShareGroups for ClusterBackend {
         group: GroupName,
         resets: Vec<OffsetReset>,
     ) -> Result<(), GroupError> {
-        let partitions = resets.len();
+        let (partitions, topics) = (resets.len(), resets.iter().map(|it| it.topic).collect::<BTreeSet<_>>());
+        self.check_dead_letters(&group, |topic| topics.contains(topic)).await?;
         self.share_coordinator.change_empty(self, &group, GroupChange::Reset(resets)).await?;
         tracing::info!(?group, partitions, "reset the offsets of a share group");
         Ok(())
@@ -73,6 +103,7 @@ impl ShareGroups for ClusterBackend {
 
     async fn delete_share_offsets(&self, group: GroupName, topics: Vec<TopicId>) -> Result<(), GroupError> {
         let count = topics.len();
+        self.check_dead_letters(&group, |topic| topics.contains(topic)).await?;
         self.share_coordinator.change_empty(self, &group, GroupChange::DeleteOffsets(topics)).await?;
         tracing::info!(?group, topics = count, "delete the offsets of a share group");
         Ok(())

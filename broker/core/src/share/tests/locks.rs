@@ -88,8 +88,8 @@ fn a_lock_does_not_expire_while_its_acceptance_is_replicated() {
 
 #[test]
 fn a_repeated_acceptance_waits_for_the_first_one() {
-    let mut bench = Bench::new(&[3], POLICY);
-    bench.acquire(ANN, 3);
+    let mut bench = Bench::new(&[4], POLICY);
+    bench.acquire(ANN, 4);
     let number = bench.acknowledge(ANN, 0..1, Accept).expect("locked");
     assert_eq!(bench.acknowledge(ANN, 0..1, Accept), Ok(number));
     assert!(bench.leader.committed() < number);
@@ -111,6 +111,9 @@ fn a_repeated_acceptance_waits_for_the_first_one() {
     bench.acquire(BOB, 1);
     bench.settle(BOB, 2..3, Accept);
     assert_eq!(again(&mut bench, 2..3, 1), lost(2), "another member has accepted it");
+    bench.acquire(BOB, 1);
+    bench.settle(BOB, 3..4, Reject);
+    assert_eq!(again(&mut bench, 3..4, 1), lost(3), "another member has rejected it");
 }
 
 /// KAFKA-19972, KAFKA-17541.
