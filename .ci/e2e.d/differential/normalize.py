@@ -36,6 +36,7 @@ _NAMES += ("PartitionIndex", "Partition", "PartitionId", "Index", "Key")
 # The order of these arrays means nothing, and their elements have no unique names.
 _SETS = {
     "Resources",
+    "ConfigResources",
     "Acls",
     "MatchingAcls",
     "Entries",

@@ -15,7 +15,7 @@ lowest and its highest version, with null, empty, negative, unknown and repeated
 difference in the responses. The test fails if it finds another one, or if one of these is gone.
 
 Both clusters have one broker. The test does not compare the wording of error messages, the order of named elements, or
-the exact value of ids, leader epochs and free disk space. What differs only in large or failing clusters is in
+the exact value of ids, epochs and free disk space. What differs only in large or failing clusters is in
 [limits](limits.md), [known limitations](../operate/limitations.md) and
 [consumer groups](../consumer-groups.md#where-we-differ-from-kafka).
 """

@@ -70,6 +70,7 @@ VERSIONS = {
     "ListTransactions": (0, 1),
     "ConsumerGroupHeartbeat": (0, 1),
     "ConsumerGroupDescribe": (0, 1),
+    "ListConfigResources": (0, 1),
     "ShareGroupHeartbeat": (1, 1),
     "ShareGroupDescribe": (1, 1),
     "ShareFetch": (1, 2),

@@ -18,12 +18,14 @@ def quota(report: Report, admin: Admin, library: Library) -> None:
     admin.cluster.broker("quota", "set", "ANONYMOUS", "--client-id", f"{queue.name}/slow.", "--read", "10000")
     before = _throttled(admin)
     queue.write(*["." * 1000] * 130)
-    queue.join("slow")
+    worker = queue.join("slow")
     queue.wait_settled(130)
     queue.write("accept")
     queue.wait_settled(131)
     queue.close()
-    report.check(f"{library.name}: a fetch quota delays a share consumer", _throttled(admin) > before)
+    # Java and franz-go pause when they are told to. The broker holds back the requests of librdkafka.
+    is_delayed = _throttled(admin) > before if library.name == "librdkafka" else worker.words("throttled")
+    report.check(f"{library.name}: a fetch quota delays a share consumer", is_delayed)
     queue.check(report, "which still accepts each record", queue.accepted(), list(range(131)))
 
 

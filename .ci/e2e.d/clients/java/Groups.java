@@ -134,6 +134,11 @@ public class Groups {
                 return;
             }
             event("got", records.stream().map(it -> it.offset() + ":" + it.deliveryCount().orElseThrow()).toList());
+            consumer.metrics().forEach((name, metric) -> {
+                if (name.name().equals("fetch-throttle-time-max") && (double) metric.metricValue() > 0) {
+                    event("throttled", List.of(metric.metricValue().toString()));
+                }
+            });
             List<String> verdicts = new ArrayList<>();
             for (var record : records) {
                 AcknowledgeType verdict = verdict(record);

@@ -211,6 +211,7 @@ def forbidden_requests(s: Script) -> dict[str, Message]:
         },
         "DescribeCluster": {"IncludeClusterAuthorizedOperations": True},
         "DescribeProducers": {"Topics": indexes},
+        "ListConfigResources": {},
     }
 
 

@@ -1,8 +1,8 @@
-"""DescribeConfigs, AlterConfigs and IncrementalAlterConfigs for groups."""
+"""DescribeConfigs, AlterConfigs and IncrementalAlterConfigs for groups, and ListConfigResources."""
 
 from ..script import Script
-from .configs import APPEND, DELETE, GROUP, SET, change, read_back, replace
-from .requests import describe_configs
+from .configs import APPEND, BROKER_LOGGER, DELETE, GROUP, SET, change, read_back, replace
+from .requests import BROKER, TOPIC, describe_configs
 
 DEAD_LETTERS = "errors.deadletterqueue.topic.name"
 TAKES_DEAD_LETTERS = {"errors.deadletterqueue.group.enable": "true"}
@@ -48,26 +48,39 @@ def operations(s: Script) -> None:
     s.ask("DescribeConfigs", "an empty group id", **describe_configs("", RESET, kind=GROUP))
     limit = "share.delivery.count.limit"
     for title, group, changes in [
-        ("two configs of a group", "tuned", [(RESET, SET, "earliest"), (limit, SET, "3")]),
-        ("a valid and an invalid config of a group", "tuned", [(RESET, SET, "latest"), (limit, SET, "0")]),
-        ("a repeated config of a group", "tuned", [(limit, SET, "4"), (limit, SET, "5")]),
-        ("a null config of a group", "tuned", [(limit, SET, None)]),
-        ("appending to a config of a group", "tuned", [(RESET, APPEND, "latest")]),
-        ("deleting an unknown config of a group", "tuned", [("nope", DELETE, None)]),
+        ("two configs of a group", "adjusted", [(RESET, SET, "earliest"), (limit, SET, "3")]),
+        ("a valid and an invalid config of a group", "adjusted", [(RESET, SET, "latest"), (limit, SET, "0")]),
+        ("a repeated config of a group", "adjusted", [(limit, SET, "4"), (limit, SET, "5")]),
+        ("a null config of a group", "adjusted", [(limit, SET, None)]),
+        ("appending to a config of a group", "adjusted", [(RESET, APPEND, "latest")]),
+        ("deleting an unknown config of a group", "adjusted", [("nope", DELETE, None)]),
         ("an empty group id", "", [(RESET, SET, "earliest")]),
     ]:
         s.ask("IncrementalAlterConfigs", title, Resources=[change(group, *changes, kind=GROUP)])
-    trial = [change("tuned", (limit, SET, "9"), kind=GROUP)]
+    trial = [change("adjusted", (limit, SET, "9"), kind=GROUP)]
     s.ask("IncrementalAlterConfigs", "validating a config of a group", Resources=trial, ValidateOnly=True)
-    wanted = describe_configs("tuned", RESET, limit, kind=GROUP)
+    wanted = describe_configs("adjusted", RESET, limit, kind=GROUP)
     s.ask("DescribeConfigs", "a group with configs", IncludeSynonyms=True, **wanted)
-    s.ask("ListGroups", "a group that has only configs", only=[".", "Groups[tuned]"])
-    s.ask("DeleteGroups", "a group that has only configs", GroupsNames=["tuned"])
-    deletion = [change("tuned", (RESET, DELETE, None), kind=GROUP)]
+    s.ask("ListGroups", "a group that has only configs", only=[".", "Groups[adjusted]"])
+    s.ask("DeleteGroups", "a group that has only configs", GroupsNames=["adjusted"])
+    deletion = [change("adjusted", (RESET, DELETE, None), kind=GROUP)]
     s.ask("IncrementalAlterConfigs", "deleting a config of a group", Resources=deletion)
-    read_back(s, "deleting a config of a group", "tuned", RESET, limit, kind=GROUP)
-    s.ask("AlterConfigs", "a group", Resources=[replace("tuned", {RESET: "earliest"}, kind=GROUP)])
-    read_back(s, "replacing the configs of a group", "tuned", RESET, limit, kind=GROUP)
+    read_back(s, "deleting a config of a group", "adjusted", RESET, limit, kind=GROUP)
+    s.ask("AlterConfigs", "a group", Resources=[replace("adjusted", {RESET: "earliest"}, kind=GROUP)])
+    read_back(s, "replacing the configs of a group", "adjusted", RESET, limit, kind=GROUP)
 
 
-SCENARIOS = [values, operations]
+def listing(s: Script) -> None:
+    some = [".", *(f"ConfigResources[{name}]" for name in ("1", "1#2", "plain", "adjusted", "untouched"))]
+    s.ask("ListConfigResources", "all types", only=some)
+    for title, types in {
+        "groups": [GROUP],
+        "topics, twice": [TOPIC, TOPIC],
+        "brokers": [BROKER],
+        "loggers": [BROKER_LOGGER],
+        "an unknown type": [GROUP, 99],
+    }.items():
+        s.ask("ListConfigResources", title, since=1, only=some, ResourceTypes=types)
+
+
+SCENARIOS = [values, operations, listing]

@@ -47,6 +47,7 @@ def acknowledgements(s: Script) -> None:
     ann.acknowledge("each type", (0, 3, ACCEPT, RELEASE, REJECT, GAP))
     bob.fetch("a released record")
     ann.acknowledge("a record before the start offset", (0, 0, ACCEPT))
+    bob.acknowledge("the record of another member before the start offset", (0, 0, ACCEPT))
     ann.acknowledge("a rejected record", (2, 2, ACCEPT))
     ann.acknowledge("an accepted record", (4, 4, ACCEPT))
     ann.acknowledge("an accepted record again", (4, 4, ACCEPT))
@@ -64,15 +65,16 @@ def acknowledgements(s: Script) -> None:
 
 def limits(s: Script) -> None:
     ann = Worker.of_new_queue(s, "portions")
-    write(s, "portions", *[4] * 8)
+    write(s, "portions", *[4] * (6 if s.highest else 4))
     batches = {"hiding": ["*.Content[*"]}
     ann.fetch("fewer records than a batch has", MaxRecords=1, **batches)
-    ann.fetch("a record limit within the second batch", MaxRecords=5, **batches)
     ann.fetch("fewer bytes than a batch has", MaxBytes=1, **batches)
     ann.fetch("a batch size", MaxRecords=8, BatchSize=4, **batches)
     ann.fetch("a strict record limit", MaxRecords=1, **BY_RECORDS, **batches)
     ann.fetch("a strict record limit within the next batch", MaxRecords=5, **BY_RECORDS, **batches)
+    write(s, "portions", 4, 4, 4, 4)
     ann.fetch_nothing("no records are wanted", MaxRecords=0, BatchSize=0)
+    ann.fetch("a record limit within a later batch", MaxRecords=9)
 
     bob = Worker.of_new_queue(s, "crowded", {"share.partition.max.record.locks": "100"})
     write(s, "crowded", 50, 50, 50)
@@ -148,4 +150,11 @@ def dead_letters(s: Script) -> None:
         s.ask("Fetch", f"{name} dead letters", only=["*.Content[*"], **fetch(s, letters))
 
 
-SCENARIOS = [acknowledgements, limits, deliveries, starts, transactions, dead_letters]
+def features(s: Script) -> None:
+    """These do not depend on the version."""
+    if s.highest:
+        for scenario in (deliveries, starts, transactions, dead_letters):
+            scenario(s)
+
+
+SCENARIOS = [acknowledgements, limits, features]

@@ -38,10 +38,15 @@ func (m *member) event(kind string, words ...string) {
 	fmt.Printf("event: %s %s %s\n", m.name, kind, strings.Join(words, " "))
 }
 
+func (m *member) OnBrokerThrottle(_ kgo.BrokerMetadata, pause time.Duration, _ bool) {
+	m.event("throttled", pause.String())
+}
+
 func (m *member) client(options ...kgo.Opt) *kgo.Client {
 	options = append(options,
 		kgo.SeedBrokers(strings.Split(os.Args[1], ",")...),
 		kgo.ClientID(m.name),
+		kgo.WithHooks(m),
 		kgo.ConsumeTopics(m.topic),
 		kgo.FetchMaxWait(500*time.Millisecond),
 		kgo.MetadataMinAge(100*time.Millisecond),
