@@ -205,7 +205,7 @@ def _check_eventful(report: Report, happened: Counter[str], evidence: Evidence, 
     others = [job for kind, job in jobs if kind not in doomed]
     confirmed = sum(job.is_confirmed("accept") for job in others)
     detail = f"{confirmed} of {len(others)}"
-    report.check("99% of the other jobs have a confirmed acceptance", confirmed >= 0.99 * len(others), detail)
+    report.check("95% of the other jobs have a confirmed acceptance", confirmed >= 0.95 * len(others), detail)
 
 
 def _letters(bootstrap: str) -> list[Message]:

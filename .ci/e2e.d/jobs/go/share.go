@@ -34,7 +34,7 @@ func (q *shareQueue) client(options ...kgo.Opt) *kgo.Client {
 }
 
 func (q *shareQueue) fill(jobs int) {
-	// A broker sends whole batches, also to a worker that gets one record of them.
+	// Kafka sends whole batches, also to a worker that gets one record of them.
 	batchBytes := int32(16 << 10)
 	if q.held == 1 {
 		batchBytes = 1 << 10
