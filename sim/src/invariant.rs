@@ -120,6 +120,8 @@ invariants! {
     X14 = "offsets commit with the records of their transaction, and never replace newer ones",
     /// No transaction stays open in a partition, a group or the coordinator, although its producer is gone.
     X15 = "once faults end, every last stable offset reaches its high watermark",
+    /// A member that the log has removed does not count: it is fenced, and finds out with its next heartbeat.
+    X16 = "a partition has at most one owner among the answered heartbeats",
 }
 
 impl fmt::Display for Invariant {

@@ -94,6 +94,17 @@ fn mistakes_in_transactions_are_found() {
     }
 }
 
+#[test]
+fn groups_of_the_consumer_protocol_break_no_invariant_unless_they_have_a_mistake() {
+    let seeds = |count: u64| format!("848000000000..{}", 848_000_000_000 + count);
+    let (code, out) = sim(&["swarm", "--seeds", &seeds(5)]);
+    assert_eq!(code, Some(0), "{out}");
+    for (mutant, invariant) in [("m144", "X16"), ("m145", "X16"), ("m146", "X9")] {
+        let (code, out) = sim(&["swarm", "--seeds", &seeds(50), "--mutant", mutant]);
+        assert!(code == Some(1) && out.contains(invariant), "{out}");
+    }
+}
+
 /// The leader has 850 entries to copy, one at a time. That took longer than a fixed time for healing.
 #[test]
 fn a_long_backlog_in_a_small_window_gets_the_time_that_it_needs() {

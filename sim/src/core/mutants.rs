@@ -10,7 +10,9 @@ use std::fmt;
 use raft_core_mutated::mutant::{self, MutantInfo};
 
 use super::{Recorder, Setup};
-use crate::full::{self, FULL_TIER_MUTANTS, Mutant, RunOptions, Summary, TRANSACTIONS_FROM};
+use crate::full::{
+    self, FULL_TIER_MUTANTS, Mutant, RunOptions, SUBSCRIBERS_FROM, Summary, TRANSACTIONS_FROM,
+};
 use crate::invariant::Invariant;
 
 /// The name of a mutant that does not exist.
@@ -109,11 +111,11 @@ fn broken_invariant(mutant: Option<u8>, of: u8, seed: u64) -> Option<Invariant> 
 pub fn hunt(number: u8, effort: &Effort) -> Verdict {
     let mut seeds = Vec::new();
     let mut invariants = BTreeMap::new();
-    // These seeds have transactions without the mutant, too.
-    let first = if Mutant::of_full_tier(number).is_some_and(Mutant::needs_transactions) {
-        TRANSACTIONS_FROM
-    } else {
-        0
+    // These seeds have the same applications without the mutant, too.
+    let first = match Mutant::of_full_tier(number) {
+        Some(mutant) if mutant.needs_transactions() => TRANSACTIONS_FROM,
+        Some(mutant) if mutant.needs_subscribers() => SUBSCRIBERS_FROM,
+        _ => 0,
     };
     for restart in 0..effort.restarts {
         let found = (0..effort.max_seeds).find_map(|tried| {

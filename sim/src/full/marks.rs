@@ -28,4 +28,8 @@ marks! {
     OldGenerationRefused = "a group refused the offsets of a transaction of an old member",
     FetchOvertaken = "a pass overtook a fetch with read_committed",
     AbortedBatchAtLimit = "a pass ended with an aborted batch, and left a marker in its place",
+    GroupConverted = "a running classic group was converted to the consumer protocol",
+    PartitionHandedOver = "a member of the consumer protocol gave up a partition",
+    EpochMissed = "such a member lost the answer with its new epoch, and went on",
+    TargetInDoubt = "a coordinator's metadata lacked a partition that a member had",
 }

@@ -25,8 +25,8 @@ mod report;
 mod trace;
 mod worker;
 
-pub(crate) use cluster::TRANSACTIONS_FROM;
 pub use cluster::{MIN_STEPS, RunOptions};
+pub(crate) use cluster::{SUBSCRIBERS_FROM, TRANSACTIONS_FROM};
 pub use marks::{FullMarks, Mark as FullMark};
 pub(crate) use mutant::FULL_TIER_MUTANTS;
 pub use mutant::{Mutant, UnknownMutant};

@@ -153,6 +153,16 @@ pub enum Mutant {
     M141,
     /// A cleaner knows only the markers below its limit, and keeps the records of a transaction that is aborted above it.
     M142,
+    /// A coordinator tells a member its partitions before the log has them. The next coordinator gives them to another one.
+    M143,
+    /// A new coordinator does not know that a member still uses them, and hands them out.
+    M144,
+    /// A partition goes to its next owner as soon as the last one has been told to give it up.
+    M145,
+    /// A coordinator computes a target only when members change. Nobody reads a topic that is created later.
+    M146,
+    /// A new coordinator knows both the member that has left and the next owner of its partitions.
+    M147,
 }
 
 /// The bugs that only this tier has, for lists. Each is a rule that a simpler log or application leaves out.
@@ -619,6 +629,41 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "Redpanda #7143",
         "X10",
     ),
+    info(
+        143,
+        "assignment answered from memory",
+        "A coordinator tells a member its partitions before the log has them. The next coordinator gives them to another one.",
+        "Redpanda #6018",
+        "X16",
+    ),
+    info(
+        144,
+        "partitions to give up not stored",
+        "A new coordinator does not know that a member still uses them, and hands them out.",
+        "KIP-848, on the member's current assignment",
+        "X16",
+    ),
+    info(
+        145,
+        "revocation not awaited",
+        "A partition goes to its next owner as soon as the last one has been told to give it up.",
+        "KAFKA-16147",
+        "X16",
+    ),
+    info(
+        146,
+        "new partitions not noticed",
+        "A coordinator computes a target only when members change. Nobody reads a topic that is created later.",
+        "KIP-848, on subscription metadata",
+        "X9",
+    ),
+    info(
+        147,
+        "removal of a member not stored",
+        "A new coordinator knows both the member that has left and the next owner of its partitions.",
+        "KIP-848, on tombstones",
+        "X16",
+    ),
 ];
 
 const fn info(
@@ -633,7 +678,7 @@ const fn info(
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 68] = [
+    pub const ALL: [Mutant; 73] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -702,6 +747,11 @@ impl Mutant {
         Self::M140,
         Self::M141,
         Self::M142,
+        Self::M143,
+        Self::M144,
+        Self::M145,
+        Self::M146,
+        Self::M147,
     ];
 
     /// Whether the bug is one of moving partitions.
@@ -718,6 +768,11 @@ impl Mutant {
     /// Whether the bug is one of transactions.
     pub(crate) fn needs_transactions(self) -> bool {
         (Self::M119 as u8..=Self::M142 as u8).contains(&(self as u8))
+    }
+
+    /// Whether the bug is one of the consumer protocol.
+    pub(crate) fn needs_subscribers(self) -> bool {
+        (Self::M143 as u8..=Self::M147 as u8).contains(&(self as u8))
     }
 
     /// Whether the bug is one of a machine on disk.

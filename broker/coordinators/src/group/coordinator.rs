@@ -214,7 +214,7 @@ impl GroupCoordinator {
         self.group_type(group).map_or(GroupError::NotFound, GroupError::OtherType)
     }
 
-    /// Takes the metadata, unless it knows a later version. Call it before the requests of members.
+    /// Takes the metadata that this broker has now. Call it before the requests of members.
     pub fn see(&mut self, view: Arc<dyn ClusterView>) {
         self.consumers.see(view);
     }

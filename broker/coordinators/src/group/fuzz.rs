@@ -1,6 +1,6 @@
 //! Logs and snapshots that no coordinator writes.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use broker_core::participant::{Begin, MarkerCount};
@@ -14,17 +14,20 @@ use manager_metadata::{PartitionId, TopicId, TopicName};
 use raft_core::{LogId, LogIndex, Term, Time};
 use raft_net::{Body, LogMachine};
 
-use super::store::{Command, Entry, Membership, StoredGeneration, StoredMember};
-use super::{GroupCoordinator, GroupMachine, GroupReader, Settings};
-use crate::coordinator::{Coordinator, LogTime};
+use super::store::{
+    ClassicProtocol, Command, Entry, Interest, Membership, StoredConsumer, StoredGeneration, StoredMember,
+};
+use super::{FixedView, GroupCoordinator, GroupMachine, GroupReader, KnownTopic, Request, Settings};
+use crate::coordinator::{Coordinator, LogTime, Ticket};
+
+fn topic() -> GroupTopic {
+    GroupTopic { id: TopicId::new(uuid::Uuid::from_u128(7)), name: TopicName::new("lines").expect("a name") }
+}
 
 /// An entry with each command.
 static ENTRIES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
     let group = || GroupName::new("g");
-    let topic = GroupTopic {
-        id: TopicId::new(uuid::Uuid::from_u128(7)),
-        name: TopicName::new("lines").expect("a name"),
-    };
+    let topic = topic();
     let partition = PartitionId::new(1);
     let committed = CommittedOffset { offset: Offset::new(9), leader_epoch: None, metadata: "m".to_owned() };
     let member = StoredMember {
@@ -34,9 +37,11 @@ static ENTRIES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
         client_host: "h".to_owned(),
         session_timeout: Duration::from_secs(6),
         rebalance_timeout: Duration::from_secs(60),
-        // Version 0, and the topic "lines".
-        metadata: Bytes::from_static(b"\0\0\0\0\0\x01\0\x05lines"),
-        assignment: Bytes::from_static(b"all"),
+        // Version 3, the topic "lines", no user data, partition 0 of it, generation 1 and a rack.
+        metadata: Bytes::from_static(
+            b"\0\x03\0\0\0\x01\0\x05lines\0\0\0\0\0\0\0\x01\0\x05lines\0\0\0\x01\0\0\0\0\0\0\0\x01\0\x01r",
+        ),
+        assignment: Bytes::from_static(b"\0\x03\0\0\0\x01\0\x05lines\0\0\0\x01\0\0\0\x01\0\0\0\0"),
     };
     let generation = StoredGeneration {
         generation: Generation::ZERO.next(),
@@ -49,7 +54,24 @@ static ENTRIES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
     };
     let offsets = TopicOffsets { topic: topic.clone(), partitions: vec![(partition, committed)] };
     let txn = Txn { producer: ProducerIdentity { id: 1, epoch: 0 }, number: 0 };
+    let first = Generation::ZERO.next();
+    let consumer = StoredConsumer {
+        instance: Some(InstanceId::new("i")),
+        interest: Interest {
+            topics: ["lines".to_owned()].into(),
+            pattern: Some("l.*".to_owned()),
+            viewer: Some(Viewer { user: None, address: [127, 0, 0, 1].into() }),
+            assignor: Some(Assignor::Range),
+        },
+        classic: Some(ClassicProtocol { name: ProtocolName::new("range"), version: 3 }),
+        epoch: first,
+        assigned: [((topic.id, partition), first)].into(),
+        revoking: [((topic.id, PartitionId::new(0)), first)].into(),
+        ..StoredConsumer::default()
+    };
+    let members = [(MemberId::new("a"), Some(consumer)), (MemberId::new("b"), None)].into();
     let commands = [
+        Command::ChangeMembers { group: group(), epoch: first, members },
         Command::CommitTxnOffsets {
             group: group(),
             begin: Begin { txn, asked_at: MarkerCount(0) },
@@ -116,6 +138,7 @@ fn read(reader: &GroupReader) {
         let names: Vec<GroupName> = coordinator.list().into_iter().map(|listed| listed.group).collect();
         for group in names {
             let _ = (coordinator.describe(&group), store.fetch(&group, None), store.producers());
+            join(&mut coordinator, &group);
         }
         let _ = store.expirable(LogTime::from_millis(u64::MAX), Duration::from_secs(1), 10);
         if let Some(deadline) = coordinator.next_deadline() {
@@ -123,4 +146,30 @@ fn read(reader: &GroupReader) {
             while coordinator.next_output().is_some() {}
         }
     });
+}
+
+/// Converts a classic group if that is possible, and assigns the partitions.
+fn join(coordinator: &mut GroupCoordinator, group: &GroupName) {
+    let topics = vec![KnownTopic { topic: topic(), partitions: 3 }];
+    let view = Arc::new(FixedView { topics, ..FixedView::default() });
+    coordinator.see(view.clone());
+    let heartbeat = ConsumerHeartbeat {
+        group: group.clone(),
+        member: MemberId::new("new"),
+        instance: Some(InstanceId::new("i")),
+        presence: Presence::Joins,
+        client: ClientInfo::default(),
+        viewer: None,
+        rack: None,
+        rebalance_timeout: None,
+        topics: Some(["lines".to_owned()].into()),
+        pattern: None,
+        assignor: None,
+        owned: None,
+    };
+    coordinator.handle(Time::ZERO, Ticket(1), Request::ConsumerHeartbeat(heartbeat));
+    if let Some(job) = coordinator.begin_assignment(Time::ZERO, group) {
+        coordinator.end_assignment(Time::ZERO, &job, Some(job.run(&*view, false)));
+    }
+    let _ = coordinator.describe_consumers(group);
 }

@@ -18,7 +18,7 @@ pub struct KnownTopic {
 
 /// One version of the cluster's metadata. It may be out of date.
 pub trait ClusterView: Debug + Send + Sync + 'static {
-    /// Rises with each change.
+    /// Differs after each change.
     fn version(&self) -> u64;
 
     /// The topic with this name.

@@ -1,5 +1,7 @@
 //! Groups over a TCP connection: each request and response in every served version.
 
+mod consumer_protocol;
+
 use broker_core::service::Catalog;
 use bytes::Bytes;
 use kafka_protocol::messages::delete_groups_request::DeleteGroupsRequest;
@@ -107,13 +109,13 @@ async fn tools_see_groups_and_their_members_in_every_served_version() {
     let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
     let mut client = server.client().await;
     join(&mut client, 5, "busy").await;
-    for version in 0..=5 {
+    for version in 0..=6 {
         let names = vec![group("busy"), group("none"), group("busy")];
         let described =
             client.call(version, &DescribeGroupsRequest::default().with_groups(names)).await.groups;
         let states: Vec<_> =
             described.iter().map(|found| (found.error_code, found.group_state.as_str())).collect();
-        assert_eq!(states, [(0, "Stable"), (0, "Dead")]);
+        assert_eq!(states, [(0, "Stable"), (if version < 6 { 0 } else { 69 }, "Dead")]);
         assert_eq!(
             (described[0].protocol_type.as_str(), described[0].protocol_data.as_str()),
             ("consumer", "range")

@@ -115,7 +115,7 @@ impl Groups for ClusterBackend {
     }
 
     async fn list_groups(&self) -> Result<Vec<ListedGroup>, GroupError> {
-        let mut groups = Vec::new();
+        let mut groups = self.listed_share_groups()?;
         for partition in self.registry().group_partitions() {
             match partition.runtime().map_err(GroupError::from) {
                 Ok(runtime) => groups.extend(runtime.list()?),
@@ -139,6 +139,9 @@ impl Groups for ClusterBackend {
     }
 
     async fn delete_group(&self, group: GroupName) -> Result<(), GroupError> {
+        if self.metadata().share_group(group.as_str()).is_some() {
+            return self.delete_share_group(&group).await;
+        }
         self.group_runtime(&group)?.delete_group(group).await
     }
 }

@@ -11,6 +11,7 @@ mod metadata;
 pub(crate) mod partition;
 mod reassignments;
 mod share_starts;
+pub(crate) mod subscribers;
 pub(crate) mod transactions;
 pub(crate) mod txn_offsets;
 pub(crate) mod txn_partition;
@@ -39,6 +40,8 @@ pub(crate) enum App {
     Partition,
     /// A group of consumers that `broker` coordinates.
     Groups,
+    /// A group of `broker` that uses the consumer protocol, or is converted to it.
+    Subscribers,
     /// The store of a transaction coordinator of `broker`.
     TxnStore,
     /// A partition that takes part in its transactions.
@@ -137,6 +140,11 @@ pub(crate) trait Model: Debug {
         None
     }
 
+    /// The members of a group of the consumer protocol. `None` for any other application.
+    fn roster(&self) -> Option<&subscribers::Roster> {
+        None
+    }
+
     /// What the consumers of a compacted partition may rely on. `None` for any other application.
     fn ledger(&mut self) -> Option<&mut compaction::Ledger> {
         None
@@ -154,7 +162,7 @@ impl App {
 
     /// Whether only a coordinator writes to its log.
     pub(crate) fn is_coordinated(self) -> bool {
-        matches!(self, Self::Groups | Self::TxnStore | Self::TxnOffsets)
+        matches!(self, Self::Groups | Self::Subscribers | Self::TxnStore | Self::TxnOffsets)
     }
 
     /// The state machine of a new group, with a known bug if that is one of the application.
@@ -164,6 +172,7 @@ impl App {
             Self::Metadata => metadata::host(),
             Self::Partition => partition::host(mutant),
             Self::Groups => groups::host(mutant),
+            Self::Subscribers => subscribers::host(),
             Self::TxnStore => txn_store::host(),
             Self::TxnPartition => txn_partition::host(mutant),
             Self::TxnOffsets => txn_offsets::host(mutant),
@@ -182,6 +191,7 @@ impl App {
             Self::Metadata => Box::new(metadata::Admins::new(mutant)),
             Self::Partition => Box::new(partition::Producers::new(compaction)),
             Self::Groups => Box::new(groups::Book::default()),
+            Self::Subscribers => Box::new(subscribers::Roster::default()),
             Self::TxnStore => Box::new(txn_store::Decisions),
             Self::TxnPartition => Box::new(txn_partition::Consumers::new(register.clone(), compaction)),
             Self::TxnOffsets => Box::new(txn_offsets::Offsets::new(register.clone())),

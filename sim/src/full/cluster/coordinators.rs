@@ -11,8 +11,8 @@ use broker_coordinators::coordinator::{
     Action, Coordinator, CoordinatorError, Driver, LogTime, NotReplicated, ProposalId,
 };
 use broker_coordinators::group::store::{Applied, Command, Entry};
-use broker_coordinators::group::{self as coordinator, Reply};
 use broker_coordinators::group::{GroupCoordinator, GroupMachine, GroupReader};
+use broker_coordinators::group::{Reply, Request as GroupRequest};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::Leadership;
 use broker_core::service::group::{Generation, GroupError, InstanceId, MemberId};
@@ -344,20 +344,18 @@ impl Cluster {
         let instances = &mut coordinated.instances;
         let client = instances.asks(&request, (running.driver.epoch(), self.groups.arrivals));
         let (request, what) = match request {
-            Request::Join(request) => {
-                (coordinator::Request::Join(request), What::Join(running.driver.epoch()))
-            }
+            Request::Join(request) => (GroupRequest::Join(request), What::Join(running.driver.epoch())),
             Request::Sync(request) => {
                 let (member, instance) = (request.member.clone(), request.instance.clone());
                 let generation = request.generation.unwrap_or_default();
-                (coordinator::Request::Sync(request), What::Sync { generation, member, instance })
+                (GroupRequest::Sync(request), What::Sync { generation, member, instance })
             }
             Request::Commit(number, mut request) => {
                 if let Some((generation, member)) = anyone.filter(|_| self.mutant == Some(Mutant::M37)) {
                     (request.generation, request.member) = (Some(generation), Some(member));
                     request.instance = None;
                 }
-                (coordinator::Request::CommitOffsets(request), What::Commit(number))
+                (GroupRequest::CommitOffsets(request), What::Commit(number))
             }
             Request::Heartbeat(request) => {
                 if let Err(error) = running.driver.coordinator().heartbeat(now, &request) {

@@ -21,6 +21,8 @@ const SMALL_WINDOW_ENTRIES: u64 = 2;
 const AGREEING_FACTOR: u64 = 100;
 /// How long a transaction may stay open in a cluster that commits again: six times the longest timeout of a producer.
 const TRANSACTIONS_END: Micros = 15_000_000;
+/// How long the members of the consumer protocol may take then: several sessions, and a classic rebalance before.
+const SUBSCRIBERS_SETTLE: Micros = 15_000_000;
 /// The interval between two looks at a healed cluster.
 const LOOK: Micros = 20_000;
 /// Faults end at this time, even if too little has happened.
@@ -115,6 +117,7 @@ impl Cluster {
     /// Checks whether the healed cluster has recovered.
     pub(super) fn look(&mut self) -> Checked {
         let (cleaners, transactions) = (self.check_cleaners(), self.check_transactions());
+        let subscribers = self.check_subscribers();
         let Some(healing) = &self.healing else { return Ok(()) };
         let missing = healing.wanted.iter().find(|(group, op)| !self.oracle.clients.is_done(*group, *op));
         let unled = (0..self.plan.groups.len()).find(|at| self.leading(*at).is_none());
@@ -136,8 +139,14 @@ impl Cluster {
                     if self.now >= healing.until + TRANSACTIONS_END && self.oracle.agreement().is_ok() {
                         transactions.clone()?;
                     }
+                    if self.now >= healing.until + SUBSCRIBERS_SETTLE && self.oracle.agreement().is_ok() {
+                        subscribers.clone()?;
+                    }
                     let members = copies.and_then(|()| self.check_members()).and(cleaners).and(transactions);
-                    members.and_then(|()| self.check_consumers()).and_then(|()| self.oracle.agreement())
+                    members
+                        .and_then(|()| self.check_consumers())
+                        .and(subscribers)
+                        .and_then(|()| self.oracle.agreement())
                 }
             };
         match checked {

@@ -20,7 +20,7 @@ use crate::full::machine::Machine;
 use crate::full::marks::Mark;
 use crate::full::mutant::Mutant;
 use crate::full::oracle::Request;
-use crate::full::plan::{Death, GroupPlan, MembershipRequest, Micros};
+use crate::full::plan::{Death, GroupPlan, MembershipRequest, Micros, OFFSETS};
 use crate::full::worker::WithWorker;
 use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream, mix};
@@ -130,7 +130,7 @@ impl Cluster {
         let log = process.node.open_group(process.clock(now), spec);
         let log = log.map_err(|error| wrong(id, group, &error))?;
         process.opened(log.clone());
-        if self.plan.has_transactions() {
+        if self.plan.has_transactions() || self.plan.has_subscribers() && group == OFFSETS {
             self.take_part(host, group, readers.clone(), log.clone());
         }
         if let Some(partition) = readers.partition.filter(|_| self.oracle.model(group).ledger().is_some()) {

@@ -21,6 +21,8 @@ mod participants;
 mod processes;
 mod producers;
 mod runtimes;
+mod subscriber_requests;
+mod subscribers;
 mod tasks;
 mod transactions;
 mod txn_coordinator;
@@ -52,11 +54,15 @@ use events::Event;
 use healing::Healing;
 pub use healing::MIN_STEPS;
 use managers::Managers;
+use subscribers::Subscribers;
 use tasks::{Place, Task};
 use transactions::Transactions;
 
 /// All seeds from this one on have transactions.
 pub(crate) const TRANSACTIONS_FROM: u64 = 1_000_000_000_000;
+
+/// A billion seeds from this one on have a group of the consumer protocol.
+pub(crate) const SUBSCRIBERS_FROM: u64 = 848_000_000_000;
 
 /// A run of the full tier.
 #[derive(Clone, Debug)]
@@ -79,12 +85,21 @@ impl RunOptions {
     fn has_managers(&self) -> bool {
         self.nodes >= 3
             && !self.has_transactions()
+            && !self.has_subscribers()
             && self.mutant.map_or(self.seed % 16 == 7, Mutant::needs_managers)
     }
 
     /// Whether the groups are a transaction coordinator and its participants. This is so in every 32nd seed.
     fn has_transactions(&self) -> bool {
-        self.mutant.map_or(self.seed % 32 == 11 || self.seed >= TRANSACTIONS_FROM, Mutant::needs_transactions)
+        let is_chosen = self.seed % 32 == 11 || self.seed >= TRANSACTIONS_FROM;
+        !self.has_subscribers() && self.mutant.map_or(is_chosen, Mutant::needs_transactions)
+    }
+
+    /// Whether there is a group of the consumer protocol. This is so in every 32nd seed, too.
+    fn has_subscribers(&self) -> bool {
+        let is_chosen = self.seed % 32 == 19 && self.seed < TRANSACTIONS_FROM
+            || (SUBSCRIBERS_FROM..SUBSCRIBERS_FROM + 1_000_000_000).contains(&self.seed);
+        self.mutant.map_or(is_chosen, Mutant::needs_subscribers)
     }
 
     /// Whether partitions are compacted. This is so in even seeds.
@@ -118,6 +133,7 @@ pub(crate) struct Cluster {
     groups: Groups,
     cleaners: Cleaners,
     transactions: Transactions,
+    subscribers: Subscribers,
     summary: Summary,
 }
 
@@ -127,6 +143,7 @@ impl Cluster {
         let plan = Plan::draw(seed, options.nodes.clamp(1, raft_core::MAX_VOTERS));
         let plan = if options.has_managers() { plan.with_managers(seed) } else { plan };
         let plan = if options.has_transactions() { plan.with_transactions(seed) } else { plan };
+        let plan = if options.has_subscribers() { plan.with_subscribers() } else { plan };
         let host = |at: usize| {
             let id = u128::from(mix(seed ^ ((at as u64 + 1) << 32)));
             let replica = ReplicaId::new(NodeId::new(at as u64 + 1), DiskId::new((id << 64) | at as u128));
@@ -176,6 +193,7 @@ impl Cluster {
             groups: Groups::new(seed, &plan.groups),
             cleaners,
             transactions,
+            subscribers: Subscribers::new(seed),
             plan,
             summary,
         }
@@ -195,6 +213,9 @@ impl Cluster {
         if self.plan.has_transactions() {
             self.start_producers();
             self.after(Place::Client, 0, Self::keep_fetching);
+        }
+        if self.plan.has_subscribers() {
+            self.start_subscribers();
         }
         if !self.plan.membership_requests.is_empty() || self.managers.is_some() {
             self.schedule(500_000, Event::Operate);

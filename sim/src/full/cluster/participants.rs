@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_coordinators::group::store::{Applied, Command as GroupCommand};
 use broker_coordinators::group::{GroupCoordinator, GroupStore};
 use broker_coordinators::group::{Reply, Request, Settings};
 use broker_core::participant::Begin;
@@ -48,11 +49,19 @@ impl Hosted for GroupCoordinator {
     const GROUP: GroupId = OFFSETS;
 
     fn settings() -> Settings {
-        Settings { initial_rebalance_delay: Duration::ZERO, ..Settings::default() }
+        Settings {
+            initial_rebalance_delay: Duration::ZERO,
+            session_timeout_min: Duration::ZERO,
+            ..Settings::default()
+        }
     }
 
     fn runtimes(cluster: &mut Cluster) -> &mut BTreeMap<usize, Runtime<Self>> {
         &mut cluster.transactions.group_coordinators
+    }
+
+    fn tampers(cluster: &Cluster, command: &mut GroupCommand) -> Option<Applied> {
+        cluster.tamper_with_members(command)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Runs the two coordinators that transactions need, as `CoordinatorPartition` and `Runtime` do in the product.
+//! Runs the coordinators that transactions and subscribers need, as `CoordinatorPartition` and `Runtime` do in the product.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -36,6 +36,11 @@ pub(super) trait Hosted: Coordinator<Store: Store<Command: Debug>, Request: 'sta
 
     /// Sees each command that is proposed.
     fn proposes(_cluster: &mut Cluster, _command: &CommandOf<Self>) {}
+
+    /// A mutant changes a command, or makes up its outcome.
+    fn tampers(_cluster: &Cluster, _command: &mut CommandOf<Self>) -> Option<AppliedOf<Self>> {
+        None
+    }
 
     /// Starts the background work of one epoch.
     fn started(_cluster: &mut Cluster, _host: usize, _epoch: LeaderEpoch) -> Checked {
@@ -130,8 +135,12 @@ impl Cluster {
         while let Some(action) = driver.next_action() {
             match action {
                 Action::Answer(waiter, reply) => self.deliver_reply(host, waiter, reply)?,
-                Action::Replicate(proposal, command) => {
-                    let receipt = Rc::new(Cell::new(None));
+                Action::Replicate(proposal, mut command) => {
+                    let made_up = C::tampers(self, &mut command).map(Ok);
+                    if made_up.is_some() {
+                        self.soon(place, move |it| it.run_runtime::<C>(host));
+                    }
+                    let receipt = Rc::new(Cell::new(made_up));
                     driver.proposed(proposal, receipt.clone());
                     self.append::<C>(host, driver.epoch(), command, move |it, outcome| {
                         receipt.set(Some(outcome));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_coordinators::group::GroupCoordinator;
-use broker_coordinators::group::{self as coordinator, Reply};
+use broker_coordinators::group::{Reply, Request as GroupRequest};
 use broker_coordinators::transaction::Join;
 use broker_core::partition::{self, BatchRefusal};
 use broker_core::service::ProducerIdentity;
@@ -153,9 +153,9 @@ impl Cluster {
                 // The broker draws it, so a repeated request has another one.
                 join.random = Uuid::from_u128(self.transactions.rng.any().into());
                 self.remove_members(host, &join.group)?;
-                in_group(self, coordinator::Request::Join(join), respond)
+                in_group(self, GroupRequest::Join(join), respond)
             }
-            Request::SyncGroup(sync) => in_group(self, coordinator::Request::Sync(sync), respond),
+            Request::SyncGroup(sync) => in_group(self, GroupRequest::Sync(sync), respond),
             // Only members ask with `require_stable`. The others rely on InitProducerId, as all did before KIP-447.
             Request::FetchOffset(input) => self.read_current::<GroupCoordinator, _>(
                 host,

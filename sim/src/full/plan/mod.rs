@@ -5,6 +5,7 @@
 
 mod broker_events;
 mod membership_requests;
+mod subscribers;
 mod transactions;
 
 use std::time::Duration;

@@ -39,7 +39,7 @@ pub(super) struct Assigning {
 impl Group {
     pub(super) fn begin_assignment(&mut self, now: Time, version: u64, number: u64) -> Option<AssignmentJob> {
         let assigning = &mut self.assigning;
-        let is_needed = assigning.is_stale || assigning.version.is_none_or(|known| known < version);
+        let is_needed = assigning.is_stale || assigning.version != Some(version);
         if !is_needed || self.members.is_empty() || assigning.running.is_some() || now < assigning.next_at {
             return None;
         }

@@ -64,6 +64,7 @@ impl Group {
         };
         let is_revoking = !next.revoking.is_empty();
         self.put(turn, &id, next);
+        self.confirm(turn, &id, Some(&owned));
         if let Some(clocks) = self.members.clocks(&id).filter(|_| !is_revoking) {
             clocks.follow_by = None;
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker_core::service::group::{Generation, GroupError, GroupName, MemberId};
+use broker_core::service::group::{Generation, GroupError, GroupName, MemberId, PartitionSet};
 use raft_core::Time;
 
 use super::assigning::Assigning;
@@ -71,6 +71,15 @@ impl Group {
         }
         self.journal.change(id, GroupError::Unavailable, turn.out);
         self.load(turn.now, id, stored);
+    }
+
+    /// Replicates a member even if it is unchanged, unless it uses all its partitions already. A coordinator that was
+    /// replaced and does not know it could otherwise give it one back that it has given up to the successor.
+    pub(super) fn confirm(&mut self, turn: &mut Turn<'_>, id: &MemberId, owned: Option<&PartitionSet>) {
+        let is_news = |partition| owned.is_none_or(|owned| !owned.contains(partition));
+        if self.members.get(id).is_some_and(|member| member.stored.assigned.keys().any(is_news)) {
+            self.journal.change(id, GroupError::Unavailable, turn.out);
+        }
     }
 
     pub(super) fn heard_from(&mut self, now: Time, id: &MemberId) {

@@ -79,7 +79,7 @@ impl Group {
         }
         self.reconcile(&id, &mut next, Some(&PartitionSet::new()));
         next.previous_epoch = next.epoch;
-        Ok(self.place(turn, &id, next, true))
+        Ok(self.place(turn, &id, next, true, None))
     }
 
     fn stay(
@@ -107,7 +107,7 @@ impl Group {
         if next.epoch != known.epoch {
             next.previous_epoch = epoch;
         }
-        Ok(self.place(turn, &id, next, is_full || has_missed_an_answer))
+        Ok(self.place(turn, &id, next, is_full || has_missed_an_answer, owned.as_ref()))
     }
 
     /// Takes what a heartbeat says about its member.
@@ -135,12 +135,17 @@ impl Group {
         id: &MemberId,
         next: StoredConsumer,
         wants_all: bool,
+        owned: Option<&PartitionSet>,
     ) -> ConsumerPlace {
         let (epoch, session_timeout) = (next.epoch, next.session_timeout);
         // This answer takes the place of one that still waits.
         let wants_all = wants_all || self.journal.has_answer_for(id);
         self.put(turn, id, next);
         let is_told = self.members.clocks(id).is_some_and(|it| core::mem::replace(&mut it.is_told, true));
+        let tells = wants_all || !is_told;
+        if tells {
+            self.confirm(turn, id, owned);
+        }
         let member = self.members.get(id);
         let is_waiting = member.is_some_and(|it| it.target.is_none() || it.awaited().next().is_some());
         let chosen = turn.view.configs(&self.name).consumer_heartbeat_interval;
@@ -149,9 +154,7 @@ impl Group {
         ConsumerPlace {
             epoch,
             interval: if is_waiting { interval.min(WAITING_INTERVAL) } else { interval },
-            assignment: member
-                .filter(|_| wants_all || !is_told)
-                .map(|it| it.stored.assigned.keys().copied().collect()),
+            assignment: member.filter(|_| tells).map(|it| it.stored.assigned.keys().copied().collect()),
         }
     }
 }

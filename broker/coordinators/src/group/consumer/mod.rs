@@ -71,9 +71,7 @@ impl ConsumerGroups {
     }
 
     pub(super) fn see(&mut self, view: Arc<dyn ClusterView>) {
-        if view.version() >= self.view.version() {
-            self.view = view;
-        }
+        self.view = view;
     }
 
     pub(super) fn tick(&mut self, now: Time, out: &mut Outbox) {

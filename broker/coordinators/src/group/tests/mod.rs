@@ -1,4 +1,5 @@
 //! Groups on the coordinator runtime. The protocol and the store have their own tests.
 
+pub(super) mod broker;
 mod machine;
 mod runtime;
