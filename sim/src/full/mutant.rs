@@ -159,7 +159,7 @@ pub enum Mutant {
     M144,
     /// A partition goes to its next owner as soon as the last one has been told to give it up.
     M145,
-    /// A coordinator computes a target only when members change. Nobody reads a topic that is created later.
+    /// A coordinator computes a target only when members change. A topic that is created later gets no reader.
     M146,
     /// A new coordinator knows both the member that has left and the next owner of its partitions.
     M147,
@@ -653,7 +653,7 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
     info(
         146,
         "new partitions not noticed",
-        "A coordinator computes a target only when members change. Nobody reads a topic that is created later.",
+        "A coordinator computes a target only when members change. A topic that is created later gets no reader.",
         "KIP-848, on subscription metadata",
         "X9",
     ),

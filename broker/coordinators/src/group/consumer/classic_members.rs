@@ -1,7 +1,7 @@
 //! The rules for JoinGroup, SyncGroup, Heartbeat and LeaveGroup in a group of the consumer protocol.
 //!
 //! A classic member moves towards its target when it joins, and its heartbeat tells it when to do so. It is never the
-//! leader, and waits for nobody. Its generation is its epoch.
+//! leader, and waits for no other member. Its generation is its epoch.
 
 use broker_core::service::group::*;
 

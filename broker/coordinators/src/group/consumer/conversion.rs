@@ -59,7 +59,7 @@ pub(super) fn members(
         };
         members.push((member.id.clone(), stored, with_ids(&subscribed.owned, view)));
     }
-    // Between the two rounds of a cooperative rebalance, a member still uses partitions that are assigned to nobody.
+    // Between the two rounds of a cooperative rebalance, a member still uses partitions that are not assigned.
     let members = members.into_iter().map(|(id, stored, owned)| {
         let revoking = owned.into_iter().filter(|partition| held.insert(*partition));
         (id, StoredConsumer { revoking: revoking.map(|partition| (partition, epoch)).collect(), ..stored })

@@ -1,7 +1,7 @@
 //! The groups of the consumer protocol (KIP-848).
 //!
 //! The coordinator computes a *target* for each member, and moves the member there with its heartbeats: first it takes
-//! partitions away, then it hands out those that nobody uses any more. No member waits for one that it does not depend on.
+//! partitions away, then it hands out those that are free. No member waits for one that it does not depend on.
 //!
 //! - `members` knows who holds which partition, and `reconcile` moves one member towards its target.
 //! - `heartbeat` has the rules for ConsumerGroupHeartbeat, and `offsets` those for commits.

@@ -1,7 +1,7 @@
 //! Moves one member towards its target.
 //!
 //! ```text
-//!                   the target lacks                  it reports that                  nobody else
+//!                   the target lacks                  it reports that                  no other member
 //!                   partitions of it                  it has given them up             holds them
 //!   at its target -------------------> revoking ----------------------------> waiting -------------> at its target
 //!                                      keeps its epoch                        has the group's epoch

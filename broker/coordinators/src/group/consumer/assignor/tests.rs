@@ -1,3 +1,5 @@
+//! What every assignor promises, for any members and topics, and how each one splits.
+
 use manager_metadata::PartitionId;
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
