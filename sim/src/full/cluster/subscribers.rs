@@ -47,6 +47,8 @@ pub(super) struct Subscribers {
     classic: u64,
     /// The mean time between two steps of a member.
     pace: Micros,
+    /// Whether a topic has changed after they came to rest.
+    has_settled: bool,
     /// The members have shown that they work, and end.
     rests: bool,
 }
@@ -84,7 +86,17 @@ impl Subscribers {
         let (mishaps, pace) = (rng.between(10, 80), rng.between(20, 80) * MS);
         let classic = if rng.chance(500) { 600 } else { 0 };
         let (seen, members) = Default::default();
-        Self { rng, views: vec![Arc::new(view)], seen, members, mishaps, classic, pace, rests: false }
+        Self {
+            rng,
+            views: vec![Arc::new(view)],
+            seen,
+            members,
+            mishaps,
+            classic,
+            pace,
+            has_settled: false,
+            rests: false,
+        }
     }
 
     fn current(&self) -> &FixedView {
@@ -339,6 +351,11 @@ impl Cluster {
         if count < all.members.len() || !all.members.iter().all(is_settled) || used != wanted {
             let seen = format!("does not share {wanted:?} among {:?}", all.members);
             return Err(Violation::new(Invariant::X9, seen).within(OFFSETS));
+        }
+        // Any change of a member starts the assignor. This shows that a change of the topics does so alone.
+        if !std::mem::replace(&mut self.subscribers.has_settled, true) {
+            self.subscribers.change_topic();
+            return self.check_subscribers();
         }
         self.subscribers.rests = true;
         Ok(())
