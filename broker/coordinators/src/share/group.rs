@@ -106,7 +106,7 @@ impl Group {
         let member = self.members.get_mut(&id).expect("it was just inserted");
         let is_news = !knows_assignment || !Arc::ptr_eq(&member.assignment, &member.target);
         member.assignment = member.target.clone();
-        if epoch != self.epoch {
+        if member.epoch != self.epoch {
             (member.epoch, member.previous_epoch) = (self.epoch, epoch);
         }
         ShareMembership {
