@@ -1,7 +1,7 @@
 """Three brokers in three racks, and consumers in the rack of a follower.
 
-Each client reads a topic of its own, so the brokers' metrics tell who has served it. Meanwhile the follower and the leader
-are killed, and the follower's replica is removed.
+Each client reads a topic of its own, so the brokers' metrics tell who has served it. Meanwhile the follower and the
+leader are killed, and the follower's replica is removed.
 """
 
 import itertools

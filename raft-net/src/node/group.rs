@@ -18,7 +18,6 @@ use crate::metrics::counters::count;
 use crate::node::applier::Applier;
 use crate::node::host::Host;
 use crate::node::output::Ticket;
-use crate::node::peer::commits::Occasion;
 use crate::node::request::waiting::Waiting;
 use crate::node::status::GroupStatus;
 use crate::node::storage::disk::Owed;
@@ -91,8 +90,9 @@ pub(crate) struct Group {
     pub(crate) waits_for_turn: bool,
     pub(crate) contest: Contest,
     pub(crate) versions: Versions,
-    /// When this replica last asked for prompt commits. `None` if the group always has them.
-    pub(crate) asked_for_commits: Option<Occasion>,
+    /// The term, part of the log and second in which this replica last asked for prompt commits.
+    /// `None` if the group always has them.
+    pub(crate) asked_for_commits: Option<(Term, u64, u64)>,
     /// The factor on the timeouts of the core.
     pub(crate) stretch: u8,
     /// Whether another member has said that this replica was removed, and no leader has spoken to it since. It does not

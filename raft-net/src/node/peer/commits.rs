@@ -7,7 +7,7 @@
 //! not know it replies that it does not lead, which is ignored.
 
 use bytes::Bytes;
-use raft_core::{GroupId, NodeId, Term, Time};
+use raft_core::{GroupId, NodeId, Time};
 
 use crate::frame::FrameBody;
 use crate::node::Node;
@@ -19,10 +19,8 @@ pub(in crate::node) const COMMITS: GroupId = GroupId::new(u32::MAX - 4, 0);
 /// For how many entries one request counts.
 const ENTRIES: u64 = 1_024;
 
-/// A follower asks once for each term, quarter of [`ENTRIES`] and second. The last makes up for lost requests.
-pub(crate) type Occasion = (Term, u64, u64);
-
 impl Group {
+    /// Asks once for each term, quarter of [`ENTRIES`] and second. The last makes up for lost requests.
     pub(in crate::node) fn ask_for_commits(&mut self, host: &mut Host, now: Time) {
         let (state, last) = (self.core.soft_state(), self.core.log().last_index());
         let (Some(asked), Some(leader)) = (&mut self.asked_for_commits, state.leader) else { return };
