@@ -254,7 +254,7 @@ async fn only_an_empty_group_is_reset_or_deleted() {
     broker.beat("a", ShareHeartbeat::LEAVE).await.unwrap();
     let begun = Instant::now();
     let (was_reset, joined) = tokio::join!(biased; broker.change_empty(reset()), broker.send(join_of("g")));
-    assert_eq!((was_reset, joined), (Ok(()), Err(GroupError::Unavailable)), "nobody joins meanwhile");
+    assert_eq!((was_reset, joined), (Ok(()), Err(GroupError::Unavailable)), "no member joins meanwhile");
     assert!(begun.elapsed() < SECOND, "no other coordinator has known this group");
     assert_eq!(broker.change_empty(GroupChange::Delete).await, Ok(()));
     assert_eq!(broker.beat("a", 1).await, Err(GroupError::NotFound));
