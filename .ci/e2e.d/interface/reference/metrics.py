@@ -24,7 +24,7 @@ No label names a partition, and each broker bounds the number of series:
 | `flotilla_topic_log_bytes` | the 1,000 largest topics | summed up as `topic="(other)"` |
 | `flotilla_consumer_group_lag` | the 2,000 largest lags, among the first 2,000 groups that it coordinates | left out |
 | `flotilla_consumer_group_members` | the groups that have a series of lag | left out |
-| `flotilla_share_group_*` | the 500 pairs of group and topic with the largest lags, among the same groups | left out |"""
+| `flotilla_share_group_*` | the 500 largest lags of a share group in a topic, among the same groups | left out |"""
 SECTIONS = {"All nodes": {"broker", "manager"}, "Brokers": {"broker"}, "Managers": {"manager"}}
 MAX_VALUES_SHOWN = 12
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
@@ -23,7 +23,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::protocol::StrBytes;
 use manager_metadata::TopicId;
 use manager_metadata::access::{Operation, Resource};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -33,7 +33,6 @@ use super::error::{HttpError, json};
 use super::gateway::{
     Failed, Gateway, PATIENCE, PAUSE, SMALL_BYTES, UNSENT_BYTES, persist, repeatable, unavailable,
 };
-use super::jobs::registering::{Settings, Start};
 use super::message::Message;
 use super::offsets::{Positions, consumer};
 use super::query::Query;
@@ -56,51 +55,6 @@ pub(super) const PLAIN_BYTES: u64 = 16 << 20;
 const RESPONSE_BYTES: usize = UNSENT_BYTES as usize / 2;
 /// The version of Fetch requests.
 const FETCH: i16 = 11;
-
-pub(super) async fn register(
-    State(gateway): State<Arc<Gateway>>,
-    Extension(principal): Extension<Principal>,
-    uri: Uri,
-    request: Request,
-) -> Result<Response, HttpError> {
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Wanted {
-        topic: String,
-        consumer: Option<String>,
-        #[serde(default)]
-        shared: bool,
-        start: Option<Start>,
-        lock_ms: Option<u32>,
-        max_deliveries: Option<u32>,
-        dead_letter_topic: Option<String>,
-    }
-    #[derive(Serialize)]
-    struct Registered<'a> {
-        consumer: &'a str,
-        topic: &'a str,
-    }
-    Query::parse(&uri, &[])?;
-    let Wanted { topic, consumer: name, shared, start, lock_ms, max_deliveries, dead_letter_topic } =
-        gateway.receive_json(&principal, request, r#"{"topic": "lines", "consumer": "reader"}"#).await?;
-    let settings = Settings { start, lock_ms, max_deliveries, dead_letter_topic };
-    if !shared && settings != Settings::default() {
-        return Err(HttpError::invalid(
-            r#"start, lock_ms, max_deliveries and dead_letter_topic need "shared": true"#,
-        ));
-    }
-    let name = name.unwrap_or_else(|| Uuid::new_v4().to_string());
-    let name = consumer(Some(&name))?;
-    gateway.check_reader(&principal, &topic, name)?;
-    let topic = gateway.topic(&topic).await?;
-    if shared {
-        gateway.register_shared(&principal, &topic, name, &settings).await?;
-    } else if persist(|| gateway.committed(&topic.name, name)).await?.is_empty() {
-        let positions = (0..topic.partitions.len() as i32).map(|partition| (partition, 0)).collect();
-        gateway.commit(&topic, name, &positions).await?;
-    }
-    Ok(json(StatusCode::CREATED, &Registered { consumer: name, topic: &topic.name }))
-}
 
 pub(super) async fn size(
     State(gateway): State<Arc<Gateway>>,

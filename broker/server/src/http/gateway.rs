@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::auth::{HttpAuth, Principal};
 use super::error::HttpError;
-use super::jobs::waiting::Lines;
+use super::lines::Lines;
 use super::metrics::Scraped;
 use super::shares::{ClientKey, Lease, Pool};
 

@@ -7,8 +7,8 @@
 //! A consumer is a consumer group without members. Its position in the topic is the group's committed offset. A GET does
 //! not move it. The consumer confirms messages with the `ack` of their answer, so a lost answer loses no message.
 //!
-//! - `topics`, `producing`, `consuming`, `groups`: the endpoints of the queue. `openapi.yaml` describes all endpoints.
-//! - `jobs`: the same topics as a job queue, through share groups.
+//! - `topics`, `producing`, `consumers`, `consuming`, `groups`: the endpoints of the queue. `openapi.yaml` describes all endpoints.
+//! - `jobs`: the same topics as a job queue, through share groups. Its idle workers wait in `lines`.
 //! - `topic`, `search`, `group`, `group_configs`, `cluster`, `access`: those for operators, which the console uses.
 //! - `metrics`: the series that name a topic or a group.
 //! - `auth`: who sends a request, and what it may do.
@@ -20,6 +20,7 @@ mod ack;
 mod auth;
 mod body;
 mod cluster;
+mod consumers;
 mod consuming;
 mod error;
 mod gateway;
@@ -27,6 +28,7 @@ mod group;
 mod group_configs;
 mod groups;
 mod jobs;
+mod lines;
 mod message;
 mod metrics;
 mod offsets;
@@ -134,7 +136,7 @@ fn routes(gateway: Arc<Gateway>) -> Router {
         .route("/users/{name}", put(access::put_user).delete(access::delete_user))
         .route("/acls", get(access::acls).patch(access::alter_acls))
         .route("/producers", post(producing::register))
-        .route("/consumers", post(consuming::register))
+        .route("/consumers", post(consumers::register))
         .layer(from_fn_with_state(gateway.clone(), auth::identify))
         .route("/", get(async || INDEX))
         .route("/openapi.yaml", get(async || openapi(include_str!("openapi.yaml"))))

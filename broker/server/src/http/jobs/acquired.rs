@@ -33,7 +33,7 @@ pub(super) struct Acquired {
     pub(super) jobs: Vec<Job>,
     /// The size of their messages, in bytes.
     pub(super) bytes: usize,
-    /// Locks for which the worker gets no message. The broker ends them itself.
+    /// Locks for which the worker gets no message. The broker releases them itself.
     pub(super) unused: BTreeMap<Receipt, Verdict>,
     /// The partition and the offset of a message that cannot be read.
     pub(super) unreadable: Option<(i32, i64)>,
@@ -51,35 +51,22 @@ impl Acquired {
         let mut locked: BTreeMap<i64, i16> = offsets.take(MESSAGES_MAX).collect();
         for batch in Batches::new(fetched.records.unwrap_or_default()).map_while(Result::ok) {
             let offsets = batch.base_offset().as_i64()..batch.end_offset().as_i64();
-            let next = |locked: &BTreeMap<i64, i16>| {
-                locked
-                    .range(offsets.start..)
-                    .next()
-                    .map(|(offset, _)| *offset)
-                    .filter(|it| offsets.contains(it))
-            };
-            if next(&locked).is_none() || self.bytes >= LEASED_BYTES {
-                continue;
-            }
-            let mut records = contents(&batch, PLAIN_BYTES);
-            while let Some(wanted) = next(&locked).filter(|_| self.bytes < LEASED_BYTES) {
-                let record =
-                    records.as_mut().map_err(drop).and_then(|it| it.next().transpose().map_err(drop));
-                let Ok(record) = record else {
+            let mut records = None;
+            while let Some((&wanted, _)) = locked.range(offsets.start..).next()
+                && offsets.contains(&wanted)
+                && self.bytes < LEASED_BYTES
+            {
+                let records =
+                    records.get_or_insert_with(|| contents(&batch, PLAIN_BYTES).into_iter().flatten());
+                let Some(Ok(content)) = records.next() else {
                     self.unreadable.get_or_insert((partition, wanted));
                     break;
                 };
-                // Compaction has removed the records of the offsets that the batch passes over.
-                let reached = record.as_ref().map_or(offsets.end, |it| it.offset.as_i64());
-                while let Some(gap) = next(&locked).filter(|offset| *offset < reached) {
-                    locked.remove(&gap);
-                    self.unused.insert(receipt(gap), Verdict::Gap);
-                }
-                let Some(content) = record else { break };
-                if let Some(deliveries) = locked.remove(&reached) {
+                let offset = content.offset.as_i64();
+                if let Some(deliveries) = locked.remove(&offset) {
                     let message = Message { partition, content };
                     self.bytes += message.size();
-                    self.jobs.push(Job { message, receipt: receipt(reached), deliveries });
+                    self.jobs.push(Job { message, receipt: receipt(offset), deliveries });
                 }
             }
         }
@@ -94,8 +81,10 @@ mod tests {
 
     use super::*;
 
+    type Picked = (Vec<i64>, Vec<(i64, Verdict)>, Option<(i32, i64)>);
+
     /// The offsets of the jobs, and those of the unused locks, if these ranges of one batch are acquired.
-    fn pick(batch: Vec<u8>, ranges: &[(i64, i64)]) -> (Vec<i64>, Vec<(i64, Verdict)>, Option<(i32, i64)>) {
+    fn pick(batch: Vec<u8>, ranges: &[(i64, i64)]) -> Picked {
         let range = |(first, last): &(i64, i64)| {
             AcquiredRecords::default().with_first_offset(*first).with_last_offset(*last)
         };
@@ -118,14 +107,6 @@ mod tests {
     #[test]
     fn only_acquired_records_become_jobs() {
         assert_eq!(pick(batch(6, 1), &[(11, 12), (14, 14)]), (vec![11, 12, 14], vec![], None));
-    }
-
-    #[test]
-    fn only_an_offset_that_its_batch_lacks_is_a_gap() {
-        let mut compacted = batch(2, 1);
-        compacted[26] = 3; // The last byte of the last offset delta.
-        let unused = vec![(12, Verdict::Gap), (13, Verdict::Gap), (14, Verdict::Release)];
-        assert_eq!(pick(compacted, &[(11, 14)]), (vec![11], unused, None));
     }
 
     #[test]

@@ -68,7 +68,6 @@ pub(in crate::http) async fn lease(
         }
         round.turn = None;
         let Acquired { unused, unreadable, .. } = round.acquired;
-        let has_passed_gaps = !unused.is_empty();
         gateway.settle(&topic, consumer, unused).await;
         if let Some((partition, offset)) = unreadable {
             return Err(too_large(partition, offset));
@@ -83,7 +82,6 @@ pub(in crate::http) async fn lease(
                 sleep(PAUSE).await;
                 continue;
             }
-            _ if has_passed_gaps && Instant::now() < patience => continue,
             _ if Instant::now() >= deadline => break,
             Some(_) => WATCH_FAILED,
             None => WATCH,

@@ -5,7 +5,7 @@
 //!
 //! - `registering`, `leasing`, `acks`: the endpoints.
 //! - `acquiring`: takes locks from the leaders. `acquired` picks their messages from the batches.
-//! - `waiting`: lets workers queue for the next message.
+//! - `waiting`: waits for a message without taking a lock.
 //! - `settling`: sends acknowledgements to the leaders. `verdicts` keeps their outcomes.
 
 pub(super) mod acks;
@@ -16,4 +16,4 @@ mod receipt;
 pub(super) mod registering;
 mod settling;
 mod verdicts;
-pub(super) mod waiting;
+mod waiting;

@@ -15,8 +15,6 @@ use crate::http::gateway::{Failed, unavailable};
 /// What a worker says about a message, with Kafka's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The offset has no message any more.
-    Gap = 0,
     Accept = 1,
     Release = 2,
     Reject = 3,
