@@ -122,6 +122,14 @@ invariants! {
     X15 = "once faults end, every last stable offset reaches its high watermark",
     /// A member that the log has removed does not count: it is fenced, and finds out with its next heartbeat.
     X16 = "a partition has at most one owner among the answered heartbeats",
+    /// Unless its group was reset. A deposed leader may deliver it until it notices.
+    X17 = "a record whose accept was answered is not delivered by the same or a later leader",
+    /// An acknowledgement of a lock that is lost is refused, and one of a lock that holds is not.
+    X18 = "within a term, a record has one lock at most",
+    /// Each delivery has the number after the last committed one, up to the limit.
+    X19 = "each record of a share group is finally accepted, archived with its letter, or gone",
+    /// A command of another term or reset changes nothing.
+    X20 = "the delivery state of a partition is the one that its log gives",
 }
 
 impl fmt::Display for Invariant {

@@ -28,6 +28,8 @@ pub enum Stream {
     Cleaners,
     /// What transactional producers and their brokers do, and the fate of their messages.
     Transactions,
+    /// The configs of share groups, and what their workers, leaders and operator do.
+    Shares,
     /// The latencies and losses of the disk of one host, from 0.
     Disk(u64),
     /// The latencies of the reads of one host, from 0.
@@ -48,6 +50,7 @@ impl From<Stream> for u64 {
             Stream::Moves => 10,
             Stream::Cleaners => 11,
             Stream::Transactions => 12,
+            Stream::Shares => 14,
             Stream::Disk(host) => 16 + host,
             Stream::Reads(host) => 1 << 32 | host,
         }

@@ -11,7 +11,7 @@ use raft_core_mutated::mutant::{self, MutantInfo};
 
 use super::{Recorder, Setup};
 use crate::full::{
-    self, FULL_TIER_MUTANTS, Mutant, RunOptions, SUBSCRIBERS_FROM, Summary, TRANSACTIONS_FROM,
+    self, FULL_TIER_MUTANTS, Mutant, RunOptions, SHARES_FROM, SUBSCRIBERS_FROM, Summary, TRANSACTIONS_FROM,
 };
 use crate::invariant::Invariant;
 
@@ -115,6 +115,7 @@ pub fn hunt(number: u8, effort: &Effort) -> Verdict {
     let first = match Mutant::of_full_tier(number) {
         Some(mutant) if mutant.needs_transactions() => TRANSACTIONS_FROM,
         Some(mutant) if mutant.needs_subscribers() => SUBSCRIBERS_FROM,
+        Some(mutant) if mutant.needs_shares() => SHARES_FROM,
         _ => 0,
     };
     for restart in 0..effort.restarts {

@@ -238,7 +238,7 @@ impl LogMachine for Machine {
         let response = state.encode(&answer);
         let operation = match (number, body) {
             (Some(number), Body::Command(change) | Body::Batch(change)) => {
-                Some(Arc::new(Effect { number, change, answer, view }))
+                Some(Arc::new(Effect { number, term: id.term, change, answer, view }))
             }
             _ => None,
         };

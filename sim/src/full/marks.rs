@@ -3,7 +3,7 @@
 use crate::marks::marks;
 
 marks! {
-    FullMarks, but []:
+    FullMarks, but [DeposedLeaderDelivered]:
     DiskReplaced = "a new disk took the place of the old one in all groups of its node",
     VoterAdded = "a node became a voter in addition to the others",
     VoterMoved = "a node became a voter in the place of another one",
@@ -32,4 +32,12 @@ marks! {
     PartitionHandedOver = "a member of the consumer protocol gave up a partition",
     EpochMissed = "such a member lost the answer with its new epoch, and went on",
     TargetInDoubt = "a coordinator's metadata lacked a partition that a member had",
+    LostLockRefused = "a worker acknowledged a record that another one had acquired since",
+    AcceptInherited = "a new leader confirmed the accept of a lease of an earlier one",
+    DeposedLeaderDelivered = "a deposed leader delivered a record that was accepted at its successor",
+    SettleOfOtherTerm = "a command of a share group got into the log in a later term",
+    SettleOfOldReset = "such a command got into the log after a reset of its group",
+    LockedRecordDeleted = "retention or a pass removed a locked record",
+    DeliveriesExhausted = "a record reached its delivery count limit",
+    LetterRepeated = "a dead letter was written twice",
 }

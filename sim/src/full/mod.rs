@@ -26,7 +26,7 @@ mod trace;
 mod worker;
 
 pub use cluster::{MIN_STEPS, RunOptions};
-pub(crate) use cluster::{SUBSCRIBERS_FROM, TRANSACTIONS_FROM};
+pub(crate) use cluster::{SHARES_FROM, SUBSCRIBERS_FROM, TRANSACTIONS_FROM};
 pub use marks::{FullMarks, Mark as FullMark};
 pub(crate) use mutant::FULL_TIER_MUTANTS;
 pub use mutant::{Mutant, UnknownMutant};

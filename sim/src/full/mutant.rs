@@ -163,6 +163,26 @@ pub enum Mutant {
     M146,
     /// A new coordinator knows both the member that has left and the next owner of its partitions.
     M147,
+    /// A leader confirms an accept from memory and dies. The next one delivers the record again.
+    M150,
+    /// A node forwards the command of a deposed leader, and it changes records behind the back of the new one.
+    M151,
+    /// A repeated command settles records that its group should read again after a reset.
+    M152,
+    /// A partition that starts from a snapshot does not know which records are settled.
+    M153,
+    /// A record is delivered again before its release is committed. After an election, its delivery count goes back.
+    M154,
+    /// A record is settled while its letter is on the way, and the dead-letter topic refuses that.
+    M155,
+    /// A worker acknowledges late, and ends the lock that another one has on the record by then.
+    M156,
+    /// A broker loads a share-partition again in the same term, and forgets its locks.
+    M157,
+    /// A read fails, and the leader settles its offsets as if compaction had emptied them.
+    M158,
+    /// A new leader finds records that wait for the dead-letter topic, and does not start to write letters.
+    M159,
 }
 
 /// The bugs that only this tier has, for lists. Each is a rule that a simpler log or application leaves out.
@@ -664,6 +684,76 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "KIP-848, on tombstones",
         "X16",
     ),
+    info(
+        150,
+        "accept answered before its commit",
+        "A leader confirms an accept from memory and dies. The next one delivers the record again.",
+        "KIP-932, on durable acknowledgements",
+        "X17",
+    ),
+    info(
+        151,
+        "command of an old term applied",
+        "A node forwards the command of a deposed leader, and it changes records behind the back of the new one.",
+        "KIP-932, on fencing by leader epoch",
+        "X20",
+    ),
+    info(
+        152,
+        "command of an old reset applied",
+        "A repeated command settles records that its group should read again after a reset.",
+        "KIP-932, on the state epoch",
+        "X20",
+    ),
+    info(
+        153,
+        "snapshot without its share groups",
+        "A partition that starts from a snapshot does not know which records are settled.",
+        "Raft §7",
+        "R5",
+    ),
+    info(
+        154,
+        "released record available at once",
+        "A record is delivered again before its release is committed. After an election, its delivery count goes back.",
+        "KAFKA-19476",
+        "X19",
+    ),
+    info(
+        155,
+        "archived before its letter",
+        "A record is settled while its letter is on the way, and the dead-letter topic refuses that.",
+        "KIP-1191, on the archiving state",
+        "X19",
+    ),
+    info(
+        156,
+        "lock without an owner",
+        "A worker acknowledges late, and ends the lock that another one has on the record by then.",
+        "Kleppmann, How to do distributed locking (2016)",
+        "X18",
+    ),
+    info(
+        157,
+        "leader loaded twice",
+        "A broker loads a share-partition again in the same term, and forgets its locks.",
+        "KIP-932, on acquisition locks",
+        "X18",
+    ),
+    info(
+        158,
+        "failed read taken for a gap",
+        "A read fails, and the leader settles its offsets as if compaction had emptied them.",
+        "KIP-932, on gaps",
+        "X19",
+    ),
+    info(
+        159,
+        "inherited letters not written",
+        "A new leader finds records that wait for the dead-letter topic, and does not start to write letters.",
+        "KIP-1191, on the archiving state",
+        "X19",
+    ),
 ];
 
 const fn info(
@@ -678,7 +768,7 @@ const fn info(
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 73] = [
+    pub const ALL: [Mutant; 83] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -752,6 +842,16 @@ impl Mutant {
         Self::M145,
         Self::M146,
         Self::M147,
+        Self::M150,
+        Self::M151,
+        Self::M152,
+        Self::M153,
+        Self::M154,
+        Self::M155,
+        Self::M156,
+        Self::M157,
+        Self::M158,
+        Self::M159,
     ];
 
     /// Whether the bug is one of moving partitions.
@@ -773,6 +873,11 @@ impl Mutant {
     /// Whether the bug is one of the consumer protocol.
     pub(crate) fn needs_subscribers(self) -> bool {
         (Self::M143 as u8..=Self::M147 as u8).contains(&(self as u8))
+    }
+
+    /// Whether the bug is one of share groups.
+    pub(crate) fn needs_shares(self) -> bool {
+        (Self::M150 as u8..=Self::M159 as u8).contains(&(self as u8))
     }
 
     /// Whether the bug is one of a machine on disk.

@@ -185,7 +185,7 @@ mod tests {
         let applied = Applied { number: OperationNumber::new(1), id, operation, result };
         let answer = [ANSWER_PREFIX, &encode(&applied)].concat().into();
         let view = encode(&AccountsPage { accounts: balances, total: 1 });
-        customers.applied(&Effect { number, change, answer, view })
+        customers.applied(&Effect { number, term: raft_core::Term::new(1), change, answer, view })
     }
 
     #[test]

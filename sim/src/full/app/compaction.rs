@@ -55,7 +55,7 @@ pub(crate) struct Ledger {
     pub(crate) aborted_at_limit: u64,
 }
 
-fn records_of(batches: &Bytes) -> Result<Vec<Content>, String> {
+pub(super) fn records_of(batches: &Bytes) -> Result<Vec<Content>, String> {
     let mut all = Vec::new();
     for batch in Batches::new(batches.clone()) {
         let batch =
@@ -110,6 +110,27 @@ impl Ledger {
                 *newest = offset.max(*newest);
             }
         }
+    }
+
+    /// From the log start to the high watermark.
+    pub(crate) fn offsets(&self) -> Range<Offset> {
+        Offset::new(self.start as i64)..Offset::new(self.records.len() as i64)
+    }
+
+    /// The record at an offset, if a consumer with this isolation may ever have seen it.
+    pub(super) fn original(&self, offset: Offset, reads_committed: bool) -> Option<&Content> {
+        let Record { original, fate, .. } = self.records.get(at(offset))?;
+        (*fate == Fate::Visible || !reads_committed && *fate != Fate::Marker).then_some(original)
+    }
+
+    /// Whether such a consumer will never get a record at this offset from a current replica.
+    pub(super) fn is_gone(&self, offset: Offset, reads_committed: bool) -> bool {
+        let is_hidden = |record: &Record| match record.fate {
+            Fate::Marker => true,
+            Fate::Aborted(_) if reads_committed || record.covered_at.is_some() => true,
+            _ => record.removed_in.is_some(),
+        };
+        at(offset) < self.start || self.records.get(at(offset)).is_some_and(is_hidden)
     }
 
     /// Whether a pass that has ended has covered this offset. For a mutant.

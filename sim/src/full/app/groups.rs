@@ -329,7 +329,13 @@ mod tests {
             let epoch = LeaderEpoch::from_term(Term::new(epoch));
             let entry = Entry { epoch, at: LogTime::default(), command };
             let (change, answer) = (entry.to_bytes(), self.store.apply(epoch, entry).to_bytes());
-            self.book.applied(&Effect { number: 1, change, answer, view: view(&self.store) })
+            self.book.applied(&Effect {
+                number: 1,
+                term: raft_core::Term::new(1),
+                change,
+                answer,
+                view: view(&self.store),
+            })
         }
 
         /// A member gets all partitions.

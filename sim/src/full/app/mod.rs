@@ -11,6 +11,7 @@ mod metadata;
 pub(crate) mod partition;
 mod reassignments;
 mod share_starts;
+pub(crate) mod shares;
 pub(crate) mod subscribers;
 pub(crate) mod transactions;
 pub(crate) mod txn_offsets;
@@ -23,6 +24,7 @@ use broker_coordinators::group::GroupReader;
 use broker_coordinators::transaction::TransactionReader;
 use broker_core::partition::cleaner::Policy;
 use bytes::Bytes;
+use raft_core::Term;
 use raft_net::LogMachine;
 
 use crate::full::mutant::Mutant;
@@ -87,6 +89,8 @@ impl Hosted {
 pub(crate) struct Effect {
     /// The number of the operation.
     pub(crate) number: u64,
+    /// The term of its entry.
+    pub(crate) term: Term,
     /// The command or batch, as the application has it.
     pub(crate) change: Bytes,
     pub(crate) answer: Bytes,
@@ -150,7 +154,7 @@ pub(crate) trait Model: Debug {
         None
     }
 
-    /// The records of a partition that takes part in transactions, compacted or not. `None` for any other application.
+    /// The records of a partition that is compacted, takes part in transactions or has share groups. `None` otherwise.
     fn records(&self) -> Option<&compaction::Ledger> {
         None
     }

@@ -16,6 +16,7 @@ use broker_core::partition::{
 };
 use broker_core::record::{BatchHeader, HEADER_BYTES, MAGIC, Offset};
 use broker_core::service::{CompactionStatus, PartitionView, ProducerIdentity};
+use broker_core::share::Settle;
 use bytes::{BufMut, Bytes, BytesMut};
 use raft_core::{LogId, LogIndex, SoftState};
 use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};
@@ -57,20 +58,20 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
         encode(&(log_start, high_watermark, seen.state.last_seal(), (written_bytes, is_running)))
     };
     let hosted = match mutant {
-        Some(mutant @ (Mutant::M95 | Mutant::M97 | Mutant::M118)) => {
+        Some(mutant @ (Mutant::M95 | Mutant::M97 | Mutant::M118 | Mutant::M153)) => {
             let forgets = PartitionMachine::new(if mutant == Mutant::M95 { 0 } else { PRODUCERS_MAX });
             Hosted::new(Forgetful { real, forgets, mutant }, view)
         }
-        Some(mutant @ (Mutant::M33 | Mutant::M35 | Mutant::M113 | Mutant::M114)) => {
-            Hosted::new(FaultyPartition { real, end, mutant, pass: 0 }, view)
-        }
+        Some(
+            mutant @ (Mutant::M33 | Mutant::M35 | Mutant::M113 | Mutant::M114 | Mutant::M151 | Mutant::M152),
+        ) => Hosted::new(FaultyPartition { real, end, mutant, pass: 0 }, view),
         _ => Hosted::new(real, view),
     };
     Hosted { readers: Readers { partition: Some(shared), ..Readers::default() }, ..hosted }
 }
 
-/// A partition whose snapshots lack the producers, the seals or the passes: they are those of another machine, which remembers
-/// none.
+/// A partition whose snapshots lack the producers, the seals, the passes or the share groups: they are those of another machine,
+/// which remembers none.
 struct Forgetful {
     real: PartitionMachine,
     forgets: PartitionMachine,
@@ -100,6 +101,7 @@ impl LogMachine for Forgetful {
         let is_forgotten = match (self.mutant, body) {
             (Mutant::M97, Body::Command(command)) => Seal::from_bytes(command).is_some(),
             (Mutant::M118, Body::Command(command)) => BeginPass::from_bytes(command).is_some(),
+            (Mutant::M153, Body::Command(command)) => Settle::from_bytes(command).is_some(),
             _ => false,
         };
         self.forgets.apply(id, if is_forgotten { &Body::Noop } else { body })?;
@@ -317,6 +319,10 @@ impl Model for Producers {
 
     fn ledger(&mut self) -> Option<&mut Ledger> {
         self.ledger.as_mut()
+    }
+
+    fn records(&self) -> Option<&Ledger> {
+        self.ledger.as_ref()
     }
 
     fn answered(&mut self, number: u64, answer: &[u8]) -> Verdict {

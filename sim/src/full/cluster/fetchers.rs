@@ -37,7 +37,7 @@ struct Fetch {
 }
 
 impl Replica {
-    fn read(&self, from: Offset, until: Offset, bytes: usize) -> Result<BatchRead<'_>, String> {
+    pub(super) fn read(&self, from: Offset, until: Offset, bytes: usize) -> Result<BatchRead<'_>, String> {
         let mut read = BatchRead::new(&self.shared.state, from, until, ReadLimit::AtLeastOneBatch(bytes));
         while let Some(WantedEntries { first, last, bytes }) = read.wanted() {
             let entries = self.log.read_from(first, last, bytes).map_err(|why| why.to_string())?;

@@ -23,6 +23,8 @@ const AGREEING_FACTOR: u64 = 100;
 const TRANSACTIONS_END: Micros = 15_000_000;
 /// How long the members of the consumer protocol may take then: several sessions, and a classic rebalance before.
 const SUBSCRIBERS_SETTLE: Micros = 15_000_000;
+/// How long share groups with unsettled records may write nothing there. They may have to wait for a transaction.
+const SHARES_IDLE: Micros = TRANSACTIONS_END + 5_000_000;
 /// The interval between two looks at a healed cluster.
 const LOOK: Micros = 20_000;
 /// Faults end at this time, even if too little has happened.
@@ -118,6 +120,7 @@ impl Cluster {
     pub(super) fn look(&mut self) -> Checked {
         let (cleaners, transactions) = (self.check_cleaners(), self.check_transactions());
         let subscribers = self.check_subscribers();
+        let shares = self.check_shares();
         let Some(healing) = &self.healing else { return Ok(()) };
         let missing = healing.wanted.iter().find(|(group, op)| !self.oracle.clients.is_done(*group, *op));
         let unled = (0..self.plan.groups.len()).find(|at| self.leading(*at).is_none());
@@ -139,6 +142,10 @@ impl Cluster {
                     if self.now >= healing.until + TRANSACTIONS_END && self.oracle.agreement().is_ok() {
                         transactions.clone()?;
                     }
+                    let idle_since = healing.until.max(self.shares.submitted_at);
+                    if self.now >= idle_since + SHARES_IDLE && self.oracle.agreement().is_ok() {
+                        shares.clone()?;
+                    }
                     if self.now >= healing.until + SUBSCRIBERS_SETTLE && self.oracle.agreement().is_ok() {
                         subscribers.clone()?;
                     }
@@ -147,6 +154,7 @@ impl Cluster {
                         .and_then(|()| self.check_consumers())
                         .and(subscribers)
                         .and_then(|()| self.oracle.agreement())
+                        .and(shares)
                 }
             };
         match checked {

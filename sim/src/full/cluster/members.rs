@@ -15,6 +15,7 @@ use raft_net::sans_io::{Frame, FrameBody, Ticket};
 
 use super::{Cluster, Event, wrong};
 use crate::full::app::App;
+use crate::full::app::shares::with_ledger;
 use crate::full::host::Host;
 use crate::full::machine::Machine;
 use crate::full::marks::Mark;
@@ -117,7 +118,8 @@ impl Cluster {
         let database = is_on_disk.then(|| self.hosts[host].databases.entry(group).or_default().clone());
         let Some(process) = &mut self.hosts[host].process else { return Ok(()) };
         let observations = process.observations.clone();
-        let app = app.host(self.mutant);
+        let is_shared = self.shares.partition == Some(group);
+        let app = if is_shared { with_ledger(app.host(self.mutant)) } else { app.host(self.mutant) };
         let readers = app.readers.clone();
         let machine = Machine::new(group, app, observations, self.mutant);
         let machine: Box<dyn LogMachine> = if has_worker {
@@ -130,7 +132,7 @@ impl Cluster {
         let log = process.node.open_group(process.clock(now), spec);
         let log = log.map_err(|error| wrong(id, group, &error))?;
         process.opened(log.clone());
-        if self.plan.has_transactions() || self.plan.has_subscribers() && group == OFFSETS {
+        if self.plan.has_transactions() || self.plan.has_subscribers() && group == OFFSETS || is_shared {
             self.take_part(host, group, readers.clone(), log.clone());
         }
         if let Some(partition) = readers.partition.filter(|_| self.oracle.model(group).ledger().is_some()) {

@@ -21,6 +21,10 @@ mod participants;
 mod processes;
 mod producers;
 mod runtimes;
+mod share_leaders;
+mod share_requests;
+mod share_workers;
+mod shares;
 mod subscriber_requests;
 mod subscribers;
 mod tasks;
@@ -54,6 +58,7 @@ use events::Event;
 use healing::Healing;
 pub use healing::MIN_STEPS;
 use managers::Managers;
+use shares::Shares;
 use subscribers::Subscribers;
 use tasks::{Place, Task};
 use transactions::Transactions;
@@ -63,6 +68,9 @@ pub(crate) const TRANSACTIONS_FROM: u64 = 1_000_000_000_000;
 
 /// A billion seeds from this one on have a group of the consumer protocol.
 pub(crate) const SUBSCRIBERS_FROM: u64 = 848_000_000_000;
+
+/// A billion seeds from this one on have share groups.
+pub(crate) const SHARES_FROM: u64 = 932_000_000_000;
 
 /// A run of the full tier.
 #[derive(Clone, Debug)]
@@ -85,12 +93,17 @@ impl RunOptions {
     fn has_managers(&self) -> bool {
         self.nodes >= 3
             && !self.has_transactions()
+            && !self.has_shares()
             && !self.has_subscribers()
             && self.mutant.map_or(self.seed % 16 == 7, Mutant::needs_managers)
     }
 
-    /// Whether the groups are a transaction coordinator and its participants. This is so in every 32nd seed.
+    /// Whether the groups are a transaction coordinator and its participants. This is so in every 32nd seed, and in a quarter of
+    /// those with share groups.
     fn has_transactions(&self) -> bool {
+        if self.has_shares() {
+            return mix(self.seed) % 4 == 3;
+        }
         let is_chosen = self.seed % 32 == 11 || self.seed >= TRANSACTIONS_FROM;
         !self.has_subscribers() && self.mutant.map_or(is_chosen, Mutant::needs_transactions)
     }
@@ -99,11 +112,21 @@ impl RunOptions {
     fn has_subscribers(&self) -> bool {
         let is_chosen = self.seed % 32 == 19 && self.seed < TRANSACTIONS_FROM
             || (SUBSCRIBERS_FROM..SUBSCRIBERS_FROM + 1_000_000_000).contains(&self.seed);
-        self.mutant.map_or(is_chosen, Mutant::needs_subscribers)
+        !self.has_shares() && self.mutant.map_or(is_chosen, Mutant::needs_subscribers)
     }
 
-    /// Whether partitions are compacted. This is so in even seeds.
+    /// Whether share groups read a partition. This is so in yet another 32nd of the seeds.
+    fn has_shares(&self) -> bool {
+        let is_chosen = self.seed % 32 == 27 && self.seed < SUBSCRIBERS_FROM
+            || (SHARES_FROM..SHARES_FROM + 1_000_000_000).contains(&self.seed);
+        self.mutant.map_or(is_chosen, Mutant::needs_shares)
+    }
+
+    /// Whether partitions are compacted. This is so in even seeds, and in a part of those with share groups.
     fn has_cleaners(&self) -> bool {
+        if self.has_shares() {
+            return mix(self.seed) % 4 == 2;
+        }
         self.mutant.map_or(self.seed.is_multiple_of(2), Mutant::needs_cleaners)
     }
 }
@@ -133,6 +156,7 @@ pub(crate) struct Cluster {
     groups: Groups,
     cleaners: Cleaners,
     transactions: Transactions,
+    shares: Shares,
     subscribers: Subscribers,
     summary: Summary,
 }
@@ -144,6 +168,7 @@ impl Cluster {
         let plan = if options.has_managers() { plan.with_managers(seed) } else { plan };
         let plan = if options.has_transactions() { plan.with_transactions(seed) } else { plan };
         let plan = if options.has_subscribers() { plan.with_subscribers() } else { plan };
+        let plan = if options.has_shares() { plan.with_shares() } else { plan };
         let host = |at: usize| {
             let id = u128::from(mix(seed ^ ((at as u64 + 1) << 32)));
             let replica = ReplicaId::new(NodeId::new(at as u64 + 1), DiskId::new((id << 64) | at as u128));
@@ -152,21 +177,18 @@ impl Cluster {
         };
         let hosts: Vec<Host> = (0..plan.nodes).map(host).collect();
         let (mut oracle, cleaners) = (Oracle::default(), Cleaners::new(seed, &plan));
-        let transactions = Transactions::new(seed);
+        let (transactions, mut shares) =
+            (Transactions::new(seed), Shares::new(seed, &plan, options.has_shares()));
         for group in &plan.groups {
             let is_compacted =
                 if plan.has_transactions() { group.group == PARTITIONS[0] } else { options.has_cleaners() };
             let voters: Vec<ReplicaId> = group.members.iter().map(|at| hosts[*at].replica).collect();
-            oracle.add_group(
-                group.group,
-                &voters,
-                Path::new(WAL_DIR),
-                group.app.model(
-                    options.mutant,
-                    is_compacted.then_some(cleaners.policy),
-                    &transactions.register,
-                ),
+            let model = group.app.model(
+                options.mutant,
+                is_compacted.then_some(cleaners.policy),
+                &transactions.register,
             );
+            oracle.add_group(group.group, &voters, Path::new(WAL_DIR), shares.around(group.group, model));
         }
         let operators = members::Operators::new(seed, &plan.groups, &hosts, &plan.membership_requests);
         let managers =
@@ -193,6 +215,7 @@ impl Cluster {
             groups: Groups::new(seed, &plan.groups),
             cleaners,
             transactions,
+            shares,
             subscribers: Subscribers::new(seed),
             plan,
             summary,
@@ -210,6 +233,7 @@ impl Cluster {
         }
         self.schedule(100_000, Event::Client);
         self.start_consumers();
+        self.start_shares();
         if self.plan.has_transactions() {
             self.start_producers();
             self.after(Place::Client, 0, Self::keep_fetching);

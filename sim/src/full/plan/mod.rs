@@ -5,6 +5,7 @@
 
 mod broker_events;
 mod membership_requests;
+mod shares;
 mod subscribers;
 mod transactions;
 

@@ -1,11 +1,13 @@
-//! A partition that tells its clients wrong offsets, or mistakes the steps of its cleaner.
+//! A partition that tells its clients wrong offsets, or mistakes the steps of its cleaner or the commands of share groups.
 
 use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use broker_core::partition::{Answer, BatchRead, BeginPass, Keep, PartitionMachine};
+use broker_core::record::LeaderEpoch;
 use broker_core::service::ReadLimit;
+use broker_core::share::{GroupLedger, Settle, Transition};
 use bytes::Bytes;
 use raft_core::{LogId, LogIndex, SoftState};
 use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};
@@ -27,6 +29,21 @@ pub(crate) struct FaultyPartition {
 impl FaultyPartition {
     fn note_end(&self) {
         self.end.store(self.real.appended_end().as_i64(), Ordering::Relaxed);
+    }
+
+    /// The same command, as if it were of the present term or the present resets.
+    fn renewed(&self, id: LogId, mut settle: Settle) -> Body {
+        if self.mutant == Mutant::M151 {
+            settle.epoch = LeaderEpoch::from_term(id.term);
+        } else {
+            for change in
+                settle.changes.iter_mut().filter(|it| matches!(it.transition, Transition::Records(..)))
+            {
+                let reset = self.real.state().ledger(|it| it.group(change.of.group).map(GroupLedger::reset));
+                change.of.reset = change.of.reset.max(reset.unwrap_or(0));
+            }
+        }
+        Body::Command(settle.to_bytes())
     }
 }
 
@@ -60,6 +77,9 @@ impl LogMachine for FaultyPartition {
     fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
         match body {
             Body::Command(command) => {
+                if let Some(settle) = Settle::from_bytes(command) {
+                    return self.real.apply(id, &self.renewed(id, settle));
+                }
                 self.pass = BeginPass::from_bytes(command).map_or(self.pass, |it| it.number)
             }
             Body::Batch(step) if self.mutant == Mutant::M113 => {

@@ -1,0 +1,268 @@
+//! What the workers of share groups may rely on (X17 to X20).
+//!
+//! The book hears of each delivery and acknowledgement from the leader that made it. An entry of the log may move a record only as
+//! its last delivery has ended, or because the group cannot see the record.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_core::record::{Isolation, LeaderEpoch, Offset};
+use broker_core::service::share::{AcknowledgeType, Acknowledgements, Acquired, LockOwner};
+use broker_core::share::{
+    Archiving, Cause, Change, Ledger, Outcome, RecordState, Settle, SharePolicy, Subscription, Transition,
+};
+
+use super::each;
+use super::tally::Tally;
+use crate::full::app::compaction::{Ledger as Records, records_of};
+use crate::full::marks::Mark;
+use crate::full::plan::Micros;
+use crate::invariant::Invariant::{self, X17, X18, X19, X20};
+
+/// A broken invariant, and a sentence about the node that showed it.
+pub(crate) type Breach = (Invariant, String);
+
+macro_rules! demand {
+    ($holds:expr, $invariant:expr, $($text:tt)*) => {
+        if !$holds {
+            return Err(($invariant, format!($($text)*)));
+        }
+    };
+}
+
+/// The last delivery of a record by one leader.
+#[derive(Clone, Copy, Debug)]
+struct Delivery {
+    owner: LockOwner,
+    count: u16,
+    deadline: Micros,
+    /// How its owner has ended it.
+    end: Option<AcknowledgeType>,
+}
+
+impl Delivery {
+    fn is_locked(&self, now: Micros) -> bool {
+        self.end.is_none() && now < self.deadline
+    }
+
+    /// What becomes of the record when the lock is over.
+    fn outcome(&self, policy: &SharePolicy) -> Outcome {
+        let cause = match self.end {
+            Some(AcknowledgeType::Accept) => return Outcome::Settled,
+            Some(AcknowledgeType::Reject) => Cause::Rejected(self.count),
+            _ if self.count < policy.delivery_count_limit => return Outcome::Failed(self.count),
+            _ => Cause::Exhausted(self.count),
+        };
+        if policy.has_dead_letters { Outcome::Archiving(cause) } else { Outcome::Archived }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Book {
+    /// By the number of the group.
+    pub(crate) policies: Vec<SharePolicy>,
+    /// The groups after the last entry of each epoch, because a deposed leader goes on with what it had.
+    tallies: BTreeMap<LeaderEpoch, BTreeMap<u64, Tally>>,
+    deliveries: BTreeMap<(LeaderEpoch, Subscription, Offset), Delivery>,
+    /// The lowest epoch in which an accept of each record was answered.
+    accepted: BTreeMap<(Subscription, Offset), LeaderEpoch>,
+    /// The dead-letter topic.
+    letters: BTreeSet<(Subscription, Offset, Cause)>,
+    pub(crate) marks: Vec<Mark>,
+}
+
+impl Book {
+    pub(crate) fn new(policies: Vec<SharePolicy>) -> Self {
+        Self { policies, ..Self::default() }
+    }
+
+    /// A leader has locked records for a worker.
+    pub(crate) fn delivered(
+        &mut self,
+        now: Micros,
+        (epoch, of): (LeaderEpoch, Subscription),
+        owner: LockOwner,
+        acquired: &Acquired,
+        records: &Records,
+    ) -> Result<(), Breach> {
+        let policy = self.policies[of.group as usize];
+        let sent = records_of(&acquired.batches.concat().into()).map_err(|seen| (X19, seen))?;
+        let all = acquired.records.iter().flat_map(|it| each(&it.offsets).map(|at| (at, it.delivery_count)));
+        for (offset, count) in all {
+            let what = || format!("makes delivery {count} of offset {offset} to {of:?} in epoch {epoch}");
+            let accepted = self.accepted.get(&(of, offset)).copied();
+            demand!(accepted.is_none_or(|it| it > epoch), X17, "{}, after an accept in {accepted:?}", what());
+            self.hit_if(accepted.is_some(), Mark::DeposedLeaderDelivered);
+            let deadline = now + policy.lock_duration.as_micros() as Micros;
+            let last =
+                self.deliveries.insert((epoch, of, offset), Delivery { owner, count, deadline, end: None });
+            demand!(last.is_none_or(|last| !last.is_locked(now)), X18, "{}, during {last:?}", what());
+            let state = self.tally(epoch, of).map(|tally| tally.state(offset));
+            let is_next = count.checked_sub(1).is_some_and(|it| state == Some(RecordState::Available(it)));
+            demand!(
+                is_next && count <= policy.delivery_count_limit,
+                X19,
+                "{}; the log has {state:?}",
+                what()
+            );
+            let original = records.original(offset, policy.isolation == Isolation::ReadCommitted);
+            let found = sent.iter().find(|record| record.offset == offset);
+            demand!(found.is_some() && found == original, X19, "{}, with {found:?} for {original:?}", what());
+        }
+        Ok(())
+    }
+
+    /// A leader has taken acknowledgements, or has refused all of them.
+    pub(crate) fn acknowledged(
+        &mut self,
+        now: Micros,
+        (epoch, of): (LeaderEpoch, Subscription),
+        acks: &Acknowledgements,
+        is_taken: bool,
+    ) -> Result<(), Breach> {
+        let policy = self.policies[of.group as usize];
+        let all = || acks.ranges.iter().flat_map(|(offsets, kind)| each(offsets).map(|at| (at, *kind)));
+        let is_held = |last: &Delivery, kind| {
+            let is_allowed = kind != AcknowledgeType::Renew || policy.is_renew_enabled;
+            is_allowed && last.owner == acks.owner && last.is_locked(now)
+        };
+        if !is_taken {
+            let last = |offset| self.deliveries.get(&(epoch, of, offset));
+            let holds_all = all().all(|(at, kind)| last(at).is_some_and(|last| is_held(last, kind)));
+            demand!(!holds_all, X18, "refuses {acks:?} of {of:?}, whose owner has the locks");
+            let is_replaced = all().any(|(at, _)| last(at).is_some_and(|last| last.owner != acks.owner));
+            self.hit_if(is_replaced, Mark::LostLockRefused);
+            return Ok(());
+        }
+        for (offset, kind) in all() {
+            match self.deliveries.get_mut(&(epoch, of, offset)) {
+                Some(last) if is_held(last, kind) => match kind {
+                    AcknowledgeType::Renew => {
+                        last.deadline = now + policy.lock_duration.as_micros() as Micros
+                    }
+                    _ => last.end = Some(kind),
+                },
+                last => {
+                    let last = last.map(|last| *last);
+                    let accepted_by =
+                        last.filter(|it| it.end == Some(AcknowledgeType::Accept)).map(|it| it.owner);
+                    // Only the earlier leader knew who has settled the record, unless this one has delivered it again and
+                    // retention has then deleted it. X17 holds this one to its answer.
+                    let has_failed = |it: Delivery| {
+                        !it.is_locked(now) && matches!(it.outcome(&policy), Outcome::Failed(_))
+                    };
+                    let is_inherited =
+                        acks.leased_in.is_some_and(|leased| leased < epoch) && last.is_none_or(has_failed);
+                    demand!(
+                        kind == AcknowledgeType::Accept && (accepted_by == Some(acks.owner) || is_inherited),
+                        X18,
+                        "takes {kind:?} of offset {offset} of {of:?} from {:?}, after {last:?}",
+                        acks.owner
+                    );
+                    self.hit_if(is_inherited, Mark::AcceptInherited);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A leader tells a worker that its acknowledgements are done.
+    pub(crate) fn answered(&mut self, (epoch, of): (LeaderEpoch, Subscription), acks: &Acknowledgements) {
+        let accepts = acks.ranges.iter().filter(|(_, kind)| *kind == AcknowledgeType::Accept);
+        for offset in accepts.flat_map(|(offsets, _)| each(offsets)) {
+            let lowest = self.accepted.entry((of, offset)).or_insert(epoch);
+            *lowest = epoch.min(*lowest);
+        }
+    }
+
+    /// A leader has seen the session of a worker end.
+    pub(crate) fn released(&mut self, epoch: LeaderEpoch, owner: LockOwner) {
+        for (_, last) in self.deliveries.iter_mut().filter(|((at, ..), it)| *at == epoch && it.owner == owner)
+        {
+            last.end.get_or_insert(AcknowledgeType::Release);
+        }
+    }
+
+    /// The dead-letter topic has committed letters.
+    pub(crate) fn written(&mut self, Archiving { of, records }: &Archiving) {
+        for (offset, cause) in records {
+            let is_new = self.letters.insert((*of, *offset, *cause));
+            self.hit_if(!is_new, Mark::LetterRepeated);
+        }
+    }
+
+    /// A replica has applied an entry of `epoch`, and has come to `ledger`.
+    pub(super) fn committed(
+        &mut self,
+        epoch: LeaderEpoch,
+        settle: &Settle,
+        is_applied: bool,
+        ledger: &Ledger,
+        records: &Records,
+    ) -> Result<(), Breach> {
+        let counts = settle.epoch == epoch;
+        demand!(is_applied == counts, X20, "says {is_applied} of {settle:?} in an entry of epoch {epoch}");
+        self.hit_if(!counts, Mark::SettleOfOtherTerm);
+        let mut tallies = self.tallies.values().next_back().cloned().unwrap_or_default();
+        for Change { of, transition } in settle.changes.iter().filter(|_| counts) {
+            match (transition, tallies.get_mut(&of.group)) {
+                (Transition::Begin(start), known) if known.as_ref().is_none_or(|it| it.reset < of.reset) => {
+                    tallies.insert(of.group, Tally::new(of.reset, *start));
+                }
+                (Transition::Records(offsets, outcome), Some(tally)) if tally.reset == of.reset => {
+                    for offset in each(offsets) {
+                        if let Some(former) = tally.advance(offset, *outcome) {
+                            self.moved((epoch, *of, offset), former, *outcome, records)?;
+                        }
+                    }
+                }
+                (Transition::Records(..), _) => self.hit_if(true, Mark::SettleOfOldReset),
+                _ => {}
+            }
+        }
+        let found: BTreeMap<_, _> = ledger.groups().map(|(of, it)| (of.group, Tally::of(it))).collect();
+        demand!(found == tallies, X20, "has {found:?} after {settle:?}, and not {tallies:?}");
+        self.tallies.insert(epoch, tallies);
+        Ok(())
+    }
+
+    /// The first offset that a group has not settled. `None` unless it is at this reset.
+    pub(crate) fn start(&self, of: Subscription) -> Option<Offset> {
+        self.tally(*self.tallies.keys().next_back()?, of).map(|tally| tally.start)
+    }
+
+    fn tally(&self, epoch: LeaderEpoch, of: Subscription) -> Option<&Tally> {
+        self.tallies.range(..=epoch).next_back()?.1.get(&of.group).filter(|tally| tally.reset == of.reset)
+    }
+
+    /// A record has left its former state. There must be a reason.
+    fn moved(
+        &mut self,
+        key @ (_, of, offset): (LeaderEpoch, Subscription, Offset),
+        former: RecordState,
+        outcome: Outcome,
+        records: &Records,
+    ) -> Result<(), Breach> {
+        if let RecordState::Archiving(cause) = former {
+            let is_written = outcome == Outcome::DeadLettered && self.letters.contains(&(of, offset, cause));
+            demand!(is_written, X19, "has {outcome:?} for offset {offset} of {of:?}, which has no letter");
+            return Ok(());
+        }
+        let (policy, last) = (self.policies[of.group as usize], self.deliveries.get(&key).copied());
+        let is_ended = last.is_some_and(|last| last.outcome(&policy) == outcome);
+        let is_gone = records.is_gone(offset, policy.isolation == Isolation::ReadCommitted);
+        demand!(
+            is_ended || is_gone && outcome == Outcome::Settled,
+            X19,
+            "has {outcome:?} for offset {offset} of {of:?}, whose last delivery is {last:?}"
+        );
+        self.hit_if(is_ended && is_gone, Mark::LockedRecordDeleted);
+        self.hit_if(matches!(outcome, Outcome::Archiving(Cause::Exhausted(_))), Mark::DeliveriesExhausted);
+        Ok(())
+    }
+
+    fn hit_if(&mut self, is_hit: bool, mark: Mark) {
+        if is_hit && !self.marks.contains(&mark) {
+            self.marks.push(mark);
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! A partition that share groups use as a queue. Its model wraps that of the partition's producers.
+//!
+//! | module | what it knows |
+//! |---|---|
+//! | `tally` | the state of each record, as the log has it |
+//! | `book` | what leaders have told workers, and whether the log agrees with that |
+
+mod book;
+mod tally;
+
+use std::cell::RefCell;
+use std::ops::Range;
+use std::rc::Rc;
+
+use broker_core::partition::Command;
+use broker_core::record::{BatchHeader, LeaderEpoch, Offset};
+use broker_core::share::Settle;
+use bytes::{Buf, Bytes};
+use raft_net::LogMachine;
+
+use super::compaction::Ledger;
+use super::{Effect, Hosted, Model, Verdict, decode, encode};
+use crate::invariant::Invariant;
+use crate::rng::Rng;
+
+pub(crate) use book::{Book, Breach};
+
+/// Lets clients see the ledger of a partition, too. So all replicas and snapshots must agree on it.
+pub(crate) fn with_ledger(Hosted { machine, view, readers }: Hosted) -> Hosted {
+    let state = readers.partition.as_ref().expect("share groups read partitions").state.clone();
+    let view = move |machine: &dyn LogMachine| {
+        let ledger = state.ledger(encode);
+        [&(ledger.len() as u32).to_be_bytes()[..], &ledger, &view(machine)].concat().into()
+    };
+    Hosted { machine, view: Box::new(view), readers }
+}
+
+/// Each offset of a range.
+pub(crate) fn each(offsets: &Range<Offset>) -> impl Iterator<Item = Offset> + use<> {
+    (offsets.start.as_i64()..offsets.end.as_i64()).map(Offset::new)
+}
+
+#[derive(Debug)]
+pub(crate) struct SharedPartition {
+    producers: Box<dyn Model>,
+    /// The records, unless `producers` keeps them.
+    records: Ledger,
+    book: Rc<RefCell<Book>>,
+    /// Retention leaves this many records.
+    kept: i64,
+    /// The invariant of share groups that the last entry has broken.
+    broken: Option<Invariant>,
+}
+
+impl SharedPartition {
+    pub(crate) fn new(producers: Box<dyn Model>, book: Rc<RefCell<Book>>, kept: i64) -> Self {
+        Self { producers, records: Ledger::new(0), book, kept, broken: None }
+    }
+
+    fn note_records(&mut self, change: &Bytes) -> Verdict {
+        if BatchHeader::parse(change).is_ok() {
+            self.records.appended(change)?;
+        } else if let Some(Command::StartAt(offset)) = Command::from_bytes(change) {
+            let kept = self.records.offsets();
+            self.records.started_at(offset.clamp(kept.start, kept.end).as_i64() as usize);
+        }
+        Ok(())
+    }
+
+    fn all_records(&self) -> &Ledger {
+        self.producers.records().unwrap_or(&self.records)
+    }
+}
+
+impl Model for SharedPartition {
+    fn invariant(&self) -> Invariant {
+        self.broken.unwrap_or_else(|| self.producers.invariant())
+    }
+
+    fn command(&mut self, number: u64, rng: &mut Rng) -> Bytes {
+        let command = self.producers.command(number, rng);
+        let Some(Command::StartAt(offset)) = Command::from_bytes(&command) else { return command };
+        let most = self.all_records().offsets().end.as_i64() - self.kept;
+        Command::StartAt(offset.min(Offset::new(most))).to_bytes()
+    }
+
+    fn batch(&mut self, number: u64, rng: &mut Rng) -> Bytes {
+        self.producers.batch(number, rng)
+    }
+
+    fn applied(&mut self, effect: &Effect) -> Verdict {
+        let (change, answer, mut view) = (effect.change.clone(), effect.answer.clone(), effect.view.clone());
+        let length = view.get_u32() as usize;
+        let ledger = view.split_to(length);
+        let Some(settle) = Settle::from_bytes(&change) else {
+            self.producers.applied(&Effect { change, answer, view, ..*effect })?;
+            return if self.producers.records().is_some() {
+                Ok(())
+            } else {
+                self.note_records(&effect.change)
+            };
+        };
+        let (epoch, is_applied) = (LeaderEpoch::from_term(effect.term), answer == Settle::APPLIED);
+        let (ledger, records) = (decode(&ledger)?, self.all_records());
+        let checked = self.book.borrow_mut().committed(epoch, &settle, is_applied, &ledger, records);
+        checked.map_err(|(invariant, seen)| {
+            self.broken = Some(invariant);
+            seen
+        })
+    }
+
+    fn answered(&mut self, number: u64, answer: &[u8]) -> Verdict {
+        self.producers.answered(number, answer)
+    }
+
+    fn ledger(&mut self) -> Option<&mut Ledger> {
+        self.producers.ledger()
+    }
+
+    fn records(&self) -> Option<&Ledger> {
+        Some(self.all_records())
+    }
+}

@@ -1,0 +1,152 @@
+//! The workers of share groups. Until the faults end, they release, reject and renew records, freeze, repeat themselves and crash.
+
+use std::ops::Range;
+
+use broker_core::record::Offset;
+use broker_core::service::share::{AcknowledgeType, Acknowledgements, AcquireLimit, LockOwner};
+
+use super::Cluster;
+use super::share_requests::Lease;
+use super::tasks::{Call, Place};
+use crate::full::app::shares::each;
+use crate::full::plan::Micros;
+use crate::invariant::Checked;
+use crate::rng::mix;
+
+/// The longest pause of a worker that has got nothing, and the longest time for its jobs.
+const IDLE: Micros = 80_000;
+const WORK: Micros = 20_000;
+/// One in so many records is never accepted before the faults end.
+const POISON: u64 = 25;
+
+#[derive(Clone, Copy)]
+struct Worker {
+    group: u64,
+    /// The owner of its locks. `None` for a client of the HTTP API, whose leases each have another one.
+    session: Option<LockOwner>,
+}
+
+/// Joins neighbours of the same kind.
+fn ranges(kinds: impl Iterator<Item = (Offset, AcknowledgeType)>) -> Vec<(Range<Offset>, AcknowledgeType)> {
+    let mut ranges = Vec::<(Range<Offset>, _)>::new();
+    for (offset, kind) in kinds {
+        match ranges.last_mut() {
+            Some((last, same)) if (last.end, *same) == (offset, kind) => last.end = offset.plus(1),
+            _ => ranges.push((offset..offset.plus(1), kind)),
+        }
+    }
+    ranges
+}
+
+impl Cluster {
+    pub(super) fn start_workers(&mut self, group: u64) {
+        for number in 0..self.shares.rng.between(2, 5) {
+            let session = (number % 2 == 0).then(|| self.new_owner());
+            self.rest(Worker { group, session });
+        }
+    }
+
+    fn new_owner(&mut self) -> LockOwner {
+        LockOwner(self.shares.rng.any().into())
+    }
+
+    fn has_mishap(&mut self) -> bool {
+        self.healing.is_none() && self.shares.rng.chance(self.shares.mishaps)
+    }
+
+    fn rest(&mut self, worker: Worker) {
+        let pause = self.shares.rng.below(IDLE);
+        self.after(Place::Client, pause, move |it| it.ask_for_jobs(worker));
+    }
+
+    fn ask_for_jobs(&mut self, worker: Worker) -> Checked {
+        let (host, owner) =
+            (self.route(self.shares.group()), worker.session.unwrap_or_else(|| self.new_owner()));
+        let (rng, most) = (&mut self.shares.rng, if self.healing.is_some() { 100 } else { 12 });
+        let limit = AcquireLimit {
+            records: rng.between(1, most),
+            is_strict: rng.chance(500),
+            bytes: rng.below(most * 100) as usize,
+            is_first: rng.chance(900),
+        };
+        self.remote(
+            Call::Request,
+            (Place::Client, host),
+            self.transactions.habits.patience,
+            move |it, respond| it.acquire((host, worker.group), owner, limit, respond),
+            move |it, lease| {
+                match lease.flatten() {
+                    Some(lease) => it.take_jobs(worker, (host, owner), lease),
+                    None => it.rest(worker),
+                }
+                Ok(())
+            },
+        );
+        Ok(())
+    }
+
+    fn take_jobs(&mut self, worker: Worker, (host, owner): (usize, LockOwner), (epoch, acquired): Lease) {
+        if self.has_mishap() {
+            // It crashes, and another one starts. Only a session ends with it.
+            if worker.session.is_some() {
+                self.soon(self.place(host), move |it| it.end_session(host, owner));
+            }
+            let session = worker.session.map(|_| self.new_owner());
+            return self.rest(Worker { session, ..worker });
+        }
+        let held = Acknowledgements {
+            owner,
+            leased_in: worker.session.is_none().then_some(epoch),
+            ranges: Vec::new(),
+        };
+        self.work(worker, held, acquired.records.iter().flat_map(|it| each(&it.offsets)).collect());
+    }
+
+    /// Decides about some records. That may take longer than their locks last.
+    fn work(&mut self, worker: Worker, held: Acknowledgements, jobs: Vec<Offset>) {
+        let lock = self.shares.policy(worker.group).lock_duration.as_micros() as Micros;
+        let longest = if self.has_mishap() { 3 * lock } else { WORK };
+        let time = self.shares.rng.below(longest);
+        self.after(Place::Client, time, move |it| {
+            let ranges = ranges(jobs.into_iter().map(|offset| (offset, it.verdict_on(offset))));
+            it.report(worker, Acknowledgements { ranges, ..held }, 3);
+            Ok(())
+        });
+    }
+
+    fn verdict_on(&mut self, offset: Offset) -> AcknowledgeType {
+        use AcknowledgeType::{Accept, Reject, Release, Renew};
+        if self.has_mishap() {
+            return [Release, Reject, Renew][self.shares.rng.below(3) as usize];
+        }
+        let is_poison = self.healing.is_none() && mix(offset.as_i64() as u64).is_multiple_of(POISON);
+        if is_poison { Release } else { Accept }
+    }
+
+    /// Sends acknowledgements, and perhaps again whatever the answer is. Then goes on with the records that it has renewed.
+    fn report(&mut self, worker: Worker, acks: Acknowledgements, attempts: u32) {
+        let (host, sent) = (self.route(self.shares.group()), acks.clone());
+        self.remote(
+            Call::Request,
+            (Place::Client, host),
+            self.transactions.habits.patience,
+            move |it, respond| it.acknowledge((host, worker.group), sent, respond),
+            move |it, is_done| {
+                let renewed = acks.ranges.iter().filter(|(_, kind)| *kind == AcknowledgeType::Renew);
+                let renewed: Vec<_> = renewed.flat_map(|(offsets, _)| each(offsets)).collect();
+                if attempts > 1 && (is_done != Some(true) || it.has_mishap()) {
+                    let pause = it.shares.rng.below(IDLE);
+                    it.after(Place::Client, pause, move |it| {
+                        it.report(worker, acks, attempts - 1);
+                        Ok(())
+                    });
+                } else if renewed.is_empty() {
+                    it.ask_for_jobs(worker)?;
+                } else {
+                    it.work(worker, acks, renewed);
+                }
+                Ok(())
+            },
+        );
+    }
+}

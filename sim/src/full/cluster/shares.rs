@@ -1,0 +1,149 @@
+//! The state of a history with share groups, its operator and its end.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `share_workers` | the clients |
+//! | `share_requests`, `share_leaders` | what a broker does around the real [`ShareLeader`](broker_core::share::ShareLeader) |
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use broker_core::record::{Isolation, Offset};
+use broker_core::share::{Settle, SharePolicy, Subscription};
+use raft_core::GroupId;
+
+use super::Cluster;
+use super::share_leaders::Running;
+use super::tasks::Place;
+use crate::full::app::Model;
+use crate::full::app::shares::{Book, Breach, SharedPartition};
+use crate::full::plan::{Micros, PARTITIONS, Plan};
+use crate::invariant::{Checked, Invariant, Violation};
+use crate::rng::{Rng, Stream};
+
+/// The longest time between two resets.
+const RESETS: Micros = 5_000_000;
+
+pub(super) struct Shares {
+    pub(super) rng: Rng,
+    /// The one partition that the share groups read. `None` if the history has none.
+    pub(super) partition: Option<GroupId>,
+    pub(super) book: Rc<RefCell<Book>>,
+    /// The cluster metadata: where each group starts, by the number of its reset.
+    pub(super) starts: Vec<Vec<Offset>>,
+    pub(super) leaders: BTreeMap<usize, Running>,
+    /// The commands of all leaders.
+    pub(super) settles: Vec<Settle>,
+    /// When the last one was submitted.
+    pub(super) submitted_at: Micros,
+    /// The chances in a thousand that a worker does something wrong, and that the dead-letter topic refuses letters.
+    pub(super) mishaps: u64,
+    pub(super) refusals: u64,
+    /// Whether the last read has met a damaged log. The groups cannot go on then.
+    pub(super) is_unreadable: bool,
+}
+
+impl Shares {
+    pub(super) fn new(seed: u64, plan: &Plan, has_shares: bool) -> Self {
+        let mut rng = Rng::new(seed, Stream::Shares);
+        let partition =
+            if plan.has_transactions() { PARTITIONS[rng.below(2) as usize] } else { GroupId::ROOT };
+        let policies: Vec<_> = (0..rng.between(1, 2))
+            .map(|_| SharePolicy {
+                lock_duration: Duration::from_millis(rng.between(40, 500)),
+                delivery_count_limit: rng.between(2, 5) as u16,
+                max_record_locks: rng.between(8, 80) as u32,
+                is_renew_enabled: rng.chance(850),
+                isolation: if rng.chance(600) {
+                    Isolation::ReadCommitted
+                } else {
+                    Isolation::ReadUncommitted
+                },
+                has_dead_letters: rng.chance(750),
+            })
+            .collect();
+        Self {
+            partition: has_shares.then_some(partition),
+            starts: vec![vec![Offset::ZERO]; policies.len()],
+            book: Rc::new(RefCell::new(Book::new(policies))),
+            leaders: BTreeMap::new(),
+            settles: Vec::new(),
+            submitted_at: 0,
+            mishaps: rng.between(10, 120),
+            refusals: rng.below(900),
+            is_unreadable: false,
+            rng,
+        }
+    }
+
+    /// The model of a group, with that of the share groups if they read it.
+    pub(super) fn around(&mut self, group: GroupId, model: Box<dyn Model>) -> Box<dyn Model> {
+        if self.partition != Some(group) {
+            return model;
+        }
+        let kept = *self.rng.pick(&[0, 30, 100, 300]).expect("there are four");
+        Box::new(SharedPartition::new(model, self.book.clone(), kept))
+    }
+
+    pub(super) fn group(&self) -> GroupId {
+        self.partition.expect("the history has share groups")
+    }
+
+    pub(super) fn policy(&self, group: u64) -> SharePolicy {
+        self.book.borrow().policies[group as usize]
+    }
+
+    /// A group after its last reset.
+    pub(super) fn current(&self, group: u64) -> Subscription {
+        Subscription { group, reset: self.starts[group as usize].len() as u64 - 1 }
+    }
+}
+
+impl Cluster {
+    pub(super) fn start_shares(&mut self) {
+        if self.shares.partition.is_some() {
+            (0..self.shares.starts.len()).for_each(|group| self.start_workers(group as u64));
+            self.plan_reset();
+        }
+    }
+
+    /// The operator lets a group start anew, although it has workers. The offset may be deleted.
+    fn plan_reset(&mut self) {
+        let pause = self.shares.rng.below(RESETS);
+        self.after(Place::Client, pause, |it| {
+            if it.healing.is_none() {
+                let (end, Shares { rng, starts, .. }) = (it.shared_offsets().end, &mut it.shares);
+                let group = rng.below(starts.len() as u64) as usize;
+                starts[group].push(Offset::new(end.as_i64() - rng.below(80) as i64).max(Offset::ZERO));
+                it.plan_reset();
+            }
+            Ok(())
+        });
+    }
+
+    fn shared_offsets(&mut self) -> Range<Offset> {
+        self.oracle.model(self.shares.group()).records().expect("share groups keep them").offsets()
+    }
+
+    pub(super) fn share_violation(&self, host: usize, (invariant, seen): Breach) -> Box<Violation> {
+        Violation::by(self.hosts[host].id(), invariant, seen).within(self.shares.group())
+    }
+
+    /// In a healed cluster, each group settles all records (X19).
+    pub(super) fn check_shares(&mut self) -> Checked {
+        let Some(partition) = self.shares.partition else { return Ok(()) };
+        let (end, mut book) = (self.shared_offsets().end, self.shares.book.borrow_mut());
+        book.marks.drain(..).for_each(|mark| self.summary.marks.hit(mark));
+        for of in (0..self.shares.starts.len()).map(|group| self.shares.current(group as u64)) {
+            let start = book.start(of);
+            if start != Some(end) && !self.shares.is_unreadable {
+                let seen = format!("{of:?} stays at {start:?}, and the partition ends at {end}");
+                return Err(Violation::new(Invariant::X19, seen).within(partition));
+            }
+        }
+        Ok(())
+    }
+}
