@@ -25,7 +25,7 @@ use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream};
 
 /// The longest time between two resets.
-const RESETS: Micros = 5_000_000;
+const RESETS: Micros = 3_000_000;
 
 pub(super) struct Shares {
     pub(super) rng: Rng,
@@ -117,7 +117,8 @@ impl Cluster {
             if it.healing.is_none() {
                 let (end, Shares { rng, starts, .. }) = (it.shared_offsets().end, &mut it.shares);
                 let group = rng.below(starts.len() as u64) as usize;
-                starts[group].push(Offset::new(end.as_i64() - rng.below(80) as i64).max(Offset::ZERO));
+                let most = if rng.chance(700) { 1_000 } else { 40 };
+                starts[group].push(Offset::new(end.as_i64() - rng.below(most) as i64).max(Offset::ZERO));
                 it.plan_reset();
             }
             Ok(())
