@@ -114,6 +114,9 @@ impl Gateway {
                 code if code == ResponseError::NonEmptyGroup.code() => {
                     Err(Failed::Refused(has_members(name)))
                 }
+                code if code == ResponseError::InvalidRequest.code() => {
+                    Err(Failed::Refused(letters_wait(name)))
+                }
                 code => Failed::from_code(code, None).map_or(Ok(()), Err),
             }
         })
@@ -127,6 +130,15 @@ fn absent(name: &str) -> HttpError {
 
 fn has_members(name: &str) -> HttpError {
     HttpError::new(StatusCode::CONFLICT, format!("group '{name}' has members: stop its consumers first"))
+}
+
+/// The only reason why a coordinator calls a deletion, or a reset to offsets that exist, invalid.
+fn letters_wait(name: &str) -> HttpError {
+    let why = format!(
+        "records of group '{name}' wait for its dead-letter topic: repair that, or give them up by deleting the config \
+         errors.deadletterqueue.topic.name"
+    );
+    HttpError::new(StatusCode::CONFLICT, why)
 }
 
 pub(super) async fn describe(
@@ -200,6 +212,7 @@ pub(super) async fn delete(
         match ResponseError::try_from_code(code) {
             Some(ResponseError::GroupIdNotFound) => Err(Failed::Refused(absent(&name))),
             Some(ResponseError::NonEmptyGroup) => Err(Failed::Refused(has_members(&name))),
+            Some(ResponseError::InvalidRequest) => Err(Failed::Refused(letters_wait(&name))),
             _ => Failed::from_code(code, None).map_or(Ok(()), Err),
         }
     };

@@ -218,6 +218,8 @@ fn refusal(group: &str, code: i16) -> Failure {
     let error = ResponseError::try_from_code(code).unwrap_or(ResponseError::UnknownServerError);
     match error {
         ResponseError::GroupIdNotFound => absent(group),
+        ResponseError::InvalidRequest => Failure::new(format!("group '{group}': the coordinator refuses the request"))
+            .hint("a share group cannot be reset or deleted while records wait for its dead-letter topic: see `flotilla group describe NAME`"),
         ResponseError::GroupSubscribedToTopic => {
             Failure::new(format!("members of group '{group}' read this topic")).hint("stop them first")
         }
