@@ -125,7 +125,7 @@ impl Cluster {
         let (now, known, mut leader) = (self.now, self.as_broker_knows(group), running.borrow_mut());
         let passed = Acknowledgements { owner: self.as_leader_knows(acks.owner), ..acks.clone() };
         let taken = leader.real.acknowledge(Time::from_micros(now), known, &passed);
-        // Whoever knows a later reset than the leader has no locks there.
+        // If the metadata has a later reset than the leader, the worker has no locks under it.
         let reset = leader.resets.get(&group).map_or(known.reset, |reset| known.reset.max(*reset));
         let at = (leader.epoch, Subscription { group, reset });
         drop(leader);
