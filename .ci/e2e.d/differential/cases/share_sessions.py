@@ -70,7 +70,7 @@ def sessions(s: Script) -> None:
     ann.fetch_nothing("a closed session", ShareSessionEpoch=1)
 
     stranger = Worker(s, "sessions", "sessions", "stranger")
-    stranger.fetch_again("a record of a closed session, for somebody who has not joined")
+    stranger.fetch_again("a record of a closed session, for a member that has not joined")
     stranger.acknowledge("closing a session", ShareSessionEpoch=-1)
     ann.session = 0
     ann.fetch_again("a record of a session that ShareAcknowledge has closed")
