@@ -11,11 +11,10 @@
 //!         +---- Settle ----> the partition's own log ----------+
 //! ```
 //!
-//! Acquiring and renewing write nothing. Every other end of a lock is a [`Change`], and nobody can acquire the record until
+//! Acquiring and renewing write nothing. Every other end of a lock is a [`Change`], and no member can acquire the record until
 //! that is committed. A new leader has no locks, so it delivers all unsettled records again.
 //!
-//! [`ShareRuntime`] runs a [`ShareLeader`] with a clock and a log; all else does no I/O. `docs/share-groups.md` explains the
-//! design.
+//! [`ShareRuntime`] runs a [`ShareLeader`] with a clock and a log; all else does no I/O. Decision 47 explains the design.
 
 mod handle;
 mod leader;

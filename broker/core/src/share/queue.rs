@@ -255,6 +255,7 @@ impl Queue {
             self.archiving.overlapping(offsets).map(|(it, _)| overlap(it, offsets)).collect();
         for offsets in waiting {
             self.archiving.remove(offsets.clone());
+            self.remember(offsets.clone(), None);
             self.outcomes.push((offsets, outcome));
         }
     }
@@ -268,8 +269,8 @@ impl Queue {
         match outcome {
             Outcome::Failed(failures) => self.available.insert(offsets, failures),
             Outcome::Archiving(cause) => self.archiving.insert(offsets, cause),
-            Outcome::Archived | Outcome::DeadLettered => self.remember(offsets, None),
-            Outcome::Settled => {}
+            Outcome::Archived => self.remember(offsets, None),
+            Outcome::Settled | Outcome::DeadLettered => {}
         }
     }
 

@@ -24,7 +24,7 @@ pub const LEASE_EPOCH_TAG: i32 = 10_002;
 pub struct LockOwner(pub u128);
 
 impl LockOwner {
-    /// An owner that nobody else can name.
+    /// An owner that no client can name.
     pub fn random() -> Self {
         Self(uuid::Uuid::new_v4().as_u128())
     }

@@ -1,3 +1,5 @@
+//! Records on their way to a dead-letter topic.
+
 use std::collections::BTreeMap;
 
 use super::*;
@@ -35,6 +37,9 @@ fn a_record_waits_for_its_letter_across_leaders_and_retention_while_others_go_on
         (expected.to_vec(), 2, 2)
     );
     bench.leader.archived(&bench.leader.archiving(100)[0], true);
+    let late =
+        Acknowledgements { owner: ANN, leased_in: Some(epoch(1)), ranges: vec![(offsets(1..2), Accept)] };
+    assert_eq!(bench.leader.acknowledge(bench.now, bench.of, &late), lost(1));
     let settle = bench.leader.next_settle().expect("a command");
     bench.apply(&settle);
     bench.commit();

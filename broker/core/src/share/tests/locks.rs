@@ -1,3 +1,5 @@
+//! Acquisition locks, and the ways in which they end.
+
 use super::*;
 
 #[test]

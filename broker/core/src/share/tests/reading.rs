@@ -1,3 +1,5 @@
+//! Which offsets of a log a group gets.
+
 use super::*;
 use crate::record::{Batches, ControlBatch, excerpt, record_offsets};
 use crate::service::transaction::AbortedTxn;
