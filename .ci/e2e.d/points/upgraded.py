@@ -10,6 +10,7 @@ import os
 import shutil
 from pathlib import Path
 
+import group_apis
 import replicas
 from cluster import Cluster
 from compacted import feature_level
@@ -56,6 +57,8 @@ def play(stage, report):
         check(when)
         if reserved:
             reserved.check_refused(report, when)
+        if lacks_new_groups:
+            group_apis.check_hidden(report, cluster, when)
 
     def has_snapshots():
         return all(cluster.dump(node, TRIMMED.topic, 0).startswith("starts after") for node in cluster.brokers)
@@ -64,6 +67,7 @@ def play(stage, report):
         until("the old version has dropped the beginning of a log", has_snapshots, 400, every=5)
         held = HeldTopics(cluster) if feature_level(cluster) < COMPACTION_LEVEL else None
         reserved = ReservedName(cluster) if feature_level(cluster) < TRANSACTION_LEVEL else None
+        lacks_new_groups = feature_level(cluster) < group_apis.CONSUMER_GROUP_LEVEL
         restart([101, 1], new)
         restart([1], new, lose_disk=True)
         check_mixed("a new broker has its copies from old ones")
@@ -74,6 +78,7 @@ def play(stage, report):
         check_mixed("an old broker has its copies from new ones")
         restart([3], new)
         check("all nodes are upgraded")
+        group_apis.await_listed(cluster)
         if held:
             held.check(report)
         if reserved:
