@@ -51,6 +51,10 @@ class RabbitMq(Servers):
         erl = stage.dir / "erl"
         erl.write_text(ERL.format(root=erlang.parent.parent, programs=erlang))
         erl.chmod(0o755)
+        # Otherwise the nodes race to create it, and one may read it while it is empty.
+        cookie = stage.dir / ".erlang.cookie"
+        cookie.write_text(os.urandom(16).hex())
+        cookie.chmod(0o400)
         epmd, command_line = stage.port(), str(stage.port())
         self._env = {
             "PATH": f"{stage.dir}:{os.environ['PATH']}",
