@@ -202,7 +202,8 @@ fn a_negative_committed_offset_is_no_position() {
         let response = client(&shell.0.kafka(1)).call(&request, 7).expect("a response");
         assert_eq!(response.topics[0].partitions[0].error_code, 0);
         let group = shell.json("group describe g");
-        let expected = json!([{"topic": "lines", "partition": 0, "committed": null, "end": 2, "lag": null, "member": null}]);
+        let expected = json!([{"topic": "lines", "partition": 0, "committed": null, "end": 2, "lag": null, "member": null,
+            "members": [], "records": null}]);
         assert_eq!((&group["lag"], &group["partitions"]), (&json!(0), &expected));
         assert_eq!(shell.ok("consume lines --group g"), "a\nb\n");
     }

@@ -199,7 +199,12 @@ async fn groups_are_listed_with_the_records_that_they_have_not_read() {
         assert_eq!(server.post("/topics/lines/messages?partition=1", value).await.0, 201);
     }
     server.read("consumer=quick&ack=1:2").await;
-    let group = |name, lag| json!({ "group": name, "state": "Empty", "members": 0, "lag": lag, "topics": { "lines": lag } });
+    let group = |name, lag| {
+        json!({
+            "group": name, "group_type": "classic", "state": "Empty", "members": 0, "lag": lag, "records": null,
+            "topics": { "lines": lag },
+        })
+    };
     assert_eq!(
         server.get("/groups").await,
         (200, json!({ "groups": [group("quick", 1), group("slow", 3)], "complete": true }))

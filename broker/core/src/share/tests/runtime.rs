@@ -65,8 +65,7 @@ async fn begun(at: StartAt, auto_offset_reset: AutoOffsetReset) -> (Running, i64
     let leader = ShareLeader::load(epoch(1), &Ledger::default(), |_| POLICY);
     let runtime =
         ShareRuntime::start(leader, epoch(1), Box::new(OneBatch(watch)), Arc::new(Semaphore::new(1)), sender);
-    let mut configs = GroupConfigs::default();
-    configs.auto_offset_reset = auto_offset_reset;
+    let configs = GroupConfigs { auto_offset_reset, ..GroupConfigs::default() };
     let partition = runtime.open(7, ShareStart { reset: 1, at }, &configs);
     let (result, start) = tokio::join!(partition.begin(), answer(&mut log, true));
     assert_eq!(result, Ok(()));
