@@ -5,7 +5,8 @@ use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{
-    FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName,
+    ApiKey, ApiVersionsRequest, FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest,
+    TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -82,6 +83,16 @@ fn the_next_coordinator_has_every_commit() {
     until("a new topic of the same name begins anew", || {
         committed(&cluster.kafka(1)).is_empty().then_some(())
     });
+}
+
+/// Java's consumers give up for good if a broker's first answer lacks their heartbeat.
+#[test]
+fn the_first_answer_of_a_new_cluster_lists_both_new_protocols() {
+    let cluster = Cluster::start_with_one_broker();
+    let response = client(&cluster.kafka(1)).call(&ApiVersionsRequest::default(), 0).expect("an answer");
+    for key in [ApiKey::ConsumerGroupHeartbeat, ApiKey::ShareGroupHeartbeat] {
+        assert!(response.api_keys.iter().any(|api| api.api_key == key as i16), "{key:?}");
+    }
 }
 
 #[test]

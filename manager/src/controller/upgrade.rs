@@ -10,6 +10,8 @@ use raft_core::{GroupId, NodeId};
 
 /// How often to look.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The same in a new cluster, whose brokers wait for the level before they serve clients.
+const FIRST_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The level that these managers and all brokers know, if it is higher than that of the cluster.
 pub fn next_level(metadata: &Metadata, managers: &[NodeId]) -> Option<FeatureLevel> {
@@ -22,9 +24,14 @@ pub fn next_level(metadata: &Metadata, managers: &[NodeId]) -> Option<FeatureLev
 /// Looks after the level as long as it is polled. Only the leading manager raises it.
 pub(crate) async fn run(client: ManagerClient) {
     let handle = client.handle();
-    let mut ticks = rounds::every(INTERVAL);
+    let (mut first_ticks, mut ticks) = (rounds::every(FIRST_INTERVAL), rounds::every(INTERVAL));
     loop {
-        ticks.tick().await;
+        let is_new = client.view().current().level() == FeatureLevel::FIRST;
+        if is_new {
+            first_ticks.tick().await
+        } else {
+            ticks.tick().await
+        };
         if handle.status(GroupId::ROOT).is_some_and(|status| status.serving) {
             raise(&client).await;
         }

@@ -42,10 +42,10 @@ use broker_core::service::{
 use flotilla_ops::rounds;
 use manager_metadata::access::{Access, AccessChange};
 use manager_metadata::client::RequestError;
-use manager_metadata::{ManagerClient, Metadata, PartitionId, Topic, TopicId};
+use manager_metadata::{FeatureLevel, ManagerClient, Metadata, PartitionId, Topic, TopicId};
 use raft_core::{GroupId, NodeId};
 use raft_net::{Founders, GroupStatus, HostPort, NodeHandle, Queue};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::forward::Transfers;
 use self::history::History;
@@ -119,7 +119,8 @@ impl ClusterBackend {
         self.producer_ids.prepare(&self.client).await;
     }
 
-    /// Waits until this broker knows all topics and who leads their partitions, but at most a second.
+    /// Waits until this broker knows all topics and who leads their partitions, and a new cluster has its feature level. It
+    /// gives up each of the two after a second.
     ///
     /// Clients believe the first answer: librdkafka can remember for minutes that a partition has no leader.
     pub(crate) async fn catch_up(&self) {
@@ -133,6 +134,9 @@ impl ClusterBackend {
             }
             sleep(PAUSE).await;
         }
+        // A new cluster is about to raise its level. Until then ApiVersions lacks requests, and Java's clients give up at that.
+        let mut view = self.client.view().clone();
+        let _ = timeout(CATCH_UP, view.wait_for(|metadata| metadata.level() > FeatureLevel::FIRST)).await;
         let metadata = self.metadata();
         let partitions = metadata.topics().flat_map(|topic| &topic.partitions);
         let groups: Vec<GroupId> = partitions.map(|partition| partition.group).collect();
