@@ -19,7 +19,7 @@ use super::Cluster;
 use super::share_leaders::Running;
 use super::tasks::Place;
 use crate::full::app::Model;
-use crate::full::app::shares::{Book, Breach, SharedPartition};
+use crate::full::app::shares::{Book, BrokenInvariant, SharedPartition};
 use crate::full::plan::{Micros, PARTITIONS, Plan};
 use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream};
@@ -129,7 +129,7 @@ impl Cluster {
         self.oracle.model(self.shares.group()).records().expect("share groups keep them").offsets()
     }
 
-    pub(super) fn share_violation(&self, host: usize, (invariant, seen): Breach) -> Box<Violation> {
+    pub(super) fn share_violation(&self, host: usize, (invariant, seen): BrokenInvariant) -> Box<Violation> {
         Violation::by(self.hosts[host].id(), invariant, seen).within(self.shares.group())
     }
 

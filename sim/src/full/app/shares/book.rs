@@ -19,7 +19,7 @@ use crate::full::plan::Micros;
 use crate::invariant::Invariant::{self, X17, X18, X19, X20};
 
 /// A broken invariant, and a sentence about the node that showed it.
-pub(crate) type Breach = (Invariant, String);
+pub(crate) type BrokenInvariant = (Invariant, String);
 
 macro_rules! demand {
     ($holds:expr, $invariant:expr, $($text:tt)*) => {
@@ -83,7 +83,7 @@ impl Book {
         owner: LockOwner,
         acquired: &Acquired,
         records: &Records,
-    ) -> Result<(), Breach> {
+    ) -> Result<(), BrokenInvariant> {
         let policy = self.policies[of.group as usize];
         let sent = records_of(&acquired.batches.concat().into()).map_err(|seen| (X19, seen))?;
         let all = acquired.records.iter().flat_map(|it| each(&it.offsets).map(|at| (at, it.delivery_count)));
@@ -118,7 +118,7 @@ impl Book {
         (epoch, of): (LeaderEpoch, Subscription),
         acks: &Acknowledgements,
         is_taken: bool,
-    ) -> Result<(), Breach> {
+    ) -> Result<(), BrokenInvariant> {
         let policy = self.policies[of.group as usize];
         let all = || acks.ranges.iter().flat_map(|(offsets, kind)| each(offsets).map(|at| (at, *kind)));
         let is_held = |last: &Delivery, kind| {
@@ -198,7 +198,7 @@ impl Book {
         is_applied: bool,
         ledger: &Ledger,
         records: &Records,
-    ) -> Result<(), Breach> {
+    ) -> Result<(), BrokenInvariant> {
         let counts = settle.epoch == epoch;
         demand!(is_applied == counts, X20, "says {is_applied} of {settle:?} in an entry of epoch {epoch}");
         self.hit_if(!counts, Mark::SettleOfOtherTerm);
@@ -241,7 +241,7 @@ impl Book {
         former: RecordState,
         outcome: Outcome,
         records: &Records,
-    ) -> Result<(), Breach> {
+    ) -> Result<(), BrokenInvariant> {
         if let RecordState::Archiving(cause) = former {
             let is_written = outcome == Outcome::DeadLettered && self.letters.contains(&(of, offset, cause));
             demand!(is_written, X19, "has {outcome:?} for offset {offset} of {of:?}, which has no letter");

@@ -23,7 +23,7 @@ use super::{Effect, Hosted, Model, Verdict, decode, encode};
 use crate::invariant::Invariant;
 use crate::rng::Rng;
 
-pub(crate) use book::{Book, Breach};
+pub(crate) use book::{Book, BrokenInvariant};
 
 /// Lets clients see the ledger of a partition, too. So all replicas and snapshots must agree on it.
 pub(crate) fn with_ledger(Hosted { machine, view, readers }: Hosted) -> Hosted {
