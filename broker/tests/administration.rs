@@ -7,23 +7,21 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
 use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
 };
-use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequest;
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest, CreateTopicsRequest,
-    DescribeClusterRequest, FindCoordinatorRequest, GroupId, ListPartitionReassignmentsRequest,
-    OffsetCommitRequest, TopicName,
+    AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest, DescribeClusterRequest,
+    FindCoordinatorRequest, GroupId, ListPartitionReassignmentsRequest, OffsetCommitRequest, TopicName,
 };
 use manager_metadata::{CONSUMER_OFFSETS, Replicas};
 use raft_core::NodeId;
 use raft_net::Cut;
 
 use crate::support::{
-    self, Cluster, Producer, client, create_topic, leader, led_topic, metadata, produce_to_leader, read_all,
-    until,
+    self, Cluster, Producer, client, create_assigned, create_topic, leader, led_topic, metadata,
+    produce_to_leader, read_all, until,
 };
 
 const INVALID_REPLICA_ASSIGNMENT: i16 = 39;
@@ -47,18 +45,6 @@ fn listed_brokers(address: &str) -> Vec<i32> {
 
 fn replicas(address: &str) -> Vec<Vec<i32>> {
     led_topic(address, "lines").partitions.iter().map(|partition| ids(&partition.replica_nodes)).collect()
-}
-
-/// Creates the topic `lines` on these brokers. Returns the error code.
-fn create_assigned(address: &str, partitions: &[&[i32]]) -> i16 {
-    let assignments = (0..).zip(partitions).map(|(index, ids)| {
-        CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(brokers(ids))
-    });
-    let topic =
-        CreatableTopic::default().with_name(lines()).with_num_partitions(-1).with_replication_factor(-1);
-    let request =
-        CreateTopicsRequest::default().with_topics(vec![topic.with_assignments(assignments.collect())]);
-    client(address).call(&request.with_timeout_ms(30_000), 5).expect("a response").topics[0].error_code
 }
 
 /// Grows `lines` to `count` partitions. Returns the error code.

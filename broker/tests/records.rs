@@ -13,8 +13,8 @@ use raft_core::NodeId;
 use raft_net::Cut;
 
 use crate::support::{
-    Cluster, DEADLINE, Producer, client, create_with as create, delete_records, delete_topic, fetch,
-    first_offset, metadata, produce, serving, until,
+    Cluster, DEADLINE, Producer, client, create_assigned, create_with as create, delete_records,
+    delete_topic, fetch, first_offset, metadata, produce, serving, until,
 };
 
 const NOT_LEADER: i16 = 6;
@@ -140,12 +140,12 @@ fn a_batch_of_more_than_ten_mib_reaches_a_replica_that_was_away() {
 fn a_producer_continues_in_a_new_topic_at_once_but_never_overtakes_its_first_batch() {
     let cluster = Cluster::start();
     let (old, mut sequence) = (Producer::new(&cluster.kafka(1)), 0);
-    let (mut was_elsewhere, mut before) = (false, None);
-    // The next leader is another broker sooner or later, because other topics fill this one.
-    for filler in ["a", "b", "c", "d", "e"] {
+    // The new topic's leader has led its predecessor, an earlier topic of that name, or none.
+    for leader in [1, 1, 2, 1, 3] {
         let new = Producer::new(&cluster.kafka(2));
-        let (id, at) = create(&cluster, "lines", 1, &[]);
-        was_elsewhere |= before.replace(id).is_some_and(|before| before != id);
+        assert_eq!(create_assigned(&cluster.kafka(1), &[&[leader]]), 0);
+        let (id, at) = serving(&cluster, "lines");
+        assert_eq!(id, leader);
         if sequence > 0 {
             assert_eq!(produce(&at, "lines", 0, old.batch(sequence + 1, &["early"])), Err(NOT_LEADER));
         }
@@ -156,9 +156,7 @@ fn a_producer_continues_in_a_new_topic_at_once_but_never_overtakes_its_first_bat
         let foreign = Producer { id: 1_000_000_000, epoch: 0 };
         assert_eq!(produce(&at, "lines", 0, foreign.batch(7 * sequence, &["foreign"])), Ok(3));
         assert_eq!(delete_topic(&cluster.kafka(1), "lines"), 0);
-        create(&cluster, filler, 1, &[]);
     }
-    assert!(was_elsewhere);
 }
 
 #[test]

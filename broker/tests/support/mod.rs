@@ -15,7 +15,9 @@ use broker_coordinators::group::Settings;
 use broker_server::{Broker, BrokerConfig, TopicDefaults};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::indexmap::IndexMap;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -285,6 +287,21 @@ pub fn create_topic(address: &str, topic: &str, partitions: i32, replicas: i16) 
     let request = CreateTopicsRequest::default().with_topics(vec![new]).with_timeout_ms(30_000);
     let response = client(address).call(&request, 5).expect("an answer");
     response.topics[0].error_code
+}
+
+/// Creates the topic `lines` on these brokers. Returns Kafka's error number, 0 for success.
+pub fn create_assigned(address: &str, partitions: &[&[i32]]) -> i16 {
+    let assignments = (0..).zip(partitions).map(|(index, ids)| {
+        let brokers = ids.iter().copied().map(Into::into).collect();
+        CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(brokers)
+    });
+    let topic = CreatableTopic::default()
+        .with_name(name("lines"))
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_assignments(assignments.collect());
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+    client(address).call(&request, 5).expect("an answer").topics[0].error_code
 }
 
 /// Deletes a topic. Returns Kafka's error number, 0 for success.
