@@ -9,15 +9,15 @@ TAKES_DEAD_LETTERS = {"errors.deadletterqueue.group.enable": "true"}
 RESET = "share.auto.offset.reset"
 # Bounds and spellings: each is set on a group of its own.
 VALUES = {
-    "consumer.session.timeout.ms": ["44999", "45000", "60000", "60001", "0", "soon"],
+    "consumer.session.timeout.ms": ["44999", "45000", "1800000", "1800001", "0", "soon"],
     "consumer.heartbeat.interval.ms": ["4999", "5000", "15000", "15001", "0"],
     "consumer.assignment.interval.ms": ["0", "15001"],
     "share.session.timeout.ms": ["44999", "45000", "60000", "60001"],
     "share.heartbeat.interval.ms": ["4999", "5000", "15000", "15001"],
     "share.assignment.interval.ms": ["0"],
-    "share.record.lock.duration.ms": ["999", "1000", "60000", "60001", " 20000 ", ""],
-    "share.delivery.count.limit": ["1", "2", "10", "11"],
-    "share.partition.max.record.locks": ["99", "100", "4000", "4001"],
+    "share.record.lock.duration.ms": ["999", "1000", "3600000", "3600001", " 20000 ", ""],
+    "share.delivery.count.limit": ["1", "2", "25", "26"],
+    "share.partition.max.record.locks": ["99", "100", "10000", "10001"],
     RESET: ["earliest", "EARLIEST", "none", "by_duration:PT1H", "by_duration:P1DT0.5S", "by_duration:-PT1H"]
     + ["by_duration:1h", "by_duration"],
     "share.isolation.level": ["read_committed", "READ_COMMITTED", "nope"],

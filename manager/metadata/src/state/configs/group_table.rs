@@ -56,7 +56,7 @@ pub const CONSUMER_HEARTBEAT_INTERVAL_MS: ConfigDef = config(
 pub const CONSUMER_SESSION_TIMEOUT_MS: ConfigDef = config(
     "consumer.session.timeout.ms",
     Some("group.consumer.session.timeout.ms"),
-    SESSION_TIMEOUT,
+    int(45_000, 2000, 1_800_000),
     "A member with `group.protocol=consumer` is removed after this time without a heartbeat. It must exceed the heartbeat interval.",
 );
 
@@ -88,7 +88,7 @@ pub const SHARE_AUTO_OFFSET_RESET: ConfigDef = config(
 pub const SHARE_DELIVERY_COUNT_LIMIT: ConfigDef = config(
     "share.delivery.count.limit",
     Some("group.share.delivery.count.limit"),
-    int(5, 2, 10),
+    int(5, 2, 25),
     "How often a record is delivered at most.",
 );
 
@@ -112,7 +112,7 @@ pub const SHARE_ISOLATION_LEVEL: ConfigDef = config(
 pub const SHARE_MAX_RECORD_LOCKS: ConfigDef = config(
     "share.partition.max.record.locks",
     Some("group.share.partition.max.record.locks"),
-    int(2000, 100, 4000),
+    int(2000, 100, 10_000),
     "How many records of one partition the members of a share group may hold at once.",
 );
 
@@ -120,7 +120,7 @@ pub const SHARE_MAX_RECORD_LOCKS: ConfigDef = config(
 pub const SHARE_LOCK_DURATION_MS: ConfigDef = config(
     "share.record.lock.duration.ms",
     Some("group.share.record.lock.duration.ms"),
-    int(30_000, 1000, 60_000),
+    int(30_000, 1000, 3_600_000),
     "How long a member holds a record unless it renews the lock. Then the record is delivered again.",
 );
 
@@ -132,12 +132,11 @@ pub const SHARE_RENEW_ENABLE: ConfigDef =
 pub const SHARE_SESSION_TIMEOUT_MS: ConfigDef = config(
     "share.session.timeout.ms",
     Some("group.share.session.timeout.ms"),
-    SESSION_TIMEOUT,
+    int(45_000, 2000, 60_000),
     "A member of a share group is removed after this time without a heartbeat. It must exceed the heartbeat interval.",
 );
 
 const HEARTBEAT_INTERVAL: Syntax = int(1000, 100, 15_000);
-const SESSION_TIMEOUT: Syntax = int(45_000, 2000, 60_000);
 
 const OWN_PACE: &str = "No effect: the coordinator decides when and where it computes assignments.";
 const NO_STREAMS: &str = "Cannot matter: there are no streams groups.";
