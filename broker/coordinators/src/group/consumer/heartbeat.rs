@@ -73,6 +73,13 @@ impl Group {
             ..known.cloned().unwrap_or_default()
         };
         self.update(turn, &mut next, request);
+        // With another subscription it has no target yet, and keeps only the topics that it names.
+        let Interest { topics, pattern, .. } = &next.interest;
+        if known.is_some_and(|known| (&known.interest.topics, &known.interest.pattern) != (topics, pattern)) {
+            next.assigned.retain(|(id, _), _| {
+                turn.view.topic_with_id(*id).is_some_and(|it| topics.contains(it.topic.name.as_str()))
+            });
+        }
         self.check_room(turn, &id, &next, Some(&before))?;
         if before != id {
             self.rename(turn, &before, &id);

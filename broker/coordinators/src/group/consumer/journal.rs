@@ -114,9 +114,17 @@ impl Group {
             }
             return;
         };
-        sent.into_iter().for_each(|id| journal.note(id));
         journal.pause = (journal.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
         let retry_at = *journal.retry_at.insert(turn.now.after(journal.pause));
+        for id in sent {
+            // It cannot hear what it must give up, so its rebalance timeout starts again.
+            let follow_by =
+                self.members.get(&id).map(|member| retry_at.after(member.stored.rebalance_timeout));
+            if let Some(clocks) = self.members.clocks(&id) {
+                clocks.follow_by = clocks.follow_by.and(follow_by);
+            }
+            journal.note(id);
+        }
         self.wake_by(retry_at);
         let error = if error == GroupError::NotCoordinator { error } else { GroupError::Unavailable };
         self.refuse_waiting(&error, turn.out);

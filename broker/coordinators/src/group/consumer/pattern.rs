@@ -19,7 +19,7 @@ impl Pattern {
         if text.len() > PATTERN_BYTES_MAX {
             return Err(GroupError::InvalidPattern(format!("it has more than {PATTERN_BYTES_MAX} bytes")));
         }
-        let text = unquoted(text);
+        let text = from_re2(text);
         // Alone first, because `a)|(b` would be valid within the group.
         compile(&text)?;
         compile(&format!("^(?:{text})$")).map(Self)
@@ -42,8 +42,9 @@ fn compile(text: &str) -> Result<Regex, GroupError> {
     })
 }
 
-/// Replaces `\Q...\E`, which Java's `Pattern.quote` makes and the regex crate lacks.
-fn unquoted(mut rest: &str) -> String {
+/// Replaces what RE2 has and the regex crate lacks: `\Q...\E`, which Java's `Pattern.quote` makes, and a literal `-` after a class,
+/// as in `[\w-.]`.
+fn from_re2(mut rest: &str) -> String {
     let mut text = String::new();
     while let Some((plain, escaped)) = rest.split_once('\\') {
         text.push_str(plain);
@@ -56,6 +57,9 @@ fn unquoted(mut rest: &str) -> String {
             text.push('\\');
             text.extend(characters.next());
             rest = characters.as_str();
+            if escaped.starts_with(['d', 'D', 's', 'S', 'w', 'W']) && rest.starts_with('-') {
+                text.push('\\');
+            }
         }
     }
     text + rest
@@ -77,6 +81,9 @@ mod tests {
             ("\\Qa.b\\E-\\w", "a.b-1", true),
             ("\\Qa.b\\E-\\w", "axb-1", false),
             ("\\Qa.b", "a.b", true),
+            ("[\\w-.]+", "a-b.c", true),
+            ("[\\d-_]+", "A", false),
+            ("\\w-\\d", "a-1", true),
             ("\\\\Q|x.", "xy", true),
         ] {
             assert_eq!(Pattern::new(pattern).expect("valid").matches(name), expected, "{pattern} and {name}");

@@ -148,3 +148,18 @@ fn the_bytes_of_a_command_stay() {
     ];
     assert_eq!(crate::coordinator::encode(&cluster.broker.held[0].1), expected.concat());
 }
+
+#[test]
+fn a_member_is_not_removed_for_a_revocation_that_the_log_refuses() {
+    let mut cluster = Cluster::new();
+    let ann = cluster.alone();
+    cluster.join("bob");
+    for _ in 0..70 {
+        cluster.broker.is_held = true;
+        cluster.broker.pass(secs(1));
+        cluster.assign();
+        cluster.start(ann.full());
+        cluster.broker.fail(NotReplicated::DiskFull, Fate::Lost);
+    }
+    assert_eq!(cluster.member_ids(), ["ann"]);
+}

@@ -68,3 +68,16 @@ fn an_operator_removes_a_static_member_by_its_name() {
         (vec![Ok(()), Err(GroupError::UnknownMember)], vec!["bob".to_owned()])
     );
 }
+
+#[test]
+fn a_static_member_that_returns_with_other_topics_gets_none_of_the_old_ones() {
+    let mut cluster = Cluster::new();
+    cluster.set_topic("log", 1);
+    let (old, mut bob) = pair(&mut cluster, Assignor::Uniform);
+    assert_eq!(cluster.ask(away(&old)), Ok(None));
+    let mut new =
+        cluster.join_with("new", named(ConsumerHeartbeat { topics: names(&["log"]), ..joining("") }));
+    assert_eq!(new.owned, lines([]));
+    cluster.settle(&mut [&mut new, &mut bob]);
+    assert_eq!((new.owned, bob.owned), (partitions("log", [0]), lines(0..4)));
+}
