@@ -1,15 +1,21 @@
 //! Which followers may serve consumers (KIP-392). The leader and the follower judge by the same facts.
 
 use broker_core::record::LeaderEpoch;
+use manager_metadata::FeatureLevel;
 use raft_core::{GroupId, NodeId};
 use raft_net::NodeStatus;
 
 /// On the leader, the first of the `candidates` that may serve.
 pub(super) fn choose(
     status: &NodeStatus,
+    level: FeatureLevel,
     group: GroupId,
     mut candidates: impl Iterator<Item = NodeId>,
 ) -> Option<NodeId> {
+    // A follower of an older release refuses consumers without naming the leader, and franz-go would stay there.
+    if level < FeatureLevel::SHARE_GROUPS {
+        return None;
+    }
     candidates.find(|node| status.live.contains(node) && is_in_sync(status, group, *node))
 }
 
@@ -66,7 +72,9 @@ mod tests {
 
     #[test]
     fn the_leader_names_no_follower_that_is_offline_behind_full_or_without_a_vote() {
-        let chosen = |status: &NodeStatus| choose(status, GROUP, [NODES[3], FOLLOWER, NODES[2]].into_iter());
+        let chosen = |status: &NodeStatus| {
+            choose(status, FeatureLevel::NEWEST, GROUP, [NODES[3], FOLLOWER, NODES[2]].into_iter())
+        };
         assert_eq!(chosen(&healthy()), Some(FOLLOWER));
         let changes: [Change; 3] = [
             |status| status.live.retain(|node| *node != FOLLOWER),
@@ -77,8 +85,15 @@ mod tests {
             let mut status = healthy();
             change(&mut status);
             assert_eq!(chosen(&status), Some(NODES[2]));
-            assert_eq!(choose(&status, GROUP, [FOLLOWER].into_iter()), None);
+            assert_eq!(choose(&status, FeatureLevel::NEWEST, GROUP, [FOLLOWER].into_iter()), None);
         }
+    }
+
+    #[test]
+    fn the_leader_names_no_follower_before_all_nodes_are_upgraded() {
+        let chosen = |level| choose(&healthy(), level, GROUP, [FOLLOWER].into_iter());
+        assert_eq!(chosen(FeatureLevel::CONSUMER_GROUPS), None);
+        assert_eq!(chosen(FeatureLevel::SHARE_GROUPS), Some(FOLLOWER));
     }
 
     #[test]

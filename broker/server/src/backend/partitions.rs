@@ -199,7 +199,7 @@ impl Partitions for ClusterBackend {
         let Partition { group, replicas, .. } = with_records(&metadata, topic, partition)?;
         let is_near = |node: &NodeId| metadata.broker(*node).is_some_and(|broker| is_in(broker, rack));
         let near = replicas.as_slice().iter().copied().filter(is_near);
-        self.handle().read_status(|status| followers::choose(status, *group, near))
+        self.handle().read_status(|status| followers::choose(status, metadata.level(), *group, near))
     }
 
     fn serve_as_follower(&self, topic: TopicKey<'_>, partition: i32) -> Option<LeaderEpoch> {
