@@ -1,5 +1,7 @@
 //! The state and the members of a group.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use broker_coordinators::group::subscription;
 use broker_core::service::group::{GroupState, GroupType};
 use kafka_protocol::ResponseError;
@@ -11,8 +13,6 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Request;
 use manager_metadata::TopicName;
 use serde::Serialize;
-
-use super::Place;
 
 /// A group that exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,15 +40,17 @@ pub struct MemberView {
     pub client: String,
     /// Its address.
     pub host: String,
-    /// What it reads. Empty if it is no consumer.
+    /// What it reads, by topic. Empty if it is no consumer.
     #[serde(skip)]
-    pub partitions: Vec<Place>,
+    pub partitions: BTreeMap<String, BTreeSet<i32>>,
 }
 
 impl GroupView {
-    /// Each assigned partition with the id of its member. In a share group, a partition can come several times.
-    pub fn assignments(&self) -> impl Iterator<Item = (&Place, &str)> {
-        self.members.iter().flat_map(|it| it.partitions.iter().map(|place| (place, it.member.as_str())))
+    /// The id of each member with each of its topics, and its partitions there. In a share group, members share partitions.
+    pub fn assignments(&self) -> impl Iterator<Item = (&str, &str, &BTreeSet<i32>)> {
+        self.members
+            .iter()
+            .flat_map(|it| it.partitions.iter().map(|(topic, numbers)| (&*it.member, &**topic, numbers)))
     }
 }
 
@@ -128,7 +130,7 @@ fn classic(group: &describe_groups_response::DescribedGroup) -> GroupView {
             instance: member.group_instance_id.as_deref().map(str::to_owned),
             client: member.client_id.to_string(),
             host: member.client_host.to_string(),
-            partitions: topics.flat_map(|(topic, numbers)| places(topic, numbers)).collect(),
+            partitions: by_topic(topics.map(|(topic, numbers)| (&**topic, &numbers[..]))),
         }
     });
     GroupView {
@@ -148,7 +150,7 @@ fn consumer(group: &consumer_group_describe_response::DescribedGroup) -> GroupVi
             instance: member.instance_id.as_deref().map(str::to_owned),
             client: member.client_id.to_string(),
             host: member.client_host.to_string(),
-            partitions: topics.flat_map(|it| places(&it.topic_name, &it.partitions)).collect(),
+            partitions: by_topic(topics.map(|it| (it.topic_name.as_str(), &it.partitions[..]))),
         }
     });
     GroupView {
@@ -168,7 +170,7 @@ fn share(group: &share_group_describe_response::DescribedGroup) -> GroupView {
             instance: None,
             client: member.client_id.to_string(),
             host: member.client_host.to_string(),
-            partitions: topics.flat_map(|it| places(&it.topic_name, &it.partitions)).collect(),
+            partitions: by_topic(topics.map(|it| (it.topic_name.as_str(), &it.partitions[..]))),
         }
     });
     GroupView {
@@ -180,6 +182,24 @@ fn share(group: &share_group_describe_response::DescribedGroup) -> GroupView {
     }
 }
 
-fn places<'a>(topic: &'a str, numbers: &'a [i32]) -> impl Iterator<Item = Place> + 'a {
-    numbers.iter().map(move |number| (topic.to_owned(), *number))
+fn by_topic<'a>(topics: impl Iterator<Item = (&'a str, &'a [i32])>) -> BTreeMap<String, BTreeSet<i32>> {
+    let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    topics.for_each(|(topic, numbers)| all.entry(topic.to_owned()).or_default().extend(numbers));
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use describe_groups_response::{DescribedGroup, DescribedGroupMember};
+
+    use super::*;
+
+    #[test]
+    fn a_partition_that_an_assignment_repeats_is_kept_once() {
+        let bytes = [&b"\0\0\0\0\0\x01\0\x01t"[..], &1000i32.to_be_bytes(), &[0; 4000]].concat();
+        let member = DescribedGroupMember::default().with_member_assignment(bytes.into());
+        let group =
+            DescribedGroup::default().with_protocol_type("consumer".into()).with_members(vec![member]);
+        assert_eq!(classic(&group).assignments().collect::<Vec<_>>(), [("", "t", &[0].into())]);
+    }
 }

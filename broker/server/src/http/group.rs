@@ -162,8 +162,12 @@ pub(super) async fn describe(
     for (topic, number) in progress.keys() {
         owners.entry(topic).or_default().entry(*number).or_default();
     }
-    for ((topic, number), member) in group.assignments() {
-        owners.entry(topic).or_default().entry(*number).or_default().push(member);
+    for (member, topic, numbers) in group.assignments() {
+        // The leader of a classic group can assign partitions that do not exist.
+        let count = gateway.backend.topic(topic).map_or(0, |topic| topic.partitions.len() as i32);
+        for number in numbers.range(0..count) {
+            owners.entry(topic).or_default().entry(*number).or_default().push(member);
+        }
     }
     owners.retain(|topic, _| gateway.may(&principal, Operation::Describe, &Resource::Topic(topic)));
     let topics: Vec<_> = owners

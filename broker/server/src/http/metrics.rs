@@ -25,8 +25,9 @@ use super::groups::Group;
 const MAX_LAG_SERIES: usize = 2_000;
 /// The most pairs of a share group and a topic that a broker reports, those with the largest lags. Each has several series.
 const MAX_SHARE_SERIES: usize = 500;
-/// How long a scrape waits for other brokers.
-const WITHIN: Duration = Duration::from_secs(3);
+/// How long a scrape waits for other brokers. A leader that hangs takes 2 s for share groups, and then 1.5 s for the ends of its
+/// partitions. That must not cost the series of other groups.
+const WITHIN: Duration = Duration::from_secs(4);
 /// Scrapes within this time share one measurement, so that they cannot keep the other brokers busy.
 const FRESH: Duration = Duration::from_millis(500);
 

@@ -77,8 +77,10 @@ fn partitions(group: &GroupView, cluster: &mut Cluster) -> Result<Vec<Progress>,
     let shared = if is_share { share_progress(&group.name, cluster)? } else { share::Progress::new() };
     let committed = if is_share { start_offsets(&shared) } else { committed(&group.name, cluster)? };
     let mut readers: BTreeMap<Place, Vec<String>> = BTreeMap::new();
-    for (place, member) in group.assignments() {
-        readers.entry(place.clone()).or_default().push(member.to_owned());
+    for (member, topic, numbers) in group.assignments() {
+        for number in numbers {
+            readers.entry((topic.to_owned(), *number)).or_default().push(member.to_owned());
+        }
     }
     let places: BTreeSet<Place> = committed.keys().chain(readers.keys()).cloned().collect();
     let ends = cluster.offsets(&places, LATEST, &DESCRIBE_PATIENCE)?;
