@@ -1,4 +1,6 @@
 //! Tests of the command line, with the real program.
+//!
+//! A debug build is slow, so these search for about one mutant for each invariant. `sim mutants` searches for all.
 
 use std::process::Command;
 
@@ -35,11 +37,9 @@ fn wrong_snapshots_are_found() {
 }
 
 #[test]
-fn mistakes_of_managers_that_move_partitions_are_found() {
-    for mutant in ["m104", "m107"] {
-        let (code, out) = sim(&["swarm", "--seeds", "0..25", "--mutant", mutant]);
-        assert!(code == Some(1) && out.contains("V11"), "{out}");
-    }
+fn a_mistake_of_managers_that_move_partitions_is_found() {
+    let (code, out) = sim(&["swarm", "--seeds", "0..25", "--mutant", "m107"]);
+    assert!(code == Some(1) && out.contains("V11"), "{out}");
 }
 
 #[test]
@@ -63,9 +63,7 @@ fn mistakes_of_applications_are_found() {
 
 #[test]
 fn mistakes_of_the_cleaner_are_found() {
-    for (mutant, invariant) in
-        [("m111", "X10"), ("m113", "X10"), ("m114", "X11"), ("m116", "X11"), ("m118", "R5")]
-    {
+    for (mutant, invariant) in [("m111", "X10"), ("m116", "X11"), ("m118", "R5")] {
         let (code, out) = sim(&["swarm", "--seeds", "0..100", "--mutant", mutant]);
         assert!(code == Some(1) && out.contains(invariant), "{out}");
     }
@@ -87,7 +85,7 @@ fn a_history_with_transactions_breaks_no_invariant_and_repeats() {
 fn mistakes_in_transactions_are_found() {
     let seeds = format!("{TRANSACTIONS}..{}", TRANSACTIONS + 25);
     for (mutant, invariant) in
-        [("m122", "X12"), ("m132", "X13"), ("m139", "X14"), ("m120", "X15"), ("m140", "X10")]
+        [("m122", "X12"), ("m132", "X13"), ("m139", "X14"), ("m125", "X15"), ("m140", "X10")]
     {
         let (code, out) = sim(&["swarm", "--seeds", &seeds, "--mutant", mutant]);
         assert!(code == Some(1) && out.contains(invariant), "{out}");
