@@ -15,6 +15,9 @@ def play(report, cluster):
     _expiry(report, cluster)
     _spread(report, cluster)
     _batches(report, cluster)
+    _large_jobs(report, cluster)
+    _blocked_letters(report, cluster)
+    _deletion(report, cluster)
     _refusals(report, cluster)
 
 
@@ -102,6 +105,50 @@ def _batches(report, cluster):
     until("five jobs are leased", lambda: leased.extend(queue.lease(2, 1000)) or len(leased) >= 5, WITHIN)
     kept = [f"kept {number}" for number in range(5)]
     same(report, "parts of a compressed batch are leased, and no aborted job", [*map(str.strip, values(leased))], kept)
+
+
+def _large_jobs(report, cluster):
+    queue = Queue(cluster, "large").create()
+    queue.register(max_deliveries=2, lock_ms=3_600_000)
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "compression.type": "zstd"})
+    for _ in range(30):
+        producer.produce(queue.topic, "x" * 900_000)
+    producer.flush(WITHIN)
+    producer.close()
+    deliveries = [job["deliveries"] for _ in range(4) for job in queue.lease(30, 1000)]
+    same(report, "jobs that do not fit into a lease lose no delivery", deliveries, [1] * 30)
+
+
+def _blocked_letters(report, cluster):
+    letters, queue = Queue(cluster, "blocked-letters").create(), Queue(cluster, "blocked").create()
+    path = f"/groups/{queue.consumer}"
+    configs = {"errors.deadletterqueue.topic.name": letters.topic, "errors.deadletterqueue.copy.record.enable": True}
+    queue.send("PATCH", path, configs=configs)
+    queue.register()
+    queue.add(["bad"])
+    queue.ack(reject=queue.lease())
+    refused = [queue.send("POST", f"{path}/offsets", to="earliest"), queue.send("DELETE", path)]
+    found = [(status, "dead-letter topic" in answer.get("error", "")) for status, answer in refused]
+    same(report, "a group is neither reset nor deleted while a dead letter waits", found, [(409, True)] * 2)
+    letters.send("PATCH", f"/topics/{letters.topic}", configs={"errors.deadletterqueue.group.enable": True})
+    soon(report, "the letter arrives once its topic takes it", lambda: {*values(letters.messages())}, {"bad"})
+    soon(report, "and then the group is deleted", lambda: queue.send("DELETE", path)[0], 200)
+
+
+def _deletion(report, cluster):
+    def work():
+        worker = Queue(cluster, queue.topic)
+        return any(worker.try_lease()[0] == 404 for _ in range(300))
+
+    queue, ended = Queue(cluster, "deleted").create(partitions=6), []
+    with ThreadPoolExecutor(12) as pool:
+        for _ in range(5):
+            queue.register()
+            workers = [pool.submit(work) for _ in range(12)]
+            queue.lease()
+            queue.send("DELETE", f"/groups/{queue.consumer}")
+            ended += [worker.result() for worker in workers]
+    report.check("busy workers do not revive a deleted group", all(ended), f"{sum(ended)} of {len(ended)} got 404")
 
 
 def _refusals(report, cluster):

@@ -56,6 +56,9 @@ def play(report, cluster):
         report.check(f"`group delete-offsets` drops the topic of {name}", TOPIC not in printed, printed)
     operator.json("delete", queue.consumer, "--yes")
     report.check("a share group is deleted", "does not exist" in operator.group("describe", queue.consumer).stderr)
+    Queue(cluster, TOPIC, "brief").register()
+    left = [it["name"] for it in operator.json("configs", "brief")["configs"] if not it["default"]]
+    same(report, "a registration without settings sets no config, which would outlive the group", left, [])
 
 
 def _share_group(report, operator, queue):

@@ -92,8 +92,6 @@ pub(crate) fn of_share(error: &ShareError) -> ResponseError {
         // Clients refresh their metadata, and try again.
         ShareError::NotSubscribed => ResponseError::UnknownTopicOrPartition,
         ShareError::LockLost(_) | ShareError::RenewDisabled => ResponseError::InvalidRecordState,
-        ShareError::Refused(_) => ResponseError::PolicyViolation,
-        ShareError::NoManagers => ResponseError::RequestTimedOut,
     }
 }
 

@@ -12,6 +12,7 @@ use broker_core::service::Backend;
 use broker_core::service::share::LockOwner;
 use kafka_protocol::ResponseError;
 use manager_metadata::TopicId;
+use manager_metadata::placement::MAX_REPLICAS_PER_BROKER;
 use tokio_util::sync::CancellationToken;
 
 use crate::response_budget::{Reserved, ResponseBudget};
@@ -21,6 +22,8 @@ pub(crate) const INITIAL_EPOCH: i32 = 0;
 pub(crate) const FINAL_EPOCH: i32 = -1;
 /// How many sessions one connection can have open. A client needs one.
 const PER_CONNECTION_MAX: usize = 100;
+/// How many partitions a session can have. Each request looks at all of them, also at those that do not exist.
+const PARTITIONS_MAX: usize = 2 * MAX_REPLICAS_PER_BROKER as usize;
 /// The memory of a session without its names and partitions, and that of a partition.
 const SESSION_BYTES: usize = 512;
 const PARTITION_BYTES: usize = 48;
@@ -126,7 +129,7 @@ impl OpenedSessions {
 
 impl ShareSession {
     /// Adds and removes partitions. Returns all of them in the order in which to serve them, each with whether it is new. Closes
-    /// the session if there is no memory for them.
+    /// the session if they are too many, or if there is no memory for them.
     pub(crate) fn update(
         &self,
         added: impl Iterator<Item = PartitionKey>,
@@ -141,7 +144,9 @@ impl ShareSession {
         let names = 2 * (self.member.0.len() + self.member.1.len());
         let bytes = SESSION_BYTES + names + PARTITION_BYTES * state.partitions.len();
         if bytes > state.memory.bytes() {
-            let Some(more) = budget.fetch_session(bytes - state.memory.bytes()) else {
+            let is_allowed = state.partitions.len() <= PARTITIONS_MAX;
+            let Some(more) = is_allowed.then(|| budget.fetch_session(bytes - state.memory.bytes())).flatten()
+            else {
                 drop(state);
                 self.close();
                 return Err(ResponseError::ShareSessionLimitReached);

@@ -38,6 +38,9 @@ pub trait Cluster: Sync {
     /// Checks that no classic group and no consumer group has this name: [`GroupError::OtherType`].
     async fn check_name(&self, group: &GroupName) -> Result<(), GroupError>;
 
+    /// Checks that a change [drops](GroupChange::drops) no record that waits for the dead-letter topic.
+    async fn check_dead_letters(&self, group: &GroupName, change: &GroupChange) -> Result<(), GroupError>;
+
     /// Asks the managers for a change, which is in [`Self::metadata`] afterwards. `None` if they do not confirm it in time.
     async fn change(
         &self,
@@ -128,6 +131,7 @@ impl ShareCoordinator {
             cluster.check_name(name).await?;
         }
         let _closed = self.close(cluster, name).await?;
+        cluster.check_dead_letters(name, &change).await?;
         self.change(cluster, name, change, CHANGE_TIME).await
     }
 

@@ -132,7 +132,7 @@ impl GroupLedger {
 
     fn advance(&mut self, offsets: &Range<Offset>, outcome: Outcome) {
         let offsets = offsets.start.max(self.start)..offsets.end;
-        if offsets.is_empty() {
+        if offsets.is_empty() || outcome == Outcome::Failed(0) {
             return;
         }
         let state = match outcome {

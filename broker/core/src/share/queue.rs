@@ -1,5 +1,6 @@
 //! The records of one share group on the leader: which are available, and who has locked the others.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -18,8 +19,8 @@ use crate::service::share::{
 /// While this many ranges of records wait for the dead-letter topic, the group acquires nothing. With the limit of locks, that
 /// bounds the replicated state.
 pub const ARCHIVING_RANGES_MAX: usize = 4_096;
-/// For how many ranges of settled records the leader remembers who has accepted them, and may repeat that.
-const REMEMBERED_RANGES_MAX: usize = 1_024;
+/// For how many of the last ranges of settled records the leader remembers who has accepted them, and may repeat that.
+const REMEMBERED_RANGES_MAX: usize = 4_096;
 /// The end of all offsets.
 const END: Offset = Offset::new(i64::MAX);
 
@@ -72,6 +73,8 @@ pub(super) struct Queue {
     archiving: RangeMap<Offset, Cause>,
     /// Who has accepted the newest records that this leader has settled. `None` if they are archived.
     remembered: RangeMap<Offset, Option<LockOwner>>,
+    /// The ranges of `remembered` as they were added, oldest first.
+    remembered_order: VecDeque<Range<Offset>>,
     /// The number of offsets in `locks` and `settling`.
     held: u64,
     /// No lock ends earlier.
@@ -89,6 +92,7 @@ impl Queue {
             settling: RangeSet::new(),
             archiving: RangeMap::new(),
             remembered: RangeMap::new(),
+            remembered_order: VecDeque::new(),
             held: 0,
             next_deadline: None,
             outcomes: Vec::new(),
@@ -221,6 +225,7 @@ impl Queue {
                     self.unlock(offsets, Outcome::Settled);
                 }
                 AcknowledgeType::Release => self.unlock(offsets, self.failure(lock)),
+                AcknowledgeType::Return => self.unlock(offsets, Outcome::Failed(lock.delivery_count - 1)),
                 AcknowledgeType::Reject => {
                     self.unlock(offsets, self.archive(Cause::Rejected(lock.delivery_count)))
                 }
@@ -304,11 +309,12 @@ impl Queue {
     }
 
     fn remember(&mut self, offsets: Range<Offset>, accepted_by: Option<LockOwner>) {
-        while self.remembered.len() >= REMEMBERED_RANGES_MAX
-            && let Some((oldest, _)) = self.remembered.first_range_value()
+        if self.remembered_order.len() >= REMEMBERED_RANGES_MAX
+            && let Some(oldest) = self.remembered_order.pop_front()
         {
-            self.remembered.remove(oldest.clone());
+            self.remembered.remove(oldest);
         }
+        self.remembered_order.push_back(offsets.clone());
         self.remembered.insert(offsets, accepted_by);
     }
 

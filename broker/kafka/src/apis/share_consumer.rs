@@ -153,6 +153,9 @@ impl ShareConsumer {
         if !self.may_renew && ranges.iter().any(|(_, kind)| *kind == AcknowledgeType::Renew) {
             return Err(Failure::invalid("a renewal needs version 2 and IsRenewAck"));
         }
+        if self.session.is_some() && ranges.iter().any(|(_, kind)| *kind == AcknowledgeType::Return) {
+            return Err(Failure::invalid("unknown acknowledge type"));
+        }
         let partition = match self.open(call, named.key) {
             Err(ShareError::NotSubscribed) => Err(ShareError::LockLost(ranges[0].0.start)),
             opened => opened,

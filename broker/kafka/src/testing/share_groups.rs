@@ -77,6 +77,17 @@ impl ShareGroups for FakeBroker {
         Cluster::metadata(self).share_group(name).cloned()
     }
 
+    async fn subscribe_share_group(
+        &self,
+        group: GroupName,
+        topic: TopicId,
+        from_earliest: bool,
+    ) -> Option<Result<(), GroupRefused>> {
+        let subscribe =
+            if from_earliest { GroupChange::SubscribeFromEarliest } else { GroupChange::Subscribe };
+        Cluster::change(self, &group, subscribe(vec![topic]), Duration::MAX).await
+    }
+
     async fn share_heartbeat(&self, request: ShareHeartbeat) -> Result<ShareMembership, GroupError> {
         self.share_coordinator().heartbeat(self, request).await
     }
@@ -136,6 +147,10 @@ impl Cluster for FakeBroker {
     async fn check_name(&self, group: &GroupName) -> Result<(), GroupError> {
         let classic = self.describe_group(group.clone()).await?;
         classic.map_or(Ok(()), |_| Err(GroupError::OtherType(GroupType::Classic)))
+    }
+
+    async fn check_dead_letters(&self, _: &GroupName, _: &GroupChange) -> Result<(), GroupError> {
+        Ok(())
     }
 
     async fn change(

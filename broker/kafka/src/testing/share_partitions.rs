@@ -46,10 +46,6 @@ impl SharePartitions for FakeBroker {
         Ok(runtime.open(1, ShareStart { reset: 1, at: StartAt::Earliest }, &configs))
     }
 
-    async fn subscribe(&self, _: &str, _: Vec<TopicId>) -> Result<(), ShareError> {
-        Ok(())
-    }
-
     fn lock_duration(&self, group: &str) -> Duration {
         lock(&self.metadata).group_configs(group).lock_duration
     }

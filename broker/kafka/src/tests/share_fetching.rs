@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::service::share::{LEASE_EPOCH_TAG, NO_SESSION};
+use broker_core::service::share::{LEASE_EPOCH_TAG, NO_SESSION, RETURN_TYPE};
 use broker_core::service::{Catalog, Leadership};
 use broker_core::testing::sample::{Sample, batch};
 use kafka_protocol::ResponseError::{self, *};
@@ -306,4 +306,26 @@ async fn the_locks_of_a_lease_outlive_its_connection() {
     for _ in 0..2 {
         assert_eq!(queue.connect("lease", NO_SESSION).acknowledge(accepting, false).await, None);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_cannot_have_far_more_partitions_than_a_broker_can_lead() {
+    let queue = Queue::new();
+    let mut ann = queue.connect("ann", 0);
+    let mut request = ann.request(1, &[]);
+    request.base.topics[0].partitions =
+        (0..=24_000).map(|index| FetchPartition::default().with_partition_index(index)).collect();
+    assert_eq!(ann.send(&request).await.error_code, ShareSessionLimitReached.code());
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_lease_can_return_records() {
+    let (queue, returning): (_, Acks<'_>) = (Queue::new(), &[(0, 0, &[RETURN_TYPE])]);
+    queue.produce(0, 1);
+    let mut lease = queue.connect("lease", NO_SESSION);
+    assert_eq!(lease.fetch(1, &[]).await, "p0 0-0#1");
+    assert_eq!(lease.acknowledge(returning, false).await, None);
+    let mut ann = queue.connect("ann", 0);
+    assert_eq!(ann.fetch(1, &[]).await, "p0 0-0#1");
+    assert_eq!(ann.acknowledge(returning, false).await, Some(InvalidRequest));
 }

@@ -15,7 +15,7 @@ use super::ClusterBackend;
 const READ_TIME: Duration = Duration::from_secs(1);
 
 impl ClusterBackend {
-    fn coordinator_partition(&self, group: &GroupName) -> Result<Arc<GroupPartition>, GroupError> {
+    pub(super) fn coordinator_partition(&self, group: &GroupName) -> Result<Arc<GroupPartition>, GroupError> {
         let found = self.coordinating_group(InternalTopic::ConsumerOffsets, group.as_str());
         found.and_then(|found| self.registry().group_partition(found)).ok_or(GroupError::NotCoordinator)
     }

@@ -1,11 +1,9 @@
 //! The members of share groups, and the offsets at which the groups begin.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker_coordinators::group::GroupPartition;
 use broker_coordinators::share::{Cluster, Tenure};
 use broker_core::service::PartitionError;
 use broker_core::service::group::{GroupError, GroupName, GroupType, Groups, ListedGroup};
@@ -14,10 +12,13 @@ use broker_core::service::share::{
 };
 use manager_metadata::client::RequestError;
 use manager_metadata::groups::{GroupChange, GroupRefused, OffsetReset, ShareGroup};
-use manager_metadata::{InternalTopic, Metadata, PartitionId, TopicId};
+use manager_metadata::{Metadata, PartitionId, TopicId};
 use raft_core::Time;
 
 use super::ClusterBackend;
+
+/// How long a registration over HTTP waits for the managers.
+const SUBSCRIBE_TIME: Duration = Duration::from_secs(5);
 
 impl ClusterBackend {
     /// The share groups that this broker coordinates, sorted by name.
@@ -27,42 +28,9 @@ impl ClusterBackend {
 
     /// Deletes a share group that has no members. The leaders of its partitions then drop their state.
     pub async fn delete_share_group(&self, group: &GroupName) -> Result<(), GroupError> {
-        self.check_dead_letters(group, |_| true).await?;
         self.share_coordinator.change_empty(self, group, GroupChange::Delete).await?;
         tracing::info!(?group, "delete a share group");
         Ok(())
-    }
-
-    /// Refuses to drop a group's state in topics while it has records that wait for the dead-letter topic.
-    async fn check_dead_letters(
-        &self,
-        group: &GroupName,
-        is_dropped: impl Fn(&TopicId) -> bool,
-    ) -> Result<(), GroupError> {
-        let metadata = self.metadata();
-        let (Some(found), Some(target)) =
-            (metadata.share_group(group.as_str()), metadata.group_configs(group.as_str()).dead_letter_topic)
-        else {
-            return Ok(());
-        };
-        self.tenure(group)?;
-        let topics = found.topics().filter(is_dropped).filter_map(|id| metadata.topic_by_id(id));
-        let partitions: Vec<_> =
-            topics.flat_map(|topic| topic.numbered().map(|(id, _)| (topic.id, id))).collect();
-        let progress = self.gather_progress(group.as_str(), &partitions).await;
-        match progress.into_iter().map(|it| it.map(|it| it.archiving)).sum::<Result<u64, _>>() {
-            Ok(0) => Ok(()),
-            Ok(waiting) => Err(GroupError::InvalidRequest(format!(
-                "{waiting} records wait for the dead-letter topic '{target}': repair that, or delete the group's \
-                 errors.deadletterqueue.topic.name to give them up"
-            ))),
-            Err(_) => Err(GroupError::Unavailable),
-        }
-    }
-
-    fn offsets_partition(&self, group: &GroupName) -> Result<Arc<GroupPartition>, GroupError> {
-        let found = self.coordinating_group(InternalTopic::ConsumerOffsets, group.as_str());
-        found.and_then(|found| self.registry().group_partition(found)).ok_or(GroupError::NotCoordinator)
     }
 }
 
@@ -70,6 +38,17 @@ impl ClusterBackend {
 impl ShareGroups for ClusterBackend {
     fn share_group(&self, name: &str) -> Option<Arc<ShareGroup>> {
         self.metadata().share_group(name).cloned()
+    }
+
+    async fn subscribe_share_group(
+        &self,
+        group: GroupName,
+        topic: TopicId,
+        from_earliest: bool,
+    ) -> Option<Result<(), GroupRefused>> {
+        let subscribe =
+            if from_earliest { GroupChange::SubscribeFromEarliest } else { GroupChange::Subscribe };
+        Cluster::change(self, &group, subscribe(vec![topic]), SUBSCRIBE_TIME).await
     }
 
     async fn share_heartbeat(&self, request: ShareHeartbeat) -> Result<ShareMembership, GroupError> {
@@ -94,8 +73,7 @@ impl ShareGroups for ClusterBackend {
         group: GroupName,
         resets: Vec<OffsetReset>,
     ) -> Result<(), GroupError> {
-        let (partitions, topics) = (resets.len(), resets.iter().map(|it| it.topic).collect::<BTreeSet<_>>());
-        self.check_dead_letters(&group, |topic| topics.contains(topic)).await?;
+        let partitions = resets.len();
         self.share_coordinator.change_empty(self, &group, GroupChange::Reset(resets)).await?;
         tracing::info!(?group, partitions, "reset the offsets of a share group");
         Ok(())
@@ -103,7 +81,6 @@ impl ShareGroups for ClusterBackend {
 
     async fn delete_share_offsets(&self, group: GroupName, topics: Vec<TopicId>) -> Result<(), GroupError> {
         let count = topics.len();
-        self.check_dead_letters(&group, |topic| topics.contains(topic)).await?;
         self.share_coordinator.change_empty(self, &group, GroupChange::DeleteOffsets(topics)).await?;
         tracing::info!(?group, topics = count, "delete the offsets of a share group");
         Ok(())
@@ -117,12 +94,12 @@ impl Cluster for ClusterBackend {
     }
 
     fn tenure(&self, group: &GroupName) -> Result<Tenure, GroupError> {
-        let runtime = self.offsets_partition(group)?.runtime()?;
+        let runtime = self.coordinator_partition(group)?.runtime()?;
         Ok(Tenure { epoch: runtime.epoch(), age: runtime.with(|_, now| now.since(Time::ZERO))? })
     }
 
     async fn confirm(&self, group: &GroupName, timeout: Duration) -> Result<(), GroupError> {
-        self.offsets_partition(group)?.read(|_| ()).await?;
+        self.coordinator_partition(group)?.read(|_| ()).await?;
         self.client.with_timeout(timeout).read_current().await.map(drop).map_err(|_| GroupError::Unavailable)
     }
 
@@ -131,6 +108,27 @@ impl Cluster for ClusterBackend {
             Ok(None) | Err(GroupError::OtherType(GroupType::Share)) => Ok(()),
             Ok(Some(_)) => Err(GroupError::OtherType(GroupType::Classic)),
             Err(error) => Err(error),
+        }
+    }
+
+    async fn check_dead_letters(&self, group: &GroupName, change: &GroupChange) -> Result<(), GroupError> {
+        let metadata = self.metadata();
+        let (Some(found), Some(target)) =
+            (metadata.share_group(group.as_str()), metadata.group_configs(group.as_str()).dead_letter_topic)
+        else {
+            return Ok(());
+        };
+        let topics = found.topics().filter(|id| change.drops(*id)).filter_map(|id| metadata.topic_by_id(id));
+        let partitions: Vec<_> =
+            topics.flat_map(|topic| topic.numbered().map(|(id, _)| (topic.id, id))).collect();
+        let progress = self.gather_progress(group.as_str(), &partitions).await;
+        match progress.into_iter().map(|it| it.map(|it| it.archiving)).sum::<Result<u64, _>>() {
+            Ok(0) => Ok(()),
+            Ok(waiting) => Err(GroupError::InvalidRequest(format!(
+                "{waiting} records wait for the dead-letter topic '{target}': repair that, or delete the group's \
+                 errors.deadletterqueue.topic.name to give them up"
+            ))),
+            Err(_) => Err(GroupError::Unavailable),
         }
     }
 

@@ -11,8 +11,7 @@ use broker_core::record::Offset;
 use broker_core::service::share::{LockOwner, ShareError, SharePartition, SharePartitions, ShareProgress};
 use broker_core::service::{Leadership, PartitionError, PartitionRead, TopicKey};
 use broker_core::share::{GroupLedger, Settle, ShareLeader, ShareLog, SharePolicy, ShareRuntime};
-use manager_metadata::client::RequestError;
-use manager_metadata::groups::{GroupChange, GroupConfigs, ShareStart, StartAt};
+use manager_metadata::groups::{GroupConfigs, ShareStart, StartAt};
 use manager_metadata::{Metadata, PartitionId, TopicId};
 use raft_core::GroupId;
 use raft_net::{NodeHandle, Outcome};
@@ -145,18 +144,6 @@ impl SharePartitions for ClusterBackend {
         let (number, start) =
             start_of(&metadata, group, topic, partition).ok_or(ShareError::NotSubscribed)?;
         Ok(self.share_runtime(raft_group, &reader)?.open(number, start, &metadata.group_configs(group)))
-    }
-
-    async fn subscribe(&self, group: &str, mut topics: Vec<TopicId>) -> Result<(), ShareError> {
-        topics.retain(|topic| self.metadata().share_group(group).is_none_or(|group| !group.reads(*topic)));
-        if topics.is_empty() {
-            return Ok(());
-        }
-        match self.client.with_timeout(TIMEOUT).change_group(group, GroupChange::Subscribe(topics)).await {
-            Ok(()) => Ok(()),
-            Err(RequestError::Refused(refused)) => Err(ShareError::Refused(refused.to_string())),
-            Err(_) => Err(ShareError::NoManagers),
-        }
     }
 
     fn lock_duration(&self, group: &str) -> Duration {

@@ -277,10 +277,15 @@ impl Gateway {
         leaders.into_keys().next().ok_or_else(|| Failed::Again("no leader".to_owned()))
     }
 
-    /// Ends some time after a partition has got another leader. The old one has had a moment to answer by then.
-    pub(super) async fn replaced(&self, topic: &str, partition: i32, old: NodeId) {
+    /// Ends some time after a partition's leader, or its lack of one, is as wanted. The old one has had a moment to answer by then.
+    pub(super) async fn leader_becomes(
+        &self,
+        topic: &str,
+        partition: i32,
+        is_wanted: impl Fn(Option<NodeId>) -> bool,
+    ) {
         sleep(LEADER_CHECK).await;
-        while self.leader(topic, partition).ok().is_none_or(|leader| leader == old) {
+        while !is_wanted(self.leader(topic, partition).ok()) {
             sleep(LEADER_CHECK).await;
         }
         sleep(LEADER_CHECK).await;

@@ -41,7 +41,8 @@ impl ShareStarts {
                 let limit = rng.between(1, 10).to_string();
                 GroupChange::Configs(vec![ConfigChange::set("share.delivery.count.limit", &limit)])
             }
-            3..6 => GroupChange::Subscribe(vec![topic]),
+            3 => GroupChange::SubscribeFromEarliest(vec![topic]),
+            4..6 => GroupChange::Subscribe(vec![topic]),
             _ => {
                 let (partition, offset) = (PartitionId::new(rng.below(3) as u32), rng.below(100) as i64);
                 GroupChange::Reset(vec![OffsetReset { topic, partition, offset }])
@@ -52,13 +53,18 @@ impl ShareStarts {
 
     /// Does what a command of [`Self::draw`] says. Returns whether that is possible.
     pub(super) fn execute(&mut self, name: String, change: GroupChange, topics: &Topics) -> bool {
-        let new = |partitions| vec![Start { at: StartAt::Configured, reset: None }; partitions];
+        let at = if let GroupChange::SubscribeFromEarliest(_) = change {
+            StartAt::Earliest
+        } else {
+            StartAt::Configured
+        };
+        let new = |partitions| vec![Start { at, reset: None }; partitions];
         match change {
             GroupChange::Delete => self.groups.remove(&name).is_some(),
             GroupChange::DeleteOffsets(gone) => {
                 self.groups.get_mut(&name).map(|group| group.remove(&gone[0])).is_some()
             }
-            GroupChange::Subscribe(wanted) => {
+            GroupChange::Subscribe(wanted) | GroupChange::SubscribeFromEarliest(wanted) => {
                 let group = self.groups.entry(name).or_default();
                 if let Some(partitions) = topics.get(&wanted[0]) {
                     group.entry(wanted[0]).or_insert_with(|| new(*partitions));

@@ -16,6 +16,9 @@ use crate::service::PartitionError;
 /// then the owner of the locks, which outlive the connection.
 pub const NO_SESSION: i32 = i32::MIN;
 
+/// The number of [`AcknowledgeType::Return`], far from those that Kafka may add.
+pub const RETURN_TYPE: i8 = 100;
+
 /// A tagged field of a partition in a ShareAcknowledge without a session: the leader epoch in which its records were acquired.
 pub const LEASE_EPOCH_TAG: i32 = 10_002;
 
@@ -50,13 +53,19 @@ pub enum AcknowledgeType {
     Reject,
     /// The member needs the lock for another period (KIP-1222).
     Renew,
+    /// No worker has seen it, so this delivery does not count. Kafka has no such type: the HTTP API sends it with [`NO_SESSION`].
+    Return,
 }
 
 impl AcknowledgeType {
     /// Reads the number in a request.
     pub fn from_wire(number: i8) -> Option<Self> {
-        let all = [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew];
-        all.get(usize::try_from(number).ok()?).copied()
+        let kafkas = [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew];
+        if number == RETURN_TYPE {
+            Some(Self::Return)
+        } else {
+            kafkas.get(usize::try_from(number).ok()?).copied()
+        }
     }
 }
 
@@ -126,12 +135,6 @@ pub enum ShareError {
     /// The group does not allow renewals.
     #[error("the group's share.renew.acknowledge.enable is false")]
     RenewDisabled,
-    /// The managers refuse the group or its subscription, for this reason.
-    #[error("{0}")]
-    Refused(String),
-    /// The group or its subscription is new, and the managers have not answered.
-    #[error("a new subscription needs the managers, which do not answer; try again")]
-    NoManagers,
 }
 
 /// One partition for one share group, on its leader.
@@ -169,12 +172,6 @@ pub trait SharePartitions: Send + Sync + 'static {
         topic: TopicId,
         partition: i32,
     ) -> Result<Box<dyn SharePartition>, ShareError>;
-
-    /// Creates the group unless it exists, and gives it a start in the topics in which it has none.
-    ///
-    /// # Errors
-    /// [`ShareError::Refused`], [`ShareError::NoManagers`].
-    async fn subscribe(&self, group: &str, topics: Vec<TopicId>) -> Result<(), ShareError>;
 
     /// How long an acquisition lock of the group lasts.
     fn lock_duration(&self, group: &str) -> Duration;

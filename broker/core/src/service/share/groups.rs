@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use manager_metadata::groups::{OffsetReset, ShareGroup};
+use manager_metadata::groups::{GroupRefused, OffsetReset, ShareGroup};
 use manager_metadata::{PartitionId, TopicId};
 
 use super::progress::ShareProgress;
@@ -88,6 +88,15 @@ pub struct ShareMemberDescription {
 pub trait ShareGroups: Send + Sync {
     /// The share group with this name, as far as this broker knows. Any broker can tell.
     fn share_group(&self, name: &str) -> Option<Arc<ShareGroup>>;
+
+    /// Creates a group unless it exists, and gives it a start in a topic unless it has one: the earliest offsets, or else what
+    /// its configs say. Any broker can do that. `None` if the managers do not confirm it in time.
+    async fn subscribe_share_group(
+        &self,
+        group: GroupName,
+        topic: TopicId,
+        from_earliest: bool,
+    ) -> Option<Result<(), GroupRefused>>;
 
     /// Answers a heartbeat. The first one creates the group.
     async fn share_heartbeat(&self, request: ShareHeartbeat) -> Result<ShareMembership, GroupError>;

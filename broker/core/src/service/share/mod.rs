@@ -6,7 +6,7 @@ mod progress;
 
 pub use delivery::{
     AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, LEASE_EPOCH_TAG, LockOwner,
-    NO_SESSION, ShareError, SharePartition, SharePartitions,
+    NO_SESSION, RETURN_TYPE, ShareError, SharePartition, SharePartitions,
 };
 pub use groups::{
     ShareAssignment, ShareGroupDescription, ShareGroups, ShareHeartbeat, ShareMemberDescription,

@@ -40,7 +40,7 @@ fn an_acknowledgement_with_a_lost_lock_changes_nothing() {
     let mut bench = Bench::new(&[10], POLICY);
     bench.acquire(ANN, 2);
     bench.acquire(BOB, 2);
-    for kind in [Gap, Accept, Release, Reject, Renew] {
+    for kind in [Gap, Accept, Release, Reject, Renew, Return] {
         assert_eq!(bench.acknowledge(ANN, 0..3, kind), lost(2), "another member's lock");
         assert_eq!(bench.acknowledge_all(BOB, &[(2..4, Accept), (6..7, kind)]), lost(6), "never acquired");
     }
@@ -176,4 +176,33 @@ fn a_reset_ends_the_locks_and_older_commands_change_nothing() {
     bench.leader.forget(bench.of);
     bench.commit();
     assert_eq!(bench.ledger, Ledger::default());
+}
+
+#[test]
+fn a_returned_record_keeps_its_deliveries() {
+    let mut bench = Bench::new(&[2], POLICY);
+    bench.acquire(ANN, 1);
+    bench.settle(ANN, 0..1, Release);
+    for _ in 0..10 {
+        assert_eq!(bench.acquire(ANN, 2), [(0, 0, 2), (1, 1, 1)]);
+        bench.settle(ANN, 0..2, Return);
+    }
+    bench.elect();
+    assert_eq!((bench.progress().retried, bench.acquire(BOB, 2)), (1, vec![(0, 0, 2), (1, 1, 1)]));
+}
+
+#[test]
+fn the_accept_of_a_slow_record_is_remembered_as_long_as_any_other() {
+    let mut bench = Bench::new(&[4_200], POLICY);
+    bench.acquire(ANN, 1);
+    let owner = |offset: i64| LockOwner::named(&offset.to_string());
+    for offset in 1..4_200 {
+        if offset == 4_150 {
+            bench.settle(ANN, 0..1, Accept);
+        }
+        bench.acquire(owner(offset), 1);
+        bench.settle(owner(offset), offset..offset + 1, Accept);
+    }
+    assert!(bench.acknowledge(ANN, 0..1, Accept).is_ok());
+    assert_eq!(bench.acknowledge(owner(1), 1..2, Accept), lost(1));
 }

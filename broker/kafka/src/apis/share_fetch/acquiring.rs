@@ -1,7 +1,5 @@
 //! The partitions of one ShareFetch: waits until one of them has records, and acquires those.
 
-use std::collections::BTreeSet;
-
 use broker_core::record::DEFAULT_MAX_BATCH_BYTES;
 use broker_core::service::TopicKey;
 use broker_core::service::share::{AcquireLimit, Acquired, ShareError, SharePartition};
@@ -55,7 +53,7 @@ impl<'a> Acquiring<'a> {
         };
         let mut acquiring = Self { call, consumer, slots: partitions.into_iter().map(slot).collect() };
         if acquiring.unsubscribed().next().is_some() {
-            Box::pin(acquiring.subscribe()).await;
+            Box::pin(acquiring.open_again()).await;
         }
         let new: Vec<_> = acquiring.slots.iter_mut().filter(|slot| slot.is_new).collect();
         let begun = gather::each(&new, AT_ONCE, |slot| async move {
@@ -73,17 +71,12 @@ impl<'a> Acquiring<'a> {
         self.slots.iter_mut().filter(|slot| matches!(slot.partition, Err(ShareError::NotSubscribed)))
     }
 
-    /// The coordinator has subscribed a member's group, perhaps a moment ago. A lease does that itself.
-    async fn subscribe(&mut self) {
+    /// The group may have subscribed a moment ago, which this broker does not know yet.
+    async fn open_again(&mut self) {
         let (call, consumer) = (self.call, self.consumer);
-        let topics: BTreeSet<_> = self.unsubscribed().map(|slot| slot.key.0).collect();
         let _ = call.backend().catch_up(CATCH_UP).await;
-        let subscribed = match consumer.session {
-            Some(_) => Ok(()),
-            None => call.backend().subscribe(&consumer.group, topics.into_iter().collect()).await,
-        };
         for slot in self.unsubscribed() {
-            slot.partition = subscribed.clone().and_then(|()| consumer.open(call, slot.key));
+            slot.partition = consumer.open(call, slot.key);
         }
     }
 

@@ -33,7 +33,7 @@ pub(super) struct Acquired {
     pub(super) jobs: Vec<Job>,
     /// The size of their messages, in bytes.
     pub(super) bytes: usize,
-    /// Locks for which the worker gets no message. The broker releases them itself.
+    /// Locks for which the worker gets no message. The broker ends them itself.
     pub(super) unused: BTreeMap<Receipt, Verdict>,
     /// The partition and the offset of a message that cannot be read.
     pub(super) unreadable: Option<(i32, i64)>,
@@ -60,6 +60,9 @@ impl Acquired {
                     records.get_or_insert_with(|| contents(&batch, PLAIN_BYTES).into_iter().flatten());
                 let Some(Ok(content)) = records.next() else {
                     self.unreadable.get_or_insert((partition, wanted));
+                    // This counts as a delivery, or these records would block their partition forever.
+                    let unreadable = locked.range(wanted..offsets.end);
+                    self.unused.extend(unreadable.map(|(offset, _)| (receipt(*offset), Verdict::Release)));
                     break;
                 };
                 let offset = content.offset.as_i64();
@@ -70,7 +73,9 @@ impl Acquired {
                 }
             }
         }
-        self.unused.extend(locked.into_keys().map(|offset| (receipt(offset), Verdict::Release)));
+        for offset in locked.into_keys() {
+            self.unused.entry(receipt(offset)).or_insert(Verdict::Return);
+        }
     }
 }
 
@@ -110,9 +115,11 @@ mod tests {
     }
 
     #[test]
-    fn records_that_do_not_fit_are_released() {
-        let released = |offset| vec![(offset, Verdict::Release)];
-        assert_eq!(pick(batch(3, 5 << 20), &[(10, 12)]), (vec![10, 11], released(12), None));
-        assert_eq!(pick(batch(4, 5 << 20), &[(13, 13)]), (vec![], released(13), Some((0, 13))));
+    fn records_that_do_not_fit_are_returned_and_unreadable_ones_are_released() {
+        assert_eq!(pick(batch(3, 5 << 20), &[(10, 12)]), (vec![10, 11], vec![(12, Verdict::Return)], None));
+        assert_eq!(
+            pick(batch(4, 5 << 20), &[(13, 13)]),
+            (vec![], vec![(13, Verdict::Release)], Some((0, 13)))
+        );
     }
 }

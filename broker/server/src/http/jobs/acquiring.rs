@@ -1,7 +1,7 @@
 //! Takes locks from the leaders of a topic.
 //!
 //! It asks one leader after the other, each for what is still missing, and never waits there. Asking all at once could lock
-//! more than the worker wants, and to give a lock back counts as a failed delivery.
+//! more than the worker wants, and each lock that it gives back costs a commit.
 
 use std::time::Duration;
 
@@ -142,7 +142,7 @@ impl Gateway {
         round
     }
 
-    /// Sends a ShareFetch. Gives up once another broker leads its first partition, because this one may hang.
+    /// Sends a ShareFetch. Gives up once that broker no longer leads its first partition, because it may hang.
     pub(super) async fn share_fetch(
         &self,
         queue: Queue<'_>,
@@ -154,7 +154,7 @@ impl Gateway {
         let first = first.map_or(0, |partition| partition.partition_index);
         let response = tokio::select! {
             response = self.call(leader, request, SHARE_FETCH, within) => repeatable(response)?,
-            () = self.replaced(&queue.topic.name, first, leader) => {
+            () = self.leader_becomes(&queue.topic.name, first, |now| now != Some(leader)) => {
                 return Err(Failed::Again(format!("broker {leader} leads partition {first} no more")));
             }
         };

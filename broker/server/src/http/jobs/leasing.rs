@@ -125,7 +125,7 @@ impl Gateway {
                 response::body(&leased, length, memory)
             }
             Err(_) => {
-                unused.extend(jobs.iter().map(|job| (job.receipt, Verdict::Release)));
+                unused.extend(jobs.iter().map(|job| (job.receipt, Verdict::Return)));
                 Err(unavailable("too many responses wait for their clients to read them"))
             }
         };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use broker_core::service::TopicInfo;
-use broker_core::service::group::GroupType;
+use broker_core::service::group::{GroupName, GroupType};
 use manager_metadata::FeatureLevel;
 use manager_metadata::access::{Operation, Resource};
 use serde::Deserialize;
@@ -64,33 +64,28 @@ impl Gateway {
         settings: &Settings,
     ) -> Result<(), HttpError> {
         self.check_share_groups()?;
-        let mut changes = settings.changes();
+        let changes = settings.changes();
         if !changes.is_empty() {
             self.check(principal, Operation::AlterConfigs, Resource::Group(consumer))?;
         }
         if let Some(dead_letters) = &settings.dead_letter_topic {
             self.check_dead_letters(principal, topic, dead_letters).await?;
         }
-        match self.group_view(consumer).await?.map(|group| group.group_type) {
-            Some(GroupType::Share) => {}
-            Some(_) => {
-                let why = format!("'{consumer}' is a consumer group, and not shared: choose another name");
-                return Err(HttpError::new(StatusCode::CONFLICT, why));
-            }
-            None if settings.start.is_some() => {}
-            // Like any consumer over HTTP, and unlike Kafka's default. It needs no further right, because a reader of a
-            // group may reset it.
-            None => {
-                let configs = self.group_configs(consumer).await?;
-                if configs.iter().any(|config| config.name.as_str() == START && is_default(config)) {
-                    changes.push((START, Some("earliest".to_owned())));
-                }
-            }
+        if self.group_view(consumer).await?.is_some_and(|group| group.group_type != GroupType::Share) {
+            let why = format!("'{consumer}' is a consumer group, and not shared: choose another name");
+            return Err(HttpError::new(StatusCode::CONFLICT, why));
         }
+        // Like any consumer over HTTP, and unlike Kafka's default. It sets no config, which would outlive the group.
+        let from_earliest = settings.start.is_none()
+            && self
+                .group_configs(consumer)
+                .await?
+                .iter()
+                .any(|it| it.name.as_str() == START && is_default(it));
         if !changes.is_empty() {
             self.alter_group_configs(consumer, &changes).await?;
         }
-        persist_change(|| self.subscribe(Queue { topic, consumer })).await.map_err(|error| {
+        persist_change(|| self.subscribe(Queue { topic, consumer }, from_earliest)).await.map_err(|error| {
             match error.status {
                 StatusCode::SERVICE_UNAVAILABLE => {
                     let why = format!("the consumer may be registered only in part: {}", error.message);
@@ -101,8 +96,13 @@ impl Gateway {
         })
     }
 
-    async fn subscribe(&self, queue: Queue<'_>) -> Result<(), Failed> {
+    async fn subscribe(&self, queue: Queue<'_>, from_earliest: bool) -> Result<(), Failed> {
         self.check_same(queue.topic).map_err(Failed::Refused)?;
+        let subscribing =
+            self.backend.subscribe_share_group(GroupName::new(queue.consumer), queue.topic.id, from_earliest);
+        let subscribed =
+            subscribing.await.ok_or_else(|| Failed::Again("the managers do not respond".to_owned()))?;
+        subscribed.map_err(|refused| Failed::Refused(HttpError::invalid(refused.to_string())))?;
         for (leader, partitions) in self.leaders(&queue.topic.name, 0..queue.topic.partitions.len() as i32)? {
             let response = self.share_fetch(queue, leader, &queue.look(&partitions), WITHIN).await?;
             let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
@@ -133,8 +133,7 @@ impl Gateway {
         Err(HttpError::new(StatusCode::CONFLICT, why))
     }
 
-    /// Refuses a consumer that is no share group of this topic. A leader would create one, also for a misspelt name, or
-    /// for a group that was just deleted.
+    /// Refuses a consumer that is no share group of this topic.
     pub(super) async fn check_registered(&self, topic: &TopicInfo, consumer: &str) -> Result<(), HttpError> {
         if self.is_registered(topic, consumer) {
             return Ok(());

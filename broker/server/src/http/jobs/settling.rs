@@ -81,7 +81,7 @@ impl Gateway {
             .with_topics(vec![acknowledged]);
         let response = tokio::select! {
             response = self.call(leader, &request, SHARE_ACKNOWLEDGE, WITHIN) => response?,
-            () = self.replaced(&topic.name, partition, leader) => {
+            () = self.leader_becomes(&topic.name, partition, |now| now.is_some_and(|now| now != leader)) => {
                 return Err(Failed::Unknown(format!("broker {leader} leads partition {partition} no more")));
             }
         };

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
+use broker_core::service::share::RETURN_TYPE;
 use serde::Serialize;
 
 use super::receipt::{Holder, Receipt};
@@ -14,11 +15,14 @@ use crate::http::gateway::{Failed, unavailable};
 
 /// What a worker says about a message, with Kafka's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(i8)]
 pub(super) enum Verdict {
     Accept = 1,
     Release = 2,
     Reject = 3,
     Renew = 4,
+    /// The broker says this itself, of a message that it has locked and not handed out.
+    Return = RETURN_TYPE,
 }
 
 /// What has become of an acknowledgement.

@@ -37,7 +37,8 @@ impl Metadata {
                 self.changed_at = at;
                 return Ok(());
             }
-            GroupChange::Subscribe(topics) => Draft::of(self, name)?.subscribed(&topics)?,
+            GroupChange::Subscribe(topics) => Draft::of(self, name)?.subscribed(&topics, false)?,
+            GroupChange::SubscribeFromEarliest(topics) => Draft::of(self, name)?.subscribed(&topics, true)?,
             GroupChange::Reset(resets) => Draft::of(self, name)?.reset(&resets)?,
             GroupChange::DeleteOffsets(topics) => {
                 existing?;
@@ -103,10 +104,10 @@ impl<'a> Draft<'a> {
         Ok(Self { metadata, group, last_number })
     }
 
-    fn subscribed(mut self, topics: &[TopicId]) -> Result<Self, GroupRefused> {
+    fn subscribed(mut self, topics: &[TopicId], from_earliest: bool) -> Result<Self, GroupRefused> {
         for id in topics {
             if let Some(topic) = self.topic(*id) {
-                self.subscribe(topic)?;
+                self.subscribe(topic, from_earliest)?;
             }
         }
         Ok(self)
@@ -119,7 +120,7 @@ impl<'a> Draft<'a> {
             if offset < OffsetReset::CONFIGURED {
                 return Err(GroupRefused::BadOffset { offset });
             }
-            self.subscribe(found)?;
+            self.subscribe(found, false)?;
             let reset = (next(&mut self.last_number)?, offset);
             self.group.topics.entry(topic).and_modify(|it| _ = it.resets.insert(partition, reset));
         }
@@ -137,14 +138,15 @@ impl<'a> Draft<'a> {
         self.metadata.topic_by_id(id).map(|topic| &**topic).filter(|topic| !topic.kind.is_internal())
     }
 
-    fn subscribe(&mut self, topic: &Topic) -> Result<(), GroupRefused> {
+    fn subscribe(&mut self, topic: &Topic, from_earliest: bool) -> Result<(), GroupRefused> {
         if self.group.reads(topic.id) {
             return Ok(());
         }
         if self.metadata.share_groups_of(topic.id).count() >= MAX_SHARE_GROUPS_PER_TOPIC {
             return Err(GroupRefused::TooManyReaders { topic: topic.name.clone() });
         }
-        let (number, partitions) = (next(&mut self.last_number)?, topic.partitions.len());
+        let number = next(&mut self.last_number)?;
+        let partitions = if from_earliest { 0 } else { topic.partitions.len() };
         self.group.topics.insert(topic.id, Subscription { number, partitions, resets: BTreeMap::new() });
         Ok(())
     }

@@ -23,6 +23,20 @@ pub enum GroupChange {
     Delete,
     /// Changes configs, in this order. The group may be of any kind, and need not exist.
     Configs(Vec<ConfigChange>),
+    /// Like [`Self::Subscribe`], but a new start is the beginning of each partition, whatever the configs say.
+    SubscribeFromEarliest(Vec<TopicId>),
+}
+
+impl GroupChange {
+    /// Whether it ends the group's delivery state in a partition of this topic.
+    pub fn drops(&self, topic: TopicId) -> bool {
+        match self {
+            Self::Reset(resets) => resets.iter().any(|reset| reset.topic == topic),
+            Self::DeleteOffsets(topics) => topics.contains(&topic),
+            Self::Delete => true,
+            Self::Subscribe(_) | Self::SubscribeFromEarliest(_) | Self::Configs(_) => false,
+        }
+    }
 }
 
 /// The offset at which a share group begins anew in a partition.

@@ -42,7 +42,7 @@ pub enum StartAt {
 pub(in crate::state) struct Subscription {
     /// The [`ShareStart::reset`] of the partitions that are not in `resets`.
     pub(in crate::state) number: u64,
-    /// How many partitions the topic had at first.
+    /// How many partitions start where the configs say. The others, such as those added since, start at their beginning.
     pub(in crate::state) partitions: usize,
     /// The number and the offset of the last reset.
     pub(in crate::state) resets: BTreeMap<PartitionId, (u64, i64)>,

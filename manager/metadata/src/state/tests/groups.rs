@@ -89,6 +89,15 @@ fn a_subscription_creates_the_group_and_skips_what_it_cannot_read() {
     assert_eq!(refuse(&metadata, subscribe("g", &[1])), Response::ChangeGroup(Ok(())), "repeated");
 }
 
+#[test]
+fn a_subscription_from_earliest_moves_no_existing_start_and_sets_no_config() {
+    let both = GroupChange::SubscribeFromEarliest(vec![topic_id(1), topic_id(2)]);
+    let metadata = after([subscribe("g", &[1]), change("g", both)]);
+    assert_eq!(start_at(&metadata, 1, 0), Some(StartAt::Configured));
+    assert_eq!(start_at(&metadata, 2, 0), Some(StartAt::Earliest));
+    assert_eq!(metadata.group_settings("g"), None);
+}
+
 /// With `latest`, the records that a new partition got before its first fetch would be lost (KAFKA-20742).
 #[test]
 fn a_partition_that_is_added_later_is_read_from_its_start() {
@@ -260,7 +269,7 @@ fn an_invalid_config_changes_nothing() {
     let invalid: [&[(&str, &str)]; 9] = [
         &[("share.delivery.count.limit", "3"), ("unknown", "1")],
         &[("share.record.lock.duration.ms", "999")],
-        &[("share.delivery.count.limit", "11")],
+        &[("share.delivery.count.limit", "26")],
         &[("share.auto.offset.reset", "EARLIEST")],
         &[("errors.deadletterqueue.topic.name", "__mine")],
         &[("errors.deadletterqueue.topic.name", "a b")],
