@@ -22,7 +22,6 @@ use manager_metadata::access::{Operation, Resource};
 use serde::Serialize;
 
 use super::auth::Principal;
-use super::body::Upload;
 use super::error::{HttpError, json};
 use super::gateway::{Failed, Gateway, PATIENCE, persist, persist_change};
 use super::query::Query;
@@ -118,19 +117,14 @@ pub(super) async fn produce(
         partition: i32,
         offset: i64,
     }
-    let upload = Upload::of(request);
     let authorize = || gateway.check(&principal, Operation::Write, Resource::Topic(&name));
-    let Options { query, numbered, key, headers } =
-        match Options::parse(&uri).and_then(|options| authorize().map(|()| options)) {
-            Ok(options) => options,
-            Err(error) => {
-                upload.discard().await;
-                return Err(error);
-            }
-        };
+    let Options { query, numbered, key, headers } = Options::parse(&uri)?;
+    authorize()?;
     let limit = gateway.backend.batch_rules(name.as_str().into()).max_bytes;
-    let (value, _lease) =
-        gateway.receive(&principal, upload, limit).await?.ok_or_else(|| too_large(&name, limit))?;
+    let (value, _lease) = gateway
+        .receive(&principal, request.into_body(), limit)
+        .await?
+        .ok_or_else(|| too_large(&name, limit))?;
     // The ACLs may have changed while the body arrived.
     authorize()?;
     let may_create = gateway.may(&principal, Operation::Create, &Resource::Cluster)

@@ -2,6 +2,7 @@
 
 pub mod client;
 pub mod guard;
+mod linger;
 pub mod query;
 mod server;
 

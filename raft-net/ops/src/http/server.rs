@@ -10,7 +10,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::{Extension, Router};
+use hyper::Request;
 use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use raft_net::{Certificates, Owner, Places};
@@ -20,6 +22,7 @@ use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::linger::Linger;
 use crate::task;
 
 /// The longest time from accepting a connection to the last byte of the response.
@@ -176,9 +179,17 @@ impl Site {
         }
     }
 
-    async fn answer(self, stream: TcpStream, from: SocketAddr) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let service =
-            |peer: Peer| TowerToHyperService::new(self.routes.layer(Extension(from)).layer(Extension(peer)));
+    async fn answer(
+        self,
+        mut stream: TcpStream,
+        from: SocketAddr,
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let linger = Linger::default();
+        let service = |peer: Peer| {
+            let routes = TowerToHyperService::new(self.routes.layer(Extension(from)).layer(Extension(peer)));
+            let linger = linger.clone();
+            service_fn(move |request: Request<_>| routes.call(request.map(|body| linger.watch(body))))
+        };
         let mut server = http1::Builder::new();
         server
             .timer(TokioTimer::new())
@@ -186,9 +197,9 @@ impl Site {
             .keep_alive(false)
             .max_buf_size(MAX_HEAD_BYTES);
         match self.certificates {
-            None => server.serve_connection(TokioIo::new(stream), service(Peer::default())).await?,
+            None => server.serve_connection(TokioIo::new(&mut stream), service(Peer::default())).await?,
             Some(certificates) => {
-                let accepting = TlsAcceptor::from(certificates.for_clients()).accept(stream);
+                let accepting = TlsAcceptor::from(certificates.for_clients()).accept(&mut stream);
                 let stream = tokio::time::timeout(CONNECTION_TIME, accepting).await??;
                 let owner = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).and_then(Owner::of);
                 server
@@ -196,6 +207,7 @@ impl Site {
                     .await?;
             }
         }
+        linger.close(stream).await;
         Ok(())
     }
 }
@@ -276,6 +288,22 @@ mod tests {
         let mut answer = String::new();
         other.read_to_string(&mut answer).await.unwrap();
         assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+    }
+
+    #[tokio::test]
+    async fn a_request_whose_body_is_ignored_gets_its_whole_response() {
+        const RESPONSE_BYTES: usize = 32 << 10;
+        let routes = Router::new().route("/", axum::routing::post(async || vec![b'r'; RESPONSE_BYTES]));
+        let limits = ConnectionLimits::default();
+        let server = HttpServer::serve(([127, 0, 0, 1], 0).into(), routes, limits, None).await.unwrap();
+        let mut stream = TcpStream::connect(server.address()).await.unwrap();
+        // More than the buffers of both sockets take.
+        let body = vec![b'b'; 32 << 20];
+        let head = format!("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: {}\r\n\r\n", body.len());
+        stream.write_all(&[head.as_bytes(), &body].concat()).await.unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.unwrap();
+        assert_eq!(answer.split_once("\r\n\r\n").unwrap().1.len(), RESPONSE_BYTES);
     }
 
     #[tokio::test]
