@@ -45,3 +45,7 @@ def play(stage, report, cluster):
     soon(report, "the job that always fails is a dead letter", lambda: {*values(failed.messages())}, {"poison"})
     soon(report, "nothing is left", queue.records, {"archived": 1, "dead_lettered": 1})
     report.check("the accepted job was not delivered again", "accepted" not in worked())
+
+    for manager in cluster.managers.values():
+        manager.kill()
+    same(report, "a worker that starts without the managers can register again", queue.register()[0], 201)

@@ -98,11 +98,17 @@ impl Gateway {
 
     async fn subscribe(&self, queue: Queue<'_>, from_earliest: bool) -> Result<(), Failed> {
         self.check_same(queue.topic).map_err(Failed::Refused)?;
-        let subscribing =
-            self.backend.subscribe_share_group(GroupName::new(queue.consumer), queue.topic.id, from_earliest);
-        let subscribed =
-            subscribing.await.ok_or_else(|| Failed::Again("the managers do not respond".to_owned()))?;
-        subscribed.map_err(|refused| Failed::Refused(HttpError::invalid(refused.to_string())))?;
+        // Workers often register at each start, which must work without the managers.
+        if !self.is_registered(queue.topic, queue.consumer) {
+            let subscribing = self.backend.subscribe_share_group(
+                GroupName::new(queue.consumer),
+                queue.topic.id,
+                from_earliest,
+            );
+            let subscribed =
+                subscribing.await.ok_or_else(|| Failed::Again("the managers do not respond".to_owned()))?;
+            subscribed.map_err(|refused| Failed::Refused(HttpError::invalid(refused.to_string())))?;
+        }
         for (leader, partitions) in self.leaders(&queue.topic.name, 0..queue.topic.partitions.len() as i32)? {
             let response = self.share_fetch(queue, leader, &queue.look(&partitions), WITHIN).await?;
             let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
