@@ -109,7 +109,7 @@ impl Broker {
             refused: refused.clone(),
             is_serving: is_serving.clone(),
         });
-        let http = match serve_http(config.http, gateway, probes, certificates, hosts).await {
+        let http = match serve_http(config.http, gateway.clone(), probes, certificates, hosts).await {
             Ok(http) => http,
             Err(error) => {
                 client.handle().stop().await;
@@ -138,7 +138,7 @@ impl Broker {
         tasks.spawn("membership changes", members::run(client.clone()));
         tasks.spawn("reassignments", reassignments::complete(client.clone()));
         tasks.spawn("leader balance", balance::run(client.clone()));
-        tasks.spawn("alerts", health::send_alerts(backend.clone(), port.clone(), cleaner.clone()));
+        tasks.spawn("alerts", health::send_alerts(backend.clone(), port.clone(), cleaner.clone(), gateway));
         tasks.spawn("deleted users", port.revoke_deleted_users(client.view().clone()));
         tasks.spawn("remote leaders", remote_leaders::run(backend.clone(), peers));
         tasks.spawn("registered disks", manager_metadata::join::prefer_registered_disks(client.clone()));

@@ -21,6 +21,7 @@ use raft_net::{DiskRoom, Load, Space};
 use tokio::sync::watch;
 
 use crate::backend::ClusterBackend;
+use crate::findings::Findings;
 use crate::http::Gateway;
 use crate::replicas::cleaner::Cleaner;
 use crate::replicas::transaction_metrics;
@@ -81,7 +82,12 @@ pub(super) fn routes(monitor: Monitor) -> Router {
 }
 
 /// Tells the managers each second what only this broker knows, as long as there is something to tell.
-pub(super) async fn send_alerts(backend: Arc<ClusterBackend>, port: Port, cleaner: Arc<Cleaner>) {
+pub(super) async fn send_alerts(
+    backend: Arc<ClusterBackend>,
+    port: Port,
+    cleaner: Arc<Cleaner>,
+    gateway: Arc<Gateway>,
+) {
     let (mut ticks, mut was_empty) = (rounds::every(Duration::from_secs(1)), true);
     loop {
         ticks.tick().await;
@@ -89,7 +95,9 @@ pub(super) async fn send_alerts(backend: Arc<ClusterBackend>, port: Port, cleane
             let partitions = node.groups.iter().filter(|(group, _)| **group != GroupId::ROOT);
             partitions.filter(|(_, status)| status.fenced.is_some()).map(|(group, _)| *group).collect()
         });
-        let alerts = Alerts::new(port.offenders(), stopped, cleaner.uncleanable());
+        let Findings { problems, notices, .. } = Findings::gather(&backend, &port, &cleaner, &gateway);
+        let alerts =
+            Alerts::new(port.offenders(), stopped, cleaner.uncleanable()).with_texts(problems, notices);
         let is_empty = alerts == Alerts::default();
         if !(is_empty && was_empty) && backend.metadata().level() >= FeatureLevel::KAFKA_PARITY {
             backend.handle().report_to_founders(alerts.encode()).await;
@@ -158,6 +166,8 @@ impl Monitor {
             registry.consumer_groups() as u64,
         );
         transaction_metrics::add(registry, &mut page);
+        let findings = Findings::gather(&self.backend, &self.port, &self.cleaner, &self.gateway);
+        page.limits(findings.usage.iter().map(|usage| (usage.name, usage.used, usage.max)));
         self.gateway.add_named_metrics(&mut page, &self.port, request).await;
         page
     }

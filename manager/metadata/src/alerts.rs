@@ -13,8 +13,9 @@ use crate::state::BrokerId;
 
 /// With these bounds, a report is smaller than the 64 KiB that managers accept.
 const MAX_OFFENDERS: usize = 16;
-const MAX_STOPPED_REPLICAS: usize = 2_000;
+const MAX_STOPPED_REPLICAS: usize = 1_500;
 const MAX_UNCLEANABLE: usize = 200;
+const MAX_TEXT_BYTES: usize = 4 << 10;
 
 /// The problems that one broker reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +27,10 @@ pub struct Alerts {
     pub stopped_replicas: BTreeSet<GroupId>,
     /// The partitions in which its cleaner has stopped.
     pub uncleanable: BTreeSet<GroupId>,
+    /// Other work that it stops or drops, and what to do. Each text continues "broker 1 ".
+    pub problems: Vec<String>,
+    /// What an operator should know about it, although no work has stopped. Each text continues "broker 1 ".
+    pub notices: Vec<String>,
 }
 
 /// A client that has used up its share of one of a broker's resources.
@@ -51,7 +56,7 @@ impl Offender {
 }
 
 impl Alerts {
-    /// Keeps the first 16 offenders, 2,000 stopped replicas and 200 uncleanable partitions.
+    /// Keeps the first 16 offenders, 1,500 stopped replicas and 200 uncleanable partitions.
     pub fn new(
         mut offenders: Vec<Offender>,
         stopped_replicas: Vec<GroupId>,
@@ -62,7 +67,21 @@ impl Alerts {
             offenders,
             stopped_replicas: stopped_replicas.into_iter().take(MAX_STOPPED_REPLICAS).collect(),
             uncleanable: uncleanable.into_iter().take(MAX_UNCLEANABLE).collect(),
+            ..Self::default()
         }
+    }
+
+    /// Adds the first problems and notices, about 4 KiB of each.
+    pub fn with_texts(self, problems: Vec<String>, notices: Vec<String>) -> Self {
+        let first = |texts: Vec<String>| {
+            let mut bytes = 0;
+            let fits = move |text: &String| {
+                bytes += serde_json::to_vec(text).map_or(0, |json| json.len()) + 1;
+                bytes <= MAX_TEXT_BYTES
+            };
+            texts.into_iter().take_while(fits).collect()
+        };
+        Self { problems: first(problems), notices: first(notices), ..self }
     }
 
     /// The bytes for [`NodeHandle::report_to_founders`].
@@ -88,7 +107,8 @@ mod tests {
         let client = format!("User:{}", "\"".repeat(MAX_USER_NAME_BYTES));
         let offenders = vec![Offender::new(client, "kafka_lists_waiting", u64::MAX); 100];
         let groups: Vec<_> = (0..5_000).map(|n| GroupId::from_u64(u64::MAX - n)).collect();
-        let alerts = Alerts::new(offenders, groups.clone(), groups);
+        let texts = vec!["\0".repeat(100); 100];
+        let alerts = Alerts::new(offenders, groups.clone(), groups).with_texts(texts.clone(), texts);
         assert!(alerts.encode().len() <= 64 << 10);
         assert_eq!(serde_json::from_slice::<Alerts>(&alerts.encode()).unwrap(), alerts);
         assert_eq!(serde_json::from_str::<Alerts>(r#"{"later": 1}"#).unwrap(), Alerts::default());

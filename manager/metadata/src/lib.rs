@@ -23,6 +23,7 @@ pub mod reassign;
 pub mod state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod usage;
 
 pub use client::ManagerClient;
 pub use machine::{MetadataMachine, MetadataView};

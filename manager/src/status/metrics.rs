@@ -40,6 +40,7 @@ pub(super) fn add_cluster(page: &mut MetricsText, view: &ClusterView) {
     page.gauge("flotilla_cluster_brokers_away", "Registered brokers that are away.", counts.brokers_away);
     page.gauge("flotilla_cluster_managers", "Managers.", counts.managers);
     page.gauge("flotilla_cluster_managers_away", "Managers that are away.", counts.managers_away);
+    page.limits(view.metadata.usage().iter().map(|usage| (usage.name, usage.used, usage.max)));
 }
 
 /// `GET /metrics` of a manager.

@@ -222,7 +222,7 @@ impl Status {
         let brokers: Vec<BrokerStatus> = brokers.collect();
         Self {
             problems: problems(view, alerts, &down, &brokers, &partitions),
-            notices: notices::notices(metadata),
+            notices: notices::notices(view, alerts),
             manager: view.manager.as_u64(),
             leader: view.root.and_then(|root| root.leader).map(NodeId::as_u64),
             managers_up: number(up),

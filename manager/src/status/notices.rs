@@ -1,11 +1,27 @@
 //! What an operator should know, although the cluster is healthy.
 
-use manager_metadata::Metadata;
+use std::collections::BTreeMap;
+
+use manager_metadata::alerts::Alerts;
+use manager_metadata::usage::Usage;
+use manager_metadata::{BrokerId, Metadata};
+
+use super::view::ClusterView;
 
 /// How many topics a notice names.
 const MAX_NAMED: usize = 100;
 
-pub(super) fn notices(metadata: &Metadata) -> Vec<String> {
+pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -> Vec<String> {
+    let mut notices = held_topics(&view.metadata);
+    notices
+        .extend(view.metadata.usage().iter().filter_map(Usage::notice).map(|it| format!("the cluster {it}")));
+    for (broker, alerts) in alerts.iter().filter(|(broker, _)| view.live.contains(broker)) {
+        notices.extend(alerts.notices.iter().map(|notice| format!("broker {broker} {notice}")));
+    }
+    notices
+}
+
+fn held_topics(metadata: &Metadata) -> Vec<String> {
     let mut held = metadata.topics().filter(|topic| metadata.is_held(topic.id));
     let names: Vec<&str> = held.by_ref().take(MAX_NAMED).map(|topic| topic.name.as_str()).collect();
     if names.is_empty() {

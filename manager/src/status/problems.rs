@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flotilla_ops::table;
 use manager_metadata::alerts::{Alerts, Offender};
+use manager_metadata::usage::Usage;
 use manager_metadata::{BrokerId, BrokerState, Rack, Topic};
 use raft_core::{GroupId, NodeId};
 
@@ -50,6 +51,12 @@ pub(super) fn problems(
         problems.extend(alerts.offenders.iter().map(|offender| share_exhausted(*broker, offender)));
     }
     problems.extend(alerts().filter_map(|(broker, alerts)| uncleanable(*broker, alerts, partitions)));
+    for (broker, alerts) in alerts() {
+        problems.extend(alerts.problems.iter().map(|problem| format!("broker {broker} {problem}")));
+    }
+    problems.extend(
+        view.metadata.usage().iter().filter_map(Usage::problem).map(|it| format!("the cluster {it}")),
+    );
     if !brokers.is_empty() {
         problems.extend(view.foreign.iter().map(|node| {
             format!(

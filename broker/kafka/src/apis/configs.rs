@@ -3,7 +3,7 @@
 use broker_core::record::MAX_BATCH_BYTES;
 use broker_core::service::{Backend, ConfigTarget, Intent, TopicError};
 use manager_metadata::access::Operation;
-use manager_metadata::configs::{ConfigChange, ConfigOperation, group_table, table};
+use manager_metadata::configs::{ConfigChange, ConfigOperation, cluster, group_table, table};
 use manager_metadata::{SettingError, TopicName, TopicSettings};
 use raft_core::NodeId;
 
@@ -126,7 +126,10 @@ impl Alteration<'_> {
                 });
             }
         };
-        let is_known = |change: &ConfigChange| table::find(known, &change.name).is_some();
+        let is_known = |change: &ConfigChange| {
+            table::find(known, &change.name).is_some()
+                || self.kind == BROKER && cluster::find(&change.name).is_some()
+        };
         changes.retain(|change| is_known(change) || change.operation != ConfigOperation::Delete);
         if self.kind == BROKER && !changes.iter().all(is_known) {
             return Err(TopicError::Unsupported {

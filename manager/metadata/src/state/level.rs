@@ -40,8 +40,11 @@ impl FeatureLevel {
     /// Adds share groups and the configs of groups, and the delivery state in the logs of partitions.
     pub const SHARE_GROUPS: Self = Self(9);
 
+    /// Adds the cluster configs, the entries that expire what clients leave behind, and relayed calls between brokers.
+    pub const CLUSTER_CONFIGS: Self = Self(10);
+
     /// The highest level that this program knows.
-    pub const NEWEST: Self = Self::SHARE_GROUPS;
+    pub const NEWEST: Self = Self::CLUSTER_CONFIGS;
 
     /// The level with this number.
     pub const fn new(number: u16) -> Self {

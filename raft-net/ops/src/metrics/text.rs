@@ -18,6 +18,20 @@ impl MetricsText {
         );
     }
 
+    /// Adds the name of each limit, how much of it is in use, and its value.
+    pub fn limits<'a>(&mut self, limits: impl Iterator<Item = (&'a str, u64, u64)> + Clone) {
+        self.gauges(
+            ("flotilla_limit_used", "limit"),
+            "How much of a limit is in use, in its own unit.",
+            limits.clone().map(|(name, used, _)| (name, used)),
+        );
+        self.gauges(
+            ("flotilla_limit_max", "limit"),
+            "The value of a limit. At it, work is refused.",
+            limits.map(|(name, _, max)| (name, max)),
+        );
+    }
+
     /// Adds a number that only rises. Its name ends with `_total`.
     pub fn counter(&mut self, name: &str, help: &str, value: u64) {
         self.family("counter", name, help);

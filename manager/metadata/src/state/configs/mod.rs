@@ -5,6 +5,7 @@
 //! [`FeatureLevel`](super::FeatureLevel).
 
 mod change;
+pub mod cluster;
 mod definition;
 mod dynamic;
 pub mod group_table;

@@ -1,0 +1,33 @@
+//! Collects what the parts of a broker have to say in the status: their problems, and how much of their limits they use.
+
+use broker_kafka::Port;
+use manager_metadata::usage::Usage;
+
+use crate::backend::ClusterBackend;
+use crate::http::Gateway;
+use crate::replicas::cleaner::Cleaner;
+
+/// Each text continues "broker 1 ", and ends with what to do.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    /// Work that is stopped or dropped.
+    pub(crate) problems: Vec<String>,
+    /// What will stop work if nobody acts.
+    pub(crate) notices: Vec<String>,
+    pub(crate) usage: Vec<Usage>,
+}
+
+impl Findings {
+    /// Runs each second, so no part may wait or walk over all its data.
+    pub(crate) fn gather(
+        _backend: &ClusterBackend,
+        _port: &Port,
+        _cleaner: &Cleaner,
+        _gateway: &Gateway,
+    ) -> Self {
+        let mut findings = Self::default();
+        findings.problems.extend(findings.usage.iter().filter_map(Usage::problem));
+        findings.notices.extend(findings.usage.iter().filter_map(Usage::notice));
+        findings
+    }
+}
