@@ -3,7 +3,16 @@
 use crate::state::configs::ConfigDef;
 use crate::state::configs::table::{config, int};
 
-pub(super) const CONFIGS: &[ConfigDef] = &[MAX_REPLICAS_PER_BROKER];
+pub(super) const CONFIGS: &[ConfigDef] = &[MAX_METADATA_ENTRIES, MAX_REPLICAS_PER_BROKER];
+
+/// `max.metadata.entries`
+pub const MAX_METADATA_ENTRIES: ConfigDef = config(
+    "max.metadata.entries",
+    None,
+    int(500_000, 1, i32::MAX),
+    "The most ACLs, passwords, quotas, share groups, start offsets of share groups, and groups with configs. Each kind is counted \
+     by itself. Every node has them all in memory.",
+);
 
 /// `max.replicas.per.broker`
 pub const MAX_REPLICAS_PER_BROKER: ConfigDef = config(
