@@ -71,6 +71,7 @@ POINTS = {
     "console-data": "console_data",
     "dashboard": "dashboard",
     "serve": "served",
+    "standalone": "standalone",
     "habits": "habits",
     "scarce-cpu": "scarce_cpu",
 }

@@ -1,10 +1,12 @@
-"""Three managers and some brokers, each a separate process.
+"""A cluster of `flotilla serve`. By default it has three managers and three brokers, each a separate process, so that a
+test can hit each of them alone. `ThreeNodes` is the usual deployment, with a broker and a manager in each process.
 
 The tests find leaders as any client does, with kcat, and the leading manager with GET /cluster. One broker can be on an
 island, where a test can cut it off from the other nodes. Or each node has a machine of its own (soak/machine.py).
 """
 
 import json
+from pathlib import Path
 
 from stage import CommandFailed, binary, http_get, run
 from until import until
@@ -14,90 +16,100 @@ READY_WITHIN = 60
 KCAT_EAGER = ("-X", "reconnect.backoff.ms=20", "-X", "reconnect.backoff.max.ms=50")
 # Errors that a request can cause while nodes are down.
 NOT_YET = (CommandFailed, OSError, ValueError, KeyError)
+# A test should fail if it misspells a topic or uses a deleted one, and the console's tests begin without access to data.
+# These are variables, so that a test can override them with flags.
+STRICT = {"FLOTILLA_AUTO_CREATE_TOPICS": "false", "FLOTILLA_CONSOLE_DATA": "false"}
 
 
 class Cluster:
+    """With `over_http`, the managers know the HTTP addresses of the brokers."""
+
     def __init__(self, stage, managers=(101, 102, 103), brokers=(1, 2, 3), island=None, over_http=False, machines=None):
         self.stage = stage
         here = "127.0.0.1" if island is None else island.peers.here
         self.peer_host = dict.fromkeys((*managers, *brokers), here)
         self.kafka_host = dict.fromkeys(brokers, "127.0.0.1")
         self.http_host = dict.fromkeys(managers, "127.0.0.1")
-        enter = dict.fromkeys((*managers, *brokers), ())
+        self._enter = dict.fromkeys((*managers, *brokers), ())
         for node, machine in (machines or {}).items():
             self.peer_host[node] = self.kafka_host[node] = self.http_host[node] = machine.address
-            enter[node] = machine.enter
+            self._enter[node] = machine.enter
         if island is not None:
             self.peer_host[island.node] = island.peers.there
             self.kafka_host[island.node] = island.clients.there
-            enter[island.node] = island.enter
+            self._enter[island.node] = island.enter
         self.peer_port = {node: stage.port() for node in (*managers, *brokers)}
         self.http_port = {manager: stage.port() for manager in managers}
-        self.queue_port = {broker: stage.port() for broker in brokers if over_http}
+        self.queue_port = {broker: stage.port() for broker in brokers}
         self.kafka_port = {broker: stage.port() for broker in brokers}
-        listed = ",".join(f"{node}={self.peer(node)}" for node in managers)
+        self._over_http = over_http
         # Islands and machines have addresses that strangers could have, too.
-        trust = ["--insecure-listen"] if island or machines else []
-        queues = ",".join(f"127.0.0.1:{port}" for port in self.queue_port.values())
-        self.managers = {
-            node: stage.process(
-                f"manager-{node}",
-                [
-                    *enter[node],
-                    binary("manager"),
-                    "serve",
-                    "--id",
-                    node,
-                    "--listen",
-                    self.peer(node),
-                    "--http",
-                    self.http(node),
-                    "--managers",
-                    listed,
-                    "--data",
-                    self.data(node),
-                    *(["--broker-http", queues] if over_http else []),
-                    *trust,
-                ],
-            )
-            for node in managers
-        }
-        self.brokers = {
-            node: stage.process(
-                f"broker-{node}",
-                [
-                    *enter[node],
-                    binary("broker"),
-                    "serve",
-                    "--id",
-                    node,
-                    "--listen",
-                    self.peer(node),
-                    "--kafka",
-                    self.kafka(node),
-                    *(["--http", f"127.0.0.1:{self.queue_port[node]}"] if over_http else []),
-                    "--managers",
-                    listed,
-                    "--data",
-                    self.data(node),
-                    *trust,
-                ],
-            )
-            for node in brokers
-        }
+        self._trust = ["--insecure-listen"] if island or machines else []
+        self._create_processes()
+
+    def _create_processes(self):
+        self.managers = {node: self.stage.process(f"manager-{node}", [], env=STRICT) for node in self.http_port}
+        self.brokers = {node: self.stage.process(f"broker-{node}", [], env=STRICT) for node in self.kafka_port}
+        for node in self.nodes:
+            self._home(node).mkdir(exist_ok=True)
+            self.install(node)
+
+    def install(self, node, programs=None, standalone=False):
+        """Chooses the programs for the node's next start: ours, or those in the folder `programs`. Drops added flags.
+
+        With `standalone`, or if that version has no `flotilla`, it runs `broker serve` or `manager serve`.
+        """
+        programs = Path(programs or Path(binary("broker")).parent).resolve()
+        role = self._role(node)
+        if standalone or not (programs / "flotilla").exists():
+            command = [programs / role, "serve", "--data", self.data(node)]
+            flags = self._broker_flags(node) if role == "broker" else self._manager_flags(node, "--")
+        else:
+            command = [programs / "flotilla", "serve", "--role", role, "--data", self._home(node)]
+            if role == "broker":
+                flags = ["--host", self.kafka_host[node], *self._broker_flags(node)]
+                if self.peer_host[node] != self.kafka_host[node]:
+                    flags += ["--advertise-peer", self.peer(node)]
+            else:
+                flags = self._manager_flags(node)
+        self.nodes[node].argv = [str(word) for word in (*self._enter[node], *command, *self._common_flags(node), *flags)]
+
+    def _common_flags(self, node):
+        listed = ",".join(f"{manager}={self.peer(manager)}" for manager in self.http_port)
+        return ["--id", node, "--managers", listed, *self._trust]
+
+    def _broker_flags(self, node):
+        return ["--listen", self.peer(node), "--kafka", self.kafka(node), "--http", self.queue(node)]
+
+    def _manager_flags(self, node, prefix="--manager-"):
+        queues = ["--broker-http", ",".join(map(self.queue, self.queue_port))] if self._over_http else []
+        return [f"{prefix}listen", self.peer(node), f"{prefix}http", self.http(node), *queues]
 
     @property
     def nodes(self):
         return {**self.managers, **self.brokers}
 
-    def data(self, node):
+    def _role(self, node):
+        return "broker" if node in self.kafka_port else "manager"
+
+    def _home(self, node):
+        """What the process gets as --data."""
         return self.stage.dir / f"data-{node}"
+
+    def data(self, node):
+        """The directory with the files of a node. In fixtures of `broker serve` and `manager serve`, that is the top."""
+        home = self._home(node)
+        return home if (home / "identity").exists() else home / self._role(node)
 
     def peer(self, node):
         return f"{self.peer_host[node]}:{self.peer_port[node]}"
 
     def kafka(self, node):
         return f"{self.kafka_host[node]}:{self.kafka_port[node]}"
+
+    def queue(self, broker):
+        """The HTTP address of a broker."""
+        return f"{self.kafka_host[broker]}:{self.queue_port[broker]}"
 
     def http(self, manager):
         return f"{self.http_host[manager]}:{self.http_port[manager]}"
@@ -265,3 +277,28 @@ class Cluster:
             every=0.3,
             ignoring=NOT_YET,
         )
+
+
+class ThreeNodes(Cluster):
+    """Three processes at the default settings, but for their ports. Each runs broker N and manager 100 + N.
+
+    `nodes` and `brokers` have them by N, and `managers` has the same ones by 100 + N. So a kill hits both.
+    """
+
+    def __init__(self, stage):
+        super().__init__(stage, over_http=True)
+
+    def _create_processes(self):
+        self.brokers = {}
+        for node in self.kafka_port:
+            flags = [*self._common_flags(node), *self._broker_flags(node), *self._manager_flags(100 + node)]
+            command = [binary("flotilla"), "serve", "--data", self._home(node), *flags]
+            self.brokers[node] = self.stage.process(f"node-{node}", command)
+        self.managers = {100 + node: process for node, process in self.brokers.items()}
+
+    @property
+    def nodes(self):
+        return self.brokers
+
+    def _home(self, node):
+        return super()._home(node % 100)

@@ -93,9 +93,8 @@ class Side(Servers):
 def flotilla(name: str, stage: Stage, programs: Path | None = None) -> Side:
     """Starts our programs, or those in the folder `programs`."""
     cluster = Cluster(stage)
-    if programs:
-        for process in cluster.nodes.values():
-            process.argv[0] = str(programs.resolve() / Path(process.argv[0]).name)
+    for node in cluster.nodes:
+        cluster.install(node, programs)
     return Side(name, stage, cluster.start().wait_ready().bootstrap)
 
 

@@ -28,8 +28,8 @@ def play(stage, report):
     old, new = Path(os.environ["E2E_OLD_BIN"]), Path(binary("broker")).parent
     report.require("the versions differ", (old / "broker").read_bytes() != (new / "broker").read_bytes())
     cluster = Cluster(stage)
-    for process in cluster.nodes.values():
-        _install(process, old)
+    for node in cluster.nodes:
+        cluster.install(node, old)
     cluster.start().wait_ready()
     for stream in STREAMS:
         stream.create(cluster)
@@ -38,7 +38,7 @@ def play(stage, report):
         for node in nodes:
             process = cluster.nodes[node]
             report.require(f"node {node} stops cleanly", process.terminate(within=30) == 0)
-            _install(process, version)
+            cluster.install(node, version)
             if lose_disk:
                 shutil.rmtree(cluster.data(node))
             process.start()
@@ -85,7 +85,3 @@ def play(stage, report):
             reserved.check_upgraded(report)
             check("after the transactions")
         report.note("acknowledged", f"{load.acknowledged} records")
-
-
-def _install(process, version):
-    process.argv[0] = str(version / Path(process.argv[0]).name)
