@@ -7,13 +7,16 @@ pub mod groups;
 pub mod limits;
 pub mod network;
 pub mod producers;
+pub mod transactions;
 
 use super::ConfigDef;
 use crate::state::Metadata;
 
 /// All cluster configs.
 pub fn all() -> impl Iterator<Item = &'static ConfigDef> {
-    [groups::CONFIGS, limits::CONFIGS, network::CONFIGS, producers::CONFIGS].into_iter().flatten()
+    [groups::CONFIGS, limits::CONFIGS, network::CONFIGS, producers::CONFIGS, transactions::CONFIGS]
+        .into_iter()
+        .flatten()
 }
 
 /// The cluster config with this name.
