@@ -72,6 +72,7 @@ POINTS = {
     "dashboard": "dashboard",
     "serve": "served",
     "standalone": "standalone",
+    "settings": "settings",
     "habits": "habits",
     "scarce-cpu": "scarce_cpu",
 }

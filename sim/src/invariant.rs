@@ -101,7 +101,7 @@ invariants! {
     /// However often a customer repeats an operation.
     X5 = "a bank moves the money of an operation once, and keeps all that was paid in and not taken out",
     /// Brokers create and remove logs as the metadata says.
-    X6 = "a topic exists from its creation to its deletion, also for a broker that was away",
+    X6 = "a topic exists with its configs from its creation to its deletion, also for a broker that was away",
     /// However often a producer repeats a batch.
     X7 = "a partition has all batches of a producer, once and in order",
     /// Also when the coordinator changes, and for members that come back late.

@@ -46,17 +46,21 @@ pub(crate) enum Value {
 }
 
 impl Entry {
-    /// Which of the `known` keys this is. Letter case does not matter, and `_` counts as `-`.
+    /// The key in its usual form. Letter case does not matter, and `_` and `.` count as `-`.
+    pub(crate) fn name(&self) -> String {
+        self.key.to_ascii_lowercase().replace(['_', '.'], "-")
+    }
+
+    /// Which of the `known` keys this is.
     pub(crate) fn known<'a>(&self, known: impl Iterator<Item = &'a str> + Clone) -> Result<&'a str, String> {
-        let typed = self.key.to_ascii_lowercase().replace('_', "-");
-        known.clone().find(|key| *key == typed).ok_or_else(|| {
-            let nearest = input::nearest(&typed, known).map_or("", |(key, _)| key);
-            format!(
-                "{}: unknown key '{}'. The nearest one is '{nearest}'",
-                self.place,
-                self.key.escape_debug()
-            )
-        })
+        let typed = self.name();
+        known.clone().find(|key| *key == typed).ok_or_else(|| self.unknown(input::nearest(&typed, known)))
+    }
+
+    /// The error for a key that is not known.
+    pub(crate) fn unknown(&self, nearest: Option<(&str, usize)>) -> String {
+        let nearest = nearest.map_or("", |(key, _)| key);
+        format!("{}: unknown key '{}'. The nearest one is '{nearest}'", self.place, self.key.escape_debug())
     }
 
     /// The value, unless it is a table.
@@ -70,25 +74,49 @@ impl Entry {
     }
 }
 
+/// What a dot in a key means.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Dots {
+    /// It separates the names of tables, as in TOML.
+    Nest,
+    /// It is a part of the name. TOML alone would refuse `max.connections` beside `max.connections.per.ip`.
+    Literal,
+}
+
 /// The entries of a file, in the order of their lines.
-pub(crate) fn read(file: &Path) -> Result<Vec<Entry>, String> {
-    let text =
+pub(crate) fn read(file: &Path, dots: Dots) -> Result<Vec<Entry>, String> {
+    let mut text =
         input::read_text(file, MAX_BYTES).map_err(|why| format!("cannot read {}: {why}", file.display()))?;
-    let source = Source { file, text: &text };
+    if dots == Dots::Literal {
+        text = text.split_inclusive('\n').map(quote_key).collect();
+    }
+    let source =
+        Source { file, text: &text, line_ends: text.match_indices('\n').map(|(at, _)| at).collect() };
     let table = DeTable::parse(&text).map_err(|why| {
         format!("{}: {}", source.place(why.span().map_or(0, |span| span.start)), why.message().trim_end())
     })?;
     source.entries(table.get_ref())
 }
 
+/// A line whose key is in quotes, if it is a bare key with dots.
+fn quote_key(line: &str) -> String {
+    let is_bare =
+        |key: &str| key.contains('.') && key.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    match line.split_once('=') {
+        Some((key, value)) if is_bare(key.trim()) => format!("\"{}\" ={value}", key.trim()),
+        _ => line.to_owned(),
+    }
+}
+
 struct Source<'a> {
     file: &'a Path,
     text: &'a str,
+    line_ends: Vec<usize>,
 }
 
 impl Source<'_> {
     fn place(&self, offset: usize) -> Place {
-        let line = 1 + self.text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
+        let line = 1 + self.line_ends.partition_point(|end| *end < offset);
         Place { file: self.file.to_owned(), line }
     }
 

@@ -5,18 +5,20 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::builder::Resettable;
 use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use flotilla_ops::{input, note};
+use manager::admin::configs::parse_value;
+use manager_metadata::configs::{ClusterConfigs, ConfigDef, cluster};
 use serde_json::{Map, Value, json};
 
-use crate::file::{self, Place};
-use crate::profile;
+use crate::file::{self, Dots, Place};
 use crate::settings::{Settings, boolean};
+use crate::{profile, unknown};
 
 /// The `FLOTILLA_*` variables that are not empty, under the names of their flags.
 pub(crate) type Environment = BTreeMap<String, String>;
@@ -24,13 +26,19 @@ pub(crate) type Environment = BTreeMap<String, String>;
 pub(crate) fn environment() -> Environment {
     let variables = std::env::vars_os().filter_map(|(name, value)| {
         let key = name.to_str()?.strip_prefix("FLOTILLA_")?.to_ascii_lowercase().replace('_', "-");
-        Some((key, input::trim(&value.to_string_lossy()).to_owned()))
+        Some((key, unquoted(input::trim(&value.to_string_lossy())).to_owned()))
     });
     variables.filter(|(_, value)| !value.is_empty()).collect()
 }
 
+/// Docker's env files leave quotes in a value. They stay only in the name of a file that exists.
+fn unquoted(value: &str) -> &str {
+    let inner = ['"', '\''].iter().find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote));
+    inner.filter(|_| !Path::new(value).exists()).unwrap_or(value)
+}
+
 pub(crate) fn variable(key: &str) -> String {
-    format!("FLOTILLA_{}", key.to_ascii_uppercase().replace('-', "_"))
+    format!("FLOTILLA_{}", key.to_ascii_uppercase().replace(['-', '.'], "_"))
 }
 
 /// `--config` and all settings. Their rules are checked only once all layers are known, because a flag may need a key of the file.
@@ -92,6 +100,7 @@ impl fmt::Display for Source {
 pub(crate) struct Layers {
     definition: Command,
     values: BTreeMap<String, (String, Source)>,
+    cluster_configs: BTreeMap<&'static str, (String, Source)>,
 }
 
 impl Layers {
@@ -101,29 +110,38 @@ impl Layers {
         flags: &ArgMatches,
         environment: &Environment,
     ) -> Result<Self, String> {
-        let (definition, mut values) = (definition(), BTreeMap::new());
+        let (definition, mut values, mut cluster_configs) = (definition(), BTreeMap::new(), BTreeMap::new());
         let keys: BTreeMap<&str, &Arg> = definition.get_arguments().map(|arg| (key_of(arg), arg)).collect();
         let file = args.file.clone().or_else(|| environment.get("config").map(PathBuf::from));
-        for entry in file.map(|file| file::read(&file)).transpose()?.into_iter().flatten() {
-            let (key, text) = (entry.known(keys.keys().copied())?, entry.text()?);
-            let is_path =
-                keys[key].get_value_names().is_some_and(|names| ["DIR", "FILE"].contains(&names[0].as_str()));
-            let text = if is_path && !text.is_empty() { entry.place.resolve(text) } else { text.to_owned() };
-            if let Some((_, first)) = values.insert(key.to_owned(), (text, Source::File(entry.place.clone())))
-            {
+        for entry in file.map(|file| file::read(&file, Dots::Literal)).transpose()?.into_iter().flatten() {
+            let (key, source) = (entry.name(), Source::File(entry.place.clone()));
+            let earlier = if let Some(arg) = keys.get(key.as_str()) {
+                let text = entry.text()?;
+                let is_path =
+                    arg.get_value_names().is_some_and(|names| ["DIR", "FILE"].contains(&names[0].as_str()));
+                let text =
+                    if is_path && !text.is_empty() { entry.place.resolve(text) } else { text.to_owned() };
+                values.insert(key.clone(), (text, source))
+            } else if let Some(config) = cluster::find_typed(&key) {
+                cluster_configs.insert(config.name, parsed(config, entry.text()?, source)?)
+            } else {
+                return Err(entry.unknown(unknown::nearest(&key, keys.keys().copied())));
+            };
+            if let Some((_, first)) = earlier {
                 return Err(format!("{}: '{key}' is also set in {first}", entry.place));
             }
         }
         for (key, text) in environment {
+            let source = Source::Variable(key.clone());
             if keys.contains_key(key.as_str()) {
-                values.insert(key.clone(), (text.clone(), Source::Variable(key.clone())));
-            } else if !profile::is_key(key) && key != "config" {
-                // This is no error, because Kubernetes sets FLOTILLA_PORT and others for a service of that name.
-                if let Some((nearest, ..=2)) =
-                    input::nearest(key, keys.keys().copied()).filter(|_| key != "port")
-                {
-                    note!("Warning: {} is no setting. Did you mean {}?", variable(key), variable(nearest));
-                }
+                values.insert(key.clone(), (text.clone(), source));
+            } else if let Some(config) = cluster::find_typed(key) {
+                cluster_configs.insert(config.name, parsed(config, text, source)?);
+            } else if !profile::is_key(key) && key != "config" && !unknown::is_of_service(key) {
+                let nearest =
+                    unknown::nearest(key, keys.keys().copied()).filter(|(_, distance)| *distance <= 2);
+                let hint = nearest.map(|(nearest, _)| format!(" Did you mean {}?", variable(nearest)));
+                note!("Warning: {} is no setting.{}", variable(key).escape_debug(), hint.unwrap_or_default());
             }
         }
         for (key, arg) in keys {
@@ -138,7 +156,7 @@ impl Layers {
                 None => {}
             }
         }
-        Ok(Self { definition, values })
+        Ok(Self { definition, values, cluster_configs })
     }
 
     /// Parses all values. An error names the line, the variable or the flag.
@@ -158,7 +176,17 @@ impl Layers {
             }
         }
         let matches = self.definition.clone().try_get_matches_from(flags);
-        matches.and_then(|matches| Settings::from_arg_matches(&matches)).map_err(|error| self.explain(&error))
+        let settings = matches.and_then(|matches| Settings::from_arg_matches(&matches));
+        let values = self.cluster_configs.iter().map(|(name, (value, _))| (name.to_string(), value.clone()));
+        let cluster_configs = ClusterConfigs::check_file(&values.collect()).map_err(|why| why.to_string())?;
+        Ok(Settings { cluster_configs, ..settings.map_err(|error| self.explain(&error))? })
+    }
+
+    /// The settings that have another value in `other`.
+    pub(crate) fn differences(&self, other: &Self) -> Vec<String> {
+        let value = |layers: &Self, key: &str| layers.values.get(key).map(|(text, _)| text.clone());
+        let keys = self.definition.get_arguments().map(key_of);
+        keys.filter(|key| value(self, key) != value(other, key)).map(str::to_owned).collect()
     }
 
     /// Says what clap has found in the terms of the file.
@@ -201,17 +229,28 @@ impl Layers {
 
     /// A config file with the same effect, and the source of each value as a comment.
     pub(crate) fn to_toml(&self) -> String {
-        self.iter().fold(String::new(), |mut toml, (arg, text, source)| {
-            let _ = writeln!(toml, "{:<47} # {source}", format!("{} = {}", key_of(arg), typed(arg, text)));
+        self.shown().fold(String::new(), |mut toml, (key, value, source)| {
+            let key = if key.contains('.') { format!("\"{key}\"") } else { key.to_owned() };
+            let _ = writeln!(toml, "{:<47} # {source}", format!("{key} = {value}"));
             toml
         })
     }
 
     pub(crate) fn to_json(&self) -> String {
-        let entry = |(arg, text, source): (&Arg, &str, &Source)| {
-            (key_of(arg).to_owned(), json!({"value": typed(arg, text), "source": source.to_string()}))
+        let entry = |(key, value, source): (&str, Value, &Source)| {
+            (key.to_owned(), json!({"value": value, "source": source.to_string()}))
         };
-        format!("{}\n", Value::Object(self.iter().map(entry).collect::<Map<_, _>>()))
+        format!("{}\n", Value::Object(self.shown().map(entry).collect::<Map<_, _>>()))
+    }
+
+    /// The settings and then the cluster configs, each value with its type.
+    fn shown(&self) -> impl Iterator<Item = (&str, Value, &Source)> {
+        let configs = self.cluster_configs.iter().map(|(name, (text, source))| {
+            let plain =
+                serde_json::from_str(text).ok().filter(|value: &Value| value.is_i64() || value.is_boolean());
+            (*name, plain.unwrap_or_else(|| json!(text)), source)
+        });
+        self.iter().map(|(arg, text, source)| (key_of(arg), typed(arg, text), source)).chain(configs)
     }
 
     /// In the order of the definition.
@@ -219,6 +258,11 @@ impl Layers {
         let set = |arg| self.values.get(key_of(arg)).map(|(text, source)| (arg, text.as_str(), source));
         self.definition.get_arguments().filter_map(set)
     }
+}
+
+fn parsed(config: &ConfigDef, text: &str, source: Source) -> Result<(String, Source), String> {
+    let value = parse_value(config, text).map_err(|why| format!("{source}: {why}"))?;
+    Ok((value, source))
 }
 
 fn key_of(arg: &Arg) -> &str {
@@ -301,10 +345,32 @@ pub(crate) mod tests {
             ("id = 1\n[kafka]\nport = 1", "line 2: 'kafka' is a table"),
             ("id = 1\nID = 2", "line 2: 'id' is also set in"),
             ("id = 1\nhost = a.example", "line 2: "),
+            (
+                "log.retension.ms = 1",
+                "line 1: unknown key 'log.retension.ms'. The nearest one is 'log.retention.ms'",
+            ),
+            ("advertised.listeners = 'a'", "The nearest one is 'advertise'"),
+            ("\nnum.partitions = 0", "line 2: invalid value '0' for num.partitions: use 1 to 10000"),
+            ("num.partitions = 2\nNUM_PARTITIONS = 3", "line 2: 'num-partitions' is also set in"),
             ("plain-kafka = true", "other settings need certs"),
         ] {
             assert!(error(file).contains(expected), "{file}: {}", error(file));
         }
+    }
+
+    #[test]
+    fn cluster_configs_come_from_the_file_and_from_variables() {
+        let file = "log.retention.ms = '2d'\r\n'log.retention.bytes' = 5\r\nnum-partitions = 3\r\nlog.level = 'debug'";
+        let settings = layers(file, &[("num-partitions", "4")], "").unwrap().settings().unwrap();
+        let found: Vec<_> =
+            settings.cluster_configs.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        assert_eq!(found, ["log.retention.bytes=5", "log.retention.ms=172800000", "num.partitions=4"]);
+        assert_eq!(settings.broker.log_level, Some(flotilla_ops::log_level::LogLevel::Debug));
+    }
+
+    #[test]
+    fn the_quotes_of_an_env_file_are_no_part_of_a_value() {
+        assert_eq!([r#""/var/a""#, "'b'", r#""c"#, "d'e'"].map(unquoted), ["/var/a", "b", r#""c"#, "d'e'"]);
     }
 
     #[test]

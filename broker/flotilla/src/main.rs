@@ -8,7 +8,7 @@
 //! | [`settings`] | each setting of a server once, as its flag, its variable and its key in the config file |
 //! | [`layers`] | file, environment and flags, in this order |
 //! | [`plan`] | the nodes that the settings describe, with all derived defaults |
-//! | [`serve`] | runs them |
+//! | [`serve`], [`reload`] | runs them, and reads the settings again at SIGHUP |
 //! | [`profile`] | addresses and credentials for the commands that are clients |
 //! | [`subject`] | `--topic` and `--group` as Kafka's tools take them |
 #![forbid(unsafe_code)]
@@ -17,9 +17,11 @@ mod file;
 mod layers;
 mod plan;
 mod profile;
+mod reload;
 mod serve;
 mod settings;
 mod subject;
+mod unknown;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -32,6 +34,7 @@ use manager::cli::{CertsCommand, ClusterCommand, LogCommand};
 
 use crate::layers::{ConfigArgs, Layers};
 use crate::plan::Plan;
+use crate::reload::Reloader;
 
 #[global_allocator]
 static ALLOCATOR: broker::allocator::Allocator = broker::allocator::Allocator;
@@ -68,6 +71,9 @@ enum Command {
     ///
     /// Each flag is also a key of the config file and a variable: --default-replicas is default-replicas and
     /// FLOTILLA_DEFAULT_REPLICAS. A variable overrides the file, and a flag overrides both.
+    ///
+    /// The file and the variables also take cluster configs, such as log.retention.ms and FLOTILLA_NUM_PARTITIONS: see
+    /// `flotilla cluster config`. SIGHUP reads the file again.
     Serve(ConfigArgs),
     /// Check the settings of `serve`.
     #[command(subcommand)]
@@ -130,7 +136,9 @@ fn run() -> Result<ExitCode, String> {
     let matches = profile::apply(program, args.iter().cloned(), &environment)?.get_matches_from(args);
     Ok(match Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command {
         Command::Serve(args) => {
-            serve::run(Plan::new(Layers::read(&args, leaf(&matches), &environment)?.settings()?)?)
+            let read = || Layers::read(&args, leaf(&matches), &environment);
+            let started = read()?;
+            serve::run(Plan::new(started.settings()?)?, &Reloader { started, read: Box::new(read) })
         }
         Command::Config(ConfigCommand::Check(Check { config, json })) => {
             let mut layers = Layers::read(&config, leaf(&matches), &environment)?;

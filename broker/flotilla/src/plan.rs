@@ -10,6 +10,8 @@ use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::input::address::{
     BROKER_HTTP_PORT, BROKER_PEER_PORT, KAFKA_PORT, MANAGER_HTTP_PORT, MANAGER_PEER_PORT,
 };
+use flotilla_ops::log_level::LogLevel;
+use flotilla_ops::note;
 use flotilla_ops::process::LogFormat;
 use manager::serve::ManagerConfig;
 use raft_core::NodeId;
@@ -27,7 +29,7 @@ pub(crate) struct Plan {
     pub(crate) broker: Option<(ServeArgs, raft_wal::Options)>,
     pub(crate) manager: Option<ManagerConfig>,
     pub(crate) allowed_hosts: Vec<AllowedHost>,
-    pub(crate) log_format: LogFormat,
+    pub(crate) log: (LogFormat, Option<LogLevel>),
     pub(crate) machine: Machine,
     managers: Founders,
 }
@@ -74,10 +76,15 @@ impl Plan {
         };
         let mut allowed_hosts = settings.broker.allow_host.clone();
         allowed_hosts.extend(machine.host.parse::<AllowedHost>());
-        let log_format = settings.broker.log_format;
-        let mut plan = Self { broker: None, manager: None, allowed_hosts, log_format, machine, managers };
+        let log = (settings.broker.log_format, settings.broker.log_level);
+        let mut plan = Self { broker: None, manager: None, allowed_hosts, log, machine, managers };
         if role != Role::Manager {
-            plan.broker = Some(plan.plan_broker(&settings, role)?);
+            let local_manager = (role == Role::Both).then(|| (manager_id, from_here(manager_listen)));
+            plan.broker = Some(plan.plan_broker(&settings, role, local_manager)?);
+        } else if !settings.cluster_configs.is_empty() {
+            note!(
+                "This process runs no broker, and only brokers take cluster configs from their files and variables."
+            );
         }
         if role != Role::Broker {
             plan.manager = Some(plan.plan_manager(&settings, role, manager_id, manager_listen)?);
@@ -85,7 +92,12 @@ impl Plan {
         Ok(plan)
     }
 
-    fn plan_broker(&self, settings: &Settings, role: Role) -> Result<(ServeArgs, raft_wal::Options), String> {
+    fn plan_broker(
+        &self,
+        settings: &Settings,
+        role: Role,
+        local_manager: Option<(NodeId, HostPort)>,
+    ) -> Result<(ServeArgs, raft_wal::Options), String> {
         let is_alone = role == Role::Both && self.managers.len() == 1;
         let kafka = self.machine.listen(settings.kafka, KAFKA_PORT);
         let listen = self.machine.listen(settings.listen, BROKER_PEER_PORT);
@@ -112,6 +124,8 @@ impl Plan {
                 DEFAULT_REPLICAS
             }),
             trust: settings.trust.clone(),
+            local_manager,
+            cluster_configs: settings.cluster_configs.clone(),
             options,
         };
         let usual = raft_wal::Options::default();
@@ -132,7 +146,9 @@ impl Plan {
             self.broker.as_ref().and_then(|(args, _)| args.http).filter(|_| broker_http.is_empty())
         {
             let others = self.managers.iter().filter(|(_, address)| address.host() != self.machine.host);
-            broker_http.push(self.machine.reach(own));
+            // A certificate has the loopback addresses, but perhaps not that of `bind`.
+            let is_named = settings.trust.certs.is_none() || own.ip().is_unspecified();
+            broker_http.push(if is_named { from_here(own) } else { self.machine.reach(own) });
             broker_http
                 .extend(others.filter_map(|(_, address)| HostPort::new(address.host(), own.port()).ok()));
         }
@@ -225,6 +241,16 @@ fn host(settings: &Settings, role: Role, manager: NodeId) -> Result<String, Stri
     })
 }
 
+/// The address at which this process reaches one of its own listeners. `host` may work only for others, as behind NAT.
+fn from_here(listener: SocketAddr) -> HostPort {
+    let ip = match listener.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+        ip => ip,
+    };
+    HostPort::new(ip.to_string(), listener.port()).expect("the settings hold only valid ports")
+}
+
 fn loopback(host: &str) -> Option<IpAddr> {
     let ip = if host.eq_ignore_ascii_case("localhost") {
         Some(Ipv4Addr::LOCALHOST.into())
@@ -287,9 +313,16 @@ mod tests {
         let chosen = ["role", "kafka", "advertise", "advertise-peer", "default-replicas"]
             .map(|key| values[key].as_str());
         assert_eq!(chosen, ["both", "0.0.0.0:9093", "b.example:9093", "b.example:7001", "3"]);
-        assert_eq!(values["broker-http"], "b.example:8001,a.example:8001,c.example:8001");
+        assert_eq!(values["broker-http"], "127.0.0.1:8001,a.example:8001,c.example:8001");
         assert_eq!(derived(CLUSTER, "--id 103").unwrap()["role"], "manager");
         assert_eq!(derived(CLUSTER, "--id 4 --host d.example").unwrap()["role"], "broker");
+    }
+
+    #[test]
+    fn a_broker_dials_the_manager_beside_it_where_that_listens() {
+        let plan = Plan::new(layers(CLUSTER, &[], "--id 2").unwrap().settings().unwrap()).unwrap();
+        let (id, address) = plan.broker.unwrap().0.local_manager.unwrap();
+        assert_eq!((id.as_u64(), address.to_string().as_str()), (102, "127.0.0.1:7101"));
     }
 
     #[test]
@@ -316,8 +349,9 @@ mod tests {
             let toml = layers.to_toml();
             toml.lines().map(|line| line.split('#').next().unwrap().to_owned() + "\n").collect::<String>()
         };
+        let file = format!("{CLUSTER}\nlog.retention.ms = '1d'\nlog-cleanup-policy = ['compact', 'delete']");
         let first =
-            effective(CLUSTER, "--id 2 --auto-create-topics false --allow-host a.b,c.d --restore-after 1m");
+            effective(&file, "--id 2 --auto-create-topics false --allow-host a.b,c.d --restore-after 1m");
         assert!(
             first.contains("auto-create-topics = false") && first.contains(r#"["a.b","c.d"]"#),
             "{first}"

@@ -78,7 +78,7 @@ fn read(name: Option<&str>, environment: &Environment) -> Result<BTreeMap<&'stat
         return Ok(BTreeMap::new());
     }
     let mut profiles = BTreeMap::new();
-    for profile in file::read(&path)? {
+    for profile in file::read(&path, file::Dots::Nest)? {
         let Value::Table(entries) = profile.value else {
             return Err(format!("{}: put this key into a table, such as [default]", profile.place));
         };

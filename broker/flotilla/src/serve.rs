@@ -10,17 +10,19 @@ use broker::cli::Failure;
 use broker::cli::serve::{self as broker_node, as_server};
 use broker_server::Broker;
 use flotilla_ops::note;
-use flotilla_ops::process::StopSignals;
+use flotilla_ops::process::{ReloadSignal, StopSignals};
 use manager::serve::{Manager, run_with_hosts};
 
 use crate::plan::Plan;
+use crate::reload::Reloader;
 
-pub(crate) fn run(plan: Plan) -> ExitCode {
-    as_server(plan.log_format, async {
+pub(crate) fn run(plan: Plan, reloader: &Reloader<'_>) -> ExitCode {
+    as_server(plan.log, async {
         let mut stop = StopSignals::listen()?;
+        let reload = (reloader, ReloadSignal::listen()?);
         let (mut manager, mut broker) = (None, None);
         let ended = tokio::select! {
-            ended = serve(plan, &mut manager, &mut broker) => ended,
+            ended = serve(plan, reload, &mut manager, &mut broker) => ended,
             () = stop.next() => Ok(()),
         };
         let stopping = async {
@@ -45,6 +47,7 @@ pub(crate) fn run(plan: Plan) -> ExitCode {
 /// Starts the nodes, and returns when the process should end. The caller stops those that are left.
 async fn serve(
     plan: Plan,
+    (reloader, mut hangup): (&Reloader<'_>, ReloadSignal),
     manager: &mut Option<Manager>,
     broker: &mut Option<Broker>,
 ) -> Result<(), Failure> {
@@ -65,7 +68,7 @@ async fn serve(
     let broker_ends = async {
         let Some(running) = broker else {
             announce();
-            return pending().await;
+            reloader.run(&mut hangup, None).await
         };
         let ready = async {
             if running.serving().await.is_ok() {
@@ -76,12 +79,13 @@ async fn serve(
         tokio::select! {
             ended = broker_node::ended(running) => ended?,
             () = ready => {}
+            never = reloader.run(&mut hangup, Some(running)) => never,
         }
         // The broker was decommissioned. A manager beside it still votes.
         if let Some(retired) = broker.take_if(|_| manager.is_some()) {
             retired.stop().await;
             note!("The manager goes on alone. Set its id and the role manager before the next start.");
-            pending::<()>().await;
+            reloader.run(&mut hangup, None).await;
         }
         Ok(())
     };

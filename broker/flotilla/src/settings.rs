@@ -16,6 +16,7 @@ use flotilla_ops::input::address::{
 };
 use flotilla_ops::input::{trim, units};
 use manager::controller::reassign::DEFAULT_RESTORE_AFTER;
+use manager_metadata::configs::ConfigValues;
 use raft_net::{Founders, HostPort};
 
 /// What a process runs.
@@ -104,6 +105,9 @@ pub(crate) struct Settings {
     /// again.
     #[arg(long)]
     pub(crate) moved: bool,
+    /// These are keys and variables, but no flags.
+    #[arg(skip)]
+    pub(crate) cluster_configs: ConfigValues,
 }
 
 /// An address to listen on.

@@ -13,7 +13,10 @@ use broker_kafka::peer_client::Peers;
 use broker_kafka::{Limits, Listeners, Port};
 use flotilla_ops::http::HttpServer;
 use flotilla_ops::http::guard::AllowedHost;
+use flotilla_ops::log_level;
 use flotilla_ops::task::{self, BackgroundTasks};
+use manager_metadata::configs::ConfigValues;
+use manager_metadata::join::follow_log_level;
 use manager_metadata::{
     BrokerRegistration, FeatureLevel, ManagerClient, MetadataMachine, MetadataView, RegisterBrokerRefused,
 };
@@ -28,11 +31,11 @@ use crate::backend::{ClusterBackend, reassignments, remote_leaders};
 use crate::config::{BrokerConfig, OutsideListener, StartBrokerError};
 use crate::health::{self, Monitor};
 use crate::http::{self, Gateway};
-use crate::join;
 use crate::replicas::cleaner::Cleaner;
 use crate::replicas::reconcile::Reconciler;
 use crate::replicas::registry::Registry;
 use crate::replicas::{balance, members, retention};
+use crate::{config_file, join};
 
 /// How long a stopping broker may take to answer its last requests.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
@@ -49,6 +52,7 @@ pub struct Broker {
     cleaner: Arc<Cleaner>,
     refused: watch::Receiver<Option<RegisterBrokerRefused>>,
     is_serving: watch::Receiver<bool>,
+    config_file: watch::Sender<ConfigValues>,
     http: Option<HttpServer>,
     stopping: CancellationToken,
     /// The task that serves Kafka clients. Ends after `stopping` is cancelled.
@@ -120,8 +124,8 @@ impl Broker {
         let reconciler =
             Reconciler::new(client.clone(), registry.clone(), config.groups, config.transactions);
         let serving = serve_once_known(
-            client.view().clone(),
-            registration.clone(),
+            client.clone(),
+            (registration.clone(), config.cluster_configs.clone()),
             listeners,
             backend.clone(),
             port.clone(),
@@ -143,9 +147,24 @@ impl Broker {
         tasks.spawn("remote leaders", remote_leaders::run(backend.clone(), peers));
         tasks.spawn("registered disks", manager_metadata::join::prefer_registered_disks(client.clone()));
         tasks.spawn("recoveries", join::confirm_recoveries(client.clone()));
+        let (config_file, values) = watch::channel(config.cluster_configs);
+        tasks.spawn("config file", config_file::report(client.clone(), values));
+        tasks.spawn("log level", follow_log_level(client.view().clone(), log_level::set_for_cluster));
         tasks.spawn("registration", join(client.clone(), registration, refused_sender));
         let serving = AbortOnDropHandle::new(task::spawn("Kafka listener", serving));
-        Ok(Self { client, kafka, backend, cleaner, refused, is_serving, http, stopping, serving, tasks })
+        Ok(Self {
+            client,
+            kafka,
+            backend,
+            cleaner,
+            refused,
+            is_serving,
+            config_file,
+            http,
+            stopping,
+            serving,
+            tasks,
+        })
     }
 
     /// The address where it listens for Kafka clients.
@@ -192,6 +211,11 @@ impl Broker {
     /// the default is [`DEFAULT_CLEANER_RATE`](crate::DEFAULT_CLEANER_RATE).
     pub fn set_cleaner_rate(&self, bytes_per_second: u64) {
         self.cleaner.set_rate(bytes_per_second);
+    }
+
+    /// Replaces [`BrokerConfig::cluster_configs`].
+    pub fn set_config_file(&self, cluster_configs: ConfigValues) {
+        self.config_file.send_replace(cluster_configs);
     }
 
     /// Waits until it serves Kafka clients.
@@ -316,8 +340,8 @@ async fn join(
 }
 
 async fn serve_once_known(
-    mut view: MetadataView,
-    registration: BrokerRegistration,
+    client: ManagerClient,
+    (registration, cluster_configs): (BrokerRegistration, ConfigValues),
     listeners: Listeners,
     backend: Arc<ClusterBackend>,
     port: Port,
@@ -325,6 +349,7 @@ async fn serve_once_known(
     stop: CancellationToken,
 ) {
     let BrokerRegistration { replica, kafka, .. } = registration;
+    let mut view = client.view().clone();
     let known = view.wait_for(|metadata| {
         metadata.broker(replica.node).is_some_and(|broker| broker.replica == replica && broker.kafka == kafka)
     });
@@ -332,6 +357,7 @@ async fn serve_once_known(
         let is_known = known.await.is_ok();
         if is_known {
             backend.catch_up().await;
+            config_file::await_report(&client, &cluster_configs).await;
         }
         is_known
     };

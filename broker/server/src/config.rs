@@ -7,6 +7,7 @@ use std::sync::Arc;
 use broker_coordinators::group::Settings;
 use broker_core::service::{BrokerSettings, Listener};
 use broker_kafka::{Listeners, OutsideAddresses, Tokens};
+use manager_metadata::configs::ConfigValues;
 use manager_metadata::{BrokerRegistration, Rack};
 use raft_core::NodeId;
 use raft_net::{ClusterRole, Founders, HostPort, NodeConfig, StartError, Trust};
@@ -34,6 +35,12 @@ pub struct BrokerConfig {
     pub http: Option<SocketAddr>,
     /// The managers and their peer addresses.
     pub managers: Founders,
+    /// A manager in the same process, and where it listens. Its address in `managers` may work only from other machines.
+    pub local_manager: Option<(NodeId, HostPort)>,
+    /// The cluster configs of the config file and the variables, as [`ClusterConfigs::check_file`] has returned them.
+    ///
+    /// [`ClusterConfigs::check_file`]: manager_metadata::configs::ClusterConfigs::check_file
+    pub cluster_configs: ConfigValues,
     /// The data directory; created if it does not exist.
     pub data: PathBuf,
     /// Partitions and replicas of a topic whose creator does not choose them.
@@ -82,11 +89,16 @@ impl BrokerConfig {
 
     /// The configuration of its Raft node, which follows the managers' group without a vote.
     pub(super) fn node(&self) -> NodeConfig {
+        let dialled = self.managers.iter().map(|(id, listed)| match &self.local_manager {
+            Some((local, address)) if *local == id => (id, address.clone()),
+            _ => (id, listed.clone()),
+        });
         NodeConfig {
             id: self.id,
             listen: self.listen,
             dir: self.data.clone(),
-            founders: self.managers.clone(),
+            // Another manager can be listed with the same address if this machine is behind NAT.
+            founders: Founders::new(dialled).unwrap_or_else(|_| self.managers.clone()),
             role: ClusterRole::Learner,
             admit_learners: true,
             trust: self.trust.clone(),

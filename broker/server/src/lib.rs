@@ -12,6 +12,7 @@
 mod backend;
 mod broker;
 mod config;
+mod config_file;
 mod findings;
 pub mod group_view;
 mod health;

@@ -52,7 +52,9 @@ pub use password::{Password, PasswordError};
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
     match BrokerCli::parse().command {
-        Command::Serve(args) => serve::as_server(args.options.log_format, serve::run(*args)),
+        Command::Serve(args) => {
+            serve::as_server((args.options.log_format, args.options.log_level), serve::run(*args))
+        }
         Command::Queue(command) => command.run(),
         Command::Manual(command) => command.run(BrokerCli::command()),
     }

@@ -8,7 +8,8 @@ use broker_kafka::Tokens;
 use broker_server::{
     Broker, BrokerConfig, DEFAULT_COORDINATORS, OutsideListener, StartBrokerError, TopicDefaults,
 };
-use flotilla_ops::process::{LogFormat, StopSignals};
+use flotilla_ops::log_level::{self, LogLevel};
+use flotilla_ops::process::{LogFormat, ReloadSignal, StopSignals};
 use manager_metadata::RegisterBrokerRefused;
 use raft_core::NodeId;
 use raft_net::Trust;
@@ -17,8 +18,12 @@ use super::args::ServeArgs;
 use super::failure::Failure;
 
 /// Runs `server` as all that this process does, and prints its error.
-pub fn as_server(log: LogFormat, server: impl Future<Output = Result<(), Failure>>) -> ExitCode {
-    log.start(tracing::Level::INFO.into());
+pub fn as_server(
+    (format, level): (LogFormat, Option<LogLevel>),
+    server: impl Future<Output = Result<(), Failure>>,
+) -> ExitCode {
+    format.start(tracing::Level::INFO.into());
+    log_level::set_for_node(level);
     raft_net::open_files::raise_limit();
     super::on_runtime(server).map_or_else(Failure::report, |()| ExitCode::SUCCESS)
 }
@@ -26,6 +31,8 @@ pub fn as_server(log: LogFormat, server: impl Future<Output = Result<(), Failure
 /// Runs a broker until SIGINT or SIGTERM, then stops it cleanly.
 pub(super) async fn run(args: ServeArgs) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
+    // There is no file to reload, but the signal must not end the process.
+    ReloadSignal::listen()?;
     let broker = start(args, raft_wal::Options::default()).await?;
     let ended = tokio::select! {
         () = stop.next() => Ok(()),
@@ -105,6 +112,8 @@ fn config(
         advertise_peer: args.advertise_peer,
         rack: options.rack,
         managers: args.managers,
+        local_manager: args.local_manager,
+        cluster_configs: args.cluster_configs,
         data: args.data,
         defaults: TopicDefaults {
             partitions: options.default_partitions,

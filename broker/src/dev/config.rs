@@ -102,6 +102,8 @@ impl DevConfig {
             outside: None,
             advertise_peer: None,
             rack: None,
+            local_manager: None,
+            cluster_configs: Default::default(),
             managers: self.manager_list()?,
             data: broker_data(&self.data, position),
             defaults: TopicDefaults {

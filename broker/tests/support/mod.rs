@@ -202,6 +202,8 @@ impl Cluster {
             outside: None,
             advertise_peer: None,
             rack: None,
+            local_manager: None,
+            cluster_configs: Default::default(),
             managers: self.manager_list().parse().expect("a list of managers"),
             data: self.data(id),
             defaults: TopicDefaults {

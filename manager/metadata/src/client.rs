@@ -20,7 +20,7 @@ use raft_net::{Consistency, NodeHandle, Outcome, Refusal, UnknownReason};
 use crate::machine::{MetadataView, Query};
 use crate::placement::{PlacementError, forget_loads, place};
 use crate::state::access::AccessChange;
-use crate::state::configs::{ConfigChange, ConfigResource};
+use crate::state::configs::{ConfigChange, ConfigResource, ConfigValues};
 use crate::state::groups::{GroupChange, GroupRefused};
 use crate::state::{
     AccessRefused, AddPartitionsRefused, AllocateProducerIdsRefused, AlterSettingsRefused, AssignmentChange,
@@ -300,6 +300,18 @@ impl ManagerClient {
         changes: Vec<ConfigChange>,
     ) -> Result<(), RequestError<AlterSettingsRefused>> {
         self.submit(Command::AlterConfigs { resource, changes }, pick!(AlterSettings)).await
+    }
+
+    /// Says which cluster configs this broker has in its config file and its variables.
+    ///
+    /// # Errors
+    /// [`RequestError`]. It is safe to repeat the call.
+    pub async fn report_config_file(
+        &self,
+        values: ConfigValues,
+    ) -> Result<(), RequestError<AlterSettingsRefused>> {
+        self.submit(Command::ReportConfigFile { broker: self.handle.id(), values }, pick!(AlterSettings))
+            .await
     }
 
     /// Says which brokers should hold a partition from now on: see [`Command::SetReplicas`]. Returns the new epoch.

@@ -8,6 +8,8 @@ use std::time::Duration;
 use raft_net::Refusal;
 
 use crate::client::{ManagerClient, RequestError};
+use crate::configs::cluster::nodes::LOG_LEVEL;
+use crate::machine::MetadataView;
 
 /// The pause between two attempts doubles from the first to the second value.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -71,5 +73,16 @@ pub async fn prefer_registered_disks(client: ManagerClient) {
         if view.changed().await.is_err() {
             return;
         }
+    }
+}
+
+/// Calls `set` whenever the cluster config `log.level` changes, until the node stops.
+pub async fn follow_log_level(mut view: MetadataView, set: fn(Option<&str>)) {
+    let mut level = None;
+    while let Ok(metadata) =
+        view.wait_for(|metadata| metadata.cluster_config(&LOG_LEVEL) != level.as_deref()).await
+    {
+        level = metadata.cluster_config(&LOG_LEVEL).map(str::to_owned);
+        set(level.as_deref());
     }
 }

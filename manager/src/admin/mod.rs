@@ -7,6 +7,7 @@ mod access;
 pub(crate) mod auth;
 mod brokers;
 pub mod client;
+pub mod configs;
 pub mod dev;
 mod lists;
 pub(crate) mod managers;
@@ -76,6 +77,7 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
     let draining = get(brokers::left).put(brokers::drain).delete(brokers::undrain);
     Router::new()
         .route("/v1/nodes/{id}/disk", put(replace::put_disk))
+        .route("/v1/configs", get(configs::list).patch(configs::alter))
         .route("/v1/managers/{id}", put(managers::add).delete(managers::remove))
         .route("/v1/brokers/{id}", delete(brokers::decommission))
         .route("/v1/brokers/{id}/draining", draining)

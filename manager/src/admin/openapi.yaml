@@ -480,6 +480,31 @@ paths:
         '404': {$ref: '#/components/responses/NotFound'}
         '409': {$ref: '#/components/responses/Conflict'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/configs:
+    get:
+      operationId: listConfigs
+      summary: All cluster configs (`flotilla cluster config`)
+      x-access: reader
+      responses:
+        '200': {$ref: '#/components/responses/Configs'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    patch:
+      operationId: alterConfigs
+      summary: Changes cluster configs, all or none, and returns them (`flotilla cluster config set`, `reset`)
+      x-access: operator
+      parameters:
+        - {name: set, in: query, description: '`NAME=VALUE`, once for each config', schema: {type: string}}
+        - {name: reset, in: query, description: 'A name, once for each config', schema: {type: string}}
+        - {name: dry_run, in: query, description: Changes nothing, allowEmptyValue: true, schema: {type: string}}
+      responses:
+        '200': {$ref: '#/components/responses/Configs'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /v1/access:
     put:
       operationId: turnAccessOn
@@ -715,6 +740,33 @@ components:
       content:
         application/json: {schema: {type: object, additionalProperties: true}}
         text/plain: {schema: {type: string}}
+    Configs:
+      description: Cluster configs
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [configs]
+            properties:
+              configs:
+                type: array
+                items:
+                  type: object
+                  required: [name, value, source, documentation]
+                  properties:
+                    name: {type: string}
+                    value: {type: string}
+                    source: {type: string, enum: [dynamic, file, default]}
+                    documentation: {type: string}
+              affected:
+                type: object
+                description: After a change, the topic configs whose default is new, with the topics that inherit it
+                additionalProperties:
+                  type: object
+                  required: [value, topics]
+                  properties:
+                    value: {type: string}
+                    topics: {type: array, items: {type: string}}
     Invalid: {description: A parameter is invalid, content: {text/plain: {schema: {type: string}}}}
     Unauthenticated:
       description: The credentials are missing or wrong

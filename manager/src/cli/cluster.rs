@@ -11,6 +11,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use raft_core::NodeId;
 use raft_net::HostPort;
 
+use super::config::{self, ConfigAction};
 use super::operator;
 use crate::admin::{client, token};
 
@@ -47,6 +48,16 @@ pub enum ClusterCommand {
         /// Only print it. There is no other way.
         #[arg(long, required = true)]
         dry_run: bool,
+    },
+    /// Show or change the configs of the whole cluster: the defaults of topics and groups, limits, and the log level.
+    ///
+    /// They have the names of Kafka's broker configs. Without a command, it lists those that are set.
+    #[command(mut_args = |flag| flag.global(true))]
+    Config {
+        #[command(subcommand)]
+        action: Option<ConfigAction>,
+        #[command(flatten)]
+        status: Status,
     },
     /// Move all partitions of a broker to others.
     ///
@@ -128,6 +139,9 @@ impl ClusterCommand {
             Self::Brokers(status) => look(status, operator::brokers),
             Self::Events { status, follow } => {
                 look(status, |managers, json| operator::events(managers, json, follow))
+            }
+            Self::Config { action, status } => {
+                look(status, |managers, json| config::run(action, managers, json))
             }
             Self::Rebalance { status, .. } => look(status, operator::rebalance),
         })

@@ -4,6 +4,7 @@
 
 mod certs;
 mod cluster;
+mod config;
 mod log;
 mod operator;
 mod serve;
@@ -35,7 +36,7 @@ Examples:
     manager drain 2
     manager decommission 2
 
-Logs go to standard error. RUST_LOG sets the level, as in RUST_LOG=debug.";
+Logs go to standard error. --log-level or RUST_LOG sets the level.";
 
 /// The control plane of a Flotilla cluster.
 #[derive(Parser)]

@@ -13,8 +13,9 @@ use flotilla_ops::flags::trust::TrustArgs;
 use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::input::address::{self, BROKER_HTTP_PORT, MANAGER_HTTP_PORT, MANAGER_PEER_PORT};
 use flotilla_ops::input::units;
+use flotilla_ops::log_level::{self, LogLevel};
 use flotilla_ops::note;
-use flotilla_ops::process::{LogFormat, StopSignals};
+use flotilla_ops::process::{LogFormat, ReloadSignal, StopSignals};
 use flotilla_ops::task::ServerRuntime;
 use raft_core::NodeId;
 use raft_net::{Founders, HostPort};
@@ -64,12 +65,16 @@ pub(super) struct Serve {
     /// The format of the log.
     #[arg(long, value_name = "FORMAT", default_value = "text", ignore_case = true)]
     log_format: LogFormat,
+    /// The least important lines to log. Default: what RUST_LOG says, or else info.
+    #[arg(long, value_name = "LEVEL", ignore_case = true)]
+    log_level: Option<LogLevel>,
     #[command(flatten)]
     trust: TrustArgs,
 }
 
 pub(super) fn serve(flags: Serve) -> ExitCode {
     flags.log_format.start(tracing::Level::INFO.into());
+    log_level::set_for_node(flags.log_level);
     raft_net::open_files::raise_limit();
     match ServerRuntime::new().context("cannot start threads").and_then(|runtime| runtime.run(run(flags))) {
         Ok(()) => ExitCode::SUCCESS,
@@ -83,6 +88,8 @@ pub(super) fn serve(flags: Serve) -> ExitCode {
 
 async fn run(flags: Serve) -> anyhow::Result<()> {
     let mut stop = StopSignals::listen()?;
+    // There is no file to reload, but the signal must not end the process.
+    ReloadSignal::listen()?;
     let Serve {
         id,
         listen,
@@ -96,6 +103,7 @@ async fn run(flags: Serve) -> anyhow::Result<()> {
         console_data,
         allow_host,
         log_format: _,
+        log_level: _,
         trust,
     } = flags;
     let (trust, scheme) = (trust.load(id)?, if trust.certs.is_some() { "https" } else { "http" });

@@ -13,6 +13,7 @@ const MAX_NAMED: usize = 100;
 
 pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -> Vec<String> {
     let mut notices = held_topics(&view.metadata);
+    notices.extend(disputed_configs(&view.metadata));
     notices
         .extend(view.metadata.usage().iter().filter_map(Usage::notice).map(|it| format!("the cluster {it}")));
     for (broker, alerts) in alerts.iter().filter(|(broker, _)| view.live.contains(broker)) {
@@ -36,4 +37,19 @@ fn held_topics(metadata: &Metadata) -> Vec<String> {
          policy again: flotilla topic alter NAME --config cleanup.policy=compact (or compact,delete, if it has that)",
         names.join(", ")
     )]
+}
+
+fn disputed_configs(metadata: &Metadata) -> impl Iterator<Item = String> {
+    let configs = metadata.cluster_configs();
+    configs.disputed().into_iter().map(|(name, values)| {
+        let values = values.iter().map(|(value, brokers)| {
+            let brokers: Vec<_> = brokers.iter().map(BrokerId::to_string).collect();
+            format!("{} on broker {}", value.escape_debug(), brokers.join(" and "))
+        });
+        format!(
+            "the config files disagree on {name} ({}), so it stays {}: give all brokers the same value, and send them SIGHUP",
+            values.collect::<Vec<_>>().join(", "),
+            configs.get(name).unwrap_or("the default").escape_debug()
+        )
+    })
 }

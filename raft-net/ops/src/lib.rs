@@ -7,6 +7,7 @@ pub mod flags;
 #[cfg(feature = "http")]
 pub mod http;
 pub mod input;
+pub mod log_level;
 pub mod metrics;
 pub mod output;
 pub mod process;

@@ -4,10 +4,10 @@ use std::io::{self, IsTerminal};
 
 use clap::ValueEnum;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::prelude::*;
 
-use crate::output;
+use crate::{log_level, output};
 
 /// SIGINT and SIGTERM, which stop the process.
 #[derive(Debug)]
@@ -40,6 +40,25 @@ impl StopSignals {
     }
 }
 
+/// SIGHUP, which asks a server to reload its settings.
+#[derive(Debug)]
+pub struct ReloadSignal(Signal);
+
+impl ReloadSignal {
+    /// Catches the signal. From now on it no longer ends the process, also once this value is dropped.
+    ///
+    /// # Errors
+    /// See [`SignalError`].
+    pub fn listen() -> Result<Self, SignalError> {
+        signal(SignalKind::hangup()).map(Self).map_err(SignalError)
+    }
+
+    /// Waits for the next signal.
+    pub async fn next(&mut self) {
+        self.0.recv().await;
+    }
+}
+
 /// The format of a server's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
@@ -61,13 +80,14 @@ impl LogFormat {
         }
         output::log_notes();
         let lines = tracing_subscriber::fmt::layer().json().flatten_event(true).with_current_span(false);
-        // Notes say why the process ends, so RUST_LOG does not hide them.
-        let filter = filter(level).with_target(output::NOTES, LevelFilter::INFO);
-        tracing_subscriber::registry().with(lines.with_writer(io::stderr).with_filter(filter)).init();
+        tracing_subscriber::registry()
+            .with(log_level::filter(level))
+            .with(lines.with_writer(io::stderr))
+            .init();
     }
 }
 
-/// Writes logs to standard error, from `level` up; `RUST_LOG` overrides the level. Uses colours only on a terminal, and
+/// Writes logs to standard error, from `level` up, unless [`log_level`] has another one. Uses colours only on a terminal, and
 /// not if `NO_COLOR` is set or `TERM` is `dumb`.
 ///
 /// # Panics
@@ -86,10 +106,5 @@ pub fn log_through<W: io::Write + 'static>(writer: fn() -> W, level: LevelFilter
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(writer)
         .with_ansi(io::stderr().is_terminal() && !no_color && !is_dumb);
-    tracing_subscriber::registry().with(lines.with_filter(filter(level))).init();
-}
-
-fn filter(level: LevelFilter) -> Targets {
-    let wanted = std::env::var("RUST_LOG").ok().and_then(|filter| filter.parse().ok());
-    wanted.unwrap_or_else(|| Targets::new().with_default(level))
+    tracing_subscriber::registry().with(log_level::filter(level)).with(lines).init();
 }

@@ -23,6 +23,7 @@ def play(observer: Observer, cluster: Cluster) -> None:
     scenario.healthy()
     scenario.relay()
     scenario.changes()
+    scenario.configs()
     scenario.leaders_move()
     scenario.replicas_move()
     scenario.broker_away()
@@ -65,6 +66,16 @@ class Scenario:
         ):
             self.change(f"{method} /v1/data/{{path}}", body, path=path, status=status)
         self.change("GET /v1/data/{path}", path="topics/absent", case="unknown", status=404)
+
+    def configs(self) -> None:
+        self.request("GET /v1/configs", filled=".configs[]")
+        self.change("PATCH /v1/configs?set=log.retention.ms%3D8d&dry_run", filled=".affected.")
+        self.change("PATCH /v1/configs?reset=nothing", case="unknown", status=400)
+        self.command("config set", "num.partitions=2", "--json", filled=".configs[]")
+        for name in ("config", "config list"):
+            self.command(name, "--json", filled=".configs[]")
+        self.command("config get", "num.partitions", "--json", filled=".name")
+        self.command("config reset", "num.partitions", "--json", filled=".configs[]")
 
     def changes(self) -> None:
         for route, case, status in (

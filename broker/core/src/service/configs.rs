@@ -1,10 +1,12 @@
 //! The configs of topics, brokers and groups.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use manager_metadata::configs::{BrokerConfigs, ConfigChange, ConfigDef, table};
+use manager_metadata::configs::cluster::nodes::AUTO_CREATE_TOPICS_ENABLE;
+use manager_metadata::configs::{BrokerConfigs, ClusterConfigs, ConfigChange, ConfigDef, table};
 use manager_metadata::groups::{GroupRefused, GroupSettings, MAX_CONFIGURED_GROUPS, MAX_GROUP_NAME_BYTES};
 use manager_metadata::{Rack, TopicName, TopicSettings};
 use raft_core::NodeId;
@@ -15,7 +17,7 @@ use super::topic_admin::{Intent, TopicError};
 /// The configs of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicConfigs {
-    /// Those that were set.
+    /// Those that were set for it, or as defaults of the cluster.
     pub set: TopicSettings,
     /// Its replication factor.
     pub replicas: usize,
@@ -36,7 +38,7 @@ impl TopicConfigs {
     }
 }
 
-/// The configs that a broker was started with. They stay the same as long as it runs.
+/// The settings that a broker was started with. Cluster configs can override those for new topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerSettings {
     /// The broker.
@@ -99,8 +101,17 @@ pub trait Configs: Catalog {
     /// The configs of the topic with this name. `None` if there is no such topic.
     fn topic_configs(&self, topic: &str) -> Option<TopicConfigs>;
 
-    /// The configs that clients have set for a broker or, with `None`, as the default of all.
+    /// The throttles that clients have set for a broker or, with `None`, as the default of all.
     fn broker_configs(&self, broker: Option<NodeId>) -> BrokerConfigs;
+
+    /// The configs that have one value for the whole cluster.
+    fn cluster_configs(&self) -> Arc<ClusterConfigs>;
+
+    /// Whether this broker creates a topic when a client first asks for it.
+    fn creates_on_first_use(&self) -> bool {
+        let of_cluster = self.cluster_configs().parsed(&AUTO_CREATE_TOPICS_ENABLE);
+        of_cluster.unwrap_or_else(|| self.broker_settings().create_on_first_use)
+    }
 
     /// The configs that clients have set for a group of any type. It need not exist.
     fn group_settings(&self, group: &str) -> GroupSettings;

@@ -9,7 +9,7 @@ use kafka_protocol::messages::alter_configs_request::{
 };
 use kafka_protocol::messages::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
 use manager_metadata::access::Operation;
-use manager_metadata::configs::{ConfigChange, group_table, table};
+use manager_metadata::configs::{ConfigChange, cluster, group_table, table};
 
 use super::call::{CHANGED_AT_ONCE, Call, CallError};
 use super::configs::{self, Alteration};
@@ -72,8 +72,10 @@ fn replacement(resource: &AlterConfigsResource) -> Result<Vec<ConfigChange>, Top
         configs::GROUP => group_table::GROUP_CONFIGS,
         _ => table::TOPIC_CONFIGS,
     };
+    let of_cluster = cluster::all().filter(|_| resource.resource_type == configs::BROKER);
     let others = known
         .iter()
+        .chain(of_cluster)
         .filter(|known| !resource.configs.iter().any(|config| config.name.as_str() == known.name));
     resource
         .configs

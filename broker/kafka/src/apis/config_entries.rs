@@ -1,10 +1,13 @@
 //! Configs as clients see them: each with its value, where that comes from, and the values that it overrides.
 
 use broker_core::service::{BrokerSettings, Listener, TopicConfigs};
-use manager_metadata::configs::{BrokerConfigs, ConfigDef, Syntax, group_table, table};
+use manager_metadata::configs::cluster::{self, nodes};
+use manager_metadata::configs::{
+    Assigned, BrokerConfigs, ClusterConfigs, ConfigDef, Origin, Syntax, group_table, table,
+};
 use manager_metadata::groups::GroupSettings;
 
-/// More than the entries of any topic, broker or group.
+/// More than the entries of any topic or group. A request describes only one broker.
 pub(super) const ENTRIES_MAX: usize = table::TOPIC_CONFIGS.len() + 16;
 
 /// Where a value comes from, with the numbers of Kafka's `ConfigSource`.
@@ -70,33 +73,61 @@ impl Entry {
     }
 }
 
+impl From<Assigned<'_>> for Synonym {
+    fn from(Assigned { origin, name, value }: Assigned<'_>) -> Self {
+        let source = match origin {
+            Origin::Broker => Source::DynamicBroker,
+            Origin::Cluster => Source::DynamicDefaultBroker,
+            Origin::File => Source::StaticBroker,
+        };
+        Self { source, name, value: value.to_owned() }
+    }
+}
+
 /// All configs of a topic.
-pub(super) fn of_topic(configs: &TopicConfigs) -> Vec<Entry> {
+pub(super) fn of_topic(configs: &TopicConfigs, cluster: &ClusterConfigs) -> Vec<Entry> {
+    let none = ClusterConfigs::default();
+    let cluster = if configs.is_internal { &none } else { cluster };
     let entry = |config: &'static ConfigDef| {
-        let set = configs.set.get(config).map(|value| (Source::DynamicTopic, config.name, value.to_owned()));
-        let default =
-            config.broker_synonym.map(|name| (Source::Default, name, configs.default_value(config)));
-        let synonyms =
-            set.into_iter().chain(default).map(|(source, name, value)| Synonym { source, name, value });
-        Entry::new(config, synonyms.collect())
+        let own = configs.set.own(config);
+        let in_force = own.map(str::to_owned).or_else(|| cluster.default_of(config));
+        let default = configs.default_value(config);
+        let synonyms = synonyms(config, own.map(|value| (Source::DynamicTopic, value)), cluster, &default);
+        Entry { value: in_force.unwrap_or(default), ..Entry::new(config, synonyms) }
     };
     table::TOPIC_CONFIGS.iter().map(entry).collect()
 }
 
 /// All configs of a group.
-pub(super) fn of_group(settings: &GroupSettings) -> Vec<Entry> {
+pub(super) fn of_group(settings: &GroupSettings, cluster: &ClusterConfigs) -> Vec<Entry> {
     let entry = |config: &'static ConfigDef| {
-        let set = settings.get(config).map(|value| (Source::DynamicGroup, config.name, value.to_owned()));
-        let default = config.broker_synonym.map(|name| (Source::Default, name, config.default_value()));
-        let synonyms =
-            set.into_iter().chain(default).map(|(source, name, value)| Synonym { source, name, value });
-        Entry::new(config, synonyms.collect())
+        let (own, default) =
+            (settings.get(config).map(|value| (Source::DynamicGroup, value)), config.default_value());
+        let synonyms = synonyms(config, own, cluster, &default);
+        Entry { value: settings.in_force(config, cluster).unwrap_or(default), ..Entry::new(config, synonyms) }
     };
     group_table::GROUP_CONFIGS.iter().map(entry).collect()
 }
 
-/// The broker configs that clients have set, from these sources in order of precedence.
-pub(super) fn dynamic(sources: &[(Source, BrokerConfigs)]) -> Vec<Entry> {
+/// The sources of a topic or group config: its `own` value, the defaults of the cluster, and the built-in `default`.
+fn synonyms(
+    config: &ConfigDef,
+    own: Option<(Source, &str)>,
+    cluster: &ClusterConfigs,
+    default: &str,
+) -> Vec<Synonym> {
+    let own = own.map(|(source, value)| Synonym { source, name: config.name, value: value.to_owned() });
+    let inherited = cluster.assigned_defaults(config).into_iter().map(Synonym::from);
+    let default = config.broker_synonym.map(|name| Synonym {
+        source: Source::Default,
+        name,
+        value: default.to_owned(),
+    });
+    own.into_iter().chain(inherited).chain(default).collect()
+}
+
+/// The throttles that clients have set, from these sources in order of precedence.
+pub(super) fn throttles(sources: &[(Source, BrokerConfigs)]) -> Vec<Entry> {
     let entry = |config: &'static ConfigDef| {
         let synonym = |(source, configs): &(Source, BrokerConfigs)| {
             Some(Synonym { source: *source, name: config.name, value: configs.get(config)?.to_owned() })
@@ -106,8 +137,44 @@ pub(super) fn dynamic(sources: &[(Source, BrokerConfigs)]) -> Vec<Entry> {
     table::BROKER_CONFIGS.iter().map(entry).filter(|entry| !entry.synonyms.is_empty()).collect()
 }
 
-/// The configs that a broker was started with, and its defaults for topics. `needs_sasl` says whether clients must
-/// authenticate.
+/// The cluster configs that were set at run time as the default of all brokers.
+pub(super) fn of_all_brokers(configs: &ClusterConfigs) -> Vec<Entry> {
+    let entry = |config: &'static ConfigDef| {
+        let set = configs.assigned(config).into_iter().find(|it| it.origin == Origin::Cluster)?;
+        Some(Entry::new(config, vec![set.into()]))
+    };
+    cluster::all().filter_map(entry).collect()
+}
+
+/// All cluster configs, as they count for a broker.
+pub(super) fn of_cluster(configs: &ClusterConfigs, settings: &BrokerSettings) -> Vec<Entry> {
+    let entry = |config: &'static ConfigDef| {
+        let (source, value) = match config.name {
+            name if name == nodes::NUM_PARTITIONS.name => {
+                (Source::StaticBroker, settings.partitions.to_string())
+            }
+            name if name == nodes::DEFAULT_REPLICATION_FACTOR.name => {
+                (Source::StaticBroker, settings.replicas.to_string())
+            }
+            name if name == nodes::AUTO_CREATE_TOPICS_ENABLE.name => {
+                (Source::StaticBroker, settings.create_on_first_use.to_string())
+            }
+            name if name == table::MIN_INSYNC_REPLICAS.name => {
+                (Source::Default, (settings.replicas / 2 + 1).to_string())
+            }
+            _ => (Source::Default, config.default_value()),
+        };
+        // A default may have been set in another unit.
+        let of_topics = table::TOPIC_CONFIGS.iter().find(|it| it.broker_synonym == Some(config.name));
+        let set = of_topics.map_or_else(|| configs.assigned(config), |it| configs.assigned_defaults(it));
+        let last = Synonym { source, name: config.name, value };
+        let entry = Entry::new(config, set.into_iter().map(Synonym::from).chain([last]).collect());
+        Entry { value: of_topics.and_then(|it| configs.default_of(it)).unwrap_or(entry.value), ..entry }
+    };
+    cluster::all().map(entry).collect()
+}
+
+/// The settings that a broker was started with. `needs_sasl` says whether clients must authenticate.
 pub(super) fn of_broker(settings: &BrokerSettings, needs_sasl: bool) -> Vec<Entry> {
     let protocol = match (needs_sasl, settings.is_encrypted) {
         (false, false) => "PLAINTEXT",
@@ -142,19 +209,6 @@ pub(super) fn of_broker(settings: &BrokerSettings, needs_sasl: bool) -> Vec<Entr
             "The security protocol of each listener.",
             listeners(&|name, _| format!("{name}:{protocol}")),
         ),
-        ("num.partitions", Kind::Int, "Partitions of a new topic.", settings.partitions.to_string()),
-        (
-            "default.replication.factor",
-            Kind::Int,
-            "Replicas of each partition of a new topic.",
-            settings.replicas.to_string(),
-        ),
-        (
-            "auto.create.topics.enable",
-            Kind::Boolean,
-            "Whether a topic is created when a client first asks for it.",
-            settings.create_on_first_use.to_string(),
-        ),
         ("delete.topic.enable", Kind::Boolean, "Whether clients can delete topics.", "true".to_owned()),
     ];
     let rack = settings
@@ -166,13 +220,5 @@ pub(super) fn of_broker(settings: &BrokerSettings, needs_sasl: bool) -> Vec<Entr
         let synonyms = vec![Synonym { source, name, value: value.clone() }];
         Entry { name, kind, documentation, is_read_only: true, value, source, synonyms }
     });
-    let new_topic =
-        TopicConfigs { set: Default::default(), replicas: settings.replicas.into(), is_internal: false };
-    let defaults = of_topic(&new_topic).into_iter();
-    own.chain(
-        defaults.filter_map(|entry| {
-            Some(Entry { name: entry.synonyms.first()?.name, is_read_only: true, ..entry })
-        }),
-    )
-    .collect()
+    own.collect()
 }

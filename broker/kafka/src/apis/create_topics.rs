@@ -86,7 +86,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let mut memory = call.context.responses.topics(described.len() * config_entries::ENTRIES_MAX).await;
     for (result, topic) in described {
         if authorizer.may(Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
-            result.configs = configs_in_force(topic, result.replication_factor);
+            result.configs = configs_in_force(backend, topic, result.replication_factor);
         } else {
             result.topic_config_error_code = ResponseError::TopicAuthorizationFailed.code();
         }
@@ -101,10 +101,14 @@ fn requested_configs(topic: &CreatableTopic) -> Result<TopicSettings, TopicError
 }
 
 /// All configs of a topic that was created or validated (KIP-525).
-fn configs_in_force(topic: &CreatableTopic, replicas: i16) -> Option<Vec<CreatableTopicConfigs>> {
+fn configs_in_force(
+    backend: &dyn Backend,
+    topic: &CreatableTopic,
+    replicas: i16,
+) -> Option<Vec<CreatableTopicConfigs>> {
     let set = requested_configs(topic).ok()?;
     let configs = TopicConfigs { set, replicas: replicas.unsigned_abs().into(), is_internal: false };
-    let described = config_entries::of_topic(&configs).into_iter().map(|entry| {
+    let described = config_entries::of_topic(&configs, &backend.cluster_configs()).into_iter().map(|entry| {
         CreatableTopicConfigs::default()
             .with_name(text(entry.name))
             .with_value(Some(text(entry.value)))

@@ -95,21 +95,26 @@ fn entries(
         GROUP => authorizer.group(Operation::DescribeConfigs, name)?,
         _ => authorizer.cluster(Operation::DescribeConfigs)?,
     }
+    let cluster = backend.cluster_configs();
     match kind {
         TOPIC => {
             let name = TopicName::new(name)?;
             let configs =
                 backend.topic_configs(name.as_str()).ok_or(TopicError::Absent { name: name.to_string() })?;
-            Ok(config_entries::of_topic(&configs))
+            Ok(config_entries::of_topic(&configs, &cluster))
         }
-        GROUP => Ok(config_entries::of_group(&backend.group_settings(group_named(name)?))),
+        GROUP => Ok(config_entries::of_group(&backend.group_settings(group_named(name)?), &cluster)),
         BROKER => {
             let defaults = (Source::DynamicDefaultBroker, backend.broker_configs(None));
             let Some(id) = broker_named(backend, name)? else {
-                return Ok(config_entries::dynamic(&[defaults]));
+                let mut entries = config_entries::of_all_brokers(&cluster);
+                entries.extend(config_entries::throttles(&[defaults]));
+                return Ok(entries);
             };
-            let mut entries = config_entries::of_broker(&backend.broker_settings(), backend.access().is_on());
-            entries.extend(config_entries::dynamic(&[
+            let settings = backend.broker_settings();
+            let mut entries = config_entries::of_broker(&settings, backend.access().is_on());
+            entries.extend(config_entries::of_cluster(&cluster, &settings));
+            entries.extend(config_entries::throttles(&[
                 (Source::DynamicBroker, backend.broker_configs(Some(id))),
                 defaults,
             ]));

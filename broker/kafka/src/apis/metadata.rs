@@ -178,7 +178,7 @@ fn by_name(
     match backend.topic(name) {
         Some(topic) => Ok(topic),
         None if create => {
-            if backend.broker_settings().create_on_first_use {
+            if backend.creates_on_first_use() {
                 authorizer.create_topic(name)?;
             }
             Err(backend.create_on_first_use(valid))

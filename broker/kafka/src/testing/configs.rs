@@ -1,10 +1,11 @@
 //! The configs and the managers of the broker in memory. All its topics share one set of configs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_core::service::*;
-use manager_metadata::configs::{BrokerConfigs, ConfigChange, ConfigResource};
+use manager_metadata::configs::{BrokerConfigs, ClusterConfigs, ConfigChange, ConfigResource};
 use manager_metadata::groups::{GroupChange, GroupSettings};
 use manager_metadata::{Command, FeatureLevel};
 use raft_core::{DiskId, LogIndex, NodeId, ReplicaId, Term};
@@ -33,6 +34,10 @@ impl Configs for FakeBroker {
 
     fn broker_configs(&self, broker: Option<NodeId>) -> BrokerConfigs {
         lock(&self.metadata).dynamic_configs().of_broker(broker)
+    }
+
+    fn cluster_configs(&self) -> Arc<ClusterConfigs> {
+        lock(&self.metadata).cluster_configs().clone()
     }
 
     fn group_settings(&self, group: &str) -> GroupSettings {
@@ -66,7 +71,7 @@ impl Configs for FakeBroker {
                 }
             }
             ConfigTarget::Broker(id) => {
-                self.broker_configs(id).altered(&changes)?;
+                let changes = lock(&self.metadata).broker_changes(id, changes)?;
                 if intent == Intent::Do {
                     let mut metadata = lock(&self.metadata);
                     let at = metadata.changed_at().next();

@@ -1,11 +1,12 @@
 //! The configs of topics, brokers and groups, as a service.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_core::service::{ConfigTarget, Configs, Intent, TopicConfigs, TopicError};
 use manager_metadata::client::RequestError;
-use manager_metadata::configs::{BrokerConfigs, ConfigChange, ConfigResource};
+use manager_metadata::configs::{BrokerConfigs, ClusterConfigs, ConfigChange, ConfigResource};
 use manager_metadata::groups::{GroupChange, GroupSettings};
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
 use raft_core::NodeId;
@@ -28,6 +29,10 @@ impl Configs for ClusterBackend {
 
     fn broker_configs(&self, broker: Option<NodeId>) -> BrokerConfigs {
         self.metadata().dynamic_configs().of_broker(broker)
+    }
+
+    fn cluster_configs(&self) -> Arc<ClusterConfigs> {
+        self.metadata().cluster_configs().clone()
     }
 
     fn group_settings(&self, group: &str) -> GroupSettings {
@@ -75,9 +80,9 @@ impl Configs for ClusterBackend {
                 (ConfigResource::Topic(topic.id), name, after == *before && !ends_hold, of_level_1)
             }
             ConfigTarget::Broker(broker) => {
-                let before = metadata.dynamic_configs().of_broker(broker);
+                changes = metadata.broker_changes(broker, changes)?;
                 let name = broker.map_or_else(|| "all brokers".to_owned(), |id| format!("broker {id}"));
-                (ConfigResource::Broker(broker), name, before.altered(&changes)? == before, None)
+                (ConfigResource::Broker(broker), name, changes.is_empty(), None)
             }
             ConfigTarget::Group(name) => {
                 return alter_group(&client(), &metadata, &name, changes, intent).await;

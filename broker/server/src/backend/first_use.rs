@@ -66,7 +66,8 @@ impl FirstUse {
         let (partitions, replicas, kind) = if let Some(internal) = internal {
             (self.defaults.coordinators, self.offsets_replicas().await, internal.kind())
         } else {
-            (self.defaults.partitions, self.defaults.replicas, TopicKind::Records(TopicSettings::default()))
+            let defaults = self.defaults.in_force(&self.client);
+            (defaults.partitions, defaults.replicas, TopicKind::Records(TopicSettings::default()))
         };
         let live = leaders::live(self.client.handle());
         let created =
@@ -88,7 +89,7 @@ impl FirstUse {
     /// The replication factor of an internal topic: lower than usual if the cluster has too few brokers, live or not. The
     /// managers add replicas when brokers join.
     async fn offsets_replicas(&self) -> u16 {
-        let wanted = self.defaults.replicas.max(OFFSETS_REPLICAS as u16);
+        let wanted = self.defaults.in_force(&self.client).replicas.max(OFFSETS_REPLICAS as u16);
         let Ok(metadata) = self.client.read_current().await else { return wanted };
         let in_service = metadata.brokers().filter(|broker| broker.state == BrokerState::InService);
         in_service.count().clamp(1, wanted.into()) as u16

@@ -57,7 +57,7 @@ impl TopicChanges {
     /// See [`Admin::create_on_first_use`](broker_core::service::Admin::create_on_first_use).
     pub(super) fn create_on_first_use(&self, name: TopicName) -> TopicError {
         let error = TopicError::BeingCreated { name: name.to_string() };
-        if !self.defaults.create_on_first_use {
+        if !self.defaults.in_force(&self.client).create_on_first_use {
             return TopicError::Absent { name: name.to_string() };
         }
         let metadata = self.client.view().current();
@@ -96,7 +96,7 @@ impl TopicChanges {
         if let Some(assignment) = assignment {
             return self.create_assigned(topic, assignment, intent, timeout).await;
         }
-        let (partitions, replicas) = self.defaults.counts(&topic)?;
+        let (partitions, replicas) = self.defaults.in_force(&self.client).counts(&topic)?;
         if intent == Intent::Validate {
             self.check_brokers(partitions, replicas, &topic.settings)?;
             return Ok(CreatedTopic { id: None, partitions, replicas });

@@ -1,7 +1,8 @@
 //! Partitions and replicas of a topic whose creator does not choose them.
 
 use broker_core::service::{NewTopic, TopicError};
-use manager_metadata::{MAX_PARTITIONS_PER_TOPIC, MAX_REPLICAS};
+use manager_metadata::configs::cluster::nodes;
+use manager_metadata::{MAX_PARTITIONS_PER_TOPIC, MAX_REPLICAS, ManagerClient};
 
 /// Replicas of a partition, unless the topic's creator asks for another number.
 pub const DEFAULT_REPLICAS: u16 = 3;
@@ -25,6 +26,20 @@ pub struct TopicDefaults {
 }
 
 impl TopicDefaults {
+    /// These defaults, but for those that a cluster config overrides.
+    pub(crate) fn in_force(self, client: &ManagerClient) -> Self {
+        let metadata = client.view().current();
+        let cluster = metadata.cluster_configs();
+        Self {
+            partitions: cluster.parsed(&nodes::NUM_PARTITIONS).unwrap_or(self.partitions),
+            replicas: cluster.parsed(&nodes::DEFAULT_REPLICATION_FACTOR).unwrap_or(self.replicas),
+            create_on_first_use: cluster
+                .parsed(&nodes::AUTO_CREATE_TOPICS_ENABLE)
+                .unwrap_or(self.create_on_first_use),
+            ..self
+        }
+    }
+
     /// The number of partitions of a new topic, and of replicas of each.
     pub(crate) fn counts(&self, topic: &NewTopic) -> Result<(u32, u16), TopicError> {
         let partitions = topic.partitions.unwrap_or(self.partitions);

@@ -56,8 +56,8 @@ pub(super) async fn describe(
 
 fn described(configs: &TopicConfigs) -> Value {
     let all = TOPIC_CONFIGS.iter().map(|config| {
-        let set = configs.set.get(config);
-        let value = set.map_or_else(|| configs.default_value(config), str::to_owned);
+        let set = configs.set.own(config);
+        let value = configs.set.get(config).map_or_else(|| configs.default_value(config), str::to_owned);
         json!({"name": config.name, "value": value, "is_default": set.is_none(), "documentation": config.documentation})
     });
     all.collect()

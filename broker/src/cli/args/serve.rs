@@ -13,8 +13,11 @@ use flotilla_ops::flags::trust::TrustArgs;
 use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::input::address::{self, BROKER_HTTP_PORT, BROKER_PEER_PORT, KAFKA_PORT, MANAGER_PEER_PORT};
 use flotilla_ops::input::units;
+use flotilla_ops::log_level::LogLevel;
 use flotilla_ops::process::LogFormat;
 use manager_metadata::Rack;
+use manager_metadata::configs::ConfigValues;
+use raft_core::NodeId;
 use raft_net::{Founders, HostPort};
 
 use super::TokenArgs;
@@ -63,6 +66,12 @@ pub struct ServeArgs {
     /// The certificate of this broker.
     #[command(flatten)]
     pub trust: TrustArgs,
+    /// See [`BrokerConfig::local_manager`](broker_server::BrokerConfig::local_manager).
+    #[arg(skip)]
+    pub local_manager: Option<(NodeId, HostPort)>,
+    /// See [`BrokerConfig::cluster_configs`](broker_server::BrokerConfig::cluster_configs).
+    #[arg(skip)]
+    pub cluster_configs: ConfigValues,
     /// The other flags.
     #[command(flatten)]
     pub options: BrokerOptions,
@@ -106,4 +115,7 @@ pub struct BrokerOptions {
     /// The format of the log.
     #[arg(long, value_name = "FORMAT", default_value = "text", ignore_case = true)]
     pub log_format: LogFormat,
+    /// The least important lines to log. Default: what RUST_LOG says, or else info.
+    #[arg(long, value_name = "LEVEL", ignore_case = true)]
+    pub log_level: Option<LogLevel>,
 }

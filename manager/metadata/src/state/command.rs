@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{AccessChange, Resource};
 use super::assignments::AssignmentChange;
-use super::configs::{ConfigChange, ConfigResource};
+use super::configs::{ConfigChange, ConfigResource, ConfigValues};
 use super::groups::{GroupChange, GroupRefused};
 use super::level::FeatureLevel;
 use super::model::{BrokerState, ProducerIdBlock, TopicKind};
@@ -135,6 +135,13 @@ pub enum Command {
         /// What happens to it.
         change: GroupChange,
     },
+    /// Says which cluster configs a broker has in its config file and its variables.
+    ReportConfigFile {
+        /// The broker.
+        broker: BrokerId,
+        /// All of them. They replace its last report.
+        values: ConfigValues,
+    },
 }
 
 /// What a broker says about itself at each start.
@@ -180,7 +187,7 @@ pub enum Response {
     DeleteTopic(Result<TopicDeleted, DeleteTopicRefused>),
     /// The response to [`Command::AddPartitions`].
     AddPartitions(Result<NewGroups, AddPartitionsRefused>),
-    /// The response to [`Command::AlterSettings`] and [`Command::AlterConfigs`].
+    /// The response to [`Command::AlterSettings`], [`Command::AlterConfigs`] and [`Command::ReportConfigFile`].
     AlterSettings(Result<(), AlterSettingsRefused>),
     /// The response to [`Command::SetReplicas`]: the new epoch.
     SetReplicas(Result<u64, SetReplicasRefused>),
@@ -278,6 +285,12 @@ impl Command {
             Self::DeleteTopic { .. } => ("delete a topic", FIRST),
             Self::AddPartitions { .. } => ("add partitions", FIRST),
             Self::AlterSettings { .. } => ("change settings", FIRST),
+            Self::AlterConfigs { resource: ConfigResource::Broker(_), changes }
+                if changes.iter().any(ConfigChange::is_of_cluster) =>
+            {
+                ("change cluster configs", FeatureLevel::CLUSTER_CONFIGS)
+            }
+            Self::ReportConfigFile { .. } => ("change cluster configs", FeatureLevel::CLUSTER_CONFIGS),
             Self::AlterConfigs { .. } => ("change configs", FeatureLevel::KAFKA_PARITY),
             Self::SetReplicas { .. } => ("move a partition", FIRST),
             Self::RaiseLevel { .. } => ("raise the feature level", FIRST),

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::access::Access;
 use super::assignments::Assignments;
 use super::command::to_bytes;
-use super::configs::DynamicConfigs;
+use super::configs::{ClusterConfigs, DynamicConfigs};
 use super::level::FeatureLevel;
 use super::metadata::Metadata;
 use super::model::{Broker, Partition, Topic, TopicKind};
@@ -49,8 +49,8 @@ pub enum DecodeError {
 }
 
 /// The state at level 1, after the level itself. From level 2 on, [`Access`] follows it, from level 3 on
-/// [`LastRecovery`], from level 5 on [`DynamicConfigs`] and [`Assignments`], from level 6 on the held topics, and from
-/// level 9 on the groups.
+/// [`LastRecovery`], from level 5 on [`DynamicConfigs`] and [`Assignments`], from level 6 on the held topics, from
+/// level 9 on the groups, and from level 10 on [`ClusterConfigs`].
 #[derive(Serialize, Deserialize)]
 struct State {
     managers: Vec<(NodeId, FeatureLevel)>,
@@ -109,6 +109,7 @@ impl Metadata {
             (FeatureLevel::KAFKA_PARITY, to_bytes(&(&*self.dynamic_configs, &*self.assignments))),
             (FeatureLevel::COMPACTION, to_bytes(&*self.held)),
             (FeatureLevel::SHARE_GROUPS, to_bytes(&self.groups)),
+            (FeatureLevel::CLUSTER_CONFIGS, to_bytes(&*self.cluster_configs)),
         ];
         let parts = parts.iter().filter(|(since, _)| *since <= self.level);
         parts.map(|(_, part)| &part[..]).collect::<Vec<_>>().concat().into()
@@ -157,7 +158,7 @@ impl StoredTopic {
     }
 
     /// The topic. `None` if the first voters of a partition are not in the list or make no configuration.
-    fn restore(self, founders: &[ReplicaId]) -> Option<Topic> {
+    fn restore(self, founders: &[ReplicaId], cluster: &ClusterConfigs) -> Option<Topic> {
         let partition = |stored: StoredPartition| {
             let voters: Option<Vec<ReplicaId>> =
                 stored.genesis.into_iter().map(|place| founders.get(place).copied()).collect();
@@ -170,7 +171,7 @@ impl StoredTopic {
         };
         let partitions = self.partitions.into_iter().map(partition).collect::<Option<Vec<_>>>()?;
         let Self { name, id, kind, created_at, .. } = self;
-        Some(Topic { name, id, kind, partitions, created_at })
+        Some(Topic { name, id, kind: kind.inheriting(cluster), partitions, created_at })
     }
 }
 
@@ -182,9 +183,11 @@ impl State {
         let recovery: LastRecovery = added.take(FeatureLevel::RECOVERY)?;
         let (configs, assignments): (DynamicConfigs, Assignments) = added.take(FeatureLevel::KAFKA_PARITY)?;
         let held = added.take(FeatureLevel::COMPACTION)?;
-        let groups = added.take(FeatureLevel::SHARE_GROUPS).filter(|_| added.rest.is_empty())?;
+        let groups = added.take(FeatureLevel::SHARE_GROUPS)?;
+        let cluster: ClusterConfigs =
+            added.take(FeatureLevel::CLUSTER_CONFIGS).filter(|_| added.rest.is_empty())?;
         let founders = self.founders;
-        let topics = self.topics.into_iter().map(|topic| topic.restore(&founders).map(Arc::new));
+        let topics = self.topics.into_iter().map(|topic| topic.restore(&founders, &cluster).map(Arc::new));
         let topics = topics.collect::<Option<Vec<_>>>()?;
         let brokers = self.brokers.into_iter().map(|broker| (broker.id(), Arc::new(broker)));
         Some(Metadata {
@@ -210,6 +213,7 @@ impl State {
             assignments: Arc::new(assignments),
             held: Arc::new(held),
             groups,
+            cluster_configs: Arc::new(cluster),
             changed_at: self.changed_at,
         })
     }

@@ -1,6 +1,6 @@
 //! How to read the share groups and the configs of groups, and their invariants.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use super::groups::{
     GroupConfigs, GroupSettings, Groups, MAX_CONFIGURED_GROUPS, MAX_SHARE_GROUPS, MAX_SHARE_GROUPS_PER_TOPIC,
@@ -35,7 +35,8 @@ impl Metadata {
 
     /// The configs that count for a group of any kind. It need not exist.
     pub fn group_configs(&self, name: &str) -> GroupConfigs {
-        self.group_settings(name).map_or_else(GroupConfigs::default, |settings| settings.configs().clone())
+        static NONE: LazyLock<GroupSettings> = LazyLock::new(GroupSettings::default);
+        self.group_settings(name).unwrap_or(&NONE).configs(&self.cluster_configs)
     }
 
     /// The configs that were set for a group. `None` if there are none.

@@ -60,6 +60,10 @@ impl Metadata {
             rule(id.as_u64() <= MAX_BROKER_ID, "a broker's id fits Kafka's protocol")?;
             rule(!self.retired.contains(&broker.replica), "a disk that was replaced does not return")?;
         }
+        rule(
+            self.cluster_configs.is_valid(&self.brokers.keys().copied().collect()),
+            "cluster configs are valid, and come from registered brokers",
+        )?;
         let mut unconfirmed = self.recovery.unconfirmed.iter();
         rule(
             unconfirmed.all(|id| self.broker(*id).is_some()),
@@ -97,6 +101,10 @@ impl Metadata {
         rule(
             self.topic_configs(topic).level() <= self.level,
             "the feature level can store the configs of a topic",
+        )?;
+        rule(
+            topic.kind.clone().inheriting(&self.cluster_configs) == topic.kind,
+            "a topic inherits the defaults of the cluster",
         )?;
         let count = topic.partitions.len();
         rule((1..=MAX_PARTITIONS_PER_TOPIC).contains(&count), "a topic has 1 to 10,000 partitions")?;

@@ -10,7 +10,7 @@ use rpds::RedBlackTreeMapSync;
 
 use super::access::Access;
 use super::assignments::Assignments;
-use super::configs::DynamicConfigs;
+use super::configs::{ClusterConfigs, DynamicConfigs};
 use super::groups::Groups;
 use super::level::FeatureLevel;
 use super::model::{Broker, Partition, Topic};
@@ -47,6 +47,7 @@ pub struct Metadata {
     /// See [`Metadata::is_held`].
     pub(super) held: Arc<BTreeSet<TopicId>>,
     pub(super) groups: Groups,
+    pub(super) cluster_configs: Arc<ClusterConfigs>,
     pub(super) changed_at: LogIndex,
 }
 
@@ -70,6 +71,7 @@ impl Default for Metadata {
             assignments: Arc::default(),
             held: Arc::default(),
             groups: Groups::default(),
+            cluster_configs: Arc::default(),
             changed_at: LogIndex::ZERO,
         }
     }

@@ -4,7 +4,7 @@ use raft_core::{Configuration, GroupId, LogIndex, ReplicaId};
 use raft_net::HostPort;
 use serde::{Deserialize, Serialize};
 
-use super::configs::TopicSettings;
+use super::configs::{ClusterConfigs, TopicSettings};
 use super::level::FeatureLevel;
 use super::names::{BrokerId, PartitionId, Rack, TopicId, TopicName};
 use super::replicas::Replicas;
@@ -69,6 +69,16 @@ pub enum TopicKind {
     ConsumerOffsets,
     /// The state of transactions. Each partition coordinates some of the transactional ids. From feature level 7 on.
     TransactionState,
+}
+
+impl TopicKind {
+    /// The same kind, with the defaults of this cluster if it has records.
+    pub(super) fn inheriting(self, cluster: &ClusterConfigs) -> Self {
+        match self {
+            Self::Records(settings) => Self::Records(settings.inheriting(cluster)),
+            internal => internal,
+        }
+    }
 }
 
 impl Topic {

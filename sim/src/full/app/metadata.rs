@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use manager_metadata::configs::{ConfigChange, ConfigOperation, ConfigResource};
+use manager_metadata::configs::{ClusterConfigs, ConfigChange, ConfigOperation, ConfigResource};
 use manager_metadata::machine::{MetadataMachine, Query};
 use manager_metadata::{
     AssignmentChange, BrokerId, BrokerRegistration, Command, FeatureLevel, Metadata, Replicas, Response,
@@ -15,6 +15,7 @@ use raft_core::{DiskId, NodeId, ReplicaId};
 use raft_net::HostPort;
 use uuid::Uuid;
 
+use super::cluster_configs::ClusterDefault;
 use super::reassignments::Reassignments;
 use super::share_starts::{ShareStarts, Topics};
 use super::{Effect, Hosted, Model, Verdict, demand};
@@ -53,6 +54,7 @@ pub(super) struct Admins {
     is_upgraded: bool,
     reassignments: Reassignments,
     share_starts: ShareStarts,
+    cluster_default: ClusterDefault,
     topics: BTreeMap<TopicName, Topic>,
     /// The first producer id that no broker has.
     next_producer: i64,
@@ -103,6 +105,9 @@ impl Admins {
             return ShareStarts::draw(topic.id, rng);
         }
         match (rng.below(10), known) {
+            (0..2, _) if self.is_upgraded && rng.below(4) > 0 => {
+                ClusterDefault::draw(NodeId::new(broker), rng)
+            }
             (0, _) => introduce(broker),
             (1, _) => Command::AllocateProducerIds { broker: NodeId::new(broker) },
             (2..5, Some(_)) => Command::DeleteTopic { topic: TopicRef::Name(name) },
@@ -180,6 +185,10 @@ impl Admins {
                 let Some(topic) = self.topic(topic) else { return false };
                 topic.settings.altered(&changes).map(|altered| topic.settings = altered).is_ok()
             }
+            Command::AlterConfigs { .. } | Command::ReportConfigFile { .. } => {
+                self.cluster_default.execute(command);
+                true
+            }
             Command::Assign(change) => self.reassignments.execute(change),
             Command::ChangeGroup { name, change } => {
                 self.share_starts.execute(name, change, &self.partition_counts())
@@ -227,6 +236,9 @@ impl Model for Admins {
             {
                 Command::SetReplicas { group, epoch: self.reassignments.epoch(group), replicas }.encode()
             }
+            Command::ReportConfigFile { values, .. } if self.mutant == Some(Mutant::M180) => {
+                ClusterDefault::set_at_run_time(values.values().next().map(String::as_str)).encode()
+            }
             _ => command.encode(),
         };
         self.sent.insert(number, command);
@@ -245,12 +257,14 @@ impl Model for Admins {
         let metadata = metadata(&effect.view)?;
         let topics = metadata.topics().map(|topic| {
             let TopicKind::Records(settings) = &topic.kind else { return (topic.name.clone(), None) };
-            let (partitions, settings) = (topic.partitions.len(), settings.clone());
+            let (partitions, settings) =
+                (topic.partitions.len(), settings.clone().inheriting(&ClusterConfigs::default()));
             (topic.name.clone(), Some(Topic { id: topic.id, partitions, settings }))
         });
         let expected = self.topics.iter().map(|(name, topic)| (name.clone(), Some(topic.clone())));
         demand!(topics.eq(expected), "has other topics after {command:?} than {:?}", self.topics);
         self.share_starts.check(&metadata, &self.partition_counts())?;
+        self.cluster_default.check(&metadata)?;
         self.reassignments.check(&metadata)
     }
 

@@ -4,6 +4,7 @@
 //! application must answer, and what clients must see of it.
 
 mod bank;
+mod cluster_configs;
 pub(crate) mod compaction;
 mod faulty;
 pub(crate) mod groups;

@@ -571,6 +571,13 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "KIP-1191, on the archiving state",
         "X19",
     ),
+    info(
+        180,
+        "last config file wins",
+        "A broker's config file overwrites the cluster configs, so one outdated file shortens the retention of all topics.",
+        "KIP-226, on the precedence of configs",
+        "X6",
+    ),
 ];
 
 const fn info(

@@ -1,17 +1,54 @@
-//! Changes of the configs of topics and brokers.
+//! Changes of the configs of topics, brokers and the cluster.
 
 use std::sync::{Arc, LazyLock};
 
 use raft_core::LogIndex;
 
-use crate::state::configs::{ConfigChange, ConfigResource, DynamicConfigs};
+use crate::state::configs::{
+    ClusterConfigs, ConfigChange, ConfigDef, ConfigResource, ConfigValues, DynamicConfigs,
+};
 use crate::state::internal::InternalTopic;
-use crate::state::{AlterSettingsRefused, Metadata, Topic, TopicKind, TopicSettings};
+use crate::state::{
+    AlterSettingsRefused, BrokerId, FeatureLevel, Metadata, SettingError, Topic, TopicKind, TopicSettings,
+};
 
 impl Metadata {
     /// The configs that were set for brokers and for `__consumer_offsets`.
     pub fn dynamic_configs(&self) -> &Arc<DynamicConfigs> {
         &self.dynamic_configs
+    }
+
+    /// The cluster configs that were set.
+    pub fn cluster_configs(&self) -> &Arc<ClusterConfigs> {
+        &self.cluster_configs
+    }
+
+    /// The value of a cluster config, unless it has its default.
+    pub fn cluster_config(&self, config: &ConfigDef) -> Option<&str> {
+        self.cluster_configs.get(config.name)
+    }
+
+    /// The value of a numeric cluster config, or its default.
+    pub fn cluster_number(&self, config: &ConfigDef) -> i64 {
+        config.number(self.cluster_config(config))
+    }
+
+    /// The changes among these that have an effect on the configs of a broker or, with `None`, of all. So a request that
+    /// deletes cluster configs which were never set needs no higher feature level.
+    ///
+    /// # Errors
+    /// If the changes would be refused.
+    pub fn broker_changes(
+        &self,
+        broker: Option<BrokerId>,
+        mut changes: Vec<ConfigChange>,
+    ) -> Result<Vec<ConfigChange>, SettingError> {
+        let (of_cluster, of_broker) = split(&changes);
+        let (before, cluster) = (self.dynamic_configs.of_broker(broker), &*self.cluster_configs);
+        let (keeps_cluster, keeps_broker) =
+            (cluster.altered(broker, &of_cluster)? == *cluster, before.altered(&of_broker)? == before);
+        changes.retain(|change| if change.is_of_cluster() { !keeps_cluster } else { !keeps_broker });
+        Ok(changes)
     }
 
     /// The configs that were set for a topic of any kind.
@@ -52,9 +89,17 @@ impl Metadata {
                 }
             }
             ConfigResource::Broker(broker) => {
+                let knows_cluster = self.level >= FeatureLevel::CLUSTER_CONFIGS;
+                let (of_cluster, of_broker) =
+                    if knows_cluster { split(changes) } else { (Vec::new(), changes.to_vec()) };
+                let cluster = self
+                    .cluster_configs
+                    .altered(broker, &of_cluster)
+                    .map_err(AlterSettingsRefused::Setting)?;
                 let altered =
-                    dynamic.of_broker(broker).altered(changes).map_err(AlterSettingsRefused::Setting)?;
+                    dynamic.of_broker(broker).altered(&of_broker).map_err(AlterSettingsRefused::Setting)?;
                 dynamic.put_broker(broker, altered);
+                self.put_cluster_configs(at, cluster);
             }
         }
         if dynamic != *self.dynamic_configs {
@@ -62,4 +107,39 @@ impl Metadata {
         }
         Ok(())
     }
+
+    /// A broker that was decommissioned meanwhile is ignored.
+    pub(super) fn report_config_file(
+        &mut self,
+        at: LogIndex,
+        broker: BrokerId,
+        values: &ConfigValues,
+    ) -> Result<(), AlterSettingsRefused> {
+        let values = ClusterConfigs::check_file(values).map_err(AlterSettingsRefused::Setting)?;
+        if self.broker(broker).is_some() {
+            self.put_cluster_configs(at, self.cluster_configs.with_file(broker, values));
+        }
+        Ok(())
+    }
+
+    /// Stores the cluster configs, and passes their defaults on to the topics.
+    pub(super) fn put_cluster_configs(&mut self, at: LogIndex, configs: ClusterConfigs) {
+        if configs == *self.cluster_configs {
+            return;
+        }
+        if configs.topic_defaults() != self.cluster_configs.topic_defaults() {
+            for topic in self.topics.clone().values() {
+                self.put_topic(
+                    at,
+                    Topic { kind: topic.kind.clone().inheriting(&configs), ..Topic::clone(topic) },
+                );
+            }
+        }
+        (self.cluster_configs, self.changed_at) = (Arc::new(configs), at);
+    }
+}
+
+/// The changes of cluster configs, and the others.
+fn split(changes: &[ConfigChange]) -> (Vec<ConfigChange>, Vec<ConfigChange>) {
+    changes.iter().cloned().partition(ConfigChange::is_of_cluster)
 }

@@ -73,6 +73,7 @@ impl Metadata {
     ) -> Result<(), GroupRefused> {
         let before = self.group_settings(name).cloned().unwrap_or_default();
         let after = before.altered(changes).map_err(GroupRefused::Setting)?;
+        after.check_bounds(changes, &self.cluster_configs).map_err(GroupRefused::Setting)?;
         if after == before {
             return Ok(());
         }

@@ -80,6 +80,9 @@ impl Metadata {
             Command::AlterConfigs { resource, changes } => {
                 Response::AlterSettings(self.alter_configs(at, resource, &changes))
             }
+            Command::ReportConfigFile { broker, values } => {
+                Response::AlterSettings(self.report_config_file(at, broker, &values))
+            }
             Command::SetReplicas { group, epoch, replicas } => {
                 Response::SetReplicas(self.set_replicas(at, group, epoch, replicas))
             }

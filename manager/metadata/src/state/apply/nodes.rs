@@ -6,6 +6,7 @@ use raft_core::{DiskId, LogIndex, NodeId, ReplicaId};
 
 use crate::state::MAX_BROKER_ID;
 use crate::state::command::{BrokerRegistration, Registration};
+use crate::state::configs::ConfigValues;
 use crate::state::level::FeatureLevel;
 use crate::state::metadata::Metadata;
 use crate::state::model::{Broker, BrokerState};
@@ -121,6 +122,7 @@ impl Metadata {
         if partitions > 0 {
             return Err(BrokerRefused::HoldsPartitions { broker, partitions });
         }
+        self.put_cluster_configs(at, self.cluster_configs.with_file(broker, ConfigValues::new()));
         Arc::make_mut(&mut self.brokers).remove(&broker);
         Arc::make_mut(&mut self.retired).insert(replica);
         self.stop_waiting_for(at, broker);

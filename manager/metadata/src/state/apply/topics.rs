@@ -54,7 +54,8 @@ impl Metadata {
         let groups = self.next_groups(incarnation, count).ok_or_else(exhausted)?;
 
         self.next_incarnation = next_incarnation;
-        let partitions = self.new_partitions(groups, partitions);
+        let (kind, partitions) =
+            (kind.inheriting(&self.cluster_configs), self.new_partitions(groups, partitions));
         self.put_grown(at, Topic { name, id, kind, partitions, created_at: at });
         Ok(TopicCreated { id, groups })
     }
@@ -84,7 +85,7 @@ impl Metadata {
         self.put_topic(at, topic);
     }
 
-    fn put_topic(&mut self, at: LogIndex, topic: Topic) {
+    pub(super) fn put_topic(&mut self, at: LogIndex, topic: Topic) {
         let topic = Arc::new(topic);
         self.topics.insert_mut(topic.name.clone(), topic.clone());
         self.by_id.insert_mut(topic.id, topic);

@@ -55,6 +55,11 @@ impl ConfigChange {
         self.name == super::table::CLEANUP_POLICY.name
     }
 
+    /// Whether it changes a cluster config.
+    pub fn is_of_cluster(&self) -> bool {
+        super::cluster::find(&self.name).is_some()
+    }
+
     /// The value after this change, for the config `definition` that has the value `current`. `None` means not set.
     pub(in crate::state) fn apply(
         &self,

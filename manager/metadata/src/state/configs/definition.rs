@@ -12,7 +12,7 @@ pub const MAX_CONFIG_VALUE_BYTES: usize = i16::MAX as usize;
 pub(super) const DEFAULT_RATIO: f64 = 0.5;
 
 /// A config that clients can set.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigDef {
     /// Kafka's name.
     pub name: &'static str,
@@ -25,7 +25,7 @@ pub struct ConfigDef {
 }
 
 /// The values of a config. Spaces around a value, and around the items of a list, are ignored.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Syntax {
     /// `true` or `false`, in any letter case. The default is `false`.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::table::{self, BROKER_CONFIGS};
-use super::{ConfigChange, ConfigDef, TopicSettings, cluster};
+use super::{ConfigChange, ConfigDef, TopicSettings};
 use crate::state::{BrokerId, SettingError};
 
 /// The configs that were set for brokers and for the internal topic. Empty below feature level 5.
@@ -32,11 +32,6 @@ impl DynamicConfigs {
         value.parse().ok()
     }
 
-    /// What was set at run time for a cluster config.
-    pub(in crate::state) fn of_cluster(&self, config: &ConfigDef) -> Option<&str> {
-        self.brokers.get(&None)?.get(config)
-    }
-
     pub(crate) fn put_broker(&mut self, broker: Option<BrokerId>, configs: BrokerConfigs) {
         if configs.0.is_empty() {
             self.brokers.remove(&broker);
@@ -60,8 +55,7 @@ impl BrokerConfigs {
         let mut values = self.0.clone();
         for change in changes {
             let current = values.remove(&change.name);
-            let config = table::find(BROKER_CONFIGS, &change.name).or_else(|| cluster::find(&change.name));
-            let value = change.apply(config, current.as_deref())?;
+            let value = change.apply(table::find(BROKER_CONFIGS, &change.name), current.as_deref())?;
             values.extend(value.map(|value| (change.name.clone(), value)));
         }
         Ok(Self(values))

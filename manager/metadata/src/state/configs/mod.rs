@@ -6,6 +6,7 @@
 
 mod change;
 pub mod cluster;
+mod cluster_values;
 mod definition;
 mod dynamic;
 pub mod group_table;
@@ -14,6 +15,7 @@ pub mod table;
 mod topic;
 
 pub use change::{ConfigChange, ConfigOperation, ConfigResource};
+pub use cluster_values::{Assigned, ClusterConfigs, ConfigValues, Origin};
 pub use definition::{ConfigDef, MAX_CONFIG_VALUE_BYTES, Syntax};
 pub use dynamic::{BrokerConfigs, DynamicConfigs};
 pub use offset_reset::AutoOffsetReset;

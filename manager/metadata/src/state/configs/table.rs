@@ -1,4 +1,4 @@
-//! The table of configs: every topic config of Kafka 4.4, and the broker configs that clients can change.
+//! The table of configs: every topic config of Kafka 4.4, and the throttles of brokers.
 //!
 //! A test generates `docs/reference/topic-configs.md` from it.
 
@@ -80,7 +80,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
     ),
 ];
 
-/// The broker configs that clients can change, sorted by name. `kafka-reassign-partitions --throttle` sets them.
+/// The broker configs that can differ from broker to broker, sorted by name. `kafka-reassign-partitions --throttle` sets them.
 pub const BROKER_CONFIGS: &[ConfigDef] = &[
     FOLLOWER_THROTTLED_RATE,
     LEADER_THROTTLED_RATE,

@@ -1,24 +1,27 @@
 //! The configs that were set for one topic.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::definition::{DEFAULT_RATIO, items, replica};
 use super::table::{self, TOPIC_CONFIGS};
-use super::{ConfigChange, ConfigDef};
+use super::{ClusterConfigs, ConfigChange, ConfigDef};
 use crate::state::{
     BrokerId, CleanupPolicy, FeatureLevel, PartitionId, PlacementRefused, Replicas, Setting, SettingChange,
     SettingError, SettingKey, TimestampType,
 };
 
-/// The configs that were set for a topic: each at most once, and with a valid value.
+/// The configs that were set for a topic: each at most once, and with a valid value. In the metadata, a topic of
+/// records also inherits the defaults of the cluster, which are not stored with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Stored>", into = "Vec<Stored>")]
 pub struct TopicSettings {
     /// The values by name, normalized.
     values: BTreeMap<&'static str, String>,
-    /// Derived from `values`, and sorted by key: see [`Self::iter`].
+    inherited: Arc<BTreeMap<&'static str, String>>,
+    /// Derived from both, and sorted by key: see [`Self::iter`].
     typed: Vec<Setting>,
 }
 
@@ -52,12 +55,25 @@ impl TopicSettings {
         self.values.iter().map(|(name, value)| (*name, value.as_str()))
     }
 
-    /// The value that was set.
+    /// The value that was set for the topic, or else as the default of the cluster.
     pub fn get(&self, config: &ConfigDef) -> Option<&str> {
+        self.in_force(config.name)
+    }
+
+    /// The value that was set for the topic itself.
+    pub fn own(&self, config: &ConfigDef) -> Option<&str> {
         self.values.get(config.name).map(String::as_str)
     }
 
-    /// The meaning of those configs that were set and have a [`Setting`], in the order of their keys. An empty
+    /// The same configs, with the defaults of this cluster.
+    #[must_use]
+    pub fn inheriting(mut self, cluster: &ClusterConfigs) -> Self {
+        self.inherited = cluster.topic_defaults().clone();
+        self.derive();
+        self
+    }
+
+    /// The meaning of those configs that were set or inherited and have a [`Setting`], in the order of their keys. An empty
     /// `cleanup.policy` has none: use [`Self::compacts`] and [`Self::deletes`].
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Setting> {
         self.typed.iter()
@@ -218,7 +234,7 @@ impl TopicSettings {
 
     fn alter(&mut self, change: &ConfigChange) -> Result<(), SettingError> {
         let config = table::find(TOPIC_CONFIGS, &change.name);
-        let value = change.apply(config, config.and_then(|config| self.get(config)))?;
+        let value = change.apply(config, config.and_then(|config| self.own(config)))?;
         if let Some(config) = config {
             self.put(config.name, value);
         }
@@ -230,6 +246,14 @@ impl TopicSettings {
             Some(value) => self.values.insert(name, value),
             None => self.values.remove(name),
         };
+        self.derive();
+    }
+
+    fn in_force(&self, name: &str) -> Option<&str> {
+        self.values.get(name).or_else(|| self.inherited.get(name)).map(String::as_str)
+    }
+
+    fn derive(&mut self) {
         self.typed = SettingKey::ALL.into_iter().filter_map(|key| self.meaning(key)).collect();
     }
 
@@ -240,7 +264,7 @@ impl TopicSettings {
 
     /// The setting of level 1 that means the same as the value, if one is set.
     fn meaning(&self, key: SettingKey) -> Option<Setting> {
-        let value = self.values.get(key.as_str())?;
+        let value = self.in_force(key.as_str())?;
         match key {
             SettingKey::RetentionBytes => Some(Setting::RetentionBytes(value.parse().ok())),
             SettingKey::MaxMessageBytes => value.parse().ok().map(Setting::MaxMessageBytes),

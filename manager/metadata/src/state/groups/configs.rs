@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::state::configs::cluster::defaults::BOUNDED;
 use crate::state::configs::group_table::{self as names, GROUP_CONFIGS};
-use crate::state::configs::{AutoOffsetReset, ConfigChange, ConfigDef, table};
+use crate::state::configs::{AutoOffsetReset, ClusterConfigs, ConfigChange, ConfigDef, table};
 use crate::state::{SettingError, TopicName};
 
 /// The longest value of a group's config, in bytes.
@@ -97,9 +98,55 @@ impl GroupSettings {
         self.values.is_empty()
     }
 
-    /// What the values mean.
-    pub fn configs(&self) -> &GroupConfigs {
-        &self.configs
+    /// The configs that count for the group in this cluster.
+    pub fn configs(&self, cluster: &ClusterConfigs) -> GroupConfigs {
+        if !cluster.concerns_groups() {
+            return self.configs.clone();
+        }
+        let values =
+            GROUP_CONFIGS.iter().filter_map(|config| Some((config.name, self.in_force(config, cluster)?)));
+        let mut configs = GroupConfigs::of(&values.collect());
+        // The two may come from different places, and a session must outlast the time between heartbeats.
+        for (interval, session) in [
+            (&mut configs.share_heartbeat_interval, configs.share_session_timeout),
+            (&mut configs.consumer_heartbeat_interval, configs.consumer_session_timeout),
+        ] {
+            if *interval >= session {
+                *interval = session / 2;
+            }
+        }
+        configs
+    }
+
+    /// The value that was set for the group or as the default of the cluster, within the bounds of the cluster. `None` if
+    /// the built-in default counts.
+    pub fn in_force(&self, config: &ConfigDef, cluster: &ClusterConfigs) -> Option<String> {
+        let value = self.get(config).map(str::to_owned).or_else(|| cluster.default_of(config));
+        let Some((min, max)) = bounds(config, cluster) else { return value };
+        let number = config.number(value.as_deref());
+        let within = number.max(min).min(max);
+        if within == number { value } else { Some(within.to_string()) }
+    }
+
+    /// Checks that the values which these changes have set are within the bounds of the cluster.
+    ///
+    /// # Errors
+    /// [`SettingError::InvalidValue`]
+    pub fn check_bounds(
+        &self,
+        changes: &[ConfigChange],
+        cluster: &ClusterConfigs,
+    ) -> Result<(), SettingError> {
+        for (config, lower, upper) in
+            BOUNDED.iter().filter(|it| changes.iter().any(|change| change.name == it.0.name))
+        {
+            if let (Some(value), Some((min, max))) = (self.get(config), bounds(config, cluster))
+                && !(min..=max).contains(&config.number(Some(value)))
+            {
+                return Err(config.invalid(value, format!("a value from {lower} to {upper}")));
+            }
+        }
+        Ok(())
     }
 
     /// The configs after these changes, in their order.
@@ -132,6 +179,13 @@ impl GroupSettings {
         Err(session
             .invalid(&timeout.to_string(), format!("more than {}, which is {interval}", heartbeat.name)))
     }
+}
+
+/// The lowest and the highest value that the cluster allows for a group config, if it can bound it.
+fn bounds(config: &ConfigDef, cluster: &ClusterConfigs) -> Option<(i64, i64)> {
+    let (_, lower, upper) = BOUNDED.iter().find(|(bounded, ..)| bounded.name == config.name)?;
+    let set = |name| cluster.get(name).and_then(|value| value.parse().ok());
+    Some((set(lower).unwrap_or(i64::MIN), set(upper).unwrap_or(i64::MAX)))
 }
 
 impl TryFrom<Vec<(String, String)>> for GroupSettings {

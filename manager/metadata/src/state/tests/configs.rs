@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use super::*;
+use crate::state::configs::cluster::{self, defaults};
 use crate::state::configs::group_table;
 use crate::state::configs::table::{self, BROKER_CONFIGS, TOPIC_CONFIGS};
 use crate::state::configs::{ConfigChange, ConfigDef, ConfigOperation, ConfigResource};
@@ -268,7 +269,30 @@ fn the_reference_lists_every_config() {
         .replace("{topics}\n", &table(TOPIC_CONFIGS))
         .replace("{brokers}\n", &table(BROKER_CONFIGS));
     let groups = include_str!("group-configs.in").replace("{groups}\n", &table(group_table::GROUP_CONFIGS));
-    for (name, page) in [("topic-configs", topics), ("group-configs", groups)] {
+    let others: Vec<_> = cluster::all().filter(|config| !defaults::contains(config)).cloned().collect();
+    let mut inherited = "| cluster config | default of | notes |\n|---|---|---|\n".to_owned();
+    for (kind, configs) in [("topics", TOPIC_CONFIGS), ("groups", group_table::GROUP_CONFIGS)] {
+        for config in configs {
+            let names: Vec<_> = defaults::synonyms(config).map(|(name, _)| name).collect();
+            let Some(first) = names.first().and_then(|name| cluster::find(name)) else { continue };
+            let note = match names.len() {
+                _ if first.syntax != config.syntax => first.syntax.expected(),
+                1 => String::new(),
+                _ => "the first that is set counts".to_owned(),
+            };
+            writeln!(inherited, "| `{}` | `{}` of {kind} | {note} |", names.join("`, `"), config.name)
+                .unwrap();
+        }
+    }
+    let mut bounds = "| group config | lower bound | upper bound |\n|---|---|---|\n".to_owned();
+    for (config, lower, upper) in defaults::BOUNDED {
+        writeln!(bounds, "| `{}` | `{lower}` | `{upper}` |", config.name).unwrap();
+    }
+    let cluster = include_str!("cluster-configs.in")
+        .replace("{others}\n", &table(&others))
+        .replace("{defaults}\n", &inherited)
+        .replace("{bounds}\n", &bounds);
+    for (name, page) in [("topic-configs", topics), ("group-configs", groups), ("cluster-configs", cluster)] {
         let path = format!("{}/../../docs/reference/{name}.md", env!("CARGO_MANIFEST_DIR"));
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(&path, &page).unwrap();

@@ -2,6 +2,7 @@
 
 mod access;
 mod assignments;
+mod cluster_configs;
 mod configs;
 mod encoding;
 mod groups;

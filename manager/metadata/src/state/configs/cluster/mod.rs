@@ -1,37 +1,46 @@
 //! Cluster configs: the broker configs that have one value for the whole cluster, and change at run time.
 //!
 //! They are a part of the metadata, so replicas never act on different values. Below
-//! [`FeatureLevel::CLUSTER_CONFIGS`](crate::FeatureLevel::CLUSTER_CONFIGS), each has its default.
+//! [`FeatureLevel::CLUSTER_CONFIGS`](crate::FeatureLevel::CLUSTER_CONFIGS), each has its default. This module has their
+//! definitions, and [`ClusterConfigs`](super::ClusterConfigs) their values.
 
+pub mod defaults;
 pub mod groups;
 pub mod limits;
 pub mod network;
+pub mod nodes;
 pub mod producers;
 pub mod transactions;
 
-use super::ConfigDef;
-use crate::state::Metadata;
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
-/// All cluster configs.
-pub fn all() -> impl Iterator<Item = &'static ConfigDef> {
-    [groups::CONFIGS, limits::CONFIGS, network::CONFIGS, producers::CONFIGS, transactions::CONFIGS]
-        .into_iter()
-        .flatten()
+use super::ConfigDef;
+
+static BY_NAME: LazyLock<BTreeMap<&str, &ConfigDef>> = LazyLock::new(|| {
+    let tables = [
+        defaults::configs(),
+        groups::CONFIGS,
+        limits::CONFIGS,
+        network::CONFIGS,
+        nodes::CONFIGS,
+        producers::CONFIGS,
+        transactions::CONFIGS,
+    ];
+    tables.into_iter().flatten().map(|config| (config.name, config)).collect()
+});
+
+/// All cluster configs, sorted by name.
+pub fn all() -> impl Iterator<Item = &'static ConfigDef> + Clone {
+    BY_NAME.values().copied()
 }
 
 /// The cluster config with this name.
 pub fn find(name: &str) -> Option<&'static ConfigDef> {
-    all().find(|config| config.name == name)
+    BY_NAME.get(name).copied()
 }
 
-impl Metadata {
-    /// The value of a cluster config, unless it has its default.
-    pub fn cluster_config(&self, config: &ConfigDef) -> Option<&str> {
-        self.dynamic_configs.of_cluster(config)
-    }
-
-    /// The value of a numeric cluster config, or its default.
-    pub fn cluster_number(&self, config: &ConfigDef) -> i64 {
-        config.number(self.cluster_config(config))
-    }
+/// The cluster config that a person means. Letter case does not matter, and `-` and `_` count as dots.
+pub fn find_typed(name: &str) -> Option<&'static ConfigDef> {
+    find(&name.trim().to_ascii_lowercase().replace(['-', '_'], "."))
 }

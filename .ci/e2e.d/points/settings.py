@@ -1,0 +1,140 @@
+"""Cluster configs from files, variables, Kafka's requests and `flotilla cluster config`; the log level; SIGHUP; NAT."""
+
+import signal
+
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource
+
+from cluster import NOT_YET
+from stage import binary
+from until import until
+
+from .served import WITHIN, Nodes
+
+TITLE = "cluster configs and the log level change at run time, and SIGHUP reloads"
+SECONDS = 300
+HOUR_MS = 3_600_000
+
+
+class Cluster(Nodes):
+    def configure_node(self, node, more):
+        listed = ", ".join(f'"{100 + other}={host}"' for other, host in self.hosts.items())
+        self.configure(node, f"id = {node}\nmanagers = [{listed}]\n{more}")
+
+    def reload(self, node, expected="The settings are reloaded"):
+        process = self.processes[node]
+        position = process.log_size()
+        process.child.send_signal(signal.SIGHUP)
+        until(f"node {node} says: {expected}", lambda: expected in process.log_since(position), WITHIN)
+        return process.log_since(position)
+
+    def described(self, node, kind, name):
+        admin = AdminClient({"bootstrap.servers": self.hosts[node], "log_level": 0})
+        resource = ConfigResource(kind, name)
+        return admin.describe_configs([resource])[resource].result(WITHIN)
+
+    def wait_config(self, name, value):
+        def counts():
+            return all(self.described(node, "broker", str(node))[name].value == str(value) for node in self.hosts)
+
+        until(f"all brokers have {name}={value}", counts, WITHIN, every=0.1, ignoring=NOT_YET)
+
+
+def play(stage, report):
+    cluster = Cluster(stage)
+    for node in cluster.hosts:
+        cluster.configure_node(node, 'log.retention.hours = 2\nmax.connections = 900\nlog-level = "info"')
+        cluster.processes[node].argv[:0] = ["env", "FLOTILLA_NUM_PARTITIONS=4", "FLOTILLA_NUM_IO_THREADS=8"]
+    cluster.wait_ready(cluster.start(*cluster.hosts))
+    cluster.use(*cluster.hosts.values())
+    cluster.wait_healthy()
+    from_files(cluster, report)
+    at_run_time(cluster, report)
+    reloaded(cluster, report)
+    log_level(cluster, report)
+    stage.kill_all()
+    behind_nat(stage, report)
+
+
+def from_files(cluster, report):
+    cluster.run("produce", "orders", "first", "-p", 0)
+    partitions = len(cluster.json("topic", "describe", "orders")["partitions"])
+    retention = cluster.described(2, "topic", "orders")["retention.ms"]
+    found = partitions, retention.value, ConfigSource(retention.source)
+    expected = 4, str(2 * HOUR_MS), ConfigSource.STATIC_BROKER_CONFIG
+    report.check("a topic that is created on first use has the defaults of file and variables", found == expected, found)
+    warned = "FLOTILLA_NUM_IO_THREADS is no setting" in cluster.processes[1].log_since(0)
+    report.check("an unknown variable gets a warning", warned)
+
+
+def at_run_time(cluster, report):
+    admin = AdminClient({"bootstrap.servers": cluster.hosts[1], "log_level": 0})
+    entry = ConfigEntry("message.max.bytes", "2000", incremental_operation=AlterConfigOpType.SET)
+    resource = ConfigResource("broker", "1", incremental_configs=[entry])
+    admin.incremental_alter_configs([resource])[resource].result(WITHIN)
+    cluster.wait_config("message.max.bytes", 2000)
+    refused = [cluster.run("produce", "orders", "x" * 3000, "-p", number, check=False) for number in range(4)]
+    report.check("what is set for one broker counts on all", all(it.returncode == 1 for it in refused), refused[0].stderr)
+    cluster.run("cluster", "config", "reset", "message.max.bytes")
+    cluster.wait_config("message.max.bytes", 1048588)
+    report.check("a reset brings the default back", cluster.run("produce", "orders", "x" * 3000).returncode == 0)
+
+    cluster.run("topic", "create", "kept", "-p", 1, "-c", "retention.ms=-1")
+    cluster.run("produce", "kept", "stays")
+    cluster.run("cluster", "config", "set", "log.retention.ms=1s")
+    until("retention empties the topic", lambda: not cluster.run("consume", "orders", "-o", "start").stdout, WITHIN)
+    kept = cluster.run("consume", "kept", "-o", "start").stdout
+    report.check("a shorter default deletes records, but not those of a topic with its own", kept == "stays\n", kept)
+    listed = {it["name"]: (it["value"], it["source"]) for it in cluster.json("cluster", "config")["configs"]}
+    found = listed["log.retention.ms"], listed["num.partitions"]
+    report.check("the list names each source", found == (("1000", "dynamic"), ("4", "file")), listed)
+    cluster.run("cluster", "config", "reset", "log.retention.ms")
+
+
+def reloaded(cluster, report):
+    def notices():
+        return [notice for notice in cluster.json("cluster", "status")["notices"] if "disagree" in notice]
+
+    cluster.configure_node(1, 'log.retention.hours = 1\nmax.connections = 900\nmax.connections.x = 1\nrack = "a"')
+    said = cluster.reload(1, "not reloaded")
+    report.check("SIGHUP with a wrong file changes nothing, and names the line", "line 6" in said, said)
+    cluster.configure_node(1, 'log.retention.hours = 1\nrack = "a"')
+    said = cluster.reload(1)
+    report.check("SIGHUP names the settings that need a restart", "at a restart: rack" in said, said)
+    notice = until("the status has a notice", notices, WITHIN, ignoring=NOT_YET)
+    value = cluster.run("cluster", "config", "get", "log.retention.ms").stdout
+    report.check("while the files disagree, the value stays", value == f"{2 * HOUR_MS}\n", notice)
+    for node in (2, 3):
+        cluster.configure_node(node, "log.retention.hours = 1")
+        cluster.reload(node)
+    cluster.wait_config("log.retention.ms", HOUR_MS)
+    report.check("once they agree, it changes", not notices())
+
+
+def log_level(cluster, report):
+    def debugs(topic):
+        """The nodes that write a line of level DEBUG while a topic is created."""
+        begin = {node: process.log_size() for node, process in cluster.processes.items()}
+        cluster.run("topic", "create", topic, "-p", 3)
+        cluster.run("produce", topic, "x")
+        return [node for node, position in begin.items() if "DEBUG" in cluster.processes[node].log_since(position)]
+
+    cluster.configure_node(2, 'log-level = "debug"')
+    cluster.reload(2)
+    found = debugs("a")
+    report.check("SIGHUP changes the log level of one node", found == [2], found)
+    for level, expected in (("debug", [1, 2, 3]), ("warn", [])):
+        cluster.run("cluster", "config", "set", f"log.level={level}")
+        cluster.wait_config("log.level", level)
+        found = debugs(level)
+        report.check(f"log.level={level} counts on all nodes", found == expected, found)
+
+
+def behind_nat(stage, report):
+    """Nothing listens at `host`, as in a container that publishes only its Kafka port."""
+    nodes = Nodes(stage)
+    argv = [binary("flotilla"), "serve", "--data", stage.dir / "nat", "--host", nodes.hosts[1], "--bind", nodes.hosts[2]]
+    process = stage.process("behind-nat", argv).start()
+    until("the node is ready", lambda: "Flotilla is ready" in process.log_since(0), WITHIN)
+    admin = AdminClient({"bootstrap.servers": nodes.hosts[2], "log_level": 0})
+    hosts = [broker.host for broker in admin.list_topics(timeout=WITHIN).brokers.values()]
+    report.check("a single node that cannot reach its own host starts", hosts == [nodes.hosts[1]], hosts)

@@ -1,0 +1,116 @@
+//! The cluster configs that are defaults of topic and group configs, or their bounds. They are derived from those tables.
+
+use std::sync::LazyLock;
+
+use crate::state::configs::group_table::{self, GROUP_CONFIGS};
+use crate::state::configs::table::{self, TOPIC_CONFIGS, config, int};
+use crate::state::configs::{ConfigDef, Syntax};
+
+/// The largest record batch that the log takes, in bytes.
+pub const MAX_BATCH_BYTES: i32 = 15 << 20;
+
+const MINUTE_MS: i64 = 60_000;
+const HOUR_MS: i64 = 60 * MINUTE_MS;
+
+/// Kafka's names for a default in a larger unit, the one that takes precedence first: the topic config, the unit in
+/// milliseconds, and the definition.
+const COARSE: &[(&str, i64, ConfigDef)] = &[
+    (table::RETENTION_MS.name, MINUTE_MS, coarse("log.retention.minutes", 7 * 24 * 60, -1)),
+    (table::RETENTION_MS.name, HOUR_MS, coarse("log.retention.hours", 7 * 24, -1)),
+    (table::SEGMENT_MS.name, HOUR_MS, coarse("log.roll.hours", 7 * 24, 1)),
+];
+
+/// Group configs for which Kafka has no default.
+const OWN_NAMES: &[(&str, &str)] = &[
+    (group_table::SHARE_AUTO_OFFSET_RESET.name, "group.share.auto.offset.reset"),
+    (group_table::SHARE_ISOLATION_LEVEL.name, "group.share.isolation.level"),
+    (group_table::SHARE_RENEW_ENABLE.name, "group.share.renew.acknowledge.enable"),
+];
+
+/// The group configs that an operator can bound, with the names of the lower and the upper bound.
+pub(in crate::state) const BOUNDED: &[(&ConfigDef, &str, &str)] = &[
+    (
+        &group_table::CONSUMER_HEARTBEAT_INTERVAL_MS,
+        "group.consumer.min.heartbeat.interval.ms",
+        "group.consumer.max.heartbeat.interval.ms",
+    ),
+    (
+        &group_table::CONSUMER_SESSION_TIMEOUT_MS,
+        "group.consumer.min.session.timeout.ms",
+        "group.consumer.max.session.timeout.ms",
+    ),
+    (
+        &group_table::SHARE_DELIVERY_COUNT_LIMIT,
+        "group.share.min.delivery.count.limit",
+        "group.share.max.delivery.count.limit",
+    ),
+    (
+        &group_table::SHARE_HEARTBEAT_INTERVAL_MS,
+        "group.share.min.heartbeat.interval.ms",
+        "group.share.max.heartbeat.interval.ms",
+    ),
+    (
+        &group_table::SHARE_LOCK_DURATION_MS,
+        "group.share.min.record.lock.duration.ms",
+        "group.share.max.record.lock.duration.ms",
+    ),
+    (
+        &group_table::SHARE_MAX_RECORD_LOCKS,
+        "group.share.min.partition.max.record.locks",
+        "group.share.max.partition.max.record.locks",
+    ),
+    (
+        &group_table::SHARE_SESSION_TIMEOUT_MS,
+        "group.share.min.session.timeout.ms",
+        "group.share.max.session.timeout.ms",
+    ),
+];
+
+static CONFIGS: LazyLock<Vec<ConfigDef>> = LazyLock::new(|| {
+    let defaults = TOPIC_CONFIGS.iter().chain(GROUP_CONFIGS).filter_map(default_of);
+    let coarse = COARSE.iter().map(|(.., config)| config.clone());
+    defaults.chain(coarse).chain(BOUNDED.iter().flat_map(bounds_of)).collect()
+});
+
+pub(super) fn configs() -> &'static [ConfigDef] {
+    &CONFIGS
+}
+
+/// The names of the cluster configs that give a topic or group config its default, the one that takes precedence first. Each
+/// comes with the factor that turns its value into the unit of `config`.
+pub fn synonyms(config: &ConfigDef) -> impl Iterator<Item = (&'static str, i64)> + Clone {
+    let own = OWN_NAMES.iter().find(|(of, _)| *of == config.name).map(|(_, name)| *name);
+    let coarse = COARSE.iter().filter(|(of, ..)| *of == config.name);
+    let first = config.broker_synonym.or(own).map(|name| (name, 1));
+    first.into_iter().chain(coarse.map(|(_, factor, coarse)| (coarse.name, *factor)))
+}
+
+/// Whether a cluster config is a default or a bound.
+pub fn contains(config: &ConfigDef) -> bool {
+    CONFIGS.iter().any(|known| known.name == config.name)
+}
+
+fn default_of(config: &ConfigDef) -> Option<ConfigDef> {
+    let (name, _) = synonyms(config).next()?;
+    let syntax = match config.syntax {
+        Syntax::Int { default, min, .. } if *config == table::MAX_MESSAGE_BYTES => {
+            int(default, min, MAX_BATCH_BYTES)
+        }
+        // A majority of any number of replicas satisfies these.
+        Syntax::Int { default, min, .. } if *config == table::MIN_INSYNC_REPLICAS => int(default, min, 2),
+        syntax => syntax,
+    };
+    Some(ConfigDef { name, broker_synonym: None, syntax, ..*config })
+}
+
+fn bounds_of((bounded, lower, upper): &(&ConfigDef, &'static str, &'static str)) -> [ConfigDef; 2] {
+    let Syntax::Int { min, max, .. } = bounded.syntax else { unreachable!("{} is an Int", bounded.name) };
+    [
+        config(lower, None, int(min, 1, max), "The lowest value that a group can have."),
+        config(upper, None, int(max, min, i32::MAX), "The highest value that a group can have."),
+    ]
+}
+
+const fn coarse(name: &'static str, default: i32, min: i32) -> ConfigDef {
+    config(name, None, int(default, min, i32::MAX), "Counts unless the same is set in a smaller unit.")
+}

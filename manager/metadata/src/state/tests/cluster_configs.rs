@@ -1,0 +1,185 @@
+//! Cluster configs: their sources, and the topics and groups that inherit them.
+
+use std::time::Duration;
+
+use super::*;
+use crate::state::configs::cluster::{self, defaults};
+use crate::state::configs::{ConfigChange, ConfigResource, group_table, table};
+use crate::state::groups::GroupChange;
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Topic 1 has no configs, and topic 2 its own retention.
+fn with_topics() -> Metadata {
+    let mut metadata = cluster_at(FeatureLevel::CLUSTER_CONFIGS);
+    let own = TopicSettings::new([Setting::RetentionMs(Some(5))]).unwrap();
+    apply(&mut metadata, create("plain", 1, &[&[1]]));
+    apply(&mut metadata, create_with("own", 2, TopicKind::Records(own), &[&[1]]));
+    metadata
+}
+
+fn changes(pairs: &[(&str, &str)]) -> Vec<ConfigChange> {
+    let change = |(name, value): &(&str, &str)| {
+        if value.is_empty() { ConfigChange::delete(name) } else { ConfigChange::set(name, value) }
+    };
+    pairs.iter().map(change).collect()
+}
+
+/// An empty value deletes the config.
+fn set(broker: Option<u64>, pairs: &[(&str, &str)]) -> Command {
+    Command::AlterConfigs {
+        resource: ConfigResource::Broker(broker.map(NodeId::new)),
+        changes: changes(pairs),
+    }
+}
+
+fn file(broker: u64, pairs: &[(&str, &str)]) -> Command {
+    let values = pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+    Command::ReportConfigFile { broker: NodeId::new(broker), values }
+}
+
+fn retention(metadata: &Metadata, topic: &str) -> Option<u64> {
+    metadata.topic_configs(metadata.topic(topic).unwrap()).retention_ms()
+}
+
+/// Applies each command, and returns the retention of the topic without configs after each.
+fn retentions<const N: usize>(commands: [Command; N]) -> [Option<u64>; N] {
+    let mut metadata = with_topics();
+    commands.map(|command| {
+        apply(&mut metadata, command);
+        assert_eq!(Metadata::decode(&metadata.encode()).as_ref(), Ok(&metadata));
+        retention(&metadata, "plain")
+    })
+}
+
+#[test]
+fn old_and_new_topics_inherit_a_default_unless_they_have_their_own_value() {
+    let mut metadata = with_topics();
+    apply(&mut metadata, set(None, &[("log.retention.ms", "9"), ("message.max.bytes", "2000000")]));
+    apply(&mut metadata, create("new", 3, &[&[1]]));
+    assert_eq!(["plain", "own", "new"].map(|topic| retention(&metadata, topic)), [Some(9), Some(5), Some(9)]);
+    let configs = metadata.topic_configs(metadata.topic("new").unwrap());
+    assert!(configs.iter().any(|setting| *setting == Setting::MaxMessageBytes(2_000_000)));
+    assert_eq!((configs.values().count(), configs.own(&table::RETENTION_MS)), (0, None));
+}
+
+#[test]
+fn a_value_set_at_run_time_overrides_the_files_and_a_smaller_unit_a_larger_one() {
+    let found = retentions([
+        file(1, &[("log.retention.hours", "2")]),
+        file(1, &[("log.retention.hours", "2"), ("log.retention.minutes", "1")]),
+        set(None, &[("log.retention.hours", "-1")]),
+        set(Some(2), &[("log.retention.ms", "7")]),
+        set(Some(3), &[("log.retention.ms", "")]),
+        set(None, &[("log.retention.hours", "")]),
+        file(1, &[]),
+    ]);
+    assert_eq!(
+        found,
+        [Some(2 * HOUR_MS), Some(60_000), None, Some(7), None, Some(60_000), Some(168 * HOUR_MS)]
+    );
+}
+
+#[test]
+fn the_default_of_all_brokers_replaces_what_was_set_for_one() {
+    let found =
+        retentions([set(Some(1), &[("log.retention.ms", "7")]), set(None, &[("log.retention.ms", "8")])]);
+    assert_eq!(found, [Some(7), Some(8)]);
+}
+
+#[test]
+fn a_value_of_the_files_changes_only_once_they_agree() {
+    let found = retentions([
+        file(1, &[("log.retention.ms", "9")]),
+        file(2, &[("log.retention.ms", "9")]),
+        file(3, &[("log.retention.ms", "1")]),
+        file(1, &[("log.retention.ms", "1")]),
+        Command::DecommissionBroker { broker: NodeId::new(2) },
+    ]);
+    assert_eq!(found, [9, 9, 9, 9, 1].map(Some));
+}
+
+#[test]
+fn an_invalid_change_changes_nothing() {
+    let metadata = with_topics();
+    for (pairs, expected) in [
+        (&[("num.partitions", "2"), ("log.retention.ms", "x")][..], "a number from -1 up"),
+        (&[("min.insync.replicas", "3")], "use 1 to 2"),
+        (&[("group.max.session.timeout.ms", "5")], "at most group.max.session.timeout.ms, which is 5"),
+        (
+            &[("log.cleaner.min.compaction.lag.ms", "9"), ("log.cleaner.max.compaction.lag.ms", "8")],
+            "which is 8",
+        ),
+    ] {
+        for command in [set(None, pairs), file(1, pairs)] {
+            let Response::AlterSettings(Err(why)) = refuse(&metadata, command) else { panic!("{pairs:?}") };
+            assert!(why.to_string().contains(expected), "{why}");
+        }
+    }
+}
+
+#[test]
+fn every_cluster_config_takes_its_own_default() {
+    let metadata = with_topics();
+    for config in cluster::all() {
+        let change = ConfigChange::set(config.name, &config.default_value());
+        assert_eq!(metadata.broker_changes(None, vec![change.clone()]), Ok(vec![change]));
+    }
+    let derived = table::TOPIC_CONFIGS.iter().chain(group_table::GROUP_CONFIGS).flat_map(defaults::synonyms);
+    assert!(
+        derived.map(|(name, _)| cluster::find(name)).all(|config| config.is_some_and(defaults::contains))
+    );
+}
+
+#[test]
+fn older_nodes_never_see_a_cluster_config() {
+    let metadata = cluster_at(FeatureLevel::SHARE_GROUPS);
+    assert_eq!(set(None, &[("num.partitions", "2")]).level(), FeatureLevel::CLUSTER_CONFIGS);
+    let replacement = changes(&[("leader.replication.throttled.rate", "5"), ("num.partitions", "")]);
+    assert_eq!(metadata.broker_changes(None, replacement.clone()), Ok(replacement[..1].to_vec()));
+}
+
+#[test]
+fn groups_inherit_defaults_and_stay_within_the_bounds() {
+    let mut metadata = with_topics();
+    let lock = |value| {
+        let change = GroupChange::Configs(changes(&[("share.record.lock.duration.ms", value)]));
+        Command::ChangeGroup { name: "own".to_owned(), change }
+    };
+    let locks = |metadata: &Metadata| {
+        ["plain", "own"].map(|group| metadata.group_configs(group).lock_duration.as_secs())
+    };
+    apply(&mut metadata, lock("90000"));
+    apply(&mut metadata, set(None, &[("group.share.record.lock.duration.ms", "5000")]));
+    assert_eq!(locks(&metadata), [5, 90]);
+    apply(&mut metadata, set(None, &[("group.share.max.record.lock.duration.ms", "60000")]));
+    assert_eq!(locks(&metadata), [5, 60]);
+    assert!(matches!(refuse(&metadata, lock("61000")), Response::ChangeGroup(Err(_))));
+
+    let sessions =
+        [("group.consumer.session.timeout.ms", "4000"), ("group.consumer.heartbeat.interval.ms", "5000")];
+    apply(&mut metadata, set(None, &sessions));
+    assert_eq!(metadata.group_configs("plain").consumer_heartbeat_interval, Duration::from_secs(2));
+}
+
+/// A line for each command, and the state after them. Never change this file.
+const VERSION_10: &str = include_str!("version-10-configs.txt");
+
+#[test]
+fn the_cluster_configs_of_level_10_are_read_and_written_alike() {
+    let (mut metadata, mut written) = (with_topics(), String::new());
+    for command in [
+        file(1, &[("log.retention.hours", "2"), ("num.partitions", "3")]),
+        file(2, &[("log.retention.hours", "4")]),
+        set(None, &[("log.level", "debug")]),
+        set(Some(1), &[("log.cleanup.policy", "compact,delete")]),
+    ] {
+        let response = apply(&mut metadata, command.clone());
+        written += &format!("{} {}\n", hex(&command.encode()), hex(&response.encode()));
+    }
+    written += &format!("{}\n", hex(&metadata.encode()));
+    std::fs::write("/work/wt/base/manager/metadata/src/state/tests/version-10-configs.txt", &written)
+        .unwrap();
+    assert_eq!(written, VERSION_10);
+    assert_eq!(Metadata::decode(&metadata.encode()), Ok(metadata));
+}
