@@ -165,6 +165,8 @@ pub enum Mutant {
     M146,
     /// A new coordinator knows both the member that has left and the next owner of its partitions.
     M147,
+    /// A broker's config file overwrites the cluster configs, whatever the other files say.
+    M148,
     /// A leader confirms an accept from memory and dies. The next one delivers the record again.
     M150,
     /// A node forwards the command of a deposed leader, and it changes records behind the back of the new one.
@@ -185,13 +187,11 @@ pub enum Mutant {
     M158,
     /// A new leader finds records that wait for the dead-letter topic, and does not start to write letters.
     M159,
-    /// A broker's config file overwrites the cluster configs, whatever the other files say.
-    M180,
 }
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 84] = [
+    pub const ALL: [Mutant; 83] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -265,6 +265,7 @@ impl Mutant {
         Self::M145,
         Self::M146,
         Self::M147,
+        Self::M148,
         Self::M150,
         Self::M151,
         Self::M152,
@@ -275,7 +276,6 @@ impl Mutant {
         Self::M157,
         Self::M158,
         Self::M159,
-        Self::M180,
     ];
 
     /// Whether the bug is one of moving partitions.

@@ -236,7 +236,7 @@ impl Model for Admins {
             {
                 Command::SetReplicas { group, epoch: self.reassignments.epoch(group), replicas }.encode()
             }
-            Command::ReportConfigFile { values, .. } if self.mutant == Some(Mutant::M180) => {
+            Command::ReportConfigFile { values, .. } if self.mutant == Some(Mutant::M148) => {
                 ClusterDefault::set_at_run_time(values.values().next().map(String::as_str)).encode()
             }
             _ => command.encode(),

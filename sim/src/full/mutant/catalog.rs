@@ -502,6 +502,13 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "X16",
     ),
     info(
+        148,
+        "last config file wins",
+        "A broker's config file overwrites the cluster configs, so one outdated file shortens the retention of all topics.",
+        "KIP-226, on the precedence of configs",
+        "X6",
+    ),
+    info(
         150,
         "accept answered before its commit",
         "A leader confirms an accept from memory and dies. The next one delivers the record again.",
@@ -570,13 +577,6 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "A new leader finds records that wait for the dead-letter topic, and does not start to write letters.",
         "KIP-1191, on the archiving state",
         "X19",
-    ),
-    info(
-        180,
-        "last config file wins",
-        "A broker's config file overwrites the cluster configs, so one outdated file shortens the retention of all topics.",
-        "KIP-226, on the precedence of configs",
-        "X6",
     ),
 ];
 
