@@ -1,6 +1,11 @@
 //! DescribeProducers: the idempotent producers that a partition remembers (KIP-664). Every replica answers.
 //!
 //! A partition knows when a producer wrote only while that has an open transaction. All other timestamps are -1.
+//!
+//! No client asks again for fewer partitions, so a large response is not refused. It leaves out producers without an open
+//! transaction: the tools that ask for many partitions look for the others.
+
+use std::collections::HashSet;
 
 use broker_core::partition::HISTORY_TAG;
 use broker_core::service::{ActiveProducer, PartitionError};
@@ -28,27 +33,28 @@ pub(super) const API: Api = Api {
 const TOPIC: &[Field] =
     &[Field::new("name", Shape::Text), Field::new("partition indexes", Shape::Numbers(4))];
 
-/// How many producers a response lists before it refuses further partitions.
-const ENOUGH: usize = 50_000;
+/// How many producers without an open transaction a response lists, in equal shares for its partitions.
+const IDLE_MAX: usize = 100_000;
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DescribeProducersRequest = call.decode().await?;
     let backend = call.backend();
     let history_of = request.unknown_tagged_fields.get(&HISTORY_TAG);
     let history_of = history_of.and_then(|id| id[..].try_into().ok()).map(i64::from_be_bytes);
-    let mut listed = 0;
+    let asked: usize = request.topics.iter().map(|topic| topic.partition_indexes.len()).sum();
+    let idle_share = (IDLE_MAX / asked.max(1)).max(1);
+    let mut seen = HashSet::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         let allowed = call.authorizer().topic(Operation::Read, &topic.name);
         let is_invalid = TopicName::new(topic.name.as_str()).is_err();
-        for &partition in &topic.partition_indexes {
+        // A partition that is named again and again would let the response grow without a bound.
+        let distinct =
+            topic.partition_indexes.iter().filter(|index| seen.insert((topic.name.clone(), **index)));
+        for &partition in distinct {
             let result = PartitionResponse::default().with_partition_index(partition);
-            partitions.push(if listed >= ENOUGH {
-                result
-                    .with_error_code(ResponseError::InvalidRequest.code())
-                    .with_error_message(Some(text("the response is full: ask for fewer partitions")))
-            } else if is_invalid {
+            partitions.push(if is_invalid {
                 result.with_error_code(ResponseError::InvalidTopicException.code()).with_error_message(None)
             } else {
                 let producers = match (allowed, history_of) {
@@ -56,13 +62,22 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
                     (Ok(()), Some(id)) => Ok(backend.producer_history(topic.name.as_str(), partition, id)),
                     (Err(denied), _) => Err(denied.into()),
                 };
-                listed += producers.as_ref().map_or(0, Vec::len);
-                described(result, producers)
+                described(result, producers.map(|all| thinned(all, idle_share)))
             });
         }
         topics.push(TopicResponse::default().with_name(topic.name).with_partitions(partitions));
     }
     call.answer_of_any_size(&DescribeProducersResponse::default().with_topics(topics)).await
+}
+
+/// All producers with an open transaction, and the first `idle_max` others.
+fn thinned(mut producers: Vec<ActiveProducer>, idle_max: usize) -> Vec<ActiveProducer> {
+    let mut idle = 0;
+    producers.retain(|producer| {
+        idle += usize::from(producer.transaction.is_none());
+        producer.transaction.is_some() || idle <= idle_max
+    });
+    producers
 }
 
 fn described(
