@@ -114,6 +114,12 @@ fn share_groups_break_no_invariant_unless_they_have_a_mistake() {
     }
 }
 
+#[test]
+fn a_partition_that_believes_the_timestamps_of_its_producers_forgets_them_too_early() {
+    let (code, out) = sim(&["swarm", "--seeds", "0..200", "--mutant", "m180"]);
+    assert!(code == Some(1) && out.contains("X25"), "{out}");
+}
+
 /// The leader has 850 entries to copy, one at a time. That took longer than a fixed time for healing.
 #[test]
 fn a_long_backlog_in_a_small_window_gets_the_time_that_it_needs() {

@@ -102,10 +102,22 @@ impl<T> Participant<T> {
             && let Some((at, oldest)) = self.closed_by_age.pop_first()
         {
             self.closed.remove(&oldest);
-            self.forgotten = at;
+            self.forgotten = self.forgotten.max(at);
         }
         self.get(producer).filter(|(open, _)| *open == txn)?;
         self.open.remove(&producer).map(|(_, kept)| kept)
+    }
+
+    /// Forgets the last markers of all producer ids but these. That is always safe: it only refuses beginnings that are as old.
+    pub fn retain_markers(&mut self, is_kept: impl Fn(i64) -> bool) {
+        for (at, producer) in std::mem::take(&mut self.closed_by_age) {
+            if is_kept(producer) {
+                self.closed_by_age.insert(at, producer);
+            } else {
+                self.closed.remove(&producer);
+                self.forgotten = self.forgotten.max(at);
+            }
+        }
     }
 
     /// Whether markers and beginnings can lead to this state.

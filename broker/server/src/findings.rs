@@ -20,12 +20,15 @@ pub(crate) struct Findings {
 impl Findings {
     /// Runs each second, so no part may wait or walk over all its data.
     pub(crate) fn gather(
-        _backend: &ClusterBackend,
+        backend: &ClusterBackend,
         _port: &Port,
         _cleaner: &Cleaner,
         _gateway: &Gateway,
     ) -> Self {
         let mut findings = Self::default();
+        findings
+            .usage
+            .push(crate::replicas::retention::producer_usage(&backend.metadata(), backend.registry()));
         findings.problems.extend(findings.usage.iter().filter_map(Usage::problem));
         findings.notices.extend(findings.usage.iter().filter_map(Usage::notice));
         findings

@@ -187,11 +187,13 @@ pub enum Mutant {
     M158,
     /// A new leader finds records that wait for the dead-letter topic, and does not start to write letters.
     M159,
+    /// A partition believes the timestamps of a batch, and forgets a producer that has just written old records.
+    M180,
 }
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 83] = [
+    pub const ALL: [Mutant; 84] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -276,6 +278,7 @@ impl Mutant {
         Self::M157,
         Self::M158,
         Self::M159,
+        Self::M180,
     ];
 
     /// Whether the bug is one of moving partitions.

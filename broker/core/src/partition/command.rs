@@ -103,6 +103,40 @@ impl UseTransactions {
     }
 }
 
+/// A command that notes when batches have arrived, and forgets idle producers. It also forgets their last markers, and the
+/// leader epochs that have no record left. The answer is empty.
+///
+/// Propose it only from feature level 10 on. All times are in milliseconds, by the leader's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgeProducers {
+    /// The batches before this offset had arrived at `time_ms`.
+    pub end: Offset,
+    /// The time since 1970.
+    pub time_ms: i64,
+    /// A later batch arrives at most this long after `time_ms`, or after its own largest timestamp.
+    pub slack_ms: i64,
+    /// Producers that have not written after this time are forgotten, unless they have an open transaction.
+    pub idle_since_ms: Option<i64>,
+    /// How many producers the partition remembers from now on.
+    pub producers_max: usize,
+}
+
+impl AgeProducers {
+    /// Encodes the command.
+    pub fn to_bytes(self) -> Bytes {
+        // Numbers are written into a growing vector, which cannot fail.
+        postcard::to_allocvec(&AnyCommand::AgeProducers(self)).map(Bytes::from).unwrap_or_default()
+    }
+
+    /// Decodes the command. `None` if the bytes are anything else.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        match AnyCommand::from_bytes(bytes)? {
+            AnyCommand::AgeProducers(command) => Some(command),
+            _ => None,
+        }
+    }
+}
+
 impl Settle {
     /// The answer of the state machine if it has applied the changes. Otherwise the answer is empty.
     pub const APPLIED: &[u8] = b"applied";
@@ -130,6 +164,7 @@ pub(super) enum AnyCommand {
     BeginPass(BeginPass),
     UseTransactions(UseTransactions),
     Settle(Settle),
+    AgeProducers(AgeProducers),
 }
 
 impl AnyCommand {

@@ -26,6 +26,17 @@ impl EpochTable {
         self.starts.push((epoch, next));
     }
 
+    /// How many epochs end at or before `offset`.
+    pub(super) fn count_before(&self, offset: Offset) -> usize {
+        self.starts.partition_point(|(_, start)| *start <= offset).saturating_sub(1)
+    }
+
+    /// Forgets the epochs that end at or before `offset`.
+    pub(super) fn start_at(&mut self, offset: Offset) {
+        self.starts.drain(..self.count_before(offset));
+        self.starts.shrink_to_fit();
+    }
+
     /// Whether epochs and offsets increase. Otherwise the table does not come from a partition.
     pub(super) fn is_sound(&self) -> bool {
         self.starts.is_sorted_by(|(epoch, start), (next, next_start)| epoch < next && start < next_start)
@@ -43,7 +54,7 @@ impl EpochTable {
     }
 
     /// Finds the largest epoch that is not above `epoch`, and its end (exclusive): the start of the next epoch, or
-    /// `log_end`. `None` if `epoch` is newer than the latest one. An epoch before the first one had no records, so it ends
+    /// `log_end`. `None` if `epoch` is newer than the latest one. An epoch before the first one has no records, so it ends
     /// where the first one begins.
     pub fn end_of(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
         if self.latest()? < epoch {

@@ -6,7 +6,8 @@ use raft_net::{Body, LogMachine, Prepared};
 
 use super::step::is_step;
 use super::{
-    BeginPass, Command, Keep, PartitionMachine, Retention, Seal, Step, UseTransactions, producers_of,
+    AgeProducers, BeginPass, Command, Keep, PartitionMachine, ProducerPolicy, Retention, Seal, Step,
+    UseTransactions, producers_of,
 };
 use crate::participant::{Begin, MarkerCount};
 use crate::record::{LeaderEpoch, Offset};
@@ -69,6 +70,8 @@ impl Replica {
         let _ = (state.latest_from(Offset::new(2)), state.block_from(Offset::new(2), 1000));
         let _ = state.start_for(Retention { bytes: Some(1), ms: Some(1) }, i64::MAX);
         let view = *self.machine.watch().borrow();
+        let _ =
+            state.aging_due(ProducerPolicy { expiration_ms: 1, producers_max: 2 }, view.high_watermark, 6);
         let mut leader = state.ledger(|ledger| {
             assert!(ledger.is_sound());
             ledger.groups().for_each(|(_, group)| _ = group.progress(view.log_start..view.high_watermark));
@@ -125,6 +128,12 @@ pub fn partition(input: &[u8]) {
                 BeginPass { number: u64::from(kind / 128) + 1, limit, horizon }.to_bytes().to_vec()
             }
             3 if kind / 8 % 2 == 1 => Seal { time_ms: 5 }.to_bytes().to_vec(),
+            3 if kind / 64 % 2 == 1 => {
+                let (end, idle_since_ms) = (Offset::new(3), (kind / 128 == 1).then_some(5));
+                AgeProducers { end, time_ms: 5, slack_ms: 1, idle_since_ms, producers_max: 2 }
+                    .to_bytes()
+                    .to_vec()
+            }
             3 => Command::StartAt(Offset::new(2)).to_bytes().to_vec(),
             4 => replica.snapshot(),
             6 if kind / 8 % 2 == 1 => {

@@ -1,8 +1,9 @@
-//! Remembers the producers of deleted partitions, so that they can continue in a new topic of the same name.
+//! Remembers the producers of deleted partitions, so that they can continue in a new topic of the same name, and the last
+//! ones that partitions have forgotten for being idle.
 //!
-//! Such a producer's first batch in the new topic has a sequence above 0. So has the second batch of a new producer
-//! that has overtaken its first one, and to append that would lose the first. The history tells them apart: if all
-//! earlier batches were committed in the deleted topic, none of them is still on its way.
+//! The next batch of such a producer has a sequence above 0. So has the second batch of a new producer that has overtaken
+//! its first one, and to append that would lose the first. The history tells them apart: if all earlier batches were
+//! committed, none of them is still on its way.
 //!
 //! The history is local and in memory. Without it, a producer is accepted a few attempts later: see `early`.
 
@@ -19,6 +20,8 @@ pub const HISTORY_TAG: i32 = 10_000;
 
 /// How many producers of removed partitions a broker keeps. The partitions that were opened first are forgotten first.
 const REMOVED_PRODUCERS_MAX: usize = 100_000;
+/// How many producers a broker keeps that its partitions have forgotten. Each takes 16 bytes.
+const FORGOTTEN_PRODUCERS_MAX: usize = 50_000;
 
 /// The producers of the partitions that this process has opened, by the labels of their logs.
 #[derive(Debug, Default)]
@@ -31,12 +34,13 @@ struct Inner {
     /// Each with the value of `opened` when it was added.
     partitions: HashMap<String, Vec<(u64, Arc<SharedProducers>)>>,
     opened: u64,
+    fullest: usize,
 }
 
 impl ProducerHistory {
     /// Adds a partition. `label` is its topic and its number, with a space between them.
     pub fn track(&self, label: &str, state: &PartitionState) {
-        let Inner { partitions, opened } = &mut *self.lock();
+        let Inner { partitions, opened, .. } = &mut *self.lock();
         *opened += 1;
         partitions.entry(label.to_owned()).or_default().push((*opened, state.producers.clone()));
     }
@@ -45,17 +49,44 @@ impl ProducerHistory {
     pub fn find(&self, topic: &str, partition: i32, producer: i64) -> Vec<ActiveProducer> {
         let inner = self.lock();
         let known = inner.partitions.get(&format!("{topic} {partition}")).into_iter().flatten();
-        known.filter_map(|(_, shared)| shared.lock().table.active(ProducerId::new(producer)?)).collect()
+        let last_batch = |(_, shared): &(u64, Arc<SharedProducers>)| {
+            let (producers, producer) = (shared.lock(), ProducerId::new(producer)?);
+            producers.table.active(producer).or_else(|| producers.forgotten.find(producer))
+        };
+        known.filter_map(last_batch).collect()
     }
 
-    /// Forgets removed partitions without producers, and those beyond the limit.
+    /// The largest number of producers in one open partition, at the last [`prune`](Self::prune).
+    pub fn fullest(&self) -> usize {
+        self.lock().fullest
+    }
+
+    /// Forgets removed partitions without producers, and what is beyond the limits.
     pub fn prune(&self) {
         self.prune_to(REMOVED_PRODUCERS_MAX);
+        self.trim_forgotten(FORGOTTEN_PRODUCERS_MAX);
+        let inner = &mut *self.lock();
+        let open = inner.partitions.values().flatten().filter(|(_, shared)| !is_removed(shared));
+        inner.fullest = open.map(|(_, shared)| shared.lock().table.len()).max().unwrap_or(0);
+    }
+
+    /// Trims the partitions that have forgotten the most producers, so that a busy one does not displace the others.
+    fn trim_forgotten(&self, mut limit: usize) {
+        let inner = self.lock();
+        let all = inner.partitions.values().flatten();
+        let mut all: Vec<_> = all.map(|(_, shared)| (shared.lock().forgotten.len(), shared)).collect();
+        all.sort_unstable_by_key(|(count, _)| *count);
+        for (left, (count, shared)) in (1..=all.len()).rev().zip(all) {
+            let share = limit / left;
+            if count > share {
+                shared.lock().forgotten.keep_newest(share);
+            }
+            limit -= count.min(share);
+        }
     }
 
     fn prune_to(&self, limit: usize) {
         let partitions = &mut self.lock().partitions;
-        let is_removed = |shared: &Arc<SharedProducers>| Arc::strong_count(shared) == 1;
         let removed = partitions.values().flatten().filter(|(_, shared)| is_removed(shared));
         let mut removed: Vec<_> =
             removed.map(|(opened, shared)| (*opened, shared.lock().table.len())).collect();
@@ -76,6 +107,10 @@ impl ProducerHistory {
         // No code panics while it holds the lock.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn is_removed(shared: &Arc<SharedProducers>) -> bool {
+    Arc::strong_count(shared) == 1
 }
 
 #[cfg(test)]
@@ -105,5 +140,20 @@ mod tests {
         assert_eq!((found(0, 7), found(1, 7), found(0, 8)), (vec![1, 2, 3, 4], vec![], vec![]));
         history.prune_to(2);
         assert_eq!(found(0, 7), [1, 3, 4]);
+    }
+
+    #[test]
+    fn the_partitions_that_have_forgotten_the_most_producers_keep_fewer() {
+        let history = ProducerHistory::default();
+        let states = [2, 50, 100].map(|count| {
+            let state = PartitionState::default();
+            history.track(&format!("lines {count}"), &state);
+            let gone = |id| ActiveProducer { id, epoch: 0, last_sequence: 0, transaction: None };
+            state.producers.lock().forgotten.extend((0..count).map(gone).collect());
+            state
+        });
+        history.trim_forgotten(22);
+        assert_eq!(states.each_ref().map(|state| state.producers.lock().forgotten.len()), [2, 10, 10]);
+        assert_eq!([89, 90].map(|id| history.find("lines", 100, id).len()), [0, 1]);
     }
 }

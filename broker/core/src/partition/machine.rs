@@ -23,8 +23,9 @@ use raft_core::{LogId, LogIndex, RoleKind, SoftState, Term};
 use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};
 use tokio::sync::watch;
 
+use super::ages::Ages;
 use super::answer::{Answer, BatchRefusal};
-use super::command::AnyCommand;
+use super::command::{AgeProducers, AnyCommand};
 use super::early::{EarlyBatches, INSISTS, UNKNOWN_INSISTS};
 use super::gate::Gate;
 use super::index::BatchIndex;
@@ -64,8 +65,8 @@ pub struct PartitionMachine {
 }
 
 impl PartitionMachine {
-    /// The state machine of an empty partition. It remembers at most `producers_max` producers. All replicas must use
-    /// the same number.
+    /// The state machine of an empty partition. It remembers at most `producers_max` producers, until an
+    /// [`AgeProducers`] says otherwise. All replicas must use the same number.
     pub fn new(producers_max: usize) -> Self {
         let state = Arc::new(PartitionState::default());
         state.producers.lock().table = ProducerTable::new(producers_max);
@@ -185,8 +186,11 @@ impl PartitionMachine {
         self.first_needed.get_or_insert(batch.index);
         if let Some(numbered) = &batch.summary.numbered {
             let mut producers = self.state.producers.lock();
-            let is_pinned = |producer: ProducerId| self.state.open_transaction(producer.as_i64()).is_some();
+            let is_pinned = |producer| self.state.is_pinned(producer);
             producers.table.note(numbered, batch.summary.base_offset, batch.index, is_pinned);
+            if let Some(ages) = &mut producers.ages {
+                ages.note(batch.summary.max_timestamp);
+            }
             if !producers.expected.is_empty() {
                 producers.expected.remove(&numbered.producer);
             }
@@ -204,6 +208,17 @@ impl PartitionMachine {
             self.first_needed = self.state.start_at(self.start);
         }
         Bytes::from(self.start.to_string())
+    }
+
+    fn age_producers(&mut self, command: AgeProducers) {
+        let command = AgeProducers { end: command.end.min(self.committed_end), ..command };
+        let mut producers = self.state.producers.lock();
+        if producers.age(command, |producer| self.state.is_pinned(producer)) {
+            let is_known = |id| ProducerId::new(id).is_some_and(|id| producers.table.window(id).is_some());
+            self.state.retain_markers(is_known);
+            self.gate.rebuild();
+        }
+        self.state.forget_empty_epochs();
     }
 
     /// The producers that have written last, and all others with an open transaction.
@@ -408,6 +423,10 @@ impl LogMachine for PartitionMachine {
                     false => Ok(answer),
                 }
             }
+            Some(AnyCommand::AgeProducers(command)) => {
+                self.age_producers(command);
+                Ok(answer)
+            }
             None => {
                 self.publish();
                 Ok(answer)
@@ -422,7 +441,8 @@ impl LogMachine for PartitionMachine {
     fn snapshot(&self) -> Option<WriteState> {
         let Inner { index, epochs, start, end, seals, base, transactions, deliveries } =
             self.state.with(Inner::clone);
-        let (applied, producers) = (self.applied, self.state.producers.lock().table.store());
+        let shared = self.state.producers.lock();
+        let (applied, producers, ages) = (self.applied, shared.table.store(), shared.ages.clone());
         Some(Box::new(move |out| {
             Stored {
                 applied,
@@ -435,6 +455,7 @@ impl LogMachine for PartitionMachine {
                 base,
                 transactions,
                 deliveries,
+                ages,
             }
             .write(out)
         }))
@@ -442,8 +463,19 @@ impl LogMachine for PartitionMachine {
 
     fn restore(&mut self, state: &mut dyn io::Read) -> Result<(), CannotApply> {
         let stored = Stored::read(state).map_err(|error| CannotApply(error.to_string()))?;
-        let Stored { applied, start, end, epochs, producers, index, seals, base, transactions, deliveries } =
-            stored.ok_or_else(newer)?;
+        let Stored {
+            applied,
+            start,
+            end,
+            epochs,
+            producers,
+            index,
+            seals,
+            base,
+            transactions,
+            deliveries,
+            ages,
+        } = stored.ok_or_else(newer)?;
         let inner = Inner {
             index: BatchIndex::restore(index),
             epochs,
@@ -456,7 +488,11 @@ impl LogMachine for PartitionMachine {
         };
         (self.first_needed, self.stable) = (inner.first_needed(), inner.stable());
         (self.applied, self.start, self.committed_end) = (applied, start, end);
-        self.state.producers.lock().table.restore(producers);
+        let mut shared = self.state.producers.lock();
+        shared.table.restore(producers);
+        shared.table.limit = ages.as_ref().map(Ages::producers_max);
+        shared.ages = ages;
+        drop(shared);
         self.uncommitted.clear();
         self.in_flight.clear();
         self.early = EarlyBatches::default();

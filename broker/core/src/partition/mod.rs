@@ -11,6 +11,7 @@
 //! `read_committed` they stop earlier, at the first record of an open transaction.
 
 mod aborted;
+mod ages;
 mod answer;
 mod base;
 pub mod cleaner;
@@ -43,8 +44,9 @@ mod tests;
 mod transactions;
 mod upkeep;
 
+pub use ages::{Aging, ProducerPolicy};
 pub use answer::{Answer, BatchRefusal};
-pub use command::{BeginPass, Command, Seal, UseTransactions};
+pub use command::{AgeProducers, BeginPass, Command, Seal, UseTransactions};
 pub use epochs::EpochTable;
 pub use expiry::{Expired, Expiry};
 pub use followed::Followed;

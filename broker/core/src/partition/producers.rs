@@ -4,22 +4,24 @@
 //! The partition remembers the last [`WINDOW`] batches of each producer, because a client has at most that many in
 //! flight.
 //!
-//! If there are too many producers, the partition forgets the one whose last batch is oldest in the log. No clock is
-//! involved, so all replicas forget the same producer. One with an open transaction is never forgotten.
+//! A command of the leader forgets idle producers: see `ages`. If there are too many all the same, the partition forgets
+//! the one whose last batch is oldest in the log. One with an open transaction is never forgotten.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::ops::RangeBounds;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use raft_core::LogIndex;
 use serde::{Deserialize, Serialize};
 
+use super::ages::Ages;
 use crate::record::Offset;
 use crate::service::ActiveProducer;
 
 /// How many batches of a producer are remembered.
 pub const WINDOW: usize = 5;
 
-/// How many producers a partition remembers.
+/// How many producers a partition remembers until an [`AgeProducers`](super::AgeProducers) says otherwise.
 pub const PRODUCERS_MAX: usize = 100_000;
 
 /// The epoch of a producer that has an id, but no epoch. As in Kafka, its retries are recognised, but its sequences may have
@@ -176,7 +178,7 @@ fn next_is(expected: i32, batch: &ProducerSequence) -> Verdict {
 
 /// Whether these are producers of a partition, sorted by their last batches: each has between one and [`WINDOW`] batches.
 pub(super) fn are_sound(stored: &[(ProducerId, Window)]) -> bool {
-    let last = |(_, window): &(ProducerId, Window)| window.batches.back().map(|last| last.index);
+    let last = |(_, window): &(ProducerId, Window)| window.batches.back().map(|last| last.base_offset);
     let is_sound = |(producer, window): &(ProducerId, Window)| {
         producer.0 >= 0 && (1..=WINDOW).contains(&window.batches.len())
     };
@@ -194,8 +196,42 @@ pub(super) struct SharedProducers(Mutex<Producers>);
 #[derive(Debug, Default)]
 pub(super) struct Producers {
     pub(super) table: ProducerTable,
+    pub(super) ages: Option<Ages>,
+    /// Whether a batch has caused a first [`AgeProducers`](super::AgeProducers) on this replica.
+    pub(super) is_aging_claimed: bool,
+    pub(super) forgotten: Forgotten,
     /// The epoch and the sequence with which producers that are not in the table may begin. Not replicated.
     pub(super) expected: HashMap<ProducerId, (i16, i32)>,
+}
+
+/// The producers that this replica has forgotten for being idle. Not replicated.
+#[derive(Debug, Default)]
+pub(super) struct Forgotten {
+    /// How many there were since the replica was opened.
+    pub(super) count: usize,
+    /// The id, the epoch and the last sequence of the newest. [`ProducerHistory`](super::ProducerHistory) bounds them.
+    last: Vec<(i64, i16, i32)>,
+}
+
+impl Forgotten {
+    pub(super) fn extend(&mut self, producers: Vec<ActiveProducer>) {
+        self.count += producers.len();
+        self.last.extend(producers.iter().map(|it| (it.id, it.epoch, it.last_sequence)));
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.last.len()
+    }
+
+    pub(super) fn find(&self, producer: ProducerId) -> Option<ActiveProducer> {
+        let &(id, epoch, last_sequence) = self.last.iter().rfind(|(id, ..)| *id == producer.0)?;
+        Some(ActiveProducer { id, epoch, last_sequence, transaction: None })
+    }
+
+    pub(super) fn keep_newest(&mut self, count: usize) {
+        self.last.drain(..self.last.len().saturating_sub(count));
+        self.last.shrink_to_fit();
+    }
 }
 
 impl SharedProducers {
@@ -226,9 +262,11 @@ impl ActiveProducer {
 #[derive(Clone, Debug)]
 pub(super) struct ProducerTable {
     capacity: usize,
+    /// Replaces `capacity`, once the log has said so.
+    pub(super) limit: Option<usize>,
     windows: HashMap<ProducerId, Window>,
-    /// Producers by the log index of their last batch.
-    by_age: BTreeMap<LogIndex, ProducerId>,
+    /// Producers by the base offset of their last batch.
+    by_age: BTreeMap<Offset, ProducerId>,
 }
 
 impl Default for ProducerTable {
@@ -240,7 +278,7 @@ impl Default for ProducerTable {
 impl ProducerTable {
     /// An empty table for at most `capacity` producers, and at least one.
     pub(super) fn new(capacity: usize) -> Self {
-        Self { capacity: capacity.max(1), windows: HashMap::new(), by_age: BTreeMap::new() }
+        Self { capacity: capacity.max(1), limit: None, windows: HashMap::new(), by_age: BTreeMap::new() }
     }
 
     /// The number of producers.
@@ -256,6 +294,26 @@ impl ProducerTable {
     /// All producers, the one that has written last first.
     pub(super) fn newest(&self) -> impl Iterator<Item = ActiveProducer> {
         self.by_age.values().rev().filter_map(|producer| self.active(*producer))
+    }
+
+    /// The producers whose last batch begins at one of these offsets, oldest first.
+    pub(super) fn last_written_in(
+        &self,
+        offsets: impl RangeBounds<Offset>,
+    ) -> impl Iterator<Item = ProducerId> {
+        self.by_age.range(offsets).map(|(_, producer)| *producer)
+    }
+
+    /// Removes producers, and frees their memory. Returns what they have written last.
+    pub(super) fn forget(&mut self, producers: &[ProducerId]) -> Vec<ActiveProducer> {
+        let forgotten = producers.iter().filter_map(|producer| self.active(*producer)).collect();
+        for window in producers.iter().filter_map(|producer| self.windows.remove(producer)) {
+            if let Some(last) = window.batches.back() {
+                self.by_age.remove(&last.base_offset);
+            }
+        }
+        self.windows.shrink_to(2 * self.windows.len());
+        forgotten
     }
 
     /// The epoch and the last sequence of a producer.
@@ -274,7 +332,7 @@ impl ProducerTable {
     /// Replaces all producers by those of a snapshot.
     pub(super) fn restore(&mut self, stored: Vec<(ProducerId, Window)>) {
         let last =
-            |(producer, window): &(ProducerId, Window)| Some((window.batches.back()?.index, *producer));
+            |(producer, window): &(ProducerId, Window)| Some((window.batches.back()?.base_offset, *producer));
         self.by_age = stored.iter().filter_map(last).collect();
         self.windows = stored.into_iter().collect();
     }
@@ -292,7 +350,7 @@ impl ProducerTable {
         match self.windows.get_mut(&batch.producer) {
             Some(window) => {
                 if let Some(last) = window.batches.back() {
-                    self.by_age.remove(&last.index);
+                    self.by_age.remove(&last.base_offset);
                 }
                 window.push(batch.epoch, remembered);
             }
@@ -300,10 +358,10 @@ impl ProducerTable {
                 self.windows.insert(batch.producer, Window::opened_by(batch.epoch, remembered));
             }
         }
-        self.by_age.insert(index, batch.producer);
-        while self.windows.len() > self.capacity {
+        self.by_age.insert(base_offset, batch.producer);
+        while self.windows.len() > self.limit.unwrap_or(self.capacity) {
             let Some((&at, &oldest)) =
-                self.by_age.iter().find(|(at, producer)| **at != index && !pinned(**producer))
+                self.by_age.iter().find(|(at, producer)| **at != base_offset && !pinned(**producer))
             else {
                 break;
             };

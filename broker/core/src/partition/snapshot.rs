@@ -5,6 +5,7 @@ use std::io;
 use raft_core::LogId;
 use serde::{Deserialize, Serialize};
 
+use super::ages::Ages;
 use super::base::Base;
 use super::deliveries::Deliveries;
 use super::epochs::EpochTable;
@@ -25,6 +26,8 @@ const FORMAT_WITH_BASE: u8 = 3;
 const FORMAT_WITH_TRANSACTIONS: u8 = 4;
 /// The format after a [`Settle`](crate::share::Settle): those three follow, each optional, and then the deliveries.
 const FORMAT_WITH_DELIVERIES: u8 = 5;
+/// The format after [`AgeProducers`](super::AgeProducers): those four follow, each optional, and then the ages.
+const FORMAT_WITH_AGES: u8 = 6;
 
 /// The state after the entry `applied`.
 #[derive(Debug, Serialize, Deserialize)]
@@ -44,11 +47,17 @@ pub(super) struct Stored {
     pub(super) transactions: Option<Transactions>,
     #[serde(skip)]
     pub(super) deliveries: Option<Deliveries>,
+    #[serde(skip)]
+    pub(super) ages: Option<Ages>,
 }
 
 impl Stored {
     pub(super) fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
         let written = match (&self.seals, &self.base, &self.transactions) {
+            (seals, base, transactions) if self.ages.is_some() => postcard::to_io(
+                &(FORMAT_WITH_AGES, self, seals, base, transactions, &self.deliveries, &self.ages),
+                out,
+            ),
             (seals, base, transactions) if self.deliveries.is_some() => postcard::to_io(
                 &(FORMAT_WITH_DELIVERIES, self, seals, base, transactions, &self.deliveries),
                 out,
@@ -90,6 +99,16 @@ impl Stored {
                     Self { seals, base, transactions, deliveries, ..stored }
                 })
             }
+            Some((&FORMAT_WITH_AGES, content)) => postcard::from_bytes(content).ok().map(
+                |(stored, seals, base, transactions, deliveries, ages)| Self {
+                    seals,
+                    base,
+                    transactions,
+                    deliveries,
+                    ages,
+                    ..stored
+                },
+            ),
             _ => None,
         };
         if stored.as_ref().is_some_and(|stored| !stored.is_sound()) {
@@ -110,5 +129,6 @@ impl Stored {
             && self.base.as_ref().is_none_or(|base| base.is_sound(self.start, self.end))
             && self.transactions.as_ref().is_none_or(|transactions| transactions.is_sound(self.end))
             && self.deliveries.as_ref().is_none_or(|deliveries| deliveries.ledger.is_sound())
+            && self.ages.as_ref().is_none_or(|ages| ages.is_sound(self.end))
     }
 }

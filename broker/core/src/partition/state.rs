@@ -192,6 +192,19 @@ impl PartitionState {
         inner.stable()
     }
 
+    /// Forgets the leader epochs that have no record left.
+    pub(super) fn forget_empty_epochs(&self) {
+        let inner = &mut *self.lock();
+        inner.epochs.start_at(inner.start);
+    }
+
+    /// Forgets the last markers of all producer ids but these.
+    pub(super) fn retain_markers(&self, is_kept: impl Fn(i64) -> bool) {
+        if let Some(transactions) = &mut self.lock().transactions {
+            transactions.open.retain_markers(is_kept);
+        }
+    }
+
     /// Applies a step of a transaction.
     pub(super) fn note_step(&self, event: TxnEvent) {
         if let Some(transactions) = &mut self.lock().transactions {

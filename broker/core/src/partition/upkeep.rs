@@ -23,6 +23,8 @@ const SEALS_PER_RETENTION: u32 = 32;
 const FIRST_SEAL_BYTES: u64 = 16 << 20;
 /// How long after discarding its log a leader appends an entry. The followers have discarded theirs by then.
 const RENEW_AFTER: Duration = Duration::from_secs(10);
+/// A partition with records takes a snapshot for having forgotten this many producers, if fewer are left.
+const FORGOTTEN_PER_SNAPSHOT: usize = 1_000;
 
 /// The topic configs that matter here.
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +83,8 @@ pub struct Upkeep {
     /// The same while it is being discarded.
     discarding: Offset,
     renew_at: Option<Instant>,
+    /// How many producers the replica had forgotten when that last caused a snapshot.
+    forgotten: usize,
 }
 
 /// The records since the last roll or seal.
@@ -140,6 +144,11 @@ impl Upkeep {
         if steps.roll {
             self.segment = OpenRange { from: end, since: None };
         }
+        if self.has_shrunk(state, if view.log_start == end { 1 } else { FORGOTTEN_PER_SNAPSHOT }) {
+            // Discarding the log again takes a snapshot too, and removes the older ones.
+            (self.discarded, self.discarding) = (Offset::ZERO, Offset::ZERO);
+            steps.snapshot |= view.log_start < end;
+        }
         if view.log_start == end {
             self.block.since = None;
             steps.discard = self.discard(now, end, log);
@@ -167,6 +176,17 @@ impl Upkeep {
         while self.seen.get(1).is_some_and(|(at, _)| now.duration_since(*at) >= GRACE) {
             self.seen.pop_front();
         }
+    }
+
+    /// Whether the replica has forgotten most of its producers, and at least so many, since this last returned `true`.
+    fn has_shrunk(&mut self, state: &PartitionState, at_least: usize) -> bool {
+        let producers = state.producers.lock();
+        let gone = producers.forgotten.count.abs_diff(self.forgotten);
+        let has_shrunk = gone >= at_least && gone > producers.table.len();
+        if has_shrunk {
+            self.forgotten = producers.forgotten.count;
+        }
+        has_shrunk
     }
 
     /// Whether the log of a partition without records may still hold some.

@@ -15,6 +15,7 @@ mod participation;
 mod partitions;
 mod placement;
 mod produce;
+mod producer_ages;
 mod producer_ids;
 mod quorum;
 pub(crate) mod reassignments;

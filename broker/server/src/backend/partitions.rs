@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker_core::partition::{Command, PartitionReader, producers_of};
-use broker_core::record::{CheckedBatch, Compression, LeaderEpoch, MAX_BATCH_BYTES, Offset, RecordRules};
+use broker_core::partition::{Aging, Command, PartitionReader, producers_of};
+use broker_core::record::{
+    CheckedBatch, Compression, LeaderEpoch, MAX_BATCH_BYTES, Offset, RecordRules, now_ms,
+};
 use broker_core::service::{
     ActiveProducer, BatchRules, Leadership, PartitionError, PartitionRead, PartitionView, Partitions,
     Pending, RackBrokers, TopicKey,
@@ -117,6 +119,12 @@ impl ClusterBackend {
             if Box::pin(self.may_begin(topic, partition, batch.header(), timeout / 2)).await {
                 reader.state().admit(batch.header());
             }
+            timeout = timeout.saturating_sub(begun.elapsed());
+        }
+        let aging = reader.state().aging_before(batch.header(), now_ms);
+        if aging != Aging::Ready {
+            let begun = Instant::now();
+            Box::pin(self.age_producers(group, &reader, aging, timeout)).await?;
             timeout = timeout.saturating_sub(begun.elapsed());
         }
         self.producing.start(group, view, batch.into_bytes(), timeout, options).await

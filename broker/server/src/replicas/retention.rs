@@ -1,4 +1,5 @@
-//! Deletes old records, as the configs of their topics say, and removes their bytes from the disk.
+//! Deletes old records, as the configs of their topics say, and removes their bytes from the disk. Also lets partitions
+//! forget idle producers.
 //!
 //! The leader of a partition decides, and then proposes a command to all replicas. So they have the same first record,
 //! also after a change of leader. Each replica looks after its own files.
@@ -8,13 +9,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker_core::partition::{
-    Command, Expired, Expiry, LogBounds, PartitionReader, Periods, Retention, Seal, Upkeep,
+    Command, Expired, Expiry, LogBounds, PartitionReader, Periods, ProducerPolicy, Retention, Seal, Upkeep,
 };
 use broker_core::record::now_ms;
 use broker_core::service::PartitionRead;
 use bytes::Bytes;
 use flotilla_ops::rounds;
 use flotilla_ops::task;
+use manager_metadata::usage::Usage;
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata, Topic, TopicKind};
 use raft_core::GroupId;
 use raft_net::{NodeHandle, Outcome};
@@ -109,13 +111,14 @@ async fn observe(
     commands
 }
 
-/// The commands that delete old records.
+/// The commands that delete old records and forget idle producers.
 async fn expire(
     client: &ManagerClient,
     registry: &Registry,
     replicas: &mut Replicas,
 ) -> Vec<(GroupId, Bytes)> {
-    if due(&client.view().current(), registry, replicas).is_empty() {
+    let known = client.view().current();
+    if due(&known, registry, replicas).is_empty() && aging(&known, registry).is_empty() {
         return Vec::new();
     }
     // A broker that was away sees old settings first. They could delete what a topic keeps now.
@@ -132,7 +135,34 @@ async fn expire(
             commands.push((group, Command::StartAt(start).to_bytes()));
         }
     }
+    commands.extend(aging(&metadata, registry));
     commands
+}
+
+/// The commands that keep track of the age of producers, for the partitions that this broker leads.
+fn aging(metadata: &Metadata, registry: &Registry) -> Vec<(GroupId, Bytes)> {
+    if metadata.level() < FeatureLevel::CLUSTER_CONFIGS {
+        return Vec::new();
+    }
+    let policy = ProducerPolicy::of(metadata);
+    let due = hosted(metadata, registry).into_iter().filter_map(|Hosted { group, reader, .. }| {
+        let view = *reader.watch().borrow();
+        view.serving().ok()?;
+        Some((group, reader.state().aging_due(policy, view.high_watermark, now_ms())?.to_bytes()))
+    });
+    due.collect()
+}
+
+/// How near the fullest partition of this broker is to forgetting producers before their time.
+pub(crate) fn producer_usage(metadata: &Metadata, registry: &Registry) -> Usage {
+    Usage {
+        name: "producers_per_partition",
+        what: "remembered producers in one partition",
+        remedy: "at the limit, a new producer displaces the oldest; lower producer.id.expiration.ms, or raise \
+                 max.producers.per.partition",
+        used: registry.producers.fullest() as u64,
+        max: ProducerPolicy::of(metadata).producers_max as u64,
+    }
 }
 
 /// The partitions that this broker leads and that have old records.

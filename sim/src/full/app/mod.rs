@@ -10,6 +10,7 @@ mod faulty;
 pub(crate) mod groups;
 mod metadata;
 pub(crate) mod partition;
+mod producer_ages;
 mod reassignments;
 mod share_starts;
 pub(crate) mod shares;

@@ -3,6 +3,8 @@
 //! A producer has up to five batches in flight. It repeats the oldest one without an answer, and never gives up. So the
 //! partition must have each batch once and in order. Some answers are lost. The producer then pauses, and the leader that
 //! gets the repeated batch may have started from a snapshot meanwhile.
+//!
+//! A producer that the partition has forgotten for being idle stops.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Read;
@@ -11,8 +13,8 @@ use std::sync::atomic::Ordering;
 
 use broker_core::partition::cleaner::Policy;
 use broker_core::partition::{
-    Answer, BatchRefusal, BeginPass, Command, Keep, PRODUCERS_MAX, PartitionMachine, PartitionState, Seal,
-    WINDOW,
+    AgeProducers, Answer, BatchRefusal, BeginPass, Command, Keep, PRODUCERS_MAX, PartitionMachine,
+    PartitionState, Seal, WINDOW, producers_of,
 };
 use broker_core::record::{BatchHeader, HEADER_BYTES, MAGIC, Offset};
 use broker_core::service::{CompactionStatus, PartitionView, ProducerIdentity};
@@ -24,6 +26,7 @@ use tokio::sync::watch;
 
 use super::compaction::Ledger;
 use super::faulty::partition::{End, FaultyPartition};
+use super::producer_ages::Arrivals;
 use super::{Effect, Hosted, Model, Readers, Verdict, demand, encode};
 use crate::full::mutant::Mutant;
 use crate::invariant::Invariant;
@@ -35,6 +38,8 @@ const LOST: u64 = 5;
 const PAUSE: usize = 40;
 /// One in so many commands is a seal.
 const SEALS: u64 = 4;
+/// One in so many of the others ages the producers.
+const AGINGS: u64 = 3;
 
 /// What a partition shares with its readers.
 #[derive(Clone)]
@@ -43,19 +48,21 @@ pub(crate) struct Shared {
     pub(crate) view: watch::Receiver<PartitionView>,
 }
 
-/// The real partition. Clients see the offsets of its first and next record, retention sees its last seal, and cleaners see
-/// their progress.
+/// The real partition. Clients see the offsets of its first and next record, retention sees its last seal, cleaners see
+/// their progress, and operators its producers.
 pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
     let real = PartitionMachine::new(PRODUCERS_MAX);
     let (shared, end) = (Shared { state: real.state(), view: real.watch() }, End::default());
     let (seen, appended_end) = (shared.clone(), end.clone());
-    let view = move |_: &dyn LogMachine| {
+    let view = move |machine: &dyn LogMachine| {
         let PartitionView { log_start, mut high_watermark, .. } = *seen.view.borrow();
         if mutant == Some(Mutant::M33) {
             high_watermark = Offset::new(appended_end.load(Ordering::Relaxed));
         }
         let CompactionStatus { written_bytes, is_running, .. } = seen.state.compaction();
-        encode(&(log_start, high_watermark, seen.state.last_seal(), (written_bytes, is_running)))
+        let producers = producers_of(&machine.query(&[])).unwrap_or_default();
+        let producers: Vec<i64> = producers.iter().map(|producer| producer.id).collect();
+        encode(&((log_start, high_watermark, seen.state.last_seal(), (written_bytes, is_running)), producers))
     };
     let hosted = match mutant {
         Some(mutant @ (Mutant::M95 | Mutant::M97 | Mutant::M118 | Mutant::M153)) => {
@@ -63,7 +70,13 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
             Hosted::new(Forgetful { real, forgets, mutant }, view)
         }
         Some(
-            mutant @ (Mutant::M33 | Mutant::M35 | Mutant::M113 | Mutant::M114 | Mutant::M151 | Mutant::M152),
+            mutant @ (Mutant::M33
+            | Mutant::M35
+            | Mutant::M113
+            | Mutant::M114
+            | Mutant::M151
+            | Mutant::M152
+            | Mutant::M180),
         ) => Hosted::new(FaultyPartition { real, end, mutant, pass: 0 }, view),
         _ => Hosted::new(real, view),
     };
@@ -99,6 +112,7 @@ impl LogMachine for Forgetful {
 
     fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
         let is_forgotten = match (self.mutant, body) {
+            (Mutant::M95, Body::Command(command)) => AgeProducers::from_bytes(command).is_some(),
             (Mutant::M97, Body::Command(command)) => Seal::from_bytes(command).is_some(),
             (Mutant::M118, Body::Command(command)) => BeginPass::from_bytes(command).is_some(),
             (Mutant::M153, Body::Command(command)) => Settle::from_bytes(command).is_some(),
@@ -106,6 +120,10 @@ impl LogMachine for Forgetful {
         };
         self.forgets.apply(id, if is_forgotten { &Body::Noop } else { body })?;
         self.real.apply(id, body)
+    }
+
+    fn query(&self, query: &[u8]) -> Bytes {
+        self.real.query(query)
     }
 
     fn snapshot(&self) -> Option<WriteState> {
@@ -217,6 +235,9 @@ pub(super) struct Producers {
     ledger: Option<Ledger>,
     /// Whether the last entry was one of a cleaner.
     is_cleaning: bool,
+    arrivals: Arrivals,
+    /// Whether the partition remembers other producers than it should.
+    has_other_producers: bool,
 }
 
 impl Producers {
@@ -240,6 +261,10 @@ impl Producers {
     fn append(&mut self, batch: Batch, bytes: &Bytes, answer: &[u8]) -> Verdict {
         let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
         let next = self.next.entry(batch.producer).or_default();
+        if self.arrivals.was_forgotten(batch.producer) {
+            *next = batch.sequence;
+        }
+        self.arrivals.note(batch.producer, self.end);
         demand!(batch.sequence >= *next, "has {batch:?} twice, the second time at {}", header.base_offset);
         demand!(batch.sequence == *next, "has {batch:?}, and not all batches before it: {next} is next");
         *next += batch.records;
@@ -259,10 +284,14 @@ impl Producers {
 
 impl Model for Producers {
     fn invariant(&self) -> Invariant {
-        if self.is_cleaning { Invariant::X10 } else { Invariant::X7 }
+        match (self.has_other_producers, self.is_cleaning) {
+            (true, _) => Invariant::X25,
+            (false, true) => Invariant::X10,
+            (false, false) => Invariant::X7,
+        }
     }
 
-    /// The oldest records go, or the newest ones are sealed.
+    /// The oldest records go, the newest ones are sealed, or the producers age.
     fn command(&mut self, number: u64, rng: &mut Rng) -> Bytes {
         let offset = self.end - rng.tailed(0, 10) as i64;
         // A compacted partition must keep enough records to clean.
@@ -271,13 +300,17 @@ impl Model for Producers {
         if number.is_multiple_of(SEALS) {
             return Seal { time_ms: offset }.to_bytes();
         }
+        if number.is_multiple_of(AGINGS) {
+            return Arrivals::command(self.end, self.sent.len()).to_bytes();
+        }
         Command::StartAt(Offset::new(offset)).to_bytes()
     }
 
     fn batch(&mut self, number: u64, rng: &mut Rng) -> Bytes {
         let sent = self.sent.len();
         let ready = self.producers.iter().filter(|(_, producer)| producer.pauses_until <= sent);
-        let ready: Vec<i64> = ready.map(|(id, _)| *id).collect();
+        let ready: Vec<i64> =
+            ready.map(|(id, _)| *id).filter(|id| !self.arrivals.was_forgotten(*id)).collect();
         let new = self.producers.len() as i64;
         let id = rng.pick(&ready).copied().filter(|_| rng.chance(900)).unwrap_or(new);
         let producer = self.producers.entry(id).or_default();
@@ -299,9 +332,11 @@ impl Model for Producers {
     fn applied(&mut self, effect: &Effect) -> Verdict {
         self.is_cleaning = true;
         self.is_cleaning = self.cleaned(effect)?;
+        let aging = AgeProducers::from_bytes(&effect.change);
         match self.sent.get(&effect.number) {
             None if self.is_cleaning => {}
             Some(batch) => self.append(*batch, &effect.change, &effect.answer)?,
+            None if aging.is_some() => aging.into_iter().for_each(|command| self.arrivals.age(command)),
             None if Seal::from_bytes(&effect.change).is_some() => self.sealed = Some(Offset::new(self.end)),
             None => {
                 let Some(Command::StartAt(offset)) = Command::from_bytes(&effect.change) else {
@@ -313,7 +348,10 @@ impl Model for Producers {
         }
         let passes = self.ledger.as_ref().map(Ledger::view).unwrap_or_default();
         let bounds = (Offset::new(self.start), Offset::new(self.end), self.sealed, passes);
-        demand!(effect.view == encode(&bounds), "has other bounds than {bounds:?}");
+        demand!(effect.view.starts_with(&encode(&bounds)), "has other bounds than {bounds:?}");
+        let producers = self.arrivals.remembered();
+        self.has_other_producers = effect.view != encode(&(bounds, &producers));
+        demand!(!self.has_other_producers, "remembers other producers than {producers:?}");
         Ok(())
     }
 
@@ -327,7 +365,8 @@ impl Model for Producers {
 
     fn answered(&mut self, number: u64, answer: &[u8]) -> Verdict {
         self.is_cleaning = false;
-        let Some(batch) = self.sent.get(&number) else { return Ok(()) };
+        let batch = self.sent.get(&number).filter(|batch| !self.arrivals.was_forgotten(batch.producer));
+        let Some(batch) = batch else { return Ok(()) };
         let offset = self.offsets.get(batch);
         match Answer::from_bytes(answer) {
             Some(Answer::Appended { base_offset }) => {

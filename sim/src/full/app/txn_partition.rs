@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use broker_core::partition::cleaner::Policy;
-use broker_core::partition::{BeginPass, Command, Keep, PartitionMachine};
+use broker_core::partition::{AgeProducers, BeginPass, Command, Keep, PartitionMachine};
 use broker_core::record::{BatchHeader, ControlBatch, Offset};
 use broker_core::service::{CompactionStatus, PartitionView, ProducerIdentity};
 use bytes::Bytes;
@@ -114,12 +114,17 @@ impl Model for Consumers {
         self.invariant
     }
 
-    /// The oldest records go, even those of an open transaction.
-    fn command(&mut self, _number: u64, rng: &mut Rng) -> Bytes {
+    /// The oldest records go, even those of an open transaction. Or all producers without one are forgotten.
+    fn command(&mut self, number: u64, rng: &mut Rng) -> Bytes {
         let offset = match self.is_compacted {
             true => self.start as i64 + rng.tailed(0, 5) as i64,
             false => self.end as i64 - rng.tailed(0, 60) as i64,
         };
+        if number.is_multiple_of(3) {
+            let (end, producers_max) = (Offset::new(self.end as i64), PRODUCERS_MAX);
+            return AgeProducers { end, time_ms: 0, slack_ms: 0, idle_since_ms: Some(0), producers_max }
+                .to_bytes();
+        }
         Command::StartAt(Offset::new(offset)).to_bytes()
     }
 

@@ -578,6 +578,13 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "KIP-1191, on the archiving state",
         "X19",
     ),
+    info(
+        180,
+        "producer aged by its timestamps",
+        "A partition believes the timestamps of a batch, and forgets a producer that has just written old records.",
+        "KIP-854, on the expiration of producer ids",
+        "X25",
+    ),
 ];
 
 const fn info(

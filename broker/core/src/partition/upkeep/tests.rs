@@ -4,7 +4,7 @@ use raft_core::{LogId, RoleKind, SoftState, Term};
 use raft_net::{Body, LogMachine, Prepared};
 
 use super::*;
-use crate::partition::{Command, PartitionMachine, Retention, Seal};
+use crate::partition::{AgeProducers, Command, PartitionMachine, Retention, Seal};
 use crate::testing::sample::{self, Sample};
 
 const WEEK: u64 = 7 * 24 * 3600;
@@ -169,4 +169,21 @@ fn a_log_without_records_is_discarded_once_and_then_gets_a_second_snapshot() {
     replica.start_at(1);
     assert_eq!(replica.after(1), Steps { snapshot: true, ..Steps::default() });
     assert_eq!(replica.after(100), Steps::default());
+}
+
+#[test]
+fn an_empty_partition_discards_its_log_again_once_it_has_forgotten_its_producers() {
+    let mut replica = Replica::new(WEEK, WEEK);
+    let batch = Sample { producer: (7, 0, 0), timestamps: vec![5], ..Sample::default() };
+    replica.commit(Body::Batch(sample::batch(&batch)));
+    replica.start_at(1);
+    assert!(replica.after(1).discard);
+    replica.log.start = replica.log.applied;
+    assert!(!replica.after(1).discard);
+    let (end, idle_since_ms) = (Offset::new(1), Some(NOW_MS));
+    let forget = AgeProducers { end, time_ms: NOW_MS, slack_ms: 0, idle_since_ms, producers_max: 1 };
+    replica.commit(Body::Command(forget.to_bytes()));
+    assert!(replica.after(1).discard);
+    replica.log.start = replica.log.applied;
+    assert!(!replica.after(1).discard);
 }

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use broker_core::partition::{Answer, BatchRead, BeginPass, Keep, PartitionMachine};
+use broker_core::partition::{AgeProducers, Answer, BatchRead, BeginPass, Keep, PartitionMachine};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::ReadLimit;
 use broker_core::share::{GroupLedger, Settle, Transition};
@@ -77,6 +77,12 @@ impl LogMachine for FaultyPartition {
     fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
         match body {
             Body::Command(command) => {
+                if let Some(aging) = AgeProducers::from_bytes(command).filter(|_| self.mutant == Mutant::M180)
+                {
+                    return self
+                        .real
+                        .apply(id, &Body::Command(AgeProducers { slack_ms: 0, ..aging }.to_bytes()));
+                }
                 if let Some(settle) = Settle::from_bytes(command) {
                     return self.real.apply(id, &self.renewed(id, settle));
                 }
@@ -91,6 +97,10 @@ impl LogMachine for FaultyPartition {
             _ => {}
         }
         self.real.apply(id, body)
+    }
+
+    fn query(&self, query: &[u8]) -> Bytes {
+        self.real.query(query)
     }
 
     fn snapshot(&self) -> Option<WriteState> {
