@@ -1,10 +1,12 @@
 //! Chooses the brokers for the replicas of a new topic, and the preferred leader of each partition.
 //!
-//! The result depends only on the arguments. Replicas come first: each partition gets brokers of different racks, if
-//! there are enough, and among them those with the fewest replicas. A broker that is down is taken last, and is never a
-//! preferred leader. Then the preferred leaders are spread as evenly as the replicas allow: leadership moves along
-//! chains of partitions, until no chain makes the spread more even. Then no other choice does either (Harvey et al., "Semi-matchings for bipartite graphs and load
-//! balancing", 2006).
+//! The result depends only on the arguments. A busy topic loads the brokers that have its partitions, however many idle ones
+//! the others have. So each topic is spread by itself, and the totals of the brokers only break ties.
+//!
+//! Replicas come first: each partition gets brokers of different racks, if there are enough, and among them those with the
+//! fewest replicas. A broker that is down is taken last, and is never a preferred leader. Then the preferred leaders are
+//! spread as evenly as the replicas allow: leadership moves along chains of partitions, until no chain makes the spread more
+//! even. Then no other choice does either (Harvey et al., "Semi-matchings for bipartite graphs and load balancing", 2006).
 //!
 //! The seed decides between equal brokers. So the partitions of one broker have their other replicas on many brokers,
 //! not always on the same two.
@@ -16,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use raft_core::NodeId;
 
 use crate::state::racks::RackNumber;
-use crate::state::{BrokerId, BrokerState, MAX_REPLICAS, Metadata, Replicas, ReplicasError};
+use crate::state::{BrokerId, BrokerState, MAX_REPLICAS, Metadata, Partition, Replicas, ReplicasError};
 
 /// The most replicas that new partitions may bring a broker to. Lost copies are restored beyond it.
 pub const MAX_REPLICAS_PER_BROKER: u64 = 12_000;
@@ -28,6 +30,42 @@ pub struct Load {
     pub replicas: u64,
     /// The partitions that it should lead.
     pub leaders: u64,
+}
+
+impl Load {
+    /// What these partitions put on each broker that has any of them.
+    pub(crate) fn of<'a>(partitions: impl Iterator<Item = &'a Replicas>) -> BTreeMap<BrokerId, Self> {
+        let mut loads: BTreeMap<BrokerId, Self> = BTreeMap::new();
+        for (place, broker) in partitions.flat_map(|replicas| replicas.as_slice().iter().enumerate()) {
+            let load = loads.entry(*broker).or_default();
+            load.replicas += 1;
+            load.leaders += u64::from(place == 0);
+        }
+        loads
+    }
+}
+
+/// How many replicas or leaders a broker has. The order is that in which brokers get another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Count {
+    pub(crate) in_topic: u64,
+    pub(crate) in_total: u64,
+}
+
+impl Count {
+    pub(crate) fn plus_one(self) -> Self {
+        Self { in_topic: self.in_topic + 1, in_total: self.in_total + 1 }
+    }
+
+    pub(crate) fn minus_one(self) -> Self {
+        Self { in_topic: self.in_topic - 1, in_total: self.in_total - 1 }
+    }
+
+    /// Whether giving one to `other` makes the topic more even, or else the totals at no cost to the topic. Each such move
+    /// lowers the sum of the squared counts, in that order, so no sequence of them goes round in a circle.
+    pub(crate) fn should_give_to(self, other: Self) -> bool {
+        other.plus_one() < self
+    }
 }
 
 /// A broker that may get replicas.
@@ -107,13 +145,27 @@ pub enum PlacementError {
 ///
 /// A broker that is down gets a replica only if there are too few live ones. So a majority of each partition's replicas
 /// is live. Two replicas share a rack only if the live brokers have fewer racks than a partition has replicas. If all
-/// brokers are live, have equal loads and name no racks, their numbers of new replicas differ by at most 1, and so do
+/// brokers are live and name no racks, their numbers of new replicas differ by at most 1, and so do
 /// their numbers of new preferred leaders. With racks of equal sizes, the replicas differ by at most 2. Brokers of a
 /// small rack get more. The same arguments give the same result.
 ///
 /// # Errors
 /// See [`PlacementError`].
 pub fn place(
+    partitions: usize,
+    replicas: usize,
+    candidates: &[Candidate],
+    seed: u64,
+) -> Result<Vec<Replicas>, PlacementError> {
+    place_beside(&[], partitions, replicas, candidates, seed)
+}
+
+/// Like [`place`], for a topic that has the partitions `existing` already. The new ones even it out.
+///
+/// # Errors
+/// See [`PlacementError`].
+pub fn place_beside(
+    existing: &[Partition],
     partitions: usize,
     replicas: usize,
     candidates: &[Candidate],
@@ -134,16 +186,35 @@ pub fn place(
     if live < majority {
         return Err(PlacementError::TooFewLive { wanted: replicas, majority, live, registered });
     }
-    let mut sets = place_replicas(partitions, replicas, &brokers, seed);
+    let of_topic = Load::of(existing.iter().map(|partition| &partition.replicas));
+    let counts = |of: fn(&Load) -> u64| -> Vec<Count> {
+        let count = |it: &Candidate| Count {
+            in_topic: of_topic.get(&it.broker).map_or(0, of),
+            in_total: of(&it.load),
+        };
+        brokers.iter().map(count).collect()
+    };
+    let mut held = counts(|load| load.replicas);
+    let mut sets = place_replicas(partitions, replicas, &brokers, held.clone(), seed);
+    if check_room(&sets, &brokers).is_err() {
+        // A topic that fits only if the emptiest brokers take most of it is not refused for that.
+        held.iter_mut().for_each(|count| count.in_topic = count.in_total);
+        sets = place_replicas(partitions, replicas, &brokers, held, seed);
+    }
     check_room(&sets, &brokers)?;
-    Leaders::new(&mut sets, &brokers).level();
+    Leaders::new(&mut sets, &brokers, counts(|load| load.leaders)).level();
     let name = |set: Vec<usize>| Replicas::new(set.into_iter().map(|place| brokers[place].broker).collect());
     Ok(sets.into_iter().map(name).collect::<Result<_, _>>()?)
 }
 
 /// Chooses the brokers of each partition one by one. The result has their positions in `brokers`.
-fn place_replicas(partitions: usize, replicas: usize, brokers: &[Candidate], seed: u64) -> Vec<Vec<usize>> {
-    let mut held: Vec<u64> = brokers.iter().map(|broker| broker.load.replicas).collect();
+fn place_replicas(
+    partitions: usize,
+    replicas: usize,
+    brokers: &[Candidate],
+    mut held: Vec<Count>,
+    seed: u64,
+) -> Vec<Vec<usize>> {
     let mut sets = Vec::with_capacity(partitions);
     for partition in 0..partitions as u64 {
         let mut set: Vec<usize> = Vec::with_capacity(replicas);
@@ -158,7 +229,7 @@ fn place_replicas(partitions: usize, replicas: usize, brokers: &[Candidate], see
             set.extend(next);
         }
         for &broker in &set {
-            held[broker] += 1;
+            held[broker] = held[broker].plus_one();
         }
         sets.push(set);
     }
@@ -205,34 +276,32 @@ struct Leaders<'a> {
     sets: &'a mut [Vec<usize>],
     brokers: &'a [Candidate],
     /// For each broker: how many partitions it leads, including existing ones.
-    load: Vec<u64>,
+    load: Vec<Count>,
     /// For each broker: the partitions in `sets` that it leads.
     led: Vec<Vec<usize>>,
 }
 
 impl<'a> Leaders<'a> {
     /// Begins with the least loaded live broker of each set as its leader, which is nearly even already.
-    fn new(sets: &'a mut [Vec<usize>], brokers: &'a [Candidate]) -> Self {
-        let mut load: Vec<u64> = brokers.iter().map(|broker| broker.load.leaders).collect();
+    fn new(sets: &'a mut [Vec<usize>], brokers: &'a [Candidate], mut load: Vec<Count>) -> Self {
         let mut led = vec![Vec::new(); load.len()];
         for (partition, set) in sets.iter_mut().enumerate() {
             let live = (0..set.len()).filter(|&place| brokers[set[place]].is_live);
             if let Some(place) = live.min_by_key(|&place| load[set[place]]) {
                 set.swap(0, place);
-                load[set[0]] += 1;
+                load[set[0]] = load[set[0]].plus_one();
                 led[set[0]].push(partition);
             }
         }
         Self { sets, brokers, load, led }
     }
 
-    /// Moves leadership along chains until no chain leads from a broker to one that leads two partitions fewer.
+    /// Moves leadership along chains until no chain makes the spread more even.
     fn level(&mut self) {
-        // Each move makes the sum of the squared loads smaller, so this ends.
         while (0..self.load.len()).any(|from| self.move_from(from)) {}
     }
 
-    /// Searches for a chain from `from` to a broker that leads at least two partitions fewer, and moves leadership
+    /// Searches for a chain from `from` to a broker that should lead one of its partitions, and moves leadership
     /// along it.
     ///
     /// Example: `from` leads partition 1, which broker b holds too. Broker b leads partition 2, which broker c holds
@@ -243,7 +312,7 @@ impl<'a> Leaders<'a> {
         let mut reached_over: Vec<Option<usize>> = vec![None; self.load.len()];
         let mut queue = VecDeque::from([from]);
         while let Some(broker) = queue.pop_front() {
-            if self.load[broker] + 2 <= self.load[from] {
+            if self.load[from].should_give_to(self.load[broker]) {
                 self.move_along(from, broker, &reached_over);
                 return true;
             }
@@ -271,8 +340,8 @@ impl<'a> Leaders<'a> {
             self.led[broker].push(partition);
             broker = leader;
         }
-        self.load[from] -= 1;
-        self.load[to] += 1;
+        self.load[from] = self.load[from].minus_one();
+        self.load[to] = self.load[to].plus_one();
     }
 }
 
@@ -290,23 +359,14 @@ impl Metadata {
     /// The brokers that take new partitions, with their loads, for placement. `live` lists the nodes that are up.
     pub fn candidates(&self, live: &[NodeId]) -> Vec<Candidate> {
         let in_service = self.brokers().filter(|broker| broker.state == BrokerState::InService);
-        let mut loads: BTreeMap<BrokerId, Load> =
-            in_service.map(|broker| (broker.id(), Load::default())).collect();
-        for partition in self.topics().flat_map(|topic| &topic.partitions) {
-            for (place, broker) in partition.replicas.as_slice().iter().enumerate() {
-                if let Some(load) = loads.get_mut(broker) {
-                    load.replicas += 1;
-                    load.leaders += u64::from(place == 0);
-                }
-            }
-        }
+        let loads = Load::of(self.topics().flat_map(|topic| &topic.partitions).map(|it| &it.replicas));
         let live: BTreeSet<&NodeId> = live.iter().collect();
         let racks = self.racks();
-        let candidate = |(broker, load)| {
+        let candidate = |broker| {
             let (rack, is_live) = (racks.of(broker), live.contains(&broker));
-            Candidate { broker, load, rack, is_live }
+            Candidate { broker, load: loads.get(&broker).copied().unwrap_or_default(), rack, is_live }
         };
-        loads.into_iter().map(candidate).collect()
+        in_service.map(|broker| candidate(broker.id())).collect()
     }
 }
 
@@ -412,11 +472,14 @@ mod tests {
     }
 
     #[test]
-    fn a_new_broker_gets_the_new_partitions_until_it_holds_as_many_as_the_others() {
+    fn a_new_broker_gets_its_share_of_a_topic_and_one_more_if_any_is_left() {
         let mut brokers: Vec<_> = (1..=3).map(|id| candidate(id, Load { replicas: 6, leaders: 6 })).collect();
         brokers.push(candidate(4, Load::default()));
-        let placed = place(6, 1, &brokers, 9).unwrap();
-        assert!(placed.iter().all(|set| set.preferred_leader() == brokers[3].broker));
+        let placed = place(5, 1, &brokers, 9).unwrap();
+        assert_eq!(
+            brokers.iter().map(|it| load_after(it, &placed).replicas).collect::<Vec<_>>(),
+            [7, 7, 7, 2]
+        );
     }
 
     #[test]
@@ -462,6 +525,20 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_topic_is_even_whatever_else_the_brokers_hold(
+            loads in proptest::collection::vec((0u64..50, 0u64..50), 1..12),
+            replicas in 1usize..8, partitions in 0usize..40, seed: u64,
+        ) {
+            prop_assume!(replicas <= loads.len());
+            let load = |&(replicas, leaders): &(u64, u64)| Load { replicas, leaders };
+            let brokers: Vec<_> = (1..).zip(&loads).map(|(id, l)| candidate(id, load(l))).collect();
+            let placed = place(partitions, replicas, &brokers, seed).unwrap();
+            let loads: Vec<Load> = equal(loads.len() as u64).iter().map(|b| load_after(b, &placed)).collect();
+            prop_assert!(spread(loads.iter().map(|l| l.replicas)) <= 1, "{:?}", loads);
+            prop_assert!(spread(loads.iter().map(|l| l.leaders)) <= 1, "{:?}", loads);
+        }
+
         #[test]
         fn equal_brokers_differ_by_at_most_one_replica_and_one_leader(
             brokers in 1u64..12, replicas in 1usize..8, partitions in 0usize..60, seed: u64,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_core::service::{CreatedTopic, Intent, NewTopic, TopicError, TopicInfo, parse_assignment};
 use manager_metadata::client::RequestError;
-use manager_metadata::placement::{check_total_room, place};
+use manager_metadata::placement::{check_total_room, place, place_beside};
 use manager_metadata::{
     DeleteTopicRefused, FeatureLevel, InternalTopic, MAX_PARTITIONS_PER_TOPIC, ManagerClient, NewGroups,
     PartitionId, TopicKind, TopicName, TopicRef, TopicSettings,
@@ -205,7 +205,8 @@ impl TopicChanges {
             placed
         } else {
             let (seed, _) = topic.id.as_uuid().as_u64_pair();
-            place(
+            place_beside(
+                &topic.partitions,
                 added,
                 factors.max().unwrap_or(1),
                 &metadata.candidates(&live),

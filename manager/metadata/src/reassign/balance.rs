@@ -1,5 +1,7 @@
 //! Spreads replicas and preferred leaders evenly over the brokers, for example after one has joined. No I/O, no clock.
 //!
+//! As in [`placement`](crate::placement), each topic is spread first, and no move for the totals makes a topic less even.
+//!
 //! This happens only while all brokers are there and none is draining, because each move copies a whole partition. Pinned
 //! partitions count as load, but stay where their user put them.
 
@@ -9,8 +11,8 @@ use raft_core::GroupId;
 
 use super::plan::{Move, Situation, exchange};
 use super::targets::{Aim, Targets};
-use crate::placement::{Candidate, Load};
-use crate::state::{BrokerId, Partition, Replicas};
+use crate::placement::{Candidate, Count, Load};
+use crate::state::{BrokerId, Partition, Replicas, Topic};
 
 /// The same brokers in another order, so that another one leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,11 +35,14 @@ pub(super) enum Class {
 }
 
 impl Situation<'_> {
-    /// The partitions of a class that may move.
-    fn partitions(&self, class: Class) -> impl Iterator<Item = &Partition> {
+    fn topics(&self, class: Class) -> impl Iterator<Item = &Topic> {
         let coordinators = class == Class::Coordinators;
-        let topics = self.metadata.topics().filter(move |it| it.kind.is_internal() == coordinators);
-        topics.flat_map(|topic| &topic.partitions).filter(|Partition { group, .. }| {
+        self.metadata.topics().map(|topic| &**topic).filter(move |it| it.kind.is_internal() == coordinators)
+    }
+
+    /// The partitions of a topic that may move.
+    fn partitions<'a>(&self, topic: &'a Topic) -> impl Iterator<Item = &'a Partition> {
+        topic.partitions.iter().filter(|Partition { group, .. }| {
             !self.moving.contains_key(group)
                 && !self.stuck.contains_key(group)
                 && !self.metadata.is_pinned(*group)
@@ -56,53 +61,90 @@ impl Situation<'_> {
         brokers.iter().map(|candidate| Candidate { load: load(candidate.broker), ..*candidate }).collect()
     }
 
-    /// Moves replicas away from racks with another replica of their partition, and then from the fullest brokers to the
-    /// emptiest ones, at most `room` of them. Differences of less than a tenth stay as they are.
+    /// Moves replicas away from racks with another replica of their partition, then from the brokers with the most of their
+    /// topic, and then from the fullest brokers, at most `room` of them. Differences of less than a tenth stay as they are.
     ///
-    /// No move brings more replicas into one rack, and each makes something more even. So this ends.
+    /// Each move makes one of these three more even, and none that comes before it less so. So this ends.
     pub(super) fn level_replicas(&self, class: Class, room: usize, mut targets: Targets) -> Vec<Move> {
         let mut moves: BTreeMap<GroupId, Move> = BTreeMap::new();
-        for aim in [Aim::Racks, Aim::Loads] {
+        for aim in [Aim::Racks, Aim::Topic, Aim::Loads] {
             let mut goes_on = targets.may_improve(aim);
-            for partition in self.partitions(class).filter(|it| !self.postponed.contains(&it.group)) {
+            for topic in self.topics(class) {
                 if !goes_on || moves.len() >= room {
                     break;
                 }
-                let Partition { group, epoch, replicas, .. } = partition;
-                if moves.contains_key(group) {
-                    continue;
-                }
-                let Some((from, to)) = targets.improve(partition, aim) else { continue };
-                let Some(changed) = exchange(replicas, from, to) else { continue };
-                targets.moved(from, to, replicas.preferred_leader() == from);
-                moves.insert(*group, Move { group: *group, epoch: *epoch, from, to, replicas: changed });
-                goes_on = targets.may_improve(aim);
+                let before = moves.len();
+                self.level_topic(topic, aim, room, &mut targets, &mut moves);
+                goes_on = moves.len() == before || targets.may_improve(aim);
             }
         }
         moves.into_values().collect()
     }
 
-    /// Lets other replicas lead partitions of brokers that should lead too many, at most `room` partitions.
-    pub(super) fn level_leaders(&self, class: Class, room: usize, brokers: &[Candidate]) -> Vec<Reorder> {
-        let mut leaders: BTreeMap<BrokerId, u64> =
-            brokers.iter().map(|broker| (broker.broker, broker.load.leaders)).collect();
-        let mut orders = Vec::new();
-        for partition in self.partitions(class).filter(|it| !self.keep_leader.contains(&it.group)) {
-            if orders.len() >= room {
-                break;
-            }
-            let [first, others @ ..] = partition.replicas.as_slice() else { continue };
-            let next = others.iter().filter_map(|id| Some((*leaders.get(id)?, *id))).min();
-            let (Some(most), Some((least, next))) = (leaders.get(first).copied(), next) else { continue };
-            if most <= least + 1 {
+    fn level_topic(
+        &self,
+        topic: &Topic,
+        aim: Aim,
+        room: usize,
+        targets: &mut Targets,
+        moves: &mut BTreeMap<GroupId, Move>,
+    ) {
+        let planned =
+            topic.partitions.iter().map(|it| moves.get(&it.group).map_or(&it.replicas, |it| &it.replicas));
+        let mut in_topic = Load::of(planned);
+        let mut of_topic = match aim {
+            Aim::Topic if targets.is_spread(&in_topic) => return,
+            Aim::Topic => Some(targets.within(&in_topic)),
+            Aim::Racks | Aim::Loads => None,
+        };
+        for partition in self.partitions(topic).filter(|it| !self.postponed.contains(&it.group)) {
+            let Partition { group, epoch, replicas, .. } = partition;
+            if moves.len() >= room || moves.contains_key(group) {
                 continue;
             }
-            let (first, mut order) = (*first, partition.replicas.as_slice().to_vec());
-            order.retain(|id| *id != next);
-            order.insert(0, next);
-            let Ok(replicas) = Replicas::new(order) else { continue };
-            leaders.extend([(next, least + 1), (first, most - 1)]);
-            orders.push(Reorder { group: partition.group, epoch: partition.epoch, replicas });
+            let held = |broker| in_topic.get(&broker).map_or(0, |load| load.replicas);
+            let keeps_even = |from, to| held(to) < held(from);
+            let chosen = of_topic.as_ref().unwrap_or(targets).improve(partition, aim, keeps_even);
+            let Some((from, to)) = chosen else { continue };
+            let Some(changed) = exchange(replicas, from, to) else { continue };
+            targets.moved(from, to);
+            of_topic.iter_mut().for_each(|targets| targets.moved(from, to));
+            in_topic.entry(from).or_default().replicas -= 1;
+            in_topic.entry(to).or_default().replicas += 1;
+            moves.insert(*group, Move { group: *group, epoch: *epoch, from, to, replicas: changed });
+        }
+    }
+
+    /// Lets other replicas lead partitions of brokers that should lead too many, at most `room` partitions.
+    pub(super) fn level_leaders(&self, class: Class, room: usize, brokers: &[Candidate]) -> Vec<Reorder> {
+        let mut totals: BTreeMap<BrokerId, u64> =
+            brokers.iter().map(|broker| (broker.broker, broker.load.leaders)).collect();
+        let mut orders = Vec::new();
+        for topic in self.topics(class) {
+            let mut in_topic = Load::of(topic.partitions.iter().map(|partition| &partition.replicas));
+            for partition in self.partitions(topic).filter(|it| !self.keep_leader.contains(&it.group)) {
+                if orders.len() >= room {
+                    return orders;
+                }
+                let count = |id: &BrokerId| {
+                    Some((Count { in_topic: in_topic.get(id)?.leaders, in_total: *totals.get(id)? }, *id))
+                };
+                let [first, others @ ..] = partition.replicas.as_slice() else { continue };
+                let both = count(first).zip(others.iter().filter_map(count).min());
+                let Some(((most, first), (least, next))) = both else { continue };
+                if !most.should_give_to(least) {
+                    continue;
+                }
+                let mut order = partition.replicas.as_slice().to_vec();
+                order.retain(|id| *id != next);
+                order.insert(0, next);
+                let Ok(replicas) = Replicas::new(order) else { continue };
+                for (broker, count) in [(first, most.minus_one()), (next, least.plus_one())] {
+                    in_topic.entry(broker).or_default().leaders = count.in_topic;
+                    totals.insert(broker, count.in_total);
+                }
+                orders.push(Reorder { group: partition.group, epoch: partition.epoch, replicas });
+            }
         }
         orders
     }

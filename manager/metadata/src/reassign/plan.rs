@@ -151,7 +151,7 @@ impl Situation<'_> {
             }
             if plan.moves.len() < room && !targets.is_busy(to) && !self.postponed.contains(&partition.group) {
                 let Some(replicas) = exchange(&partition.replicas, from, to) else { continue };
-                targets.moved(from, to, false);
+                targets.moved(from, to);
                 plan.moves.push(Move { group: partition.group, epoch: partition.epoch, from, to, replicas });
             }
         }

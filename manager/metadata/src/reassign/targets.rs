@@ -3,16 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::plan::COPIES_AT_ONCE;
-use crate::placement::{Candidate, Load};
+use crate::placement::{Candidate, Count, Load};
 use crate::state::racks::{RackNumber, Racks};
 use crate::state::{BrokerId, Partition, Replicas};
 
 /// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct Targets {
-    loads: BTreeMap<BrokerId, Load>,
+    /// The replicas of each broker. Unless this is [`within`](Self::within) a topic, all count as one topic.
+    loads: BTreeMap<BrokerId, Count>,
     /// The brokers of each rack, those with the fewest replicas first. `None` has those that name no rack.
-    by_rack: BTreeMap<Option<RackNumber>, BTreeSet<(u64, BrokerId)>>,
+    by_rack: BTreeMap<Option<RackNumber>, BTreeSet<(Count, BrokerId)>>,
     /// Also of brokers that take nothing.
     racks: Racks,
     /// How many copies each broker is getting.
@@ -26,6 +27,8 @@ pub(super) struct Targets {
 pub(super) enum Aim {
     /// Fewer replicas of the partition share a rack.
     Racks,
+    /// The replicas of the partition's topic are spread more evenly.
+    Topic,
     /// The numbers of replicas on the brokers become more even.
     Loads,
 }
@@ -35,14 +38,34 @@ impl Targets {
     pub(super) fn new(brokers: &[Candidate], racks: Racks, copying: impl Iterator<Item = BrokerId>) -> Self {
         let mut copies = BTreeMap::new();
         copying.for_each(|broker| *copies.entry(broker).or_default() += 1);
+        let count =
+            |it: &Candidate| (it.broker, Count { in_topic: it.load.replicas, in_total: it.load.replicas });
+        Self::with_loads(brokers.iter().map(count).collect(), racks, copies)
+    }
+
+    /// The same brokers, ordered by the replicas of one topic first.
+    pub(super) fn within(&self, topic: &BTreeMap<BrokerId, Load>) -> Self {
+        let loads = self.loads.iter().map(|(broker, count)| {
+            (*broker, Count { in_topic: topic.get(broker).map_or(0, |load| load.replicas), ..*count })
+        });
+        Self::with_loads(loads.collect(), self.racks.clone(), self.copies.clone())
+    }
+
+    fn with_loads(loads: BTreeMap<BrokerId, Count>, racks: Racks, copies: BTreeMap<BrokerId, usize>) -> Self {
         let mut by_rack: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-        for Candidate { broker, load, .. } in brokers {
-            by_rack.entry(racks.of(*broker)).or_default().insert((load.replicas, *broker));
+        for (broker, count) in &loads {
+            by_rack.entry(racks.of(*broker)).or_default().insert((*count, *broker));
         }
-        let replicas: u64 = brokers.iter().map(|broker| broker.load.replicas).sum();
-        let share = replicas / brokers.len().max(1) as u64;
-        let loads = brokers.iter().map(|broker| (broker.broker, broker.load)).collect();
+        let share = loads.values().map(|count| count.in_topic).sum::<u64>() / loads.len().max(1) as u64;
         Self { loads, by_rack, racks, copies, share }
+    }
+
+    /// Whether the replicas of a topic are as even as is worth a copy. The cost does not depend on the number of brokers.
+    pub(super) fn is_spread(&self, topic: &BTreeMap<BrokerId, Load>) -> bool {
+        let held =
+            || topic.iter().filter(|(broker, _)| self.contains(**broker)).map(|(_, load)| load.replicas);
+        let least = held().min().filter(|_| held().count() == self.loads.len());
+        is_even(held().max().unwrap_or(0), least.unwrap_or(0))
     }
 
     /// Whether this broker is live and can take replicas.
@@ -73,26 +96,20 @@ impl Targets {
         self.racks.count(self.racks.of(broker), others(replicas, from))
     }
 
-    /// Counts a replica, and the leadership of its partition if it has that, for another broker, which is getting the copy.
-    pub(super) fn moved(&mut self, from: BrokerId, to: BrokerId, leads: bool) {
-        self.change(from, |load| {
-            load.replicas -= 1;
-            load.leaders -= u64::from(leads);
-        });
-        self.change(to, |load| {
-            load.replicas += 1;
-            load.leaders += u64::from(leads);
-        });
+    /// Counts a replica for another broker, which is getting the copy.
+    pub(super) fn moved(&mut self, from: BrokerId, to: BrokerId) {
+        self.change(from, Count::minus_one);
+        self.change(to, Count::plus_one);
         *self.copies.entry(to).or_default() += 1;
     }
 
     /// A broker that takes nothing is not counted.
-    fn change(&mut self, broker: BrokerId, change: impl FnOnce(&mut Load)) {
+    fn change(&mut self, broker: BrokerId, change: impl FnOnce(Count) -> Count) {
         let Some(load) = self.loads.get_mut(&broker) else { return };
         let brokers = self.by_rack.entry(self.racks.of(broker)).or_default();
-        brokers.remove(&(load.replicas, broker));
-        change(load);
-        brokers.insert((load.replicas, broker));
+        brokers.remove(&(*load, broker));
+        *load = change(*load);
+        brokers.insert((*load, broker));
     }
 
     /// Whether any move can have this aim. If not, there is no need to look at the partitions, of which there may be
@@ -101,20 +118,26 @@ impl Targets {
         match aim {
             // While an operator names the racks of one broker after another, the others may be in any rack.
             Aim::Racks => !self.by_rack.contains_key(&None),
+            Aim::Topic => true,
             Aim::Loads => {
-                let most = self.loads.values().map(|load| load.replicas).max().unwrap_or(0);
+                let most = self.loads.values().map(|load| load.in_total).max().unwrap_or(0);
                 let mut free = self.loads.iter().filter(|(broker, _)| !self.is_busy(**broker));
-                free.any(|(_, load)| !is_even(most, load.replicas))
+                free.any(|(_, load)| !is_even(most, load.in_total))
             }
         }
     }
 
     /// The broker that should give its replica of a partition away, and the one that should get it. `None` if the partition
-    /// should stay as it is.
-    pub(super) fn improve(&self, partition: &Partition, aim: Aim) -> Option<(BrokerId, BrokerId)> {
+    /// should stay as it is. Only racks are worth a move that `keeps_even` refuses.
+    pub(super) fn improve(
+        &self,
+        partition: &Partition,
+        aim: Aim,
+        keeps_even: impl Fn(BrokerId, BrokerId) -> bool,
+    ) -> Option<(BrokerId, BrokerId)> {
         let brokers = partition.replicas.as_slice();
         let neighbours = |broker, from| self.neighbours(&partition.replicas, from, broker);
-        let loads = brokers.iter().filter_map(|broker| Some((self.loads.get(broker)?.replicas, *broker)));
+        let loads = brokers.iter().filter_map(|broker| Some((*self.loads.get(broker)?, *broker)));
         let target = |from| self.find(&partition.replicas, from).filter(|to| !self.is_busy(*to));
         match aim {
             Aim::Racks if !self.racks.share(brokers) => None,
@@ -123,9 +146,9 @@ impl Targets {
                 target(from).filter(|to| neighbours(*to, from) < neighbours(from, from)).map(|to| (from, to))
             }
             // The fullest broker may be alone in its rack, so that no other can take its replica.
-            Aim::Loads => {
+            Aim::Topic | Aim::Loads => {
                 let moves = loads.filter_map(|(load, from)| {
-                    let to = self.level_to(load, from, target)?;
+                    let to = self.level_to(load.in_topic, from, target).filter(|to| keeps_even(from, *to))?;
                     (neighbours(to, from) <= neighbours(from, from)).then_some((load, from, to))
                 });
                 moves.max().map(|(_, from, to)| (from, to))
@@ -146,7 +169,7 @@ impl Targets {
             return None;
         }
         let to = target(from).filter(|to| has_more || self.racks.of(*to) == rack)?;
-        (!is_even(load, self.loads.get(&to)?.replicas)).then_some(to)
+        (!is_even(load, self.loads.get(&to)?.in_topic)).then_some(to)
     }
 }
 

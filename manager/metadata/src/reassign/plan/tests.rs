@@ -5,6 +5,7 @@ use raft_core::{DiskId, LogIndex, ReplicaId, RoleKind, Term};
 use raft_net::{HostPort, Progress};
 
 use super::*;
+use crate::placement::{Load, place_beside};
 use crate::reassign::tracker::{Leader, MoveTracker};
 use crate::state::{
     AssignmentChange, BrokerRegistration, CONSUMER_OFFSETS, Command, FeatureLevel, TopicId, TopicKind,
@@ -337,6 +338,49 @@ fn a_new_broker_gets_its_share_of_replicas_and_leaders() {
     assert_eq!(loads(&metadata), [(9, 3); 4]);
 }
 
+fn add_topic(metadata: &mut Metadata, number: usize, partitions: &[Vec<u64>]) {
+    let partitions: Vec<_> = partitions.iter().map(Vec::as_slice).collect();
+    let kind = TopicKind::Records(TopicSettings::default());
+    apply(metadata, create_with(&format!("t{number}"), number as u128 + 1, kind, &partitions));
+}
+
+/// The same as [`loads`] for one topic.
+fn loads_in(metadata: &Metadata, topic: &str) -> Vec<(u64, u64)> {
+    let loads = Load::of(metadata.topic(topic).unwrap().partitions.iter().map(|it| &it.replicas));
+    let load = |broker| loads.get(&broker).map_or((0, 0), |load| (load.replicas, load.leaders));
+    metadata.brokers().map(|broker| load(broker.id())).collect()
+}
+
+#[test]
+fn topics_are_spread_although_the_totals_are_even() {
+    let mut metadata = cluster(4, &[&[1, 2][..]; 4]);
+    add_topic(&mut metadata, 0, &vec![vec![3, 4]; 4]);
+    level(&mut metadata);
+    assert_eq!(["lines", "t0"].map(|topic| loads_in(&metadata, topic)), [[(2, 1); 4]; 2]);
+}
+
+#[test]
+fn an_even_topic_does_not_make_up_for_pinned_partitions() {
+    let mut metadata = cluster(3, &[&[1][..]; 9]);
+    for partition in &metadata.clone().topic("lines").unwrap().partitions {
+        let (group, replicas) = (partition.group, partition.replicas.clone());
+        apply(&mut metadata, Command::Assign(AssignmentChange::Reassign { group, replicas }));
+    }
+    add_topic(&mut metadata, 0, &[vec![1, 2], vec![2, 3], vec![3, 1]]);
+    assert_eq!(plan(&metadata, &away(&[])), Plan::default());
+}
+
+#[test]
+fn added_partitions_even_out_their_topic() {
+    let mut metadata = cluster(3, &[&[1][..], &[1], &[2]]);
+    add_topic(&mut metadata, 0, &vec![vec![3]; 20]);
+    let (existing, live) = (&metadata.topic("lines").unwrap().partitions, [1, 2, 3].map(node));
+    let placed = place_beside(existing, 3, 1, &metadata.candidates(&live), 0).unwrap();
+    let mut added: Vec<u64> = placed.iter().flat_map(ids).collect();
+    added.sort_unstable();
+    assert_eq!(added, [2, 3, 3]);
+}
+
 fn offsets(metadata: &Metadata) -> Vec<Vec<u64>> {
     metadata.topic(CONSUMER_OFFSETS).unwrap().partitions.iter().map(|it| ids(&it.replicas)).collect()
 }
@@ -483,6 +527,25 @@ proptest! {
         let replicas: Vec<u64> = loads(&metadata).iter().map(|load| load.0).collect();
         let (least, most) = (*replicas.iter().min().unwrap(), *replicas.iter().max().unwrap());
         prop_assert!(most <= least + 1 + least / 10, "{replicas:?}");
+    }
+
+    #[test]
+    fn levelling_of_several_topics_ends_and_without_racks_each_is_even(
+        brokers in 2..7u64,
+        racks in proptest::option::of(1..4u64),
+        topics in proptest::collection::vec(proptest::collection::vec((0..7u64, 1..=3u64), 1..12), 1..6),
+    ) {
+        let named: Vec<_> = (0..brokers).map(|broker| racks.map(|racks| broker % racks)).collect();
+        let mut metadata = in_racks(&named, &[&[1]]);
+        for (number, drawn) in topics.iter().enumerate() {
+            add_topic(&mut metadata, number, &sets(brokers, drawn));
+        }
+        level(&mut metadata);
+        let each = (0..topics.len()).map(|number| loads_in(&metadata, &format!("t{number}")));
+        for loads in each.chain([loads(&metadata)]).filter(|_| racks.is_none()) {
+            let (least, most) = (loads.iter().min().unwrap().0, loads.iter().max().unwrap().0);
+            prop_assert!(most <= least + 1 + least / 10, "{loads:?}");
+        }
     }
 
     #[test]
