@@ -118,8 +118,8 @@ pub trait Admin: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Waits until the preferred broker leads each of these partitions, but at most `timeout`. Leaders hand partitions over
-    /// by themselves, some seconds after the preferred broker is ready. Does not wait for one that is away or draining.
+    /// Asks the leaders of these partitions to hand them over, and waits until the preferred broker leads each, but at most
+    /// `timeout`. Does not wait for one that is away or draining.
     async fn wait_for_preferred_leaders(&self, partitions: &[(Arc<str>, i32)], timeout: Duration);
 
     /// The data directory, as it is now.

@@ -1,7 +1,8 @@
-//! ElectLeaders: waits until the preferred brokers lead partitions (KIP-183, KIP-460).
+//! ElectLeaders: lets the preferred brokers lead partitions (KIP-183, KIP-460).
 //!
-//! Leaders hand partitions over by themselves once the preferred broker is ready. So this request only waits for that, and
-//! not for brokers that are away or draining. A broker without all records can never be elected (an unclean election).
+//! Leaders hand partitions over by themselves, some seconds after the preferred broker is ready. This request makes them do so
+//! at once. It does not wait for brokers that are away or draining. A broker without all records can never be elected (an
+//! unclean election).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -18,7 +18,7 @@ use raft_net::IncomingCall;
 use tokio::task::JoinSet;
 
 use super::partitions::Usage;
-use super::{ClusterBackend, forward};
+use super::{ClusterBackend, forward, placement};
 
 /// How long a participant waits for the coordinator, which may wait a second for the last markers.
 const JOIN_TIME: Duration = Duration::from_secs(3);
@@ -41,6 +41,10 @@ impl ClusterBackend {
     async fn serve_call(self: Arc<Self>, call: IncomingCall) {
         if call.request().first() == Some(&forward::PART) {
             let response = Box::pin(self.take_part(call.caller(), call.request())).await;
+            return self.handle().respond(call, response).await;
+        }
+        if call.request().first() == Some(&placement::HAND_OVER) {
+            let response = Box::pin(placement::hand_over_here(&self.client, call.request())).await;
             return self.handle().respond(call, response).await;
         }
         let response = match Call::from_bytes(call.request()) {

@@ -1,45 +1,90 @@
-//! Waits for the preferred leaders of partitions.
+//! Lets the preferred leaders of partitions take over at once, for ElectLeaders.
+//!
+//! Only a partition's leader can hand it over, so the broker that has the request calls each leader.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use manager_metadata::{ManagerClient, Metadata, PartitionId};
-use raft_core::NodeId;
+use bytes::Bytes;
+use flotilla_ops::task;
+use manager_metadata::{FeatureLevel, ManagerClient, Metadata, PartitionId};
+use raft_core::{GroupId, NodeId};
+use tokio::task::JoinSet;
 
 use crate::leaders;
-use crate::replicas::balance::is_draining;
+use crate::replicas::balance::{hand_over_now, is_draining};
 
-/// How often to look who leads, at most.
+/// The first byte of a call that asks a leader to hand partitions over. Their Raft groups follow. The response is empty.
+pub(super) const HAND_OVER: u8 = 80;
+/// So many groups fit into a call. The next one has the rest.
+const GROUPS_PER_CALL: usize = 10_000;
+/// How long a leader, or the managers, may take to answer.
+const ANSWER_TIME: Duration = Duration::from_secs(2);
+/// How long to wait before the next look at who leads.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// See [`Placement::wait_for_preferred_leaders`](broker_core::service::Placement::wait_for_preferred_leaders).
+/// See [`Admin::wait_for_preferred_leaders`](broker_core::service::Admin::wait_for_preferred_leaders).
 pub(super) async fn wait_for_preferred_leaders(
     client: &ManagerClient,
     partitions: &[(Arc<str>, i32)],
     timeout: Duration,
 ) {
-    let handle = client.handle();
-    let mut changes = handle.changes();
-    let is_over = || {
-        let (metadata, live) = (client.view().current(), leaders::live(handle));
-        partitions.iter().all(|(topic, partition)| {
-            let number = PartitionId::from_kafka(*partition);
-            let known = metadata.topic(topic).zip(number).and_then(|(topic, number)| topic.partition(number));
-            known.is_none_or(|partition| {
-                let preferred = partition.replicas.preferred_leader();
-                let leader = leaders::leader(handle, partition, &live);
-                leader.is_some_and(|(leader, _)| leader == preferred)
-                    || !can_lead(&metadata, &live, preferred)
-            })
-        })
-    };
-    let waiting = async {
-        while !is_over() && changes.changed().await.is_ok() {
-            // Each commit is a change, too.
+    let electing = async {
+        // The client may just have changed the order of the replicas through another broker.
+        let _ = client.with_timeout(ANSWER_TIME).read_current().await;
+        loop {
+            let misled = misled(client, partitions);
+            if misled.is_empty() {
+                return;
+            }
+            let mut asking = JoinSet::new();
+            for (leader, groups) in misled.into_iter().filter_map(|(leader, groups)| Some((leader?, groups)))
+            {
+                asking.spawn(task::named("elections", ask(client.clone(), leader, groups)));
+            }
+            while asking.join_next().await.is_some() {}
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
     };
-    let _ = tokio::time::timeout(timeout, waiting).await;
+    let _ = tokio::time::timeout(timeout, electing).await;
+}
+
+/// The partitions whose preferred broker could lead and does not, by their present leader.
+fn misled(client: &ManagerClient, partitions: &[(Arc<str>, i32)]) -> BTreeMap<Option<NodeId>, Vec<GroupId>> {
+    let (metadata, live) = (client.view().current(), leaders::live(client.handle()));
+    let find = |(topic, number): &(Arc<str>, i32)| {
+        metadata.topic(topic)?.partition(PartitionId::from_kafka(*number)?)
+    };
+    let mut misled: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for partition in partitions.iter().filter_map(find) {
+        let preferred = partition.replicas.preferred_leader();
+        let leader = leaders::leader(client.handle(), partition, &live).map(|(leader, _)| leader);
+        if leader != Some(preferred) && can_lead(&metadata, &live, preferred) {
+            misled.entry(leader).or_default().push(partition.group);
+        }
+    }
+    misled
+}
+
+/// A leader that does not get the call hands over by itself, some seconds later.
+async fn ask(client: ManagerClient, leader: NodeId, mut groups: Vec<GroupId>) {
+    groups.truncate(GROUPS_PER_CALL);
+    if leader == client.handle().id() {
+        hand_over_now(&client, &groups).await;
+    } else if client.view().current().level() >= FeatureLevel::CLUSTER_CONFIGS {
+        // Numbers are written into a growing vector, which cannot fail.
+        let call = postcard::to_allocvec(&(HAND_OVER, groups)).unwrap_or_default();
+        let _ = client.handle().call(leader, call.into(), ANSWER_TIME).await;
+    }
+}
+
+/// Answers a call that begins with [`HAND_OVER`].
+pub(super) async fn hand_over_here(client: &ManagerClient, call: &[u8]) -> Bytes {
+    if let Ok((_, groups)) = postcard::from_bytes::<(u8, Vec<GroupId>)>(call) {
+        hand_over_now(client, &groups).await;
+    }
+    Bytes::new()
 }
 
 /// Whether leaders hand partitions over to this broker. `live` is sorted.

@@ -11,10 +11,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use flotilla_ops::rounds;
+use flotilla_ops::{rounds, task};
 use manager_metadata::{BrokerState, ManagerClient, Metadata};
 use raft_core::{GroupId, NodeId};
 use raft_net::{NodeHandle, NodeStatus, Outcome, Progress};
+use tokio::task::JoinSet;
 
 /// How often to look.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -37,9 +38,25 @@ pub(crate) async fn run(client: ManagerClient) {
         ticks.tick().await;
         let (metadata, handle) = (client.view().current(), client.handle());
         let misled = handle.read_status(|status| misled(&metadata, handle.id(), status));
-        let due = due(&mut found, misled);
-        let ready = ready(handle, &due).await;
-        for (group, to) in ready {
+        hand_over(handle, &due(&mut found, misled)).await;
+    }
+}
+
+/// Hands these partitions over without patience, as far as this broker leads them and should not.
+pub(crate) async fn hand_over_now(client: &ManagerClient, groups: &[GroupId]) {
+    let (metadata, handle) = (client.view().current(), client.handle());
+    let mut misled = handle.read_status(|status| misled(&metadata, handle.id(), status));
+    let due: Vec<_> = groups.iter().filter_map(|group| misled.remove_entry(group)).collect();
+    for some in due.chunks(AT_ONCE) {
+        hand_over(handle, some).await;
+    }
+}
+
+async fn hand_over(handle: &NodeHandle, due: &[(GroupId, Successors)]) {
+    let mut transfers = JoinSet::new();
+    for (group, to) in ready(handle, due).await {
+        let handle = handle.clone();
+        transfers.spawn(task::named("leader balance", async move {
             match handle.transfer_leadership(group, Some(to), TIMEOUT).await {
                 Outcome::Done(_) => {
                     tracing::info!(%group, %to, "balance: another broker leads the partition")
@@ -48,8 +65,9 @@ pub(crate) async fn run(client: ManagerClient) {
                     tracing::debug!(%group, %to, ?other, "balance: this broker still leads the partition")
                 }
             }
-        }
+        }));
     }
+    while transfers.join_next().await.is_some() {}
 }
 
 /// Whether a broker should lead nothing, because it is draining or has left the cluster.
