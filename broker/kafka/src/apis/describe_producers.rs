@@ -109,3 +109,24 @@ pub(super) fn full_request(_version: i16) -> DescribeProducersRequest {
     let topic = TopicRequest::default().with_name(text("lines").into()).with_partition_indexes(vec![0, 1]);
     DescribeProducersRequest::default().with_topics(vec![topic; 2])
 }
+
+#[cfg(test)]
+mod tests {
+    use broker_core::record::Offset;
+    use broker_core::service::OpenTransaction;
+
+    use super::*;
+
+    #[test]
+    fn a_producer_with_an_open_transaction_is_never_left_out() {
+        let open = OpenTransaction { first_offset: Offset::ZERO, timestamp_ms: 5 };
+        let producer = |id| ActiveProducer {
+            id,
+            epoch: 0,
+            last_sequence: 0,
+            transaction: (id % 4 == 0).then_some(open),
+        };
+        let listed = thinned((0..10).map(producer).collect(), 2);
+        assert_eq!(listed.iter().map(|it| it.id).collect::<Vec<_>>(), [0, 1, 2, 4, 8]);
+    }
+}

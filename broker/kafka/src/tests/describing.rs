@@ -62,7 +62,7 @@ async fn a_broker_says_how_much_each_partition_takes() {
 }
 
 #[tokio::test]
-async fn producers_are_listed_until_the_response_is_full() {
+async fn the_producers_of_a_partition_are_listed_once() {
     let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
     let topic = |name, partitions| {
         TopicRequest::default().with_name(text(name).into()).with_partition_indexes(partitions)
@@ -74,8 +74,22 @@ async fn producers_are_listed_until_the_response_is_full() {
         response.topics[topic].partitions.iter().map(|partition| partition.error_code).collect()
     };
     assert_eq!((codes(0), codes(1)), (vec![0, 3], vec![3]));
-    assert_eq!(codes(2), [vec![0; 49], vec![42]].concat());
+    assert_eq!(codes(2), [0]);
     let producer = &response.topics[0].partitions[0].active_producers[5];
     assert_eq!((producer.producer_id.0, producer.producer_epoch, producer.last_sequence), (5, 1, 7));
     assert_eq!((producer.last_timestamp, producer.current_txn_start_offset), (-1, -1));
+}
+
+#[tokio::test]
+async fn many_partitions_share_the_room_for_producers_and_none_fails() {
+    let broker = FakeBroker::with_lines(Commits::AtOnce);
+    broker.add_topic("wide", 500);
+    let server = Server::start(broker).await;
+    let wide =
+        TopicRequest::default().with_name(text("wide").into()).with_partition_indexes((0..500).collect());
+    let response =
+        server.client().await.call(0, &DescribeProducersRequest::default().with_topics(vec![wide])).await;
+    let found: Vec<_> =
+        response.topics[0].partitions.iter().map(|it| (it.error_code, it.active_producers.len())).collect();
+    assert_eq!(found, [(0, 200); 500]);
 }

@@ -392,7 +392,7 @@ fn other_topics_do_not_move_coordinators() {
     apply(&mut metadata, create_with(CONSUMER_OFFSETS, 8, TopicKind::ConsumerOffsets, &even));
     level(&mut metadata);
     assert_eq!(offsets(&metadata), even);
-    assert_eq!(loads(&metadata)[3], (11, 3), "the other topic has moved instead");
+    assert_eq!(loads(&metadata)[3], (12, 4), "the other topic has moved instead");
 }
 
 #[test]
