@@ -193,7 +193,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 84] = [
+    pub const ALL: [Mutant; 85] = [
         Self::M03,
         Self::M06,
         Self::M33,
