@@ -73,6 +73,14 @@ impl NodeBuilder {
         self
     }
 
+    /// The size of each of three queues: commands and batches that wait for the node, frames from other nodes that do so, and
+    /// entries that wait for the disk. Default 64 MiB, at least 1 MiB, at most 1 GiB. Each queue also takes one larger item.
+    /// Nodes may differ in this. [`raft_wal::Options::tail_cache_bytes`] sizes the cache of the log.
+    pub fn queue_bytes(mut self, bytes: usize) -> Self {
+        self.limits.unwritten_bytes = bytes.clamp(1 << 20, 1 << 30);
+        self
+    }
+
     /// Another disk, or another reaction to its failure than to end the process.
     pub fn disk(mut self, disk: DiskHooks) -> Self {
         self.disk = disk;

@@ -101,6 +101,11 @@ impl NodeHandle {
         self.address
     }
 
+    /// The most bytes of commands and batches that wait for the node: see [`NodeBuilder::queue_bytes`](crate::NodeBuilder::queue_bytes).
+    pub fn queue_bytes(&self) -> usize {
+        self.inbox.bytes()
+    }
+
     /// The nodes of other clusters that this one has refused in the last 10 seconds, sorted. At most 16.
     pub fn foreign_nodes(&self) -> Vec<NodeId> {
         self.foreign.nodes(Instant::now())

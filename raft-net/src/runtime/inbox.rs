@@ -19,8 +19,6 @@ use crate::runtime::cuts::Cut;
 const REQUESTS: usize = 1_024;
 /// The most shares that commands and batches hold together, from the queue until the node takes them.
 pub(crate) const SHARES: usize = 1_024;
-/// A command or batch holds one share for each started piece of this many bytes.
-const SHARE_BYTES: usize = 64 << 10;
 
 /// A request to the node's task.
 pub(crate) enum Request {
@@ -68,6 +66,8 @@ pub(crate) struct Write {
 pub(crate) struct Inbox {
     requests: mpsc::Sender<Request>,
     free_shares: Arc<Semaphore>,
+    /// A command or batch holds one share for each started piece of this many bytes.
+    share_bytes: usize,
 }
 
 /// The node has ended.
@@ -75,10 +75,18 @@ pub(crate) struct Inbox {
 pub(crate) struct Stopped;
 
 impl Inbox {
-    /// A new queue, and its receiving end.
-    pub(crate) fn new() -> (Self, mpsc::Receiver<Request>) {
+    /// A new queue for this many bytes of commands and batches, and its receiving end.
+    pub(crate) fn new(bytes: usize) -> (Self, mpsc::Receiver<Request>) {
         let (requests, received) = mpsc::channel(REQUESTS);
-        (Self { requests, free_shares: Arc::new(Semaphore::new(SHARES)) }, received)
+        (
+            Self { requests, free_shares: Arc::new(Semaphore::new(SHARES)), share_bytes: bytes / SHARES },
+            received,
+        )
+    }
+
+    /// The most bytes of commands and batches.
+    pub(crate) fn bytes(&self) -> usize {
+        SHARES * self.share_bytes
     }
 
     pub(crate) async fn send(&self, request: Request) -> Result<(), Stopped> {
@@ -90,7 +98,7 @@ impl Inbox {
         let requests = self.requests.max_capacity() - self.requests.capacity();
         let shares = SHARES.saturating_sub(self.free_shares.available_permits());
         [
-            Queue::bytes("requests", shares * SHARE_BYTES, SHARES * SHARE_BYTES),
+            Queue::bytes("requests", shares * self.share_bytes, self.bytes()),
             Queue::items("requests", requests, self.requests.max_capacity()),
         ]
     }
@@ -102,7 +110,7 @@ impl Inbox {
         bytes: usize,
         timeout: Duration,
     ) -> Result<(OwnedSemaphorePermit, Duration), Refusal> {
-        let shares = (bytes / SHARE_BYTES + 1).min(SHARES) as u32;
+        let shares = (bytes / self.share_bytes + 1).min(SHARES) as u32;
         if let Ok(shares) = self.free_shares.clone().try_acquire_many_owned(shares) {
             return Ok((shares, timeout));
         }

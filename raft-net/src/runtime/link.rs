@@ -179,8 +179,8 @@ async fn read_frames(mut read: impl AsyncRead + Unpin, serial: u64, peer: NodeId
 /// It awaits nothing while there is room. Each await counts against the task's budget in tokio, which would let a reader
 /// deliver fewer frames between two turns of the node than a turn of its peer sends.
 async fn deliver(frame: Frame, serial: u64, shared: &Shared) -> Result<(), End> {
-    // A frame has at most 20 MiB and 65,536 entries, so it always fits into the room for frames.
-    let cost = u32::try_from(frame.cost()).expect("the decoder bounds frames");
+    // A frame that is larger than the room for frames takes all of it.
+    let cost = u32::try_from(frame.cost().min(shared.frame_bytes_max)).expect("the decoder bounds frames");
     let share = match shared.frame_bytes.clone().try_acquire_many_owned(cost) {
         Ok(share) => share,
         Err(_) => shared.frame_bytes.clone().acquire_many_owned(cost).await.map_err(|_| End::Replaced)?,

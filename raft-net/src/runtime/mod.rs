@@ -210,7 +210,8 @@ async fn set_up(
         recovered.iter().find(|state| state.group == GroupId::ROOT).map(|state| state.genesis.clone());
     let (me, policy, formation) = introduce(&config, &mut wal, on_disk.as_ref(), may_join_late)?;
     let founders = config.founders.ids().collect();
-    let ((events, event_queue), (inbox, requests)) = (mpsc::channel(EVENTS), Inbox::new());
+    let queue_bytes = limits.unwritten_bytes;
+    let ((events, event_queue), (inbox, requests)) = (mpsc::channel(EVENTS), Inbox::new(queue_bytes));
     let inputs = Inputs { requests, events: event_queue, inline: Arc::default() };
     let (boot, seed) = Uuid::new_v4().as_u64_pair();
     let options = NodeOptions { id: config.id, boot, seed, raft: config.raft, limits };
@@ -239,6 +240,7 @@ async fn set_up(
         counters.clone(),
         (events, inputs.inline.clone()),
         config.trust.certificates().cloned(),
+        queue_bytes,
     ));
     if has_address_book {
         shared.set_addresses(BTreeMap::new());

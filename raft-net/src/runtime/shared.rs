@@ -25,8 +25,6 @@ use crate::runtime::foreign::Foreign;
 use crate::runtime::reports::Reports;
 use crate::tls::certificates::Certificates;
 
-/// The most bytes of received frames that wait for the node's task, over all connections.
-const FRAME_BYTES: usize = 64 << 20;
 /// The same refusal of the same node is logged once in this time, so that strangers cannot flood the log.
 const QUIET: Duration = Duration::from_secs(10);
 /// A stranger's address gets this many lines about bad handshakes in that time. One mistake seldom comes alone.
@@ -45,6 +43,8 @@ pub(crate) struct Shared {
     pub(crate) events: mpsc::Sender<Event>,
     /// Room for received frames: one permit for each byte.
     pub(crate) frame_bytes: Arc<Semaphore>,
+    /// The most bytes of received frames that wait for the node's task, over all connections.
+    pub(crate) frame_bytes_max: usize,
     /// Adds the node's id to log lines, because several nodes may run in one process.
     pub(crate) span: tracing::Span,
     pub(crate) inline: Arc<dyn InlineTurns>,
@@ -95,6 +95,7 @@ impl Shared {
         counters: Arc<Counters>,
         (events, inline): (mpsc::Sender<Event>, Arc<dyn InlineTurns>),
         certificates: Option<Arc<Certificates>>,
+        frame_bytes_max: usize,
     ) -> Self {
         let marks = me.marks;
         let standing = Standing { me, policy, cut: BTreeSet::new(), is_paused: false, addresses: None };
@@ -107,7 +108,8 @@ impl Shared {
             reports: Arc::default(),
             calls: Arc::default(),
             events,
-            frame_bytes: Arc::new(Semaphore::new(FRAME_BYTES)),
+            frame_bytes: Arc::new(Semaphore::new(frame_bytes_max)),
+            frame_bytes_max,
             inline,
             wake: Arc::default(),
             silence_millis: AtomicU64::new(SILENCE.as_millis() as u64),
@@ -246,7 +248,11 @@ impl Shared {
     pub(crate) fn incoming(&self) -> [Queue; 2] {
         let events = self.events.max_capacity() - self.events.capacity();
         [
-            Queue::bytes("incoming", FRAME_BYTES - self.frame_bytes.available_permits(), FRAME_BYTES),
+            Queue::bytes(
+                "incoming",
+                self.frame_bytes_max - self.frame_bytes.available_permits(),
+                self.frame_bytes_max,
+            ),
             Queue::items("incoming", events, self.events.max_capacity()),
         ]
     }
