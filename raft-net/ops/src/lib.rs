@@ -7,7 +7,9 @@ pub mod flags;
 #[cfg(feature = "http")]
 pub mod http;
 pub mod input;
+pub mod listen;
 pub mod log_level;
+pub mod memory;
 pub mod metrics;
 pub mod output;
 pub mod process;
