@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::State;
+use axum::extract::rejection::BytesRejection;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
@@ -126,8 +127,19 @@ pub(super) async fn data(
     Extension(from): Extension<SocketAddr>,
     method: Method,
     uri: Uri,
-    body: Bytes,
+    body: Result<Bytes, BytesRejection>,
 ) -> Response {
+    let body = match body {
+        Ok(body) => body,
+        Err(why) if why.status() == StatusCode::PAYLOAD_TOO_LARGE => {
+            let limit = MAX_REQUEST_BYTES >> 20;
+            let text = format!(
+                "the body exceeds the {limit} MiB that a manager relays: send it to a broker's HTTP API\n"
+            );
+            return (why.status(), text).into_response();
+        }
+        Err(why) => return why.into_response(),
+    };
     let target =
         uri.path_and_query().and_then(|target| target.as_str().strip_prefix("/v1/data")).unwrap_or("/");
     let user = match principal {
