@@ -11,6 +11,7 @@ use clap::builder::Resettable;
 use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use flotilla_ops::memory::Memory;
 use flotilla_ops::{input, note};
 use manager::admin::configs::parse_value;
 use manager_metadata::configs::{ClusterConfigs, ConfigDef, cluster};
@@ -80,6 +81,8 @@ fn definition() -> Command {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Source {
     Default,
+    /// A default that the system has told.
+    System(String),
     File(Place),
     Variable(String),
     Flag(String),
@@ -89,6 +92,7 @@ impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Default => f.write_str("default"),
+            Self::System(origin) => write!(f, "default: {origin}"),
             Self::File(place) => place.fmt(f),
             Self::Variable(key) => f.write_str(&variable(key)),
             Self::Flag(key) => write!(f, "--{key}"),
@@ -225,6 +229,12 @@ impl Layers {
         for (key, text) in derived {
             self.values.entry(key.to_owned()).or_insert((text, Source::Default));
         }
+    }
+
+    /// Adds the memory that counts unless it is set.
+    pub(crate) fn add_memory(&mut self, memory: Memory) {
+        let source = Source::System(memory.source.to_string());
+        self.values.entry("memory".to_owned()).or_insert((memory.as_setting(), source));
     }
 
     /// A config file with the same effect, and the source of each value as a comment.

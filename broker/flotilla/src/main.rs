@@ -144,6 +144,7 @@ fn run() -> Result<ExitCode, String> {
             let mut layers = Layers::read(&config, leaf(&matches), &environment)?;
             let plan = Plan::new(layers.settings()?)?;
             layers.add_defaults(plan.derived());
+            layers.add_memory(flotilla_ops::memory::Memory::detect());
             output::print(if json { layers.to_json() } else { layers.to_toml() })
                 .map_err(|why| why.to_string())?;
             ExitCode::SUCCESS

@@ -1,7 +1,8 @@
 //! The clients of the Kafka port, with their connections and their shares of memory.
 //!
-//! A client is a [`Principal`]. Its share of the connections follows the same rule as that of a [pool](crate::pool): half of
-//! what the established connections of other clients leave.
+//! A client is a [`Principal`]. Of the connections that the broker can hold, its share is seven eighths of what the established
+//! connections of other clients leave. That is more than its share of a [pool](crate::pool), because a connection cannot wait for
+//! its turn. The [`ConnectionConfigs`] apply on top.
 //!
 //! A connection is *pending*, and counts for its address, until it has authenticated or has sent a request that is not part of
 //! authentication. A pending connection takes nothing from another client's share, and the oldest one makes way when a new
@@ -9,15 +10,18 @@
 //!
 //! The table is locked when a connection opens, is established or closes, and not for each request.
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use manager_metadata::access::UserName;
 use manager_metadata::alerts::Offender;
+use manager_metadata::usage::Usage;
 use tokio::task::AbortHandle;
 
 use crate::limits::Limits;
+use crate::network_configs::ConnectionConfigs;
 use crate::pool::{OFFENDER_PART, Pool, Share};
 use crate::principal::Principal;
 use crate::response_budget::ResponseBudget;
@@ -36,6 +40,10 @@ pub(crate) enum ConnectionLimit {
     Share { client: Principal, limit: usize },
     #[error("too many connections of all clients together, limit={0}")]
     Total(usize),
+    #[error("too many connections of all clients together, max.connections={0}")]
+    Configured(usize),
+    #[error("too many connections from {ip}, max.connections.per.ip={limit}")]
+    PerIp { ip: IpAddr, limit: usize },
 }
 
 /// All clients that have a connection.
@@ -49,9 +57,12 @@ pub(crate) struct Clients {
 
 #[derive(Debug, Default)]
 struct Table {
+    configs: ConnectionConfigs,
     last_id: u64,
     connections: HashMap<u64, Connection>,
     clients: HashMap<Principal, Client>,
+    /// The connections from each canonical address, whoever uses them.
+    addresses: HashMap<IpAddr, usize>,
     /// The established connections of all clients.
     established: usize,
 }
@@ -116,6 +127,49 @@ impl Clients {
         self.table().connections.len()
     }
 
+    /// How many may be open.
+    pub(crate) fn limit(&self) -> usize {
+        self.limit.min(self.table().configs.total)
+    }
+
+    /// Applies other configs to new connections. Those that are open stay.
+    pub(crate) fn configure(&self, configs: ConnectionConfigs) {
+        self.table().configs = configs;
+    }
+
+    /// The use of the connections: in total, by the largest client, and by the address that is nearest to its limit.
+    pub(crate) fn usage(&self) -> Vec<Usage> {
+        const MORE: &str = "look for a client that leaks them, or raise `ulimit -Hn` and the setting memory";
+        let table = self.table();
+        let usage = |name, what, remedy, used: usize, max: usize| Usage {
+            name,
+            what,
+            remedy,
+            used: used as u64,
+            max: max as u64,
+        };
+        let (remedy, total) = match table.configs.total {
+            total if total < self.limit => ("raise max.connections", total),
+            _ => (MORE, self.limit),
+        };
+        let largest = table.clients.values().max_by_key(|client| client.connections());
+        let (used, own) = largest.map_or((0, 0), |client| (client.connections(), client.established));
+        let share = share(self.limit, table.established - own);
+        let mut all = vec![
+            usage("kafka_connections", "Kafka connections", remedy, table.connections.len(), total),
+            usage("kafka_connections_per_client", "Kafka connections of one client", MORE, used, share),
+        ];
+        // A limit of 0 blocks an address on purpose.
+        let limited = table.addresses.iter().map(|(ip, count)| (*count, table.configs.of_ip(*ip)));
+        let limited = limited.filter(|(_, limit)| (1..self.limit).contains(limit));
+        all.extend(limited.max_by_key(|(count, limit)| count * 1000 / limit).map(|(count, limit)| {
+            let remedy =
+                "raise max.connections.per.ip or its overrides; the log names the addresses that are refused";
+            usage("kafka_connections_per_ip", "Kafka connections from one address", remedy, count, limit)
+        }));
+        all
+    }
+
     /// Adds a pending connection, if necessary in place of another one.
     ///
     /// # Errors
@@ -125,6 +179,8 @@ impl Clients {
         peer: SocketAddr,
     ) -> Result<(Slot, Option<Evicted>), ConnectionLimit> {
         let (mut table, principal) = (self.table(), Principal::of_address(peer.ip()));
+        let ip = peer.ip().to_canonical();
+        table.check_configs(ip)?;
         let limit = table.share(&principal, self.limit);
         let evicted = match table.clients.get_mut(&principal) {
             Some(client) if client.connections() >= limit => {
@@ -143,6 +199,7 @@ impl Clients {
             let oldest = most.and_then(BTreeSet::first).copied();
             Some(table.evict(oldest, ConnectionLimit::Total(self.limit))?)
         };
+        *table.addresses.entry(ip).or_default() += 1;
         table.last_id += 1;
         let id = table.last_id;
         table.client(&principal, &self.template).pending.insert(id);
@@ -188,10 +245,22 @@ impl Clients {
 
 /// The connections that a client may have, if `others` established ones belong to other clients.
 fn share(limit: usize, others: usize) -> usize {
-    limit.saturating_sub(others).div_ceil(2)
+    let left = limit.saturating_sub(others);
+    left - left.div_ceil(8).min(left / 2)
 }
 
 impl Table {
+    fn check_configs(&self, ip: IpAddr) -> Result<(), ConnectionLimit> {
+        let limit = self.configs.of_ip(ip);
+        if self.addresses.get(&ip).copied().unwrap_or(0) >= limit {
+            Err(ConnectionLimit::PerIp { ip, limit })
+        } else if self.connections.len() >= self.configs.total {
+            Err(ConnectionLimit::Configured(self.configs.total))
+        } else {
+            Ok(())
+        }
+    }
+
     fn share(&self, principal: &Principal, limit: usize) -> usize {
         share(limit, self.established - self.clients.get(principal).map_or(0, |client| client.established))
     }
@@ -215,6 +284,12 @@ impl Table {
     fn remove(&mut self, id: u64) -> Option<Connection> {
         let connection = self.connections.remove(&id)?;
         self.leave(id, &connection.client);
+        if let Entry::Occupied(mut count) = self.addresses.entry(connection.peer.ip().to_canonical()) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
         Some(connection)
     }
 
@@ -318,32 +393,33 @@ mod tests {
 
     #[test]
     fn a_user_has_one_share_from_all_addresses_and_users_of_one_address_have_their_own() {
-        let clients = clients(16);
-        let mut ann: Vec<Slot> = (0..8).map(|host| log_in(&clients, host, "ann").unwrap()).collect();
+        let clients = clients(32);
+        let mut ann: Vec<Slot> = (0..28).map(|host| log_in(&clients, host, "ann").unwrap()).collect();
         assert_eq!(clients.offenders(), []);
-        let refused = log_in(&clients, 9, "ann").unwrap_err();
-        assert_eq!(refused.to_string(), "too many connections: User:ann has used up its share, limit=8");
-        assert_eq!(clients.offenders(), [Offender::new("User:ann".to_owned(), Offender::CONNECTIONS, 8)]);
+        let refused = log_in(&clients, 99, "ann").unwrap_err();
+        assert_eq!(refused.to_string(), "too many connections: User:ann has used up its share, limit=28");
+        assert_eq!(clients.offenders(), [Offender::new("User:ann".to_owned(), Offender::CONNECTIONS, 28)]);
 
         let fill = |name| std::iter::from_fn(|| log_in(&clients, 0, name).ok()).collect::<Vec<_>>();
-        let others = ["bob", "eve", "joe", "kim"].map(fill);
-        assert_eq!(others.each_ref().map(Vec::len), [4, 2, 1, 1]);
-        assert_eq!(log_in(&clients, 0, "max").unwrap_err(), ConnectionLimit::Total(16));
+        let others = ["bob", "eve"].map(fill);
+        assert_eq!(others.each_ref().map(Vec::len), [3, 1]);
+        assert_eq!(log_in(&clients, 0, "max").unwrap_err(), ConnectionLimit::Total(32));
         drop(others);
         ann.truncate(4);
         assert_eq!((clients.offenders(), clients.connections()), (Vec::new(), 4));
         drop(ann);
         assert!(clients.table().clients.is_empty());
+        assert!(clients.table().addresses.is_empty());
     }
 
     #[test]
     fn the_oldest_pending_connection_of_an_address_makes_way_for_a_login() {
         let clients = clients(8);
-        let _pending: Vec<_> = (1..=4).map(|port| clients.admit(peer(1, port)).unwrap()).collect();
-        let (slot, evicted) = clients.admit(peer(1, 5)).unwrap();
+        let _pending: Vec<_> = (1..=7).map(|port| clients.admit(peer(1, port)).unwrap()).collect();
+        let (slot, evicted) = clients.admit(peer(1, 8)).unwrap();
         let Evicted { peer: closed, reason, .. } = evicted.unwrap();
         assert_eq!(closed, peer(1, 1));
-        assert_eq!(reason.to_string(), "too many connections: 10.0.0.1 has used up its share, limit=4");
+        assert_eq!(reason.to_string(), "too many connections: 10.0.0.1 has used up its share, limit=7");
         assert_eq!(slot.establish(user("ann")), Ok(()));
     }
 
@@ -358,6 +434,38 @@ mod tests {
         assert_eq!((closed, reason), (peer(3, 3), ConnectionLimit::Total(8)));
         assert!(ann.is_established() && pending[3].as_ref().unwrap().0.shares().is_none());
         assert_eq!(clients.connections(), 8);
+    }
+
+    fn used(clients: &Clients) -> Vec<(u64, u64)> {
+        clients.usage().iter().map(|usage| (usage.used, usage.max)).collect()
+    }
+
+    #[test]
+    fn the_usage_shows_the_total_and_the_share_of_the_largest_client() {
+        let clients = clients(100);
+        assert_eq!(used(&clients), [(0, 100), (0, 87)]);
+        let names = ["ann"; 60].into_iter().chain(["bob"; 20]);
+        let _open: Vec<_> = names.map(|name| log_in(&clients, 1, name).unwrap()).collect();
+        assert_eq!(used(&clients), [(80, 100), (60, 70)]);
+    }
+
+    #[test]
+    fn configured_limits_refuse_new_connections_whoever_has_logged_in_and_close_none() {
+        let clients = clients(100);
+        let overrides = [(peer(2, 0).ip(), 3), (peer(3, 0).ip(), 0)].into();
+        clients.configure(ConnectionConfigs { total: 6, per_ip: 2, overrides });
+        let fill = |host| std::iter::from_fn(|| log_in(&clients, host, "ann").ok()).collect::<Vec<_>>();
+        let open = [1, 2, 3, 4].map(fill);
+        assert_eq!(open.each_ref().map(Vec::len), [2, 3, 0, 1]);
+        let refusal = |host| clients.admit(peer(host, 0)).unwrap_err().to_string();
+        assert_eq!(refusal(1), "too many connections from 10.0.0.1, max.connections.per.ip=2");
+        assert_eq!(refusal(4), "too many connections of all clients together, max.connections=6");
+        assert_eq!(clients.usage().iter().filter_map(Usage::problem).count(), 2);
+
+        clients.configure(ConnectionConfigs { total: 1, ..ConnectionConfigs::default() });
+        assert_eq!(used(&clients), [(6, 1), (6, 87)]);
+        drop(open);
+        assert_eq!(fill(3).len(), 1);
     }
 
     #[test]

@@ -139,7 +139,7 @@ where
     let Limits { in_flight_requests, unfinished, .. } = context.limits;
     let (queue, work) = mpsc::channel(in_flight_requests.max(1));
     let mut reader = Reader::new(context.clone(), session.clone(), read, queue);
-    let mut writer = Box::pin(write_answers(work, write, &context));
+    let mut writer = Box::pin(write_answers(work, write, &context, &session));
     let closed = tokio::select! {
         // The writer must come after the reader: see `next_work`.
         biased;
@@ -190,6 +190,7 @@ async fn write_answers(
     mut queue: mpsc::Receiver<Queued>,
     mut write: impl AsyncWrite + Unpin,
     context: &ServerContext,
+    session: &Session,
 ) -> Result<(), Closed> {
     let stall = context.limits.write_stall;
     while let Some(queued) = next_work(&mut queue).await {
@@ -231,6 +232,7 @@ async fn write_answers(
                 return Err(why.into());
             }
         }
+        session.note_activity();
     }
     Ok(())
 }
@@ -318,7 +320,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         let limit = if must_log_in(&self.context, &self.session) {
             self.context.limits.max_login_bytes
         } else {
-            usize::MAX
+            self.context.configs.max_request_bytes()
         };
         let length = self.frames.length_within(limit).await?;
         if self.context.throttle.is_used() {
@@ -413,17 +415,20 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 
     /// Waits for the first byte of the next request. A connection without requests in flight may be idle for
-    /// `limits.idle`.
+    /// `connections.max.idle.ms`, which can change meanwhile.
     async fn await_begin(&mut self) -> Result<(), Closed> {
-        let idle = self.context.limits.idle;
+        let mut left = self.context.configs.idle();
         loop {
-            self.idle.as_mut().reset(Instant::now() + idle);
+            self.idle.as_mut().reset(Instant::now() + left.min(self.context.limits.login));
             tokio::select! {
                 biased;
                 begun = self.frames.begin() => return Ok(begun?),
                 () = &mut self.idle => {}
             }
-            if self.slots.available_permits() + 1 >= slot_count(&self.context.limits) {
+            let idle = self.context.configs.idle();
+            let is_busy = self.slots.available_permits() + 1 < slot_count(&self.context.limits);
+            left = if is_busy { idle } else { idle.saturating_sub(self.session.idle_for()) };
+            if left.is_zero() {
                 return Err(Closed::Idle(idle));
             }
         }

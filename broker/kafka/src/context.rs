@@ -9,7 +9,9 @@ use tokio::sync::Semaphore;
 
 use crate::clients::Shares;
 use crate::limits::Limits;
-use crate::pool::Share;
+use crate::network_configs::RequestConfigs;
+use crate::pool::{Pool, Share};
+use crate::refusals::Harm;
 use crate::request_metrics::RequestMetrics;
 use crate::response_budget::ResponseBudget;
 use crate::sasl::Authenticator;
@@ -25,11 +27,13 @@ pub(crate) struct ServerContext {
     pub(crate) served: &'static [&'static Api],
     /// How much clients may request.
     pub(crate) limits: Limits,
+    /// What the cluster configs leave of these limits.
+    pub(crate) configs: Arc<RequestConfigs>,
     /// The client's memory for requests in flight.
     pub(crate) requests: Arc<Share>,
     /// The client's memory for responses.
     pub(crate) responses: ResponseBudget,
-    /// One permit for each batch that may be decompressed at the same time: as many as the machine has cores.
+    /// One permit for each batch that may be decompressed at the same time.
     pub(crate) decompressing: Arc<Semaphore>,
     /// Checks who clients are.
     pub(crate) authenticator: Authenticator,
@@ -52,7 +56,8 @@ impl ServerContext {
             served,
             requests,
             responses,
-            decompressing: Arc::new(Semaphore::new(cores)),
+            decompressing: Arc::new(Semaphore::new(limits.decompressions.clamp(1, cores))),
+            configs: Arc::new(RequestConfigs::new(&limits)),
             authenticator: Authenticator::default(),
             request_metrics: Arc::new(RequestMetrics::new(served)),
             audit: Arc::default(),
@@ -73,6 +78,7 @@ impl ServerContext {
             backend: self.backend.clone(),
             served: self.served,
             limits: self.limits.clone(),
+            configs: self.configs.clone(),
             requests,
             responses,
             decompressing: self.decompressing.clone(),
@@ -86,6 +92,16 @@ impl ServerContext {
 
     /// The memory that the requests and responses of all clients take, with its limits.
     pub(crate) fn queues(&self) -> Vec<Queue> {
-        [self.requests.pool().queue()].into_iter().chain(self.responses.queues()).collect()
+        [&self.requests]
+            .into_iter()
+            .chain(self.responses.shares())
+            .map(|share| share.pool().queue())
+            .collect()
+    }
+
+    /// The pools that can refuse a client, and what that means for it.
+    pub(crate) fn refusing(&self) -> impl Iterator<Item = (&Arc<Pool>, Harm)> {
+        let requests = (self.requests.pool(), Harm::Stops("requests, and closes connections"));
+        [requests].into_iter().chain(self.responses.refusing())
     }
 }

@@ -7,23 +7,26 @@ pub(crate) fn time_earned(bytes: usize) -> Duration {
     Duration::from_secs(1).mul_f64(bytes as f64 / (64.0 * 1024.0))
 }
 
-/// Limits on connections, requests and responses. All are inclusive.
+/// Limits on connections, requests and responses. All are inclusive. The defaults are those of a large machine, and cluster
+/// configs can lower some of them.
 ///
-/// A client is a principal or, without one, an address. Of `connections` and of each limit whose name begins with `all_`, a
-/// client may use half of what the other clients leave.
+/// A client is a principal or, without one, an address. Of each limit whose name begins with `all_`, a client may use half of
+/// what the other clients leave, and of `connections` seven eighths.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Open connections. A further one replaces one that has sent no request except for authentication, or is closed.
     pub connections: usize,
     /// Size of a request, in bytes. A larger one closes its connection before the broker allocates memory for it.
     pub max_request_bytes: usize,
+    /// Array elements of a request that is not a Produce request. More close its connection.
+    pub max_elements: usize,
     /// Requests in flight on one connection. The broker does not read the next request until one is answered.
     pub in_flight_requests: usize,
     /// Size of the requests in flight on one connection, in bytes. A larger request is accepted if it is the only one.
     pub in_flight_bytes: usize,
     /// Size of the requests in flight on all connections, in bytes. Raised to `max_request_bytes` if it is smaller, as is each share.
-    /// Counted as the bytes arrive. At this limit requests wait, and a request that is not complete in time closes its
-    /// connection. Each connection has 16 KiB more, so that logins and other small requests go on.
+    /// At this limit requests wait, and close their connections if none of their client's gets memory for `unfinished`.
+    /// Each connection has 16 KiB more, so that logins and other small requests go on.
     pub all_in_flight_bytes: usize,
     /// Time for a request from its first to its last byte, plus one second for each 64 KiB that have arrived.
     pub unfinished: Duration,
@@ -33,7 +36,7 @@ pub struct Limits {
     pub max_login_bytes: usize,
     /// Time from a wrong login to its answer, so that guessing takes long.
     pub failed_login: Duration,
-    /// How long a connection may have no request in flight.
+    /// How long a connection may have no request in flight, until the port follows the cluster configs.
     pub idle: Duration,
     /// How long a client may read nothing of a response. For the whole response it has this time, plus one second for
     /// each 64 KiB that it has read.
@@ -45,15 +48,24 @@ pub struct Limits {
     pub all_fetched_bytes: usize,
     /// Size of all Metadata responses that are not sent yet, in bytes. There is a second budget of the same size for
     /// the lists in all other requests and responses. What takes less than 64 KiB is not counted. Further requests
-    /// wait. Fetch sessions have a quarter of this size, and further ones are declined.
+    /// wait.
     pub all_listed_bytes: usize,
+    /// Memory for fetch sessions, in bytes. Further ones are declined.
+    pub all_fetch_session_bytes: usize,
+    /// Memory for share sessions, in bytes. Further ones are refused.
+    pub all_share_session_bytes: usize,
+    /// Memory for what connections remember of redirects to followers, in bytes. Without it, leaders serve the consumers.
+    pub all_redirect_bytes: usize,
+    /// Batches that are decompressed at the same time. There are never more than cores.
+    pub decompressions: usize,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            connections: 4096,
+            connections: 65_536,
             max_request_bytes: 100 << 20,
+            max_elements: 200_000,
             in_flight_requests: 64,
             in_flight_bytes: 32 << 20,
             all_in_flight_bytes: 1 << 30,
@@ -66,6 +78,10 @@ impl Default for Limits {
             max_fetch_bytes: 50 << 20,
             all_fetched_bytes: 256 << 20,
             all_listed_bytes: 256 << 20,
+            all_fetch_session_bytes: 256 << 20,
+            all_share_session_bytes: 128 << 20,
+            all_redirect_bytes: 128 << 20,
+            decompressions: usize::MAX,
         }
     }
 }

@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::principal::Principal;
+use crate::refusals::Refusals;
 
 /// A client that reads its responses never waits this long for its own share.
 const OVERDUE: Duration = Duration::from_secs(2);
@@ -32,7 +33,9 @@ const STEP_BYTES: usize = 256 * 1024;
 #[derive(Debug)]
 pub(crate) struct Pool {
     /// The label of its metrics.
-    name: &'static str,
+    pub(crate) name: &'static str,
+    /// Reservations that their callers have given up.
+    pub(crate) refusals: Refusals,
     limit: usize,
     /// No share is smaller than this.
     min_share: usize,
@@ -54,6 +57,8 @@ pub(crate) struct Share {
     waiting: AtomicUsize,
     /// Only the first reservation that waits watches the pool, so a release wakes one task per client.
     turn: tokio::sync::Mutex<()>,
+    /// How many reservations were granted after a wait.
+    served: AtomicUsize,
     is_offender: AtomicBool,
 }
 
@@ -81,6 +86,7 @@ impl Pool {
         let limit = limit.max(min_share).max(1);
         Arc::new(Self {
             name,
+            refusals: Refusals::default(),
             limit,
             min_share,
             free: Mutex::new(limit),
@@ -98,6 +104,7 @@ impl Pool {
             held: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
             turn: tokio::sync::Mutex::new(()),
+            served: AtomicUsize::new(0),
             is_offender: AtomicBool::new(false),
         })
     }
@@ -141,6 +148,28 @@ impl Share {
         if self.waiting.load(Relaxed) > 0 { None } else { self.take(bytes) }
     }
 
+    /// Like [`Share::try_reserve`] for a caller that does without the memory. The pool counts the refusal.
+    pub(crate) fn reserve_or_refuse(self: &Arc<Self>, bytes: usize) -> Option<Reserved> {
+        let reserved = self.try_reserve(bytes);
+        if reserved.is_none() {
+            self.pool.refusals.add();
+        }
+        reserved
+    }
+
+    /// Reserves `bytes` whatever the share is, if an eighth of the pool stays free for other clients.
+    pub(crate) fn try_overdraw(self: &Arc<Self>, bytes: usize) -> Option<Reserved> {
+        let mut free = self.pool.free();
+        *free = free.checked_sub(bytes).filter(|left| *left >= self.pool.limit / 8)?;
+        self.held.fetch_add(bytes, Relaxed);
+        Some(Reserved { share: Some(self.clone()), bytes })
+    }
+
+    /// A number that changes as long as the line of this client's reservations moves.
+    pub(crate) fn progress(&self) -> usize {
+        self.served.load(Relaxed)
+    }
+
     /// Waits until `bytes` fit. Can be cancelled.
     pub(crate) async fn reserve(self: &Arc<Self>, bytes: usize) -> Reserved {
         match self.try_reserve(bytes) {
@@ -157,6 +186,7 @@ impl Share {
             loop {
                 let released = self.pool.released.notified();
                 if let Some(reserved) = self.take(bytes) {
+                    self.served.fetch_add(1, Relaxed);
                     return reserved;
                 }
                 released.await;
@@ -338,6 +368,15 @@ mod tests {
         let [released, _kept] = held;
         drop(released);
         assert_eq!(second.shortage(1), Shortage::Share(500));
+    }
+
+    #[test]
+    fn an_overdraft_exceeds_the_share_and_leaves_an_eighth_of_the_pool() {
+        let [grown, other] = shares(800, 0);
+        let _held = (take_all(&grown), grown.try_overdraw(300).unwrap());
+        assert!(grown.try_overdraw(1).is_none() && other.reserve_or_refuse(50).is_some());
+        assert!(grown.reserve_or_refuse(1).is_none());
+        assert_eq!((grown.pool.refusals.count(), grown.pool.queue().length), (1, 700));
     }
 
     #[tokio::test(start_paused = true)]

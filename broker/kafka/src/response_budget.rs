@@ -9,18 +9,18 @@
 //! other.
 //!
 //! The size of a response about groups is known only once it is built. Until it has its memory, it counts against a fourth
-//! budget, for which no request waits. Nor does any wait for the fifth, that of fetch sessions.
+//! budget, for which no request waits. Nor does any wait for the budgets of fetch sessions, share sessions and redirects. These
+//! are separate, because a consumer can do without a fetch session, but not without a share session.
 //!
 //! Not counted are the kernel's socket buffers, and memory that a read of the log needs besides the returned batches.
 //! See the table in `docs/reference/limits.md`.
 
 use std::sync::Arc;
 
-use raft_net::Queue;
-
 use crate::limits::Limits;
 use crate::pool::{Pool, Share};
 use crate::principal::Principal;
+use crate::refusals::Harm;
 use crate::wire::{Reply, RequestMemory};
 
 pub(crate) use crate::pool::Reserved;
@@ -40,6 +40,8 @@ pub(crate) struct ResponseBudget {
     elements: Arc<Share>,
     waiting: Arc<Share>,
     fetch_sessions: Arc<Share>,
+    share_sessions: Arc<Share>,
+    redirects: Arc<Share>,
 }
 
 /// A response, with the memory that is reserved for it.
@@ -64,24 +66,41 @@ impl ResponseBudget {
             topics: share("kafka_lists", limits.all_listed_bytes),
             elements: share("kafka_elements", limits.all_listed_bytes),
             waiting: share("kafka_lists_waiting", limits.all_listed_bytes),
-            fetch_sessions: share("kafka_fetch_sessions", limits.all_listed_bytes / 4),
+            fetch_sessions: share("kafka_fetch_sessions", limits.all_fetch_session_bytes),
+            share_sessions: share("kafka_share_sessions", limits.all_share_session_bytes),
+            redirects: share("kafka_redirects", limits.all_redirect_bytes),
         }
     }
 
     /// Empty shares of the same pools.
     pub(crate) fn for_client(&self, client: &Principal) -> Self {
-        let [batches, topics, elements, waiting, fetch_sessions] =
+        let [batches, topics, elements, waiting, fetch_sessions, share_sessions, redirects] =
             self.shares().map(|share| share.pool().share(client));
-        Self { batches, topics, elements, waiting, fetch_sessions }
+        Self { batches, topics, elements, waiting, fetch_sessions, share_sessions, redirects }
     }
 
-    pub(crate) fn shares(&self) -> [&Arc<Share>; 5] {
-        [&self.batches, &self.topics, &self.elements, &self.waiting, &self.fetch_sessions]
+    pub(crate) fn shares(&self) -> [&Arc<Share>; 7] {
+        let Self { batches, topics, elements, waiting, fetch_sessions, share_sessions, redirects } = self;
+        [batches, topics, elements, waiting, fetch_sessions, share_sessions, redirects]
     }
 
-    /// How much all clients hold of each pool for which requests wait.
-    pub(crate) fn queues(&self) -> [Queue; 3] {
-        [&self.batches, &self.topics, &self.elements].map(|share| share.pool().queue())
+    /// The pools that refuse what does not fit. In the others it waits.
+    pub(crate) fn refusing(&self) -> [(&Arc<Pool>, Harm); 4] {
+        [
+            (self.waiting.pool(), Harm::Stops("large responses, and closes connections")),
+            (
+                self.fetch_sessions.pool(),
+                Harm::Costs("fetch sessions, so some consumers name all partitions in each request"),
+            ),
+            (
+                self.share_sessions.pool(),
+                Harm::Stops("share sessions, so some share consumers get no records"),
+            ),
+            (
+                self.redirects.pool(),
+                Harm::Costs("redirects, so some consumers read from leaders in other racks"),
+            ),
+        ]
     }
 
     /// Reserves between `least` and `most` bytes for batches. Waits until `least` bytes fit; the requests of a client are
@@ -108,7 +127,7 @@ impl ResponseBudget {
 
     /// Counts a part of a response that is built already, and has to wait. `None` if there is no room: drop it then.
     pub(crate) fn hold(&self, bytes: usize) -> Option<Reserved> {
-        let held = self.waiting.try_reserve(bytes);
+        let held = self.waiting.reserve_or_refuse(bytes);
         if held.is_none() {
             self.waiting.blame();
         }
@@ -117,7 +136,18 @@ impl ResponseBudget {
 
     /// Reserves memory for partitions of a fetch session. `None` if there is no room: the client must do without one.
     pub(crate) fn fetch_session(&self, bytes: usize) -> Option<Reserved> {
-        self.fetch_sessions.try_reserve(bytes)
+        self.fetch_sessions.reserve_or_refuse(bytes)
+    }
+
+    /// Reserves memory for a share session. One that `is_running` may exceed the client's share, because it would lose its locks.
+    pub(crate) fn share_session(&self, bytes: usize, is_running: bool) -> Option<Reserved> {
+        let overdrawn = is_running.then(|| self.share_sessions.try_overdraw(bytes)).flatten();
+        overdrawn.or_else(|| self.share_sessions.reserve_or_refuse(bytes))
+    }
+
+    /// Reserves memory to remember a redirect to a follower. `None` if there is no room: the leader must serve the client.
+    pub(crate) fn redirect(&self, bytes: usize) -> Option<Reserved> {
+        self.redirects.reserve_or_refuse(bytes)
     }
 
     /// Reserves memory for this many elements of a request, and the response to each.

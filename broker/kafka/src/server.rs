@@ -11,8 +11,10 @@ use flotilla_ops::task;
 use manager_metadata::MetadataView;
 use manager_metadata::access::QuotaKind;
 use manager_metadata::alerts::Offender;
+use manager_metadata::configs::cluster::network::MAX_SHARE_SESSIONS;
+use manager_metadata::usage::Usage;
 use raft_net::{Certificates, Owner, Queue};
-use raft_wal::open_files;
+use tokio::io::DuplexStream;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -24,7 +26,9 @@ use crate::clients::{Clients, Evicted, Slot};
 use crate::connection;
 use crate::context::ServerContext;
 use crate::limits::Limits;
+use crate::network_configs::{self, ConnectionConfigs};
 use crate::outside::{Listeners, OutsideAddresses};
+use crate::refusals::Harm;
 use crate::sasl::Authenticator;
 use crate::sasl::token::Tokens;
 use crate::session::Session;
@@ -32,6 +36,9 @@ use crate::session::Session;
 /// The pause after a failed accept. Most often the process has run out of file descriptors, so an immediate retry would
 /// fail again.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+
+/// How much of a request or response a connection within this process buffers.
+const LOCAL_BUFFER_BYTES: usize = 64 * 1024;
 
 /// The Kafka port of a broker, and what its clients have requested.
 pub struct Port {
@@ -48,7 +55,6 @@ impl Clone for Port {
 impl Port {
     /// A port that no client can reach yet. Clients may log in with `tokens`, if there are any.
     pub fn new(limits: Limits, backend: Arc<dyn Backend>, tokens: Option<Arc<Tokens>>) -> Self {
-        let limits = within_open_files(limits, open_files::limit());
         let mut context = ServerContext::new(backend, SERVED, limits);
         context.authenticator.tokens = tokens;
         Self {
@@ -74,9 +80,63 @@ impl Port {
         while server.connections.join_next().await.is_some() {}
     }
 
+    /// A connection of this broker to its own port at `address`. It takes no descriptor, and counts against no limit on
+    /// connections. On an encrypted port it has the rights of a node, as it would with its certificate.
+    pub(crate) fn connect_locally(&self, address: SocketAddr, is_encrypted: bool) -> DuplexStream {
+        let session = Session::new(address, address).with_encryption(is_encrypted);
+        let session = Arc::new(session.with_certificate(is_encrypted.then_some(Owner::Node)));
+        let (client, server) = tokio::io::duplex(LOCAL_BUFFER_BYTES);
+        let (read, write) = tokio::io::split(server);
+        let serving = connection::serve(self.context.clone(), session, read, write, CancellationToken::new());
+        tokio::spawn(task::isolated(async {
+            let reason = serving.await;
+            if !reason.is_ordinary() {
+                tracing::warn!(%reason, "close: a connection of this broker to itself");
+            }
+        }));
+        client
+    }
+
+    /// Applies the cluster configs, now and at each change of the metadata, until the node stops.
+    pub async fn follow_configs(self, mut view: MetadataView) {
+        let mut applied = None;
+        loop {
+            let metadata = view.current();
+            self.context.configs.update(&metadata, &self.context.limits);
+            self.context.share_sessions.set_max(network_configs::count(&metadata, &MAX_SHARE_SESSIONS));
+            let texts = Some(ConnectionConfigs::texts(&metadata));
+            if texts != applied {
+                self.clients.configure(ConnectionConfigs::of(&metadata).await);
+                applied = texts;
+            }
+            drop(metadata);
+            if view.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// The use of the limits on connections and share sessions.
+    pub fn usage(&self) -> Vec<Usage> {
+        self.clients.usage().into_iter().chain([self.context.share_sessions.usage()]).collect()
+    }
+
+    /// Adds what the memory pools have refused lately. Each text continues "broker 1 ".
+    pub fn add_refusals(&self, problems: &mut Vec<String>, notices: &mut Vec<String>) {
+        for (pool, harm) in self.context.refusing().filter(|(pool, _)| pool.refusals.is_recent()) {
+            let (texts, what) = match harm {
+                Harm::Stops(what) => (&mut *problems, what),
+                Harm::Costs(what) => (&mut *notices, what),
+            };
+            texts.push(format!(
+                "has too little memory for {what} ({}): raise the setting memory, or add brokers",
+                pool.name
+            ));
+        }
+    }
+
     /// Adds what clients have requested to a page of metrics.
     pub fn add_metrics(&self, page: &mut MetricsText) {
-        let limit = self.context.limits.connections;
         page.gauge(
             "flotilla_kafka_connections",
             "Kafka clients that are connected.",
@@ -85,7 +145,12 @@ impl Port {
         page.gauge(
             "flotilla_kafka_connections_limit",
             "How many Kafka clients may be connected.",
-            limit as u64,
+            self.clients.limit() as u64,
+        );
+        page.counters(
+            ("flotilla_queue_refusals_total", "queue"),
+            "How often a memory pool of the Kafka port refused a request, a response, a session or a redirect.",
+            self.context.refusing().map(|(pool, _)| (pool.name, pool.refusals.count())),
         );
         let offenders = self.offenders();
         page.labelled_gauges(
@@ -142,21 +207,6 @@ async fn accept_outside(
         Some((listener, addresses)) => (listener.accept().await, addresses.clone()),
         None => std::future::pending().await,
     }
-}
-
-/// Clients get at most half of the files that this process may open. The log and the connections to other nodes need
-/// the rest.
-fn within_open_files(limits: Limits, open_files: u64) -> Limits {
-    let share = usize::try_from(open_files / 2).unwrap_or(usize::MAX).max(1);
-    if share < limits.connections {
-        tracing::warn!(
-            connections = share,
-            "this process may open only {open_files} files, so it accepts fewer clients than {}; raise the limit \
-             (ulimit -n)",
-            limits.connections
-        );
-    }
-    Limits { connections: limits.connections.min(share), ..limits }
 }
 
 struct Server {
@@ -236,7 +286,7 @@ async fn serve_one(
             // Some clients connect early, and begin the handshake only with their first request.
             let mut first = [0];
             let is_begun = tokio::select! {
-                peeked = timeout(context.limits.idle, stream.peek(&mut first)) => peeked.is_ok(),
+                peeked = timeout(context.configs.idle(), stream.peek(&mut first)) => peeked.is_ok(),
                 () = stop.cancelled() => false,
             };
             if !is_begun {
@@ -259,19 +309,5 @@ async fn serve_one(
         tracing::debug!(%peer, software, %reason, "close");
     } else {
         tracing::warn!(%peer, software, %reason, "close");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn clients_get_half_of_the_files_that_a_process_may_open() {
-        let connections = |open_files| within_open_files(Limits::default(), open_files).connections;
-        assert_eq!(connections(1024), 512);
-        assert_eq!(connections(1 << 20), Limits::default().connections);
-        assert_eq!(connections(u64::MAX), Limits::default().connections);
-        assert_eq!(connections(0), 1);
     }
 }

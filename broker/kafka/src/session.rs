@@ -6,6 +6,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 use broker_core::service::BrokerAddress;
 use manager_metadata::access::UserName;
@@ -35,6 +36,8 @@ pub struct Session {
     /// When the login ends, if it does. Only one with a token ends.
     login_ends: Mutex<Option<Instant>>,
     paused_until: Mutex<Option<Instant>>,
+    /// When the last request ended, or else the connection began.
+    idle_since: Mutex<Instant>,
     software: OnceLock<Software>,
     fetch_session: Mutex<Option<Box<FetchSession>>>,
     /// The share sessions that end with this connection.
@@ -73,6 +76,7 @@ impl Session {
             user: OnceLock::new(),
             login_ends: Mutex::default(),
             paused_until: Mutex::default(),
+            idle_since: Mutex::new(Instant::now()),
             software: OnceLock::new(),
             fetch_session: Mutex::default(),
             share_sessions: OpenedSessions::default(),
@@ -142,6 +146,16 @@ impl Session {
             BrokerAddress { host: host.to_owned(), port, ..broker }
         };
         brokers.into_iter().map(reachable).collect()
+    }
+
+    /// Notes that a request has ended.
+    pub(crate) fn note_activity(&self) {
+        *self.idle_since.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+    }
+
+    /// The time since the last request has ended, or else since the connection began.
+    pub(crate) fn idle_for(&self) -> Duration {
+        self.idle_since.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
     }
 
     /// Takes how far the login has come, and leaves none.

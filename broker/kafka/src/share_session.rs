@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use broker_core::service::Backend;
@@ -13,6 +13,7 @@ use broker_core::service::share::LockOwner;
 use kafka_protocol::ResponseError;
 use manager_metadata::TopicId;
 use manager_metadata::placement::MAX_REPLICAS_PER_BROKER;
+use manager_metadata::usage::Usage;
 use tokio_util::sync::CancellationToken;
 
 use crate::response_budget::{Reserved, ResponseBudget};
@@ -34,8 +35,11 @@ pub(crate) type PartitionKey = (TopicId, i32);
 type Member = (String, String);
 
 /// The sessions of all connections.
-#[derive(Default)]
-pub(crate) struct ShareSessions(Mutex<HashMap<Member, Weak<ShareSession>>>);
+pub(crate) struct ShareSessions {
+    members: Mutex<HashMap<Member, Weak<ShareSession>>>,
+    /// `group.share.max.share.sessions`
+    max: AtomicUsize,
+}
 
 /// The sessions that one connection has opened.
 #[derive(Debug, Default)]
@@ -66,7 +70,28 @@ struct State {
     memory: Reserved,
 }
 
+impl Default for ShareSessions {
+    fn default() -> Self {
+        Self { members: Mutex::default(), max: AtomicUsize::new(usize::MAX) }
+    }
+}
+
 impl ShareSessions {
+    /// Bounds the number of sessions. Those that are open stay.
+    pub(crate) fn set_max(&self, max: usize) {
+        self.max.store(max, Ordering::Relaxed);
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        Usage {
+            name: "share_sessions",
+            what: "share sessions",
+            remedy: "raise group.share.max.share.sessions",
+            used: lock(&self.members).len() as u64,
+            max: self.max.load(Ordering::Relaxed) as u64,
+        }
+    }
+
     /// Opens a session without partitions. It replaces the member's earlier one, whose locks it keeps if that has the same
     /// connection.
     pub(crate) fn open(
@@ -81,7 +106,9 @@ impl ShareSessions {
             *lock(&session.state) = State::default();
             return Ok(session.clone());
         }
-        if opened.len() >= PER_CONNECTION_MAX {
+        let mut members = lock(&self.members);
+        let is_full = members.len() >= self.max.load(Ordering::Relaxed) && !members.contains_key(&member);
+        if is_full || opened.len() >= PER_CONNECTION_MAX {
             return Err(ResponseError::ShareSessionLimitReached);
         }
         let session = Arc::new(ShareSession {
@@ -94,7 +121,8 @@ impl ShareSessions {
             state: Mutex::default(),
         });
         opened.push(session.clone());
-        let earlier = lock(&self.0).insert(member, Arc::downgrade(&session));
+        let earlier = members.insert(member, Arc::downgrade(&session));
+        drop(members);
         earlier.and_then(|earlier| earlier.upgrade()).inspect(|earlier| earlier.close());
         Ok(session)
     }
@@ -108,7 +136,7 @@ impl ShareSessions {
         if epoch < FINAL_EPOCH || epoch == INITIAL_EPOCH {
             return Err(ResponseError::InvalidShareSessionEpoch);
         }
-        let found = lock(&self.0).get(&(group.to_owned(), member.to_owned())).cloned();
+        let found = lock(&self.members).get(&(group.to_owned(), member.to_owned())).cloned();
         let session = found.and_then(|it| it.upgrade()).ok_or(ResponseError::ShareSessionNotFound)?;
         let mut state = lock(&session.state);
         if epoch != FINAL_EPOCH && epoch != state.epoch.checked_add(1).unwrap_or(1) {
@@ -145,7 +173,8 @@ impl ShareSession {
         let bytes = SESSION_BYTES + names + PARTITION_BYTES * state.partitions.len();
         if bytes > state.memory.bytes() {
             let is_allowed = state.partitions.len() <= PARTITIONS_MAX;
-            let Some(more) = is_allowed.then(|| budget.fetch_session(bytes - state.memory.bytes())).flatten()
+            let held = state.memory.bytes();
+            let Some(more) = is_allowed.then(|| budget.share_session(bytes - held, held > 0)).flatten()
             else {
                 drop(state);
                 self.close();
@@ -177,7 +206,7 @@ impl ShareSession {
     pub(crate) fn close(&self) {
         self.closing.cancel();
         *lock(&self.state) = State::default();
-        let mut all = lock(&self.all.0);
+        let mut all = lock(&self.all.members);
         if all.get(&self.member).is_some_and(|listed| std::ptr::eq(listed.as_ptr(), self)) {
             all.remove(&self.member);
         }

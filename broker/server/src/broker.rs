@@ -10,10 +10,11 @@ use std::time::Duration;
 use axum::Router;
 use broker_core::partition::MAX_STEP_BYTES;
 use broker_kafka::peer_client::Peers;
-use broker_kafka::{Limits, Listeners, Port};
+use broker_kafka::{Listeners, Port};
 use flotilla_ops::http::HttpServer;
 use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::log_level;
+use flotilla_ops::memory::Memory;
 use flotilla_ops::task::{self, BackgroundTasks};
 use manager_metadata::configs::ConfigValues;
 use manager_metadata::join::follow_log_level;
@@ -21,13 +22,14 @@ use manager_metadata::{
     BrokerRegistration, FeatureLevel, ManagerClient, MetadataMachine, MetadataView, RegisterBrokerRefused,
 };
 use raft_core::ReplicaId;
-use raft_net::{Certificates, HostPort, NodeBuilder, NodeHandle};
+use raft_net::{Certificates, HostPort, NodeBuilder, NodeConfig, NodeHandle, open_files};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::backend::{ClusterBackend, reassignments, remote_leaders};
+use crate::capacity::Capacity;
 use crate::config::{BrokerConfig, OutsideListener, StartBrokerError};
 use crate::health::{self, Monitor};
 use crate::http::{self, Gateway};
@@ -78,8 +80,22 @@ impl Broker {
         config: BrokerConfig,
         hosts: Vec<AllowedHost>,
     ) -> Result<Self, StartBrokerError> {
-        let (listeners, kafka) = listen(&config).await?;
-        let (client, registration) = start_node(&config, kafka).await?;
+        Self::start_within(config, hosts, Memory::detect()).await
+    }
+
+    /// Like [`Broker::start_with_hosts`]. `memory` sizes its pools.
+    ///
+    /// # Errors
+    /// See [`StartBrokerError`]. Nothing is left running.
+    pub async fn start_within(
+        config: BrokerConfig,
+        hosts: Vec<AllowedHost>,
+        memory: Memory,
+    ) -> Result<Self, StartBrokerError> {
+        let capacity = Capacity::new(memory, open_files::limit());
+        let (listeners, kafka) = listen(&config)?;
+        let (client, registration) = start_node(&config, kafka, &capacity).await?;
+        capacity.announce();
         let certificates = config.trust.certificates().cloned();
         let registry = Arc::new(Registry::default());
         let backend = Arc::new(ClusterBackend::new(
@@ -93,7 +109,7 @@ impl Broker {
 
         let (refused_sender, refused) = watch::channel(None);
         let (serving_sender, is_serving) = watch::channel(false);
-        let port = Port::new(Limits::default(), backend.clone(), config.tokens);
+        let port = Port::new(capacity.kafka(), backend.clone(), config.tokens);
         let gateway = Arc::new(Gateway::new(
             backend.clone(),
             config.id,
@@ -101,11 +117,14 @@ impl Broker {
             listeners.certificates.clone(),
             port.clone(),
             is_serving.clone(),
+            capacity.http(),
         ));
         backend.set_peers(Peers::new(config.id, kafka, listeners.certificates.clone()));
         let peers = Peers::new(config.id, kafka, listeners.certificates.clone());
-        let cleaner = Arc::new(Cleaner::new(client.clone(), registry.clone()));
+        let cleaner =
+            Arc::new(Cleaner::new(client.clone(), registry.clone()).with_map_keys(capacity.cleaner_keys()));
         let probes = health::routes(Monitor {
+            capacity,
             cleaner: cleaner.clone(),
             backend: backend.clone(),
             port: port.clone(),
@@ -142,7 +161,11 @@ impl Broker {
         tasks.spawn("membership changes", members::run(client.clone()));
         tasks.spawn("reassignments", reassignments::complete(client.clone()));
         tasks.spawn("leader balance", balance::run(client.clone()));
-        tasks.spawn("alerts", health::send_alerts(backend.clone(), port.clone(), cleaner.clone(), gateway));
+        tasks.spawn(
+            "alerts",
+            health::send_alerts(backend.clone(), port.clone(), cleaner.clone(), gateway, capacity),
+        );
+        tasks.spawn("network configs", port.clone().follow_configs(client.view().clone()));
         tasks.spawn("deleted users", port.revoke_deleted_users(client.view().clone()));
         tasks.spawn("remote leaders", remote_leaders::run(backend.clone(), peers));
         tasks.spawn("registered disks", manager_metadata::join::prefer_registered_disks(client.clone()));
@@ -271,12 +294,12 @@ impl Broker {
 }
 
 /// Binds the ports for Kafka clients. Also returns the address of the one for its own network.
-async fn listen(config: &BrokerConfig) -> Result<(Listeners, SocketAddr), StartBrokerError> {
-    let inside = bind(config.kafka).await?;
+fn listen(config: &BrokerConfig) -> Result<(Listeners, SocketAddr), StartBrokerError> {
+    let inside = bind(config.kafka)?;
     let address =
         inside.local_addr().map_err(|why| StartBrokerError::Kafka { address: config.kafka, why })?;
     let outside = match config.outside.clone() {
-        Some(OutsideListener { listen, brokers }) => Some((bind(listen).await?, Arc::new(brokers))),
+        Some(OutsideListener { listen, brokers }) => Some((bind(listen)?, Arc::new(brokers))),
         None => None,
     };
     let certificates = config.trust.certificates().filter(|_| !config.plain_kafka).cloned();
@@ -287,21 +310,24 @@ async fn listen(config: &BrokerConfig) -> Result<(Listeners, SocketAddr), StartB
 async fn start_node(
     config: &BrokerConfig,
     kafka: SocketAddr,
+    capacity: &Capacity,
 ) -> Result<(ManagerClient, BrokerRegistration), StartBrokerError> {
     let kafka = config.advertise.clone().map_or_else(|| reachable(kafka), Ok)?;
     let peer = |address| config.advertise_peer.clone().map_or_else(|| reachable(address), Ok);
     peer(config.listen)?; // Fails while nothing runs yet.
     let (machine, view) = MetadataMachine::new();
+    let node = NodeBuilder::new(NodeConfig { wal: capacity.log(config.wal.clone()), ..config.node() });
     // The addresses of brokers are in the metadata.
-    let node = NodeBuilder::new(config.node()).address_book(false).max_command_bytes(MAX_STEP_BYTES);
+    let node =
+        node.address_book(false).max_command_bytes(MAX_STEP_BYTES).queue_bytes(capacity.node_queue_bytes());
     let handle = node.start_log_machine(Box::new(machine)).await?;
     let (replica, peer, rack) = (handle.replica(), peer(handle.address())?, config.rack.clone());
     let registration = BrokerRegistration { replica, kafka, peer, rack, knows: FeatureLevel::NEWEST };
     Ok((ManagerClient::new(handle, view), registration))
 }
 
-async fn bind(address: SocketAddr) -> Result<TcpListener, StartBrokerError> {
-    TcpListener::bind(address).await.map_err(|why| StartBrokerError::Kafka { address, why })
+fn bind(address: SocketAddr) -> Result<TcpListener, StartBrokerError> {
+    flotilla_ops::listen::bind(address).map_err(|why| StartBrokerError::Kafka { address, why })
 }
 
 async fn serve_http(

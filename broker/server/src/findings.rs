@@ -21,14 +21,16 @@ impl Findings {
     /// Runs each second, so no part may wait or walk over all its data.
     pub(crate) fn gather(
         backend: &ClusterBackend,
-        _port: &Port,
+        port: &Port,
         _cleaner: &Cleaner,
-        _gateway: &Gateway,
+        gateway: &Gateway,
     ) -> Self {
         let mut findings = Self::default();
         findings
             .usage
             .push(crate::replicas::retention::producer_usage(&backend.metadata(), backend.registry()));
+        findings.usage.extend(port.usage().into_iter().chain(gateway.usage()));
+        port.add_refusals(&mut findings.problems, &mut findings.notices);
         findings.problems.extend(findings.usage.iter().filter_map(Usage::problem));
         findings.notices.extend(findings.usage.iter().filter_map(Usage::notice));
         findings

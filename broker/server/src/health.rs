@@ -21,6 +21,7 @@ use raft_net::{DiskRoom, Load, Space};
 use tokio::sync::watch;
 
 use crate::backend::ClusterBackend;
+use crate::capacity::Capacity;
 use crate::findings::Findings;
 use crate::http::Gateway;
 use crate::replicas::cleaner::Cleaner;
@@ -28,6 +29,7 @@ use crate::replicas::transaction_metrics;
 
 /// What the pages are made from.
 pub(super) struct Monitor {
+    pub(super) capacity: Capacity,
     pub(super) backend: Arc<ClusterBackend>,
     pub(super) cleaner: Arc<Cleaner>,
     pub(super) port: Port,
@@ -87,6 +89,7 @@ pub(super) async fn send_alerts(
     port: Port,
     cleaner: Arc<Cleaner>,
     gateway: Arc<Gateway>,
+    capacity: Capacity,
 ) {
     let (mut ticks, mut was_empty) = (rounds::every(Duration::from_secs(1)), true);
     loop {
@@ -95,7 +98,8 @@ pub(super) async fn send_alerts(
             let partitions = node.groups.iter().filter(|(group, _)| **group != GroupId::ROOT);
             partitions.filter(|(_, status)| status.fenced.is_some()).map(|(group, _)| *group).collect()
         });
-        let Findings { problems, notices, .. } = Findings::gather(&backend, &port, &cleaner, &gateway);
+        let Findings { problems, mut notices, .. } = Findings::gather(&backend, &port, &cleaner, &gateway);
+        notices.extend(flotilla_ops::memory::resident().and_then(|bytes| capacity.notice(bytes)));
         let alerts =
             Alerts::new(port.offenders(), stopped, cleaner.uncleanable()).with_texts(problems, notices);
         let is_empty = alerts == Alerts::default();
@@ -149,9 +153,11 @@ impl Monitor {
         if let Some(load) = &mut load {
             load.queues.extend(self.backend.queues());
             load.queues.extend(self.port.queues());
+            load.queues.extend(self.gateway.queues());
             load.queues.sort_unstable();
         }
         metrics::add_node(&mut page, handle, load.as_ref());
+        self.capacity.add_metrics(&mut page);
         self.port.add_metrics(&mut page);
         self.cleaner.add_metrics(&mut page);
         let registry = self.backend.registry();

@@ -3,7 +3,7 @@
 //! A broker is a learner of the managers' Raft group, so it has a copy of the cluster's metadata. It hosts a Raft group
 //! for each partition with a replica on this node and disk, and connects to all other brokers.
 //!
-//! - `broker` starts and stops everything, and `health` serves the probes and the metrics.
+//! - `broker` starts and stops everything, `capacity` divides its memory, and `health` serves the probes and the metrics.
 //! - `backend` serves requests: it implements the traits of [`broker_core::service`].
 //! - `replicas` works in the background: it opens, moves, trims and removes replicas.
 //! - `http` is the queue over HTTP. It shares [`group_view`] with the command line.
@@ -11,6 +11,7 @@
 
 mod backend;
 mod broker;
+mod capacity;
 mod config;
 mod config_file;
 mod findings;

@@ -9,6 +9,7 @@ use broker_server::{
     Broker, BrokerConfig, DEFAULT_COORDINATORS, OutsideListener, StartBrokerError, TopicDefaults,
 };
 use flotilla_ops::log_level::{self, LogLevel};
+use flotilla_ops::memory::Memory;
 use flotilla_ops::process::{LogFormat, ReloadSignal, StopSignals};
 use manager_metadata::RegisterBrokerRefused;
 use raft_core::NodeId;
@@ -50,7 +51,8 @@ pub async fn start(args: ServeArgs, wal: raft_wal::Options) -> Result<Broker, Fa
     let trust = args.trust.load(NodeId::new(args.id)).map_err(|why| Failure::new(why.to_string()))?;
     let tokens = args.options.tokens.load().map_err(|why| Failure::new(why.to_string()))?;
     let (hosts, cleaner_rate) = (args.options.allow_host.clone(), args.options.cleaner_rate);
-    let broker = Broker::start_with_hosts(config(args, trust, tokens, wal), hosts).await?;
+    let memory = Memory::chosen(args.options.memory);
+    let broker = Broker::start_within(config(args, trust, tokens, wal), hosts, memory).await?;
     broker.set_cleaner_rate(cleaner_rate);
     tracing::info!(
         id = %broker.handle().id(), kafka = %broker.kafka(), peer = %broker.peer(), data, "serve: started, joining"

@@ -49,6 +49,9 @@ pub(crate) enum CallError {
     /// The response is large, and cannot even wait for memory.
     #[error("too many large responses wait for clients that do not read theirs")]
     NoMemory,
+    /// The request would take too much of this broker's memory.
+    #[error("a request has {0} elements, but the memory of this broker allows {1}")]
+    TooManyElements(usize, usize),
     /// ApiVersions does not list the API yet.
     #[error("{api:?} needs feature level {needs}: finish the upgrade of the cluster")]
     TooNew {
@@ -142,6 +145,9 @@ impl<'a> Call<'a> {
         let request = &*self.request;
         let malformed = |why| CallError::malformed(request, why);
         let body = CheckedBody::of(request).map_err(malformed)?;
+        if body.elements() > self.context.limits.max_elements {
+            return Err(CallError::TooManyElements(body.elements(), self.context.limits.max_elements));
+        }
         self.elements = self.context.responses.elements(body.elements()).await;
         body.decode().map_err(malformed)
     }

@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use self::addresses::Addresses;
+use crate::server::Port;
 use crate::wire::client::{decode, encode};
 
 /// How long a broker may take to accept a connection, at each of its addresses.
@@ -42,6 +43,8 @@ pub struct Peers {
     addresses: Addresses,
     /// If the Kafka ports are encrypted.
     certificates: Option<Arc<Certificates>>,
+    /// This broker's own port, if it is reached without a socket.
+    local: Option<Port>,
 }
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -51,7 +54,24 @@ impl Peers {
     /// `own` is where the broker `me` listens for Kafka clients. Its advertised address may lead nowhere from here.
     pub fn new(me: NodeId, own: SocketAddr, certificates: Option<Arc<Certificates>>) -> Self {
         let ip = if own.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { own.ip() };
-        Self { me, own: SocketAddr::new(ip, own.port()), addresses: Addresses::default(), certificates }
+        Self {
+            me,
+            own: SocketAddr::new(ip, own.port()),
+            addresses: Addresses::default(),
+            certificates,
+            local: None,
+        }
+    }
+
+    /// The same, but requests for this broker go to its `port` without a socket.
+    #[must_use]
+    pub fn with_local(self, port: Port) -> Self {
+        Self { local: Some(port), ..self }
+    }
+
+    /// Whether a request for this broker takes a socket.
+    pub fn is_remote(&self, broker: NodeId) -> bool {
+        broker != self.me || self.local.is_none()
     }
 
     /// Whether the Kafka ports are encrypted. Then this broker can show who it is.
@@ -71,6 +91,24 @@ impl Peers {
         version: i16,
         within: Duration,
     ) -> Result<R::Response, PeerError> {
+        let response = self.call_up_to(catalog, broker, request, version, within, ANSWER_MAX).await?;
+        response
+            .ok_or_else(|| PeerError::Unanswered(format!("broker {broker} announces too large a response")))
+    }
+
+    /// Like [`Peers::call`]. `None` if the response has more than `most` bytes, which are not read.
+    ///
+    /// # Errors
+    /// See [`PeerError`].
+    pub async fn call_up_to<R: Request>(
+        &self,
+        catalog: &dyn Backend,
+        broker: NodeId,
+        request: &R,
+        version: i16,
+        within: Duration,
+        most: usize,
+    ) -> Result<Option<R::Response>, PeerError> {
         let frame =
             encode(request, version, 0, "broker").map_err(|why| PeerError::Invalid(why.to_string()))?;
         let mut stream = self
@@ -82,21 +120,26 @@ impl Peers {
             stream.write_all(&frame).await?;
             stream.flush().await?;
             let length = stream.read_u32().await? as usize;
-            if length > ANSWER_MAX {
-                return Err(io::Error::other(format!("it announces a response of {length} bytes")));
+            if length > most {
+                return Ok(None);
             }
             let mut answer = vec![0; length];
             stream.read_exact(&mut answer).await?;
-            Ok(answer)
+            io::Result::Ok(Some(answer))
         };
         match timeout(within, exchange).await {
-            Ok(Ok(answer)) => decode::<R>(Bytes::from(answer), version, 0).map_err(lost),
+            Ok(Ok(answer)) => {
+                answer.map(|it| decode::<R>(Bytes::from(it), version, 0).map_err(lost)).transpose()
+            }
             Ok(Err(why)) => Err(lost(why.to_string())),
             Err(_) => Err(lost(format!("no response within {within:?}"))),
         }
     }
 
     async fn connect(&self, catalog: &dyn Backend, broker: NodeId) -> io::Result<Box<dyn Stream>> {
+        if let Some(port) = self.local.as_ref().filter(|_| broker == self.me) {
+            return Ok(Box::new(port.connect_locally(self.own, self.are_encrypted())));
+        }
         let addresses = if broker == self.me {
             vec![self.own]
         } else {

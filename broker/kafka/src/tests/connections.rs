@@ -105,7 +105,7 @@ async fn an_idle_connection_is_closed_after_a_time() {
 
 #[tokio::test]
 async fn one_connection_too_many_is_closed() {
-    let server = server(Limits { connections: 4, ..Limits::default() }).await;
+    let server = server(Limits { connections: 3, ..Limits::default() }).await;
     let mut first = server.client().await;
     let mut second = server.client().await;
     first.call(9, &metadata()).await;
@@ -119,7 +119,7 @@ async fn one_connection_too_many_is_closed() {
 
 #[tokio::test]
 async fn a_silent_connection_makes_way_for_a_new_one() {
-    let server = server(Limits { connections: 4, ..Limits::default() }).await;
+    let server = server(Limits { connections: 3, ..Limits::default() }).await;
     let [mut oldest, mut second] = [server.client().await, server.client().await];
     let mut third = server.client().await;
     third.call(9, &metadata()).await;

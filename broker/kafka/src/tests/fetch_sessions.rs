@@ -188,8 +188,8 @@ async fn a_request_that_does_not_continue_the_session_of_its_connection_is_refus
 
 #[tokio::test]
 async fn without_memory_for_a_session_a_client_is_served_without_one() {
-    // One client gets half of a quarter: 63 partitions.
-    let server = server(Limits { all_listed_bytes: 512 << 10, ..Limits::default() }).await;
+    // One client gets half: 63 partitions.
+    let server = server(Limits { all_fetch_session_bytes: 128 << 10, ..Limits::default() }).await;
     assert_eq!(Consumer::of(&server, 70).await.session, 0);
     let mut consumer = Consumer::of(&server, 60).await;
     assert_ne!(consumer.session, 0);

@@ -50,8 +50,12 @@ struct Member {
 
 impl Queue {
     fn new() -> Self {
+        Self::within(Limits::default())
+    }
+
+    fn within(limits: Limits) -> Self {
         let broker = FakeBroker::with_lines(Commits::AtOnce);
-        Self { context: Arc::new(ServerContext::new(broker.clone(), SERVED, Limits::default())), broker }
+        Self { context: Arc::new(ServerContext::new(broker.clone(), SERVED, limits)), broker }
     }
 
     fn produce(&self, partition: i32, records: i64) {
@@ -316,6 +320,54 @@ async fn a_session_cannot_have_far_more_partitions_than_a_broker_can_lead() {
     request.base.topics[0].partitions =
         (0..=24_000).map(|index| FetchPartition::default().with_partition_index(index)).collect();
     assert_eq!(ann.send(&request).await.error_code, ShareSessionLimitReached.code());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_opens_while_fetch_sessions_and_redirects_have_no_memory_left() {
+    let queue = Queue::new();
+    let budget = &queue.context.responses;
+    let _all = [budget.fetch_session(usize::MAX), budget.redirect(usize::MAX)];
+    assert!(budget.fetch_session(1).is_none() && budget.redirect(1).is_none());
+    queue.produce(0, 1);
+    assert_eq!(queue.connect("ann", 0).fetch(1, &[]).await, "p0 0-0#1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_session_grows_beyond_the_share_at_which_new_ones_are_refused() {
+    let queue = Queue::within(Limits { all_share_session_bytes: 2000, ..Limits::default() });
+    let refusing = || {
+        queue
+            .context
+            .refusing()
+            .filter(|it| it.0.refusals.is_recent())
+            .map(|it| it.0.name)
+            .collect::<Vec<_>>()
+    };
+    queue.produce(0, 1);
+    let mut ann = queue.connect("ann", 0);
+    assert_eq!(ann.fetch(1, &[]).await, "p0 0-0#1");
+    assert_eq!(queue.connect("bob", 0).fetch(1, &[]).await, "ShareSessionLimitReached");
+    assert_eq!(refusing(), ["kafka_share_sessions"]);
+
+    let mut request = ann.request(1, &[]);
+    request.base.topics[0].partitions =
+        (0..20).map(|index| FetchPartition::default().with_partition_index(index)).collect();
+    assert_eq!(ann.send(&request).await.error_code, 0);
+    assert_eq!(ann.acknowledge(&[(0, 0, &[ACCEPT])], false).await, None, "it has kept its lock");
+    tokio::time::advance(Duration::from_secs(15)).await;
+    assert_eq!(refusing(), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn at_the_configured_number_of_sessions_only_a_member_that_has_one_can_open_another() {
+    let queue = Queue::new();
+    queue.context.share_sessions.set_max(1);
+    queue.produce(0, 1);
+    let mut ann = queue.connect("ann", 0);
+    assert_eq!(ann.fetch(1, &[]).await, "p0 0-0#1");
+    assert!(queue.context.share_sessions.usage().problem().is_some());
+    assert_eq!(queue.connect("bob", 0).fetch(1, &[]).await, "ShareSessionLimitReached");
+    assert_eq!(queue.connect("ann", 0).fetch(1, &[]).await, "p0 0-0#2");
 }
 
 #[tokio::test(start_paused = true)]

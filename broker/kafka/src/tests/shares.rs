@@ -53,6 +53,7 @@ impl Port {
         broker.lines(0).commit();
         let limits = Limits {
             max_request_bytes: 6 << 20,
+            max_elements: 5_000,
             all_in_flight_bytes: 64 << 20,
             all_fetched_bytes: 16 << 20,
             all_listed_bytes: 16 << 20,
@@ -243,4 +244,30 @@ async fn a_user_that_is_deleted_and_created_again_loses_its_earlier_connections(
     assert!(matches!(earlier.served.await.unwrap(), Closed::DeletedUser));
     sleep(2 * port.context.limits.login).await;
     later.client.call(9, &metadata(1, 1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shorter_idle_time_applies_to_open_connections_and_counts_from_their_last_response() {
+    let (port, idle) = (Port::new(), Duration::from_secs(25));
+    let (silent, mut waiting) = (port.connect(1, None), port.connect(2, None));
+    let begun = Instant::now();
+    sleep(SETTLED).await;
+    port.context.configs.set_idle(idle);
+    let mut request = fetch(1).with_max_wait_ms(15_000).with_min_bytes(1);
+    request.topics[0].partitions[0].partition = 1;
+    waiting.client.call(11, &request).await;
+    let answered = Instant::now();
+    for (connection, since) in [(silent, begun), (waiting, answered)] {
+        assert!(matches!(connection.served.await.unwrap(), Closed::Idle(_)));
+        assert_eq!(since.elapsed(), idle);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_with_more_elements_than_the_memory_allows_closes_its_connection() {
+    let mut connection = Port::new().connect(1, None);
+    assert_eq!(connection.client.call(9, &metadata(5_000, 8)).await.topics.len(), 5_000);
+    connection.client.send(9, &metadata(5_001, 8)).await;
+    let closed = connection.served.await.unwrap().to_string();
+    assert_eq!(closed, "a request has 5001 elements, but the memory of this broker allows 5000");
 }

@@ -1,9 +1,9 @@
 //! Cuts the bytes of a connection into frames. A frame is a 32-bit length and as many bytes.
 //!
 //! The length is checked before memory is allocated, and the memory counts against the client's share of a pool. While that has
-//! plenty of room, a frame of ordinary size gets all its memory at once. Otherwise the memory grows with the bytes that arrive, not
-//! with the declared length. Each frame has its own memory, so that a
-//! record batch in it can be patched in place.
+//! plenty of room, a frame of ordinary size gets all its memory at once, and that of a larger one grows with the bytes that arrive.
+//! Otherwise a frame waits for all its memory once its first bytes have arrived: if each took a part, they would wait for each other.
+//! Each frame has its own memory, so that a record batch in it can be patched in place.
 //!
 //! Each connection also has a small reserve, so that logins and other small requests go on while its share is used up.
 
@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::limits::time_earned;
 use crate::pace::Pace;
@@ -23,8 +23,10 @@ use crate::pool::{Reserved, Share, Shortage};
 
 /// Small requests arrive in one read of this many bytes. Larger ones bypass this buffer.
 const READ_AHEAD_BYTES: usize = 8 * 1024;
-/// The memory of a frame starts with at most this many bytes, and doubles as bytes arrive.
-const FIRST_BYTES: usize = 64 * 1024;
+/// A frame up to this size always asks for all its memory at once.
+const SMALL_BYTES: usize = 64 * 1024;
+/// A frame that does not get its memory at once begins with this many bytes, which the pool does not count yet.
+const FIRST_BYTES: usize = 16 * 1024;
 /// The largest frame that may get all its memory at once.
 const WHOLE_BYTES: usize = 8 << 20;
 /// What the frames of one connection can take while its client's share is used up.
@@ -162,9 +164,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// # Errors
     /// All except [`FrameError::Closed`] and [`FrameError::Length`].
     pub(crate) async fn body(&mut self, length: usize) -> Result<(Bytes, FrameMemory), FrameError> {
-        let is_whole = length <= FIRST_BYTES || length <= WHOLE_BYTES && self.share.is_plenty(length);
+        let is_whole = length <= SMALL_BYTES || length <= WHOLE_BYTES && self.share.is_plenty(length);
         let mut room = if is_whole { length } else { FIRST_BYTES };
-        let mut taken = self.take(room, length).await?;
+        let mut taken = if is_whole { self.take(length, length).await? } else { FrameMemory::default() };
         let mut frame = BytesMut::with_capacity(room);
         if let Some(key) = self.api_key.take() {
             frame.extend_from_slice(&key.to_be_bytes());
@@ -177,9 +179,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let mut pace: Option<Pace> = None;
         while frame.len() < length {
             if frame.len() == room {
-                let more = room.min(length - room);
+                let rest = length - room;
+                let more = if self.share.is_plenty(rest) { room.min(rest) } else { rest };
                 let waiting = Instant::now();
-                taken.shared.merge(self.take(more, length).await?.shared);
+                let missing = room + more - taken.shared.bytes();
+                taken.shared.merge(self.take(missing, length).await?.shared);
                 pace = pace.map(|pace| pace.excused(waiting.elapsed()));
                 frame.reserve(more);
                 room += more;
@@ -204,24 +208,34 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok((frame.freeze(), taken))
     }
 
-    /// Waits for memory for a frame of `length` bytes, but at most for `unfinished`. Large frames hold the memory of their first
-    /// part while they wait for more. If several of them waited for each other, no memory would ever be released.
-    async fn take(&self, bytes: usize, length: usize) -> Result<FrameMemory, FrameError> {
+    /// Waits for memory for a frame of `length` bytes, until none of its client's frames has got any for `unfinished`. Large
+    /// frames may hold the memory of their first part meanwhile. If they waited for each other, none would ever be released.
+    async fn take(&mut self, bytes: usize, length: usize) -> Result<FrameMemory, FrameError> {
         if let Some(shared) = self.share.try_reserve(bytes) {
             return Ok(shared.into());
         }
-        let latest = self.deadline.min(Instant::now() + self.unfinished);
+        let (share, begun) = (&self.share, Instant::now());
         let reserve = self.reserve.clone().acquire_many_owned(bytes.min(RESERVE_BYTES) as u32);
-        let taking = async {
+        let mut taking = Box::pin(async {
             tokio::select! {
                 biased;
                 Ok(permit) = reserve, if length <= RESERVE_BYTES => {
                     FrameMemory { shared: Reserved::default(), _reserve: Some(permit) }
                 }
-                shared = self.share.reserve(bytes) => shared.into(),
+                shared = share.reserve(bytes) => shared.into(),
             }
-        };
-        timeout_at(latest, taking).await.map_err(|_| FrameError::NoMemory(self.share.shortage(bytes)))
+        });
+        loop {
+            let progress = share.progress();
+            if let Ok(taken) = timeout(self.unfinished, &mut taking).await {
+                self.deadline += begun.elapsed();
+                return Ok(taken);
+            }
+            if share.progress() == progress {
+                share.pool().refusals.add();
+                return Err(FrameError::NoMemory(share.shortage(bytes)));
+            }
+        }
     }
 
     fn late(&self) -> FrameError {
@@ -304,7 +318,7 @@ mod tests {
     #[tokio::test]
     async fn memory_grows_with_the_bytes_that_arrive_and_not_with_the_declared_length() {
         let (mut client, server) = tokio::io::duplex(1 << 20);
-        let mut reader = reader(server, 1 << 30, LATE);
+        let mut reader = FrameReader::new(server, share(3 << 30), 1 << 30, LATE);
         let budget = reader.share.clone();
         client.write_all(&(1i32 << 30).to_be_bytes()).await.expect("written");
         reader.begin().await.expect("a byte");
@@ -317,12 +331,12 @@ mod tests {
                 _ = &mut body => panic!("the body is not complete"),
                 () = tokio::task::yield_now() => {}
             }
-            let taken = (1 << 20) - budget.available();
+            let taken = (3 << 30) - budget.available();
             assert!(taken <= FIRST_BYTES.max(4 * arrived), "{taken} bytes for {arrived}");
         }
         drop(client);
         assert!(matches!(body.await, Err(FrameError::ClosedInside)));
-        assert_eq!(budget.available(), 1 << 20, "all memory is released");
+        assert_eq!(budget.available(), 3 << 30, "all memory is released");
     }
 
     #[tokio::test(start_paused = true)]
@@ -359,29 +373,27 @@ mod tests {
         assert!(matches!(read().await, Err(FrameError::NoMemory(_))), "the reserve has a bound, too");
     }
 
-    /// A few clients each sent a request of 100 MiB. Each request held a part of the memory and waited for more, for up
-    /// to 25 minutes, the time that 100 MiB may take to arrive. No client was served meanwhile.
+    /// Each request held a part of the memory and waited for more, until their connections were closed.
     #[tokio::test(start_paused = true)]
-    async fn large_frames_do_not_wait_long_for_each_others_memory() {
-        let (size, limit) = (12 << 20, Duration::from_secs(10));
-        let budget = share(16 << 20);
-        let frame = framed(&vec![0; size]);
-        let receive = async || {
-            let (mut client, server) = tokio::io::duplex(size + 4);
-            let mut reader = FrameReader::new(server, budget.clone(), size, limit);
-            let send = async {
-                let (first, rest) = frame.split_at(5 << 20);
-                client.write_all(first).await.expect("written");
-                tokio::time::sleep(Duration::from_secs(1)).await;
-                client.write_all(rest).await.expect("written");
+    async fn frames_that_exceed_the_memory_together_take_turns_however_long_that_takes() {
+        for (size, count) in [(12 << 20, 3), (1 << 20, 100)] {
+            let (budget, frame, limit) = (share(16 << 20), framed(&vec![0; size]), Duration::from_secs(10));
+            let receive = async |_| {
+                let (mut client, server) = tokio::io::duplex(1 << 16);
+                let mut reader = FrameReader::new(server, budget.clone(), size, limit);
+                let read = async {
+                    reader.begin().await?;
+                    let length = reader.length_within(usize::MAX).await?;
+                    let (frame, _memory) = reader.body(length).await?;
+                    tokio::time::sleep(limit * 2 / 3).await;
+                    Ok::<_, FrameError>(frame.len())
+                };
+                tokio::try_join!(read, async { Ok(client.write_all(&frame).await?) })
+                    .expect("a whole frame")
+                    .0
             };
-            tokio::join!(next(&mut reader), send).0
-        };
-        let begun = Instant::now();
-        let (one, other) = tokio::join!(receive(), receive());
-        assert!(matches!(one, Err(FrameError::NoMemory(_))), "it releases its memory");
-        assert_eq!(other.expect("room for the other").len(), size);
-        assert_eq!(begun.elapsed(), limit + Duration::from_secs(1));
+            assert_eq!(futures_util::future::join_all((0..count).map(receive)).await, vec![size; count]);
+        }
     }
 
     #[tokio::test(start_paused = true)]

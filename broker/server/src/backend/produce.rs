@@ -3,8 +3,8 @@
 //! If [`Producing::start`] returns for one batch before it is called for another one of the same partition, the log has
 //! them in this order. The node holds the permits of a batch, so it counts even if its client disconnects.
 //!
-//! At most [`IN_FLIGHT_MAX`] batches with [`IN_FLIGHT_BYTES_MAX`] bytes are in flight on this broker. Further batches
-//! wait until there is room or their timeout is over.
+//! At most [`IN_FLIGHT_MAX`] batches are in flight on this broker, with three quarters of what its node's queue holds. Further
+//! batches wait until there is room or their timeout is over.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -21,9 +21,6 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, watch};
 
 /// The largest number of batches in flight on this broker.
 const IN_FLIGHT_MAX: usize = 768;
-/// The largest size of all batches in flight, in bytes. It is smaller than what a node accepts while its disk is slow,
-/// so that the node need not refuse any.
-const IN_FLIGHT_BYTES_MAX: usize = 48 * 1024 * 1024;
 /// Permits are counted in units of this many bytes.
 const PERMIT_BYTES: usize = 1024;
 
@@ -39,13 +36,16 @@ pub(super) struct Producing {
 struct InFlight {
     places: Arc<Semaphore>,
     room: Arc<Semaphore>,
+    /// The largest size of all batches. It is smaller than what a node accepts while its disk is slow, so that the node need
+    /// not refuse any.
+    bytes_max: usize,
 }
 
 impl InFlight {
-    fn new() -> Self {
+    fn new(bytes_max: usize) -> Self {
         let places = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-        let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX / PERMIT_BYTES));
-        Self { places, room }
+        let room = Arc::new(Semaphore::new(bytes_max / PERMIT_BYTES));
+        Self { places, room, bytes_max }
     }
 
     /// Waits until there is room for a batch. Returns its permits and the rest of `timeout`.
@@ -54,7 +54,7 @@ impl InFlight {
         bytes: usize,
         timeout: Duration,
     ) -> Result<([OwnedSemaphorePermit; 2], Duration), PartitionError> {
-        let permits = (bytes / PERMIT_BYTES + 1).min(IN_FLIGHT_BYTES_MAX / PERMIT_BYTES) as u32;
+        let permits = (bytes / PERMIT_BYTES + 1).min(self.bytes_max / PERMIT_BYTES) as u32;
         if let Ok(room) = self.room.clone().try_acquire_many_owned(permits)
             && let Ok(place) = self.places.clone().try_acquire_owned()
         {
@@ -74,16 +74,16 @@ impl InFlight {
 
 impl Producing {
     pub(super) fn new(handle: NodeHandle) -> Self {
-        Self { handle, in_flight: InFlight::new(), peers: OnceLock::new() }
+        Self { in_flight: InFlight::new(handle.queue_bytes() / 4 * 3), handle, peers: OnceLock::new() }
     }
 
     /// The batches in flight.
     pub(super) fn queues(&self) -> [Queue; 2] {
-        let InFlight { places, room } = &self.in_flight;
+        let InFlight { places, room, bytes_max } = &self.in_flight;
         let free = room.available_permits() * PERMIT_BYTES;
         [
             Queue::items("produced", IN_FLIGHT_MAX - places.available_permits(), IN_FLIGHT_MAX),
-            Queue::bytes("produced", IN_FLIGHT_BYTES_MAX - free, IN_FLIGHT_BYTES_MAX),
+            Queue::bytes("produced", bytes_max / PERMIT_BYTES * PERMIT_BYTES - free, *bytes_max),
         ]
     }
 
@@ -163,8 +163,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_batch_waits_for_room_no_longer_than_its_timeout() {
-        let (in_flight, timeout) = (InFlight::new(), Duration::from_secs(3600));
-        let (all, _) = in_flight.enter(IN_FLIGHT_BYTES_MAX, timeout).await.expect("room for all");
+        let (in_flight, timeout) = (InFlight::new(1 << 20), Duration::from_secs(3600));
+        let (all, _) = in_flight.enter(15 << 20, timeout).await.expect("room for all");
         let late = in_flight.enter(1, Duration::from_millis(1)).await.map(drop);
         assert_eq!(late, Err(PartitionError::Overloaded));
         drop(all);

@@ -17,10 +17,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use broker_core::record::{Batches, Isolation, Offset, Visibility, contents};
 use broker_core::service::TopicInfo;
-use broker_kafka::gather;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::protocol::StrBytes;
 use manager_metadata::TopicId;
 use manager_metadata::access::{Operation, Resource};
 use serde::Serialize;
@@ -30,14 +27,14 @@ use uuid::Uuid;
 use super::ack;
 use super::auth::Principal;
 use super::error::{HttpError, json};
-use super::gateway::{
-    Failed, Gateway, PATIENCE, PAUSE, SMALL_BYTES, UNSENT_BYTES, persist, repeatable, unavailable,
-};
+use super::fetch::{self, FETCH};
+use super::gateway::{Failed, Gateway, PATIENCE, PAUSE, SMALL_BYTES, persist, repeatable, unavailable};
 use super::message::Message;
 use super::offsets::{Positions, consumer};
 use super::query::Query;
 use super::response::{self, Page};
 use super::shares::{ClientKey, Lease};
+use super::watching::Watched;
 
 /// The longest wait for messages.
 pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(30);
@@ -51,10 +48,6 @@ const ANSWER_BYTES: usize = 4 << 20;
 pub(super) const FETCH_BYTES: usize = 1 << 20;
 /// How much of a compressed batch is decompressed.
 pub(super) const PLAIN_BYTES: u64 = 16 << 20;
-/// The largest response, in bytes. As JSON, values can be 6 times as long, and headers 12 times.
-const RESPONSE_BYTES: usize = UNSENT_BYTES as usize / 2;
-/// The version of Fetch requests.
-const FETCH: i16 = 11;
 
 pub(super) async fn size(
     State(gateway): State<Arc<Gateway>>,
@@ -112,9 +105,9 @@ pub(super) async fn messages(
         if messages.is_empty() {
             gateway.acknowledge(&topic, consumer, &mut positions, skipped).await?;
         }
-        let limit = reserved.as_ref().map_or(RESPONSE_BYTES, |(bytes, _)| *bytes);
+        let limit = reserved.as_ref().map_or(gateway.limits.response_bytes(), |(bytes, _)| *bytes);
         let (page, bytes) = Page::within(messages, topic.id, limit)?;
-        if let Some(first) = page.first().filter(|_| bytes > RESPONSE_BYTES) {
+        if let Some(first) = page.first().filter(|_| bytes > gateway.limits.response_bytes()) {
             return Err(too_large(topic.id, first.partition, first.content.offset.as_i64()));
         }
         let lease = reserved.take().filter(|(reserved, _)| bytes <= *reserved).map(|(_, lease)| lease);
@@ -191,7 +184,7 @@ impl Gateway {
     /// Reads the messages from `positions` on. If there are none, waits for the first ones until `deadline`. While the
     /// caller keeps the permit, these messages count as being read. `skipped` gets the positions behind batches without messages.
     async fn read(
-        &self,
+        self: &Arc<Self>,
         reading: Reading<'_>,
         mut positions: Positions,
         skipped: &mut Positions,
@@ -232,7 +225,13 @@ impl Gateway {
                 return Ok((Vec::new(), None));
             }
             let _place = self.place_to_wait(client)?;
-            self.wait_for_messages(reading, &positions, deadline).await;
+            let watched = Watched {
+                topic: (*topic.name).into(),
+                topic_id: topic.id,
+                isolation,
+                positions: positions.clone(),
+            };
+            self.watches.wait(self, watched, deadline).await;
         }
     }
 
@@ -276,23 +275,6 @@ impl Gateway {
         reading.await.unwrap_or_else(|failed| Err(Failed::Again(failed.to_string())))
     }
 
-    /// Ends when a partition has messages, or may have them.
-    async fn wait_for_messages(&self, reading: Reading<'_>, positions: &Positions, deadline: Instant) {
-        let Ok(leaders) = self.leaders(&reading.topic.name, positions.keys().copied()) else {
-            return sleep(PAUSE).await;
-        };
-        let waits = leaders.into_values().map(|partitions| async move {
-            let wanted = |partition: &i32| positions.get(partition).map(|from| (*partition, *from));
-            let positions = partitions.iter().filter_map(wanted).collect();
-            let left = deadline.saturating_duration_since(Instant::now());
-            // One byte asks for a single batch.
-            if self.fetch(reading, &positions, 1, left).await.is_err() {
-                sleep(PAUSE).await;
-            }
-        });
-        gather::any(waits).await;
-    }
-
     /// Fetches batches from the leaders of these partitions: about `bytes` from each leader, and at least one batch.
     pub(super) async fn fetch(
         &self,
@@ -306,25 +288,7 @@ impl Gateway {
             // Only the first partition surely returns a batch, so each one must come first at some time.
             let first = Uuid::new_v4().as_u128() % partitions.len().max(1) as u128;
             partitions.rotate_left(first as usize);
-            let share = bytes.div_ceil(partitions.len().max(1)) as i32;
-            let wanted = partitions.iter().map(|partition| {
-                FetchPartition::default()
-                    .with_partition(*partition)
-                    .with_current_leader_epoch(-1)
-                    .with_fetch_offset(positions.get(partition).copied().unwrap_or(0))
-                    .with_partition_max_bytes(share)
-            });
-            let wanted = FetchTopic::default()
-                .with_topic(StrBytes::from_string(topic.to_owned()).into())
-                .with_partitions(wanted.collect());
-            let request = FetchRequest::default()
-                .with_replica_id((-1).into())
-                .with_max_wait_ms(wait.as_millis() as i32)
-                .with_min_bytes(1)
-                .with_max_bytes(bytes as i32)
-                .with_isolation_level(reading.isolation as i8)
-                .with_session_epoch(-1)
-                .with_topics(vec![wanted]);
+            let request = fetch::request(topic, reading.isolation, &partitions, positions, bytes, wait);
             let response = repeatable(self.call(leader, &request, FETCH, wait + PATIENCE).await)?;
             for partition in response.responses.into_iter().flat_map(|topic| topic.partitions) {
                 if let Some(failed) = Failed::from_code(partition.error_code, None) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -14,16 +14,19 @@ use broker_kafka::peer_client::{PeerError, Peers};
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 use manager_metadata::TopicName;
+use manager_metadata::usage::Usage;
 use raft_core::NodeId;
-use raft_net::Certificates;
-use tokio::sync::watch;
+use raft_net::{Certificates, Queue};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::auth::{HttpAuth, Principal};
 use super::error::HttpError;
+use super::limits::HttpLimits;
 use super::lines::Lines;
 use super::metrics::Scraped;
 use super::shares::{ClientKey, Lease, Pool};
+use super::watching::Watches;
 
 /// How long a request is repeated while its partition has no leader. An election takes less than a second.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
@@ -31,20 +34,12 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 pub(super) const PAUSE: Duration = Duration::from_millis(50);
 /// How often a request that waits for a leader checks that it still leads.
 const LEADER_CHECK: Duration = Duration::from_millis(200);
-/// The largest number of requests that wait for messages. One client gets half.
-const WAITING_MAX: u32 = 128;
-/// The largest number of requests that read messages or list groups at the same time. Each needs some megabytes. One client
-/// gets half.
-const READING_MAX: u32 = 8;
-/// The largest number of requests of one principal. It is below the connections of one address, which users may share.
-const REQUESTS_OF_PRINCIPAL: u32 = 96;
-
-/// The size of all responses with messages that are not sent yet, in bytes. One client gets a quarter.
-pub(super) const UNSENT_BYTES: u32 = 256 << 20;
-/// The size of all request bodies in memory, in bytes. One client gets a quarter.
-const BODY_BYTES: u32 = 128 << 20;
+/// How often a request looks for messages if this broker has no connection left to wait for them.
+const POLL: Duration = Duration::from_secs(1);
 /// Bodies and responses up to this size never wait for memory. The number of connections bounds them.
-pub(super) const SMALL_BYTES: usize = 64 << 10;
+pub(super) const SMALL_BYTES: usize = 32 << 10;
+/// A response to a wait that is larger has messages, or very many partitions. It is not read.
+const WAIT_RESPONSE_BYTES: usize = 64 << 10;
 
 /// The queue, as the HTTP pages see it.
 pub(crate) struct Gateway {
@@ -57,12 +52,19 @@ pub(crate) struct Gateway {
     /// Chooses the partition of the next message whose producer does not care.
     pub(super) turn: AtomicUsize,
     pub(super) auth: HttpAuth,
+    pub(super) limits: HttpLimits,
     /// Requests of authenticated clients.
     pub(super) requests: Pool,
     /// Requests that wait for messages.
     pub(super) waiting: Pool,
     /// Those of them that wait for a lease.
     pub(super) lines: Lines,
+    /// Those of them that wait in a GET.
+    pub(super) watches: Watches,
+    /// One permit for each connection on which this broker may wait at another one.
+    watch_sockets: Semaphore,
+    /// The same for its other requests. Each broker has its own, so one that hangs does not delay requests to the others.
+    call_sockets: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
     /// Requests that read messages or list groups.
     pub(super) reading: Pool,
     /// Bytes of responses that their clients have not read yet.
@@ -82,6 +84,16 @@ pub(super) enum Failed {
     Unknown(String),
     /// Another attempt would fail too.
     Refused(HttpError),
+}
+
+impl From<PeerError> for Failed {
+    fn from(error: PeerError) -> Self {
+        match error {
+            PeerError::Invalid(why) => Self::Refused(HttpError::invalid(why)),
+            PeerError::NotSent(why) => Self::Again(why),
+            PeerError::Unanswered(why) => Self::Unknown(why),
+        }
+    }
 }
 
 impl Failed {
@@ -179,20 +191,25 @@ impl Gateway {
         certificates: Option<Arc<Certificates>>,
         port: Port,
         is_serving: watch::Receiver<bool>,
+        limits: HttpLimits,
     ) -> Self {
         Self {
             backend,
-            peers: Peers::new(me, kafka, certificates),
+            peers: Peers::new(me, kafka, certificates).with_local(port.clone()),
             auth: HttpAuth::new(port.authenticator()),
             port,
             lines: Lines::default(),
             is_serving,
             turn: AtomicUsize::default(),
-            requests: Pool::new(super::LIMITS.connections as u32, REQUESTS_OF_PRINCIPAL),
-            waiting: Pool::new(WAITING_MAX, WAITING_MAX / 2),
-            reading: Pool::new(READING_MAX, READING_MAX / 2),
-            unsent: Pool::new(UNSENT_BYTES, UNSENT_BYTES / 4),
-            bodies: Pool::new(BODY_BYTES, BODY_BYTES / 4),
+            limits,
+            requests: limits.requests(),
+            waiting: limits.waiting(),
+            watches: Watches::default(),
+            watch_sockets: Semaphore::new(limits.watches),
+            call_sockets: Mutex::default(),
+            reading: limits.reading(),
+            unsent: limits.unsent(),
+            bodies: limits.bodies(),
             scraped_groups: Default::default(),
         }
     }
@@ -239,7 +256,7 @@ impl Gateway {
         .await
     }
 
-    /// Sends a request to a broker; see [`Peers::call`].
+    /// Sends a request to a broker; see [`Peers::call`]. `within` includes the wait for a connection.
     pub(super) async fn call<R: Request>(
         &self,
         broker: NodeId,
@@ -247,11 +264,82 @@ impl Gateway {
         version: i16,
         within: Duration,
     ) -> Result<R::Response, Failed> {
-        self.peers.call(&*self.backend, broker, request, version, within).await.map_err(|error| match error {
-            PeerError::Invalid(why) => Failed::Refused(HttpError::invalid(why)),
-            PeerError::NotSent(why) => Failed::Again(why),
-            PeerError::Unanswered(why) => Failed::Unknown(why),
-        })
+        let deadline = Instant::now() + within;
+        let _socket = self.call_socket(broker, deadline).await?;
+        let within = deadline.saturating_duration_since(Instant::now());
+        Ok(self.peers.call(&*self.backend, broker, request, version, within).await?)
+    }
+
+    async fn call_socket(
+        &self,
+        broker: NodeId,
+        deadline: Instant,
+    ) -> Result<Option<OwnedSemaphorePermit>, Failed> {
+        if !self.peers.is_remote(broker) {
+            return Ok(None);
+        }
+        let sockets = {
+            let mut all = self.call_sockets.lock().unwrap_or_else(PoisonError::into_inner);
+            all.entry(broker).or_insert_with(|| Arc::new(Semaphore::new(self.limits.calls))).clone()
+        };
+        let socket = timeout_at(deadline, sockets.acquire_owned()).await;
+        socket
+            .map(Result::ok)
+            .map_err(|_| Failed::Again(format!("too many requests wait for broker {broker}")))
+    }
+
+    /// Sends a request that waits for messages at a leader. `None` if there may be some, although there is no response.
+    pub(super) async fn wait_at<R: Request>(
+        &self,
+        leader: NodeId,
+        request: &R,
+        version: i16,
+        within: Duration,
+    ) -> Result<Option<R::Response>, Failed> {
+        let socket = self.peers.is_remote(leader).then(|| self.watch_sockets.try_acquire());
+        if matches!(socket, Some(Err(_))) {
+            sleep(POLL).await;
+            return Ok(None);
+        }
+        Ok(self
+            .peers
+            .call_up_to(&*self.backend, leader, request, version, within, WAIT_RESPONSE_BYTES)
+            .await?)
+    }
+
+    /// The use of the limits on requests.
+    pub(crate) fn usage(&self) -> [Usage; 4] {
+        let usage = |name, what, (used, max): (usize, usize)| {
+            let remedy = "spread the clients over more brokers, or raise `ulimit -Hn` and the setting memory";
+            Usage { name, what, remedy, used: used as u64, max: max as u64 }
+        };
+        [
+            usage("http_requests", "open HTTP requests", self.requests.total_use()),
+            usage(
+                "http_requests_per_client",
+                "open HTTP requests of one client",
+                self.requests.largest_use(),
+            ),
+            usage("http_waiting", "waiting HTTP consumers", self.waiting.total_use()),
+            usage(
+                "http_waiting_per_client",
+                "waiting HTTP consumers of one client",
+                self.waiting.largest_use(),
+            ),
+        ]
+    }
+
+    /// What requests hold of the pools for which they wait.
+    pub(crate) fn queues(&self) -> [Queue; 4] {
+        let bytes = |name, (used, max)| Queue::bytes(name, used, max);
+        let items = |name, (used, max)| Queue::items(name, used, max);
+        let watches = self.limits.watches;
+        [
+            bytes("http_bodies", self.bodies.total_use()),
+            bytes("http_responses", self.unsent.total_use()),
+            items("http_readers", self.reading.total_use()),
+            items("http_watches", (watches - self.watch_sockets.available_permits(), watches)),
+        ]
     }
 
     /// Counts bytes that a worker has leased against its quota. Returns how long its next lease waits.

@@ -13,7 +13,8 @@
 //! - `metrics`: the series that name a topic or a group.
 //! - `auth`: who sends a request, and what it may do.
 //! - `gateway`: finds topics and leaders, and repeats what is safe to repeat.
-//! - `shares`, `body`, `response`: keep one client from taking the memory of all.
+//! - `fetch`, `watching`: read from a leader, and wait there.
+//! - `limits`, `shares`, `body`, `response`: keep one client from taking the memory of all.
 
 mod access;
 mod ack;
@@ -23,11 +24,13 @@ mod cluster;
 mod consumers;
 mod consuming;
 mod error;
+mod fetch;
 mod gateway;
 mod group;
 mod group_configs;
 mod groups;
 mod jobs;
+mod limits;
 mod lines;
 mod message;
 mod metrics;
@@ -41,11 +44,11 @@ mod shares;
 mod tests;
 mod topic;
 mod topics;
+mod watching;
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
@@ -54,14 +57,12 @@ use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use flotilla_ops::http::guard::{self, AllowedHost};
-use flotilla_ops::http::{ConnectionLimits, HttpServer, openapi};
+use flotilla_ops::http::{HttpServer, openapi};
 use raft_net::Certificates;
 
 use self::error::HttpError;
 pub(crate) use self::gateway::Gateway;
-
-/// Clients have this long for a request and its response. It is longer than [`consuming::LONGEST_WAIT`] and all retries.
-const LIMITS: ConnectionLimits = ConnectionLimits { time: Duration::from_secs(60), connections: 256 };
+pub(crate) use self::limits::HttpLimits;
 
 const INDEX: &str = "\
 The queue over HTTP. The body of a message is the message itself; all other bodies are JSON.
@@ -106,8 +107,9 @@ pub(crate) async fn serve(
     certificates: Option<Arc<Certificates>>,
     hosts: Vec<AllowedHost>,
 ) -> io::Result<HttpServer> {
+    let limits = gateway.limits.server();
     let routes = guard::with_hosts(routes(gateway).merge(probes), hosts, certificates.clone());
-    HttpServer::serve(address, routes, LIMITS, certificates).await
+    HttpServer::serve(address, routes, limits, certificates).await
 }
 
 /// Refuses requests that a foreign web page sends through a user's browser.

@@ -67,6 +67,18 @@ impl Pool {
         Some(Lease { _own: own, _total: self.free.clone().try_acquire_many_owned(units).ok()? })
     }
 
+    /// The units that all clients hold, and their limit.
+    pub(super) fn total_use(&self) -> (usize, usize) {
+        (self.total as usize - self.free.available_permits(), self.total as usize)
+    }
+
+    /// The units that the largest client holds, and its share.
+    pub(super) fn largest_use(&self) -> (usize, usize) {
+        let clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let left = clients.values().filter_map(Weak::upgrade).map(|share| share.available_permits()).min();
+        (left.map_or(0, |left| self.share as usize - left), self.share as usize)
+    }
+
     fn capped(&self, units: usize) -> u32 {
         u32::try_from(units).unwrap_or(u32::MAX).min(self.total)
     }

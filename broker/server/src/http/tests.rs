@@ -28,14 +28,24 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{Gateway, serve};
+use super::{Gateway, HttpLimits, serve};
 
 /// The longest time that a test waits for an answer.
 const DEADLINE: Duration = Duration::from_secs(20);
 
+const LIMITS: HttpLimits = HttpLimits {
+    connections: 256,
+    watches: 16,
+    calls: 8,
+    readers: 8,
+    body_bytes: 128 << 20,
+    unsent_bytes: 256 << 20,
+};
+
 /// An HTTP port, and the Kafka port of the broker in memory.
 struct Server {
     http: HttpServer,
+    gateway: Arc<Gateway>,
     kafka: SocketAddr,
     broker: Arc<FakeBroker>,
     is_serving: watch::Sender<bool>,
@@ -54,18 +64,25 @@ impl Server {
         let port = Port::new(Limits::default(), broker_in_memory.clone(), None);
         tokio::spawn(port.clone().serve(listeners, CancellationToken::new()));
         let (serving, is_serving) = watch::channel(true);
-        let gateway =
-            Gateway::new(broker_in_memory.clone(), broker(1), kafka, certificates, port, is_serving);
+        let gateway = Arc::new(Gateway::new(
+            broker_in_memory.clone(),
+            broker(1),
+            kafka,
+            certificates,
+            port,
+            is_serving,
+            LIMITS,
+        ));
         let http = serve(
             SocketAddr::from(([127, 0, 0, 1], 0)),
-            gateway.into(),
+            gateway.clone(),
             Router::new(),
             None,
             vec!["*.allowed.example".parse().expect("a domain")],
         )
         .await
         .expect("a free port");
-        Self { http, kafka, broker: broker_in_memory, is_serving: serving }
+        Self { http, gateway, kafka, broker: broker_in_memory, is_serving: serving }
     }
 
     async fn with_lines() -> Self {

@@ -73,6 +73,12 @@ impl Cleaner {
         Self { client, registry, tuning: Tuning::default(), rate, report: Mutex::default() }
     }
 
+    /// The same cleaner, with at most this many keys in its offset map.
+    pub(crate) fn with_map_keys(mut self, keys: usize) -> Self {
+        self.tuning.map_keys = keys;
+        self
+    }
+
     pub(crate) fn set_rate(&self, bytes_per_second: u64) {
         self.rate.store(bytes_per_second, Ordering::Relaxed);
     }

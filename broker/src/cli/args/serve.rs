@@ -98,6 +98,10 @@ pub struct BrokerOptions {
     /// Partitions of a topic whose creator does not choose a number.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub default_partitions: u32,
+    /// The memory of this process, as in 512MiB or 4G. It sizes the broker's pools, at which clients are slowed down. Default: the
+    /// limit of its cgroup, or else the machine's memory.
+    #[arg(long, value_name = "SIZE", value_parser = flotilla_ops::memory::parse)]
+    pub memory: Option<u64>,
     /// How much the log cleaner copies in a second at most, in MiB or as in 50MB. It reads four times as fast. 0 means no limit.
     #[arg(long, value_name = "MIB", default_value = (DEFAULT_CLEANER_RATE >> 20).to_string(),
           value_parser = |text: &str| units::rate(text, 1 << 20))]

@@ -1,7 +1,7 @@
 //! An HTTP server with limits on its clients.
 //!
-//! A connection carries one request, and is closed after [`CONNECTION_TIME`] at the latest. At most [`MAX_CONNECTIONS`] are
-//! open; further ones wait in the listener's backlog. One address gets half of them at most.
+//! A connection carries one request. By default it is closed after [`CONNECTION_TIME`] at the latest, at most
+//! [`MAX_CONNECTIONS`] are open, and one address gets half of them. Further ones wait in the listener's backlog.
 
 use std::error::Error;
 use std::io;
@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use axum::{Extension, Router};
+use axum::Router;
 use hyper::Request;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
@@ -23,7 +23,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::linger::Linger;
-use crate::task;
+use crate::{listen, task};
 
 /// The longest time from accepting a connection to the last byte of the response.
 pub const CONNECTION_TIME: Duration = Duration::from_secs(10);
@@ -44,11 +44,13 @@ pub struct ConnectionLimits {
     pub time: Duration,
     /// The largest number of open connections. Further ones wait in the listener's backlog.
     pub connections: usize,
+    /// The largest number of them from one address. A further one replaces one that has sent nothing, or is closed.
+    pub per_address: usize,
 }
 
 impl Default for ConnectionLimits {
     fn default() -> Self {
-        Self { time: CONNECTION_TIME, connections: MAX_CONNECTIONS }
+        Self { time: CONNECTION_TIME, connections: MAX_CONNECTIONS, per_address: MAX_CONNECTIONS / 2 }
     }
 }
 
@@ -80,11 +82,11 @@ impl HttpServer {
         limits: ConnectionLimits,
         certificates: Option<Arc<Certificates>>,
     ) -> io::Result<Self> {
-        let listener = TcpListener::bind(address).await?;
+        let listener = listen::bind(address)?;
         let address = listener.local_addr()?;
         let stop = CancellationToken::new();
         let site = Site { routes, time: limits.time, certificates };
-        let task = task::spawn("HTTP listener", accept(listener, site, limits.connections, stop.clone()));
+        let task = task::spawn("HTTP listener", accept(listener, site, limits, stop.clone()));
         Ok(Self { address, stop: stop.drop_guard(), task })
     }
 
@@ -110,9 +112,9 @@ struct Site {
 }
 
 /// Accepts connections until `stop` is cancelled, then closes them all.
-async fn accept(listener: TcpListener, site: Site, connections: usize, stop: CancellationToken) {
-    let room = Arc::new(Semaphore::new(connections));
-    let places = Arc::new(Places::new(connections, connections.div_ceil(2)));
+async fn accept(listener: TcpListener, site: Site, limits: ConnectionLimits, stop: CancellationToken) {
+    let room = Arc::new(Semaphore::new(limits.connections));
+    let places = Arc::new(Places::new(limits.connections, limits.per_address));
     let mut connections: JoinSet<()> = JoinSet::new();
     // The connections that have sent nothing yet, the oldest first. Each drops its address at its first byte.
     let mut silent: Vec<(Weak<SocketAddr>, AbortHandle)> = Vec::new();
@@ -132,7 +134,7 @@ async fn accept(listener: TcpListener, site: Site, connections: usize, stop: Can
                     place = places.take(from.ip());
                 }
                 let Some(place) = place else {
-                    tracing::info!(%from, "http: connection closed: its address has half of all connections");
+                    tracing::info!(%from, limit = limits.per_address, "http: connection closed: its address has too many");
                     continue;
                 };
                 let (site, while_silent) = (site.clone(), Arc::new(from));
@@ -186,9 +188,13 @@ impl Site {
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let linger = Linger::default();
         let service = |peer: Peer| {
-            let routes = TowerToHyperService::new(self.routes.layer(Extension(from)).layer(Extension(peer)));
-            let linger = linger.clone();
-            service_fn(move |request: Request<_>| routes.call(request.map(|body| linger.watch(body))))
+            let (routes, linger) = (TowerToHyperService::new(self.routes), linger.clone());
+            service_fn(move |mut request: Request<_>| {
+                // A layer would copy all routes for each connection.
+                request.extensions_mut().insert(from);
+                request.extensions_mut().insert(peer.clone());
+                routes.call(request.map(|body| linger.watch(body)))
+            })
         };
         let mut server = http1::Builder::new();
         server
@@ -263,7 +269,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let time = Duration::from_millis(50);
         let site = Site { routes: routes(), time, certificates: None };
-        tokio::spawn(accept(listener, site, MAX_CONNECTIONS, CancellationToken::new()));
+        tokio::spawn(accept(listener, site, ConnectionLimits::default(), CancellationToken::new()));
         let begun = Instant::now();
         let answer = exchange(address, b"GET /healthz HTT").await;
         assert!(!answer.starts_with("HTTP/1.1 2"), "{answer}");
@@ -272,7 +278,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_address_leaves_room_for_others() {
-        let limits = ConnectionLimits { connections: 4, ..ConnectionLimits::default() };
+        let limits = ConnectionLimits { connections: 4, per_address: 2, ..ConnectionLimits::default() };
         let routes = routes();
         let server = HttpServer::serve(([127, 0, 0, 1], 0).into(), routes, limits, None).await.unwrap();
         let connect = async || TcpStream::connect(server.address()).await.unwrap();

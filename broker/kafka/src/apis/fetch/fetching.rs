@@ -117,6 +117,9 @@ impl Fetching<'_> {
                 _ => ReadLimit::AtMost(limit),
             };
             bytes += slot.read(limit, self.isolation, self.router.as_mut()).await;
+            if position > 0 {
+                slot.detach_few_records();
+            }
             if limit == ReadLimit::AtMost(room) && !slot.has_failed() && !slot.has_records() {
                 break;
             }

@@ -99,7 +99,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let (context, backend) = (call.context, call.backend());
     let quota = call.quota(QuotaKind::Fetch);
     let limit =
-        context.limits.max_fetch_bytes.min(quota.as_ref().map_or(usize::MAX, ClientQuota::fetch_limit));
+        context.configs.max_fetch_bytes().min(quota.as_ref().map_or(usize::MAX, ClientQuota::fetch_limit));
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(limit);
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes.max(1));
     let version = call.request.version;

@@ -150,7 +150,7 @@ impl<'a> Router<'a> {
     fn note(&mut self, (topic, index): PartitionKey<'_>, event: Event, offset: i64) -> bool {
         let Routes { notes, memory, .. } = &mut *self.routes;
         if memory.bytes() <= notes.len() * NOTE_BYTES {
-            let Some(more) = self.budget.fetch_session(NOTE_BYTES) else { return false };
+            let Some(more) = self.budget.redirect(NOTE_BYTES) else { return false };
             memory.merge(more);
         }
         notes.insert((topic.clone(), index, event), (offset, Instant::now()));

@@ -17,6 +17,9 @@ use crate::error_code;
 /// What a follower says in place of any other error: the leader knows better.
 const ASK_THE_LEADER: PartitionError = PartitionError::NotLeader { leader: None };
 
+/// A read of the log takes a buffer of twice this size or more.
+const FEW_BYTES: usize = 32 * 1024;
+
 pub(super) struct Slot {
     pub(super) topic: RequestedTopic,
     pub(super) index: i32,
@@ -243,6 +246,17 @@ impl Slot {
             }
         }
         self.records.batches.iter().map(Bytes::len).sum()
+    }
+
+    /// Copies the records if they are few. As slices they would keep a far larger buffer for each partition of a response, which
+    /// no pool counts.
+    pub(super) fn detach_few_records(&mut self) {
+        let batches = &mut self.records.batches;
+        if (1..FEW_BYTES).contains(&batches.iter().map(Bytes::len).sum()) {
+            let copy = batches.concat();
+            batches.clear();
+            batches.push(copy.into());
+        }
     }
 
     pub(super) fn has_records(&self) -> bool {

@@ -112,8 +112,11 @@ async fn fetch(
     let acknowledged: BTreeMap<_, _> = named.iter().map(|named| named.key).zip(results).collect();
 
     let quota = call.quota(QuotaKind::Fetch);
-    let most =
-        call.context.limits.max_fetch_bytes.min(quota.as_ref().map_or(usize::MAX, ClientQuota::fetch_limit));
+    let most = call
+        .context
+        .configs
+        .max_fetch_bytes()
+        .min(quota.as_ref().map_or(usize::MAX, ClientQuota::fetch_limit));
     let limit = AcquireLimit {
         records: u64::try_from(request.max_records).unwrap_or(0),
         is_strict: *mode == RECORD_LIMIT || consumer.session.is_none(),

@@ -19,7 +19,7 @@ use crate::http::gateway::{Failed, Gateway, repeatable};
 use crate::http::offsets::{GLANCE, text};
 use crate::http::shares::{ClientKey, Lease};
 
-const SHARE_FETCH: i16 = 1;
+pub(super) const SHARE_FETCH: i16 = 1;
 /// How long a leader may take beyond the wait that it is asked for. A quota can hold a request for 30 seconds.
 pub(super) const LEADER_WITHIN: Duration = Duration::from_secs(35);
 /// A request that has messages asks no further leader after this time, because their locks are running.

@@ -71,3 +71,33 @@ async fn a_client_that_does_not_send_its_bodies_delays_only_itself() {
     }
     assert_eq!(server.post("/topics/lines/messages", &"x".repeat(7_000_000)).await.0, 201);
 }
+
+#[tokio::test]
+async fn waiting_consumers_leave_room_for_other_requests_and_all_get_the_next_message() {
+    let server = Server::with_lines().await;
+    server.register("reader").await;
+    let request = b"GET /topics/lines/messages?consumer=reader&wait_ms=30000 HTTP/1.1\r\nHost: h\r\n\r\n";
+    let mut waiting = Vec::new();
+    for _ in 0..128 {
+        waiting.push(server.open_from(1, request).await);
+    }
+    let problems = || server.gateway.usage().iter().filter_map(|usage| usage.problem()).collect::<Vec<_>>();
+    let all_wait = async {
+        while problems().is_empty() {
+            tokio::task::yield_now().await;
+        }
+    };
+    timeout(DEADLINE, all_wait).await.expect("they wait");
+    assert!(problems()[0].starts_with("has reached its limit of 128 waiting HTTP consumers of one client"));
+    assert_eq!(status_of(&mut server.open_from(1, request).await).await, "503");
+    waiting.push(server.open_from(2, request).await);
+
+    // The response to the watch is too large to be read.
+    assert_eq!(server.post("/topics/lines/messages", &"x".repeat(70_000)).await.0, 201);
+    for mut stream in waiting {
+        let mut response = Vec::new();
+        timeout(DEADLINE, stream.read_to_end(&mut response)).await.expect("in time").expect("a response");
+        assert!(response.starts_with(b"HTTP/1.1 200") && response.len() > 70_000);
+    }
+    assert_eq!(problems(), [""; 0]);
+}

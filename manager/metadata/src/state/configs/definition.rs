@@ -62,6 +62,8 @@ pub enum Syntax {
     OffsetReset,
     /// The name of a topic that does not begin with `__`, or nothing, which is the default.
     OrdinaryTopic,
+    /// A list of `HOST:NUMBER`: each host is a name or an IP address. The default is empty.
+    HostCounts,
 }
 
 impl ConfigDef {
@@ -73,7 +75,7 @@ impl ConfigDef {
             Syntax::Long { default, .. } => default.to_string(),
             Syntax::Ratio => DEFAULT_RATIO.to_string(),
             Syntax::OneOf(words) | Syntax::ListOf(words) => words[0].to_owned(),
-            Syntax::Replicas | Syntax::List | Syntax::OrdinaryTopic => String::new(),
+            Syntax::Replicas | Syntax::List | Syntax::OrdinaryTopic | Syntax::HostCounts => String::new(),
             Syntax::Enabled => "true".to_owned(),
             Syntax::OffsetReset => "latest".to_owned(),
         }
@@ -121,6 +123,9 @@ impl ConfigDef {
                 is_valid.then(|| join_distinct(items(text).filter(|item| !item.is_empty())))
             }
             Syntax::List => Some(join_distinct(items(text))),
+            Syntax::HostCounts => {
+                items(text).all(|item| host_count(item).is_some()).then(|| join_distinct(items(text)))
+            }
             Syntax::OffsetReset => AutoOffsetReset::parse(text).map(|_| text.to_owned()),
             Syntax::OrdinaryTopic => {
                 let is_valid = text.is_empty() || (TopicName::new(text).is_ok() && !text.starts_with("__"));
@@ -155,6 +160,7 @@ impl Syntax {
             Self::ListOf(words) => format!("a list of {}, with commas", words.join(" and ")),
             Self::Replicas => "a list of PARTITION:BROKER with commas, or * alone".to_owned(),
             Self::List => "a list with commas".to_owned(),
+            Self::HostCounts => "a list of HOST:NUMBER with commas, as in 10.0.0.7:200".to_owned(),
             Self::OffsetReset => {
                 "latest, earliest, or a duration of ISO 8601 as in by_duration:PT1H".to_owned()
             }
@@ -179,6 +185,15 @@ pub(super) fn join_distinct<'a>(items: impl Iterator<Item = &'a str>) -> String 
 pub(super) fn replica(item: &str) -> Option<(u32, u64)> {
     let (partition, broker) = item.split_once(':').filter(|_| !item.contains('+'))?;
     Some((partition.parse().ok()?, broker.parse().ok()?))
+}
+
+/// The host and the number of `HOST:NUMBER`. The host is a name or an IP address, which may be in brackets.
+pub(super) fn host_count(item: &str) -> Option<(&str, u32)> {
+    let (host, count) = item.rsplit_once(':')?;
+    let host = host.trim().trim_start_matches('[').trim_end_matches(']');
+    let is_name =
+        !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+    (is_name || host.parse::<std::net::IpAddr>().is_ok()).then_some((host, count.trim().parse().ok()?))
 }
 
 /// The beginning of a client's text, for an error message.
