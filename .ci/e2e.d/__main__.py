@@ -40,6 +40,8 @@ POINTS = {
     "managers": "managers_killed",
     "behind": "managers_behind",
     "greedy": "greedy",
+    "small-memory": "small_memory",
+    "connection-limits": "connection_limits",
     "malformed": "malformed",
     "groups": "groups",
     "consumer-protocol": "consumer_protocol",

@@ -197,6 +197,8 @@ spec:
             failureThreshold: 3
           resources:
             requests: { cpu: 250m, memory: 1Gi }
+            # The broker sizes its pools by this limit. Without one, it would plan with the memory of the whole node.
+            limits: { memory: 2Gi }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
