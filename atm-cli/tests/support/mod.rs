@@ -113,9 +113,12 @@ impl Atms {
     }
 
     /// Freezes an ATM with SIGSTOP. On a busy machine, some of its threads may run on for a moment, so this waits until all
-    /// have stopped.
+    /// have stopped. Only Linux shows that, in `/proc`.
     pub(crate) fn freeze(&self, id: usize) {
         self.signal(id, "STOP");
+        if !cfg!(target_os = "linux") {
+            return;
+        }
         let process = self.running[id - 1].as_ref().map_or(0, Child::id);
         until("all threads have stopped", || {
             let mut threads = fs::read_dir(format!("/proc/{process}/task")).unwrap();

@@ -37,6 +37,11 @@ pub(crate) fn journal_path(dir: &Path, file: usize) -> Arc<Path> {
     path(&dir.join(JOURNAL), &file.to_string())
 }
 
+/// Whether the log writes to the same bytes of this file again and again, and counts on that to need no free space.
+pub(crate) fn is_overwritten(file: &Path) -> bool {
+    file.ends_with(LAST_ROUND) || file.parent().is_some_and(|dir| dir.ends_with(JOURNAL))
+}
+
 pub(crate) fn group_dir(groups: &Path, group: GroupId, life: u32) -> Arc<Path> {
     path(groups, &format!("{:016x}.{life}", group.as_u64()))
 }

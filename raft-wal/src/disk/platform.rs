@@ -43,6 +43,17 @@ pub(super) fn syncfs(_dir: &File) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// Turns copy-on-write off for an empty file, as `chattr +C` does. Only btrfs has that flag, so a failure is normal.
+#[cfg(target_os = "linux")]
+pub(super) fn overwrite_in_place(file: &File) {
+    use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
+
+    let _ = ioctl_getflags(file).and_then(|flags| ioctl_setflags(file, flags | IFlags::NOCOW));
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn overwrite_in_place(_file: &File) {}
+
 /// The inode of a file, and its creation time if the system reports one.
 pub(super) fn birth(path: &Path) -> io::Result<Birth> {
     let inode = fs::metadata(path)?.ino();

@@ -40,6 +40,7 @@ const PIECES: usize = 1024;
 /// How long a log is written through the page cache after a reader has needed that.
 const FOLLOWED_FOR: Duration = Duration::from_secs(120);
 /// The most logs for which that is remembered.
+#[cfg(target_os = "linux")]
 const FOLLOWED_MAX: usize = 4096;
 
 /// Executes requests with system calls. Several logs can share one behind an `Arc`.
@@ -294,6 +295,9 @@ impl Fs for RealFs {
             DiskRequest::Create { path } => self.with_descriptor(|| {
                 let cache = self.cache();
                 let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
+                if layout::is_overwritten(path) {
+                    platform::overwrite_in_place(&file);
+                }
                 self.keep(cache, path, file);
                 Ok(())
             }),
