@@ -273,8 +273,9 @@ pub enum OpenError {
     #[error(
         "{} is a copy: its LOCK is not the file that was last in use. An older copy lacks entries \
          and votes, so starting it can lose acknowledged data. If this is the newest copy and the original will never \
-         run again, start once with --moved. Otherwise remove the directory, start the node, and give it its votes \
-         with `replace`",
+         run again, start once with --moved. A single node has no other data, so never remove its directory. Only if \
+         other nodes hold the same data can you move an older copy away, start the node, and give it its votes with \
+         `replace`",
         .dir.display()
     )]
     Copied {
