@@ -88,6 +88,13 @@ pub trait LogMachine: Send + 'static {
         true
     }
 
+    /// Whether a record batch lets the log drop more than it adds, as the copy of a compaction does. A disk that is too full for
+    /// other batches stores it in its reserve: see [`Space::lendable`](crate::Space::lendable).
+    fn makes_room(&self, batch: &[u8]) -> bool {
+        let _ = batch;
+        false
+    }
+
     /// Whether this version of the program can apply a command. The leader refuses all others
     /// ([`Refusal::UnknownCommand`](crate::Refusal::UnknownCommand)).
     ///

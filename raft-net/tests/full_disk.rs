@@ -7,7 +7,7 @@ use raft_net::sans_io::Ticket;
 use raft_net::{Outcome, Refusal};
 use raft_wal::Space;
 
-use crate::by_hand::{GROUP, Net, TIMEOUT};
+use crate::by_hand::{COPY, GROUP, Net, TIMEOUT};
 
 const MIB: u64 = 1 << 20;
 /// Of 1,000 MiB. The node keeps 10 MiB free of records.
@@ -285,4 +285,49 @@ fn a_node_that_begins_to_lead_on_a_full_disk_hands_over_soon() {
     report(&mut net);
     net.run(Duration::from_secs(1));
     assert_ne!(net.leader(), full);
+}
+
+/// Whether the leader commits a batch of this size that makes room, when the disks have this much free space.
+fn commits_copy(bytes: u64, of_leader: u64, of_followers: u64) -> bool {
+    let mut net = Net::new();
+    let leader = net.leader();
+    for follower in (1..=3).filter(|node| *node != leader) {
+        set_free(&mut net, follower, of_followers);
+    }
+    net.run(Duration::from_millis(300));
+    set_free(&mut net, leader, of_leader);
+    net.run(Duration::from_secs(1));
+    let leader = net.leader();
+    let record = propose(&mut net, leader, "a record");
+    assert_eq!(net.answer(leader, record), Some(&Outcome::Refused(Refusal::DiskFull)));
+    let copy = propose(&mut net, leader, (COPY.to_owned() + &"x".repeat(bytes as usize)).leak());
+    let deletion = net.submit(leader, "a deletion");
+    net.run(Duration::from_millis(300));
+    net.done(leader, deletion);
+    match net.answer(leader, copy) {
+        Some(Outcome::Done(_)) => true,
+        Some(Outcome::Refused(Refusal::DiskFull)) => false,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_batch_that_makes_room_may_use_two_thirds_of_the_reserve_of_a_majority() {
+    assert!(commits_copy(MIB / 2, FULL, FULL));
+    assert!(commits_copy(MIB, 500 * MIB, LOW));
+    assert!(!commits_copy(MIB, FULL, FULL));
+    assert!(!commits_copy(MIB, 500 * MIB, MIB), "the deletion could never commit behind it");
+}
+
+#[test]
+fn space_that_is_set_aside_is_only_for_batches_that_make_room() {
+    let mut net = Net::of(1);
+    set_free(&mut net, 1, 100 * MIB);
+    net.node(1).set_aside(91 * MIB);
+    let [record, copy] = ["a record", COPY].map(|batch| propose(&mut net, 1, batch));
+    assert_eq!(net.answer(1, record), Some(&Outcome::Refused(Refusal::DiskFull)));
+    assert_eq!(net.done(1, copy), "4");
+    net.node(1).set_aside(89 * MIB);
+    let record = propose(&mut net, 1, "a record");
+    assert_eq!(net.done(1, record), "12");
 }

@@ -38,5 +38,6 @@ mod sleep;
 mod slow_machines;
 mod snapshots;
 mod throttle;
+mod trimming;
 mod typed;
 mod versions;

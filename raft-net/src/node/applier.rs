@@ -195,6 +195,11 @@ impl Applier {
         matches!(self.mode, Mode::Inline { .. }) && self.machine().expect(READY).takes_batches()
     }
 
+    /// See [`LogMachine::makes_room`].
+    pub(crate) fn makes_room(&self, batch: &[u8]) -> bool {
+        matches!(self.mode, Mode::Inline { .. }) && self.machine().is_some_and(|it| it.makes_room(batch))
+    }
+
     /// Prepares a record batch. The machine must be ready.
     pub(crate) fn prepare(&mut self, at: LogId, batch: Bytes) -> Prepared {
         self.machine_mut().expect(READY).prepare(at, batch)

@@ -50,7 +50,7 @@ impl Group {
         if self.has_work(host) && self.applier.has_entries() {
             self.apply_entries(host, now, Vec::new());
         } else if self.has_work(host) {
-            let range = self.core.log().slice(self.applier.applied(), self.core.commit());
+            let range = self.core.log().slice(self.applier.applied(), self.apply_limit(wal));
             let range = range.expect("committed entries are in the log");
             match wal.read_cached(self.id, &range, max_bytes) {
                 Ok(Some(entries)) => bytes = self.apply_entries(host, now, entries),

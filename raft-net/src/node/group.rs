@@ -23,6 +23,7 @@ use crate::node::status::GroupStatus;
 use crate::node::storage::disk::Owed;
 use crate::node::storage::log_reads::{LogRead, Purpose};
 use crate::node::storage::snapshot_state::Snapshots;
+use crate::node::storage::space_state::Trimmed;
 use crate::outcome::{Outcome, Refusal, UnknownReason};
 use crate::progress::Progress;
 
@@ -76,6 +77,8 @@ pub(crate) struct Group {
     /// The nodes that were members until a recovery, and have kept their disks. They can still fill a hole.
     pub(crate) former: Vec<NodeId>,
     pub(crate) snapshots: Snapshots,
+    /// `None` unless the application has asked to trim the log.
+    pub(crate) trimmed: Option<Trimmed>,
     /// What the other members have said of themselves, and when.
     pub(crate) progress: BTreeMap<NodeId, (Time, Progress)>,
     /// When each member last said that it could not lead, or another node that its copy of the root group is fenced.
@@ -125,6 +128,7 @@ impl Group {
             hole_repair: None,
             former: Vec::new(),
             snapshots,
+            trimmed: None,
             progress: BTreeMap::new(),
             unfit: BTreeMap::new(),
             compared: LogIndex::ZERO,
@@ -213,10 +217,7 @@ impl Group {
                 }
                 Effect::Withdraw { term } => self.withdraw(host, now, term, successor),
                 Effect::NeedSnapshot { peer, .. } => drop(self.snapshots.wanted.insert(peer)),
-                Effect::InstallSnapshot { from, snapshot } => {
-                    tracing::info!(group = %self.id, %from, last = %snapshot.last, "far behind: install a snapshot");
-                    self.snapshots.offered(from, snapshot);
-                }
+                Effect::InstallSnapshot { from, snapshot } => self.snapshots.offered(from, snapshot),
                 Effect::Fenced { fault } => {
                     count(&host.counters.fenced_replicas);
                     tracing::error!(group = %self.id, "this replica stops: {fault}");

@@ -17,6 +17,7 @@ use crate::node::peer::throttles::Throttles;
 use crate::node::request::requests::Requests;
 use crate::node::storage::disk::Owed;
 use crate::node::storage::log_reads::LogReads;
+use crate::node::storage::space_state::{Pace, Rooms};
 use crate::node::storage::state_work::StateWorks;
 use crate::outcome::Outcome;
 
@@ -37,6 +38,8 @@ pub(crate) struct Host {
     pub(crate) delays: Delays,
     /// Nodes whose disks had no room for records when they last said so, connected or not.
     pub(crate) full: BTreeSet<NodeId>,
+    pub(crate) rooms: Rooms,
+    pub(crate) pace: Pace,
     /// The groups that this node leads.
     pub(crate) led: BTreeSet<GroupId>,
     pub(crate) outputs: VecDeque<Output>,
@@ -79,6 +82,8 @@ impl Host {
             neighbours: Neighbours::default(),
             delays: Delays::new(election_timeout),
             full: BTreeSet::new(),
+            rooms: Rooms::default(),
+            pace: Pace::default(),
             led: BTreeSet::new(),
             outputs: VecDeque::new(),
             followers: Vec::new(),

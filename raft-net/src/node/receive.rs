@@ -1,12 +1,13 @@
 //! Frames of other nodes, on their way to the group that they name.
 
 use raft_core::{GroupId, Message, NodeId, ReplicaId, Time};
-use raft_wal::{DiskRoom, Entry, EntryKind};
+use raft_wal::{DiskRoom, Entry};
 
 use crate::frame::{Frame, FrameBody};
 use crate::node::Node;
 use crate::node::peer::commits::COMMITS;
 use crate::node::peer::versions::VERSIONS;
+use crate::node::storage::full_disks::ROOM;
 use crate::older_copy::OlderCopy;
 
 impl Node {
@@ -56,6 +57,9 @@ impl Node {
             }
             FrameBody::Submit { request, .. } if id == COMMITS => self.on_commits_request(from, request),
             FrameBody::SubmitReply { .. } if id == COMMITS => {}
+            FrameBody::SubmitReply { request, .. } if id == ROOM => {
+                self.host.heard_reserve(from, request.sequence)
+            }
             FrameBody::Submit { request, command } => self.on_submit(now, from, id, request, &command),
             FrameBody::SubmitReply { request, taken } => self.on_submit_reply(now, from, id, request, taken),
             FrameBody::Change { request, change } => self.on_change(now, from, id, request, change),
@@ -82,7 +86,7 @@ impl Node {
     fn on_message(&mut self, now: Time, from: ReplicaId, id: GroupId, message: Message, entries: Vec<Entry>) {
         self.host.delays.heard(now, from.node, &message);
         let is_flooded = !self.has_room();
-        let room = self.disk_room();
+        let (room, fits) = (self.disk_room(), self.has_room_to_follow(id, &entries));
         let Some(group) = self.groups.get_mut(&id) else {
             return self.refuse_pre_vote(id, from.node, &message);
         };
@@ -90,8 +94,7 @@ impl Node {
         if !group.arbitrate(from.node, &message) {
             return;
         }
-        let has_records = entries.iter().any(|entry| entry.kind == EntryKind::Batch);
-        if is_flooded && !entries.is_empty() || room == DiskRoom::Full && has_records {
+        if is_flooded && !entries.is_empty() || !fits {
             return;
         }
         // Messages of nodes that are no members pass too. The present leader can be a member that this replica

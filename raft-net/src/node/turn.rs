@@ -130,12 +130,13 @@ impl Node {
             group.ask_for_entries(&mut self.host, now, &self.wal, can_repair);
             group.care_for_states(&mut self.host, now, &self.wal, limits.snapshot_interval, room);
             let mut moved = group.apply(&mut self.host, now, &self.wal, limits::APPLY_BYTES);
+            group.roll_early(&self.host, &mut self.wal, room);
             group.ask_for_commits(&mut self.host, now);
             if !is_stalled {
                 moved += group.replicate(&mut self.host, &self.wal);
             }
             budget = budget.saturating_sub(moved);
-            if group.has_work(&self.host) {
+            if group.has_work(&self.host) || group.can_trim() {
                 self.ready.insert(id);
             }
             group.give_up_without_leader(&mut self.host, now, limits::LEADERLESS_WAIT);
@@ -204,7 +205,7 @@ impl Node {
             return;
         }
         let mut batch = std::mem::replace(&mut self.host.batch, self.wal.batch());
-        self.host.batch_bytes = 0;
+        self.host.pace.written += std::mem::take(&mut self.host.batch_bytes) as u64;
         let mut owed = std::mem::take(&mut self.host.owed);
         while !batch.is_empty() {
             match self.wal.submit_from(&mut batch) {

@@ -362,6 +362,25 @@ impl NodeHandle {
         self.look(move |node, _| node.wal_mut().set_segment_bytes(group, bytes)).await;
     }
 
+    /// Keeps the log of an open group on this node short, in segment files of at most `segment_bytes`. The log then holds about
+    /// one segment more than its readers ([`LogMachine::needs_from`](crate::LogMachine::needs_from)) need, or three segments if
+    /// they need only the state. That costs a snapshot for each segment, unless those would take more space than they free.
+    /// Segments end earlier as the disk fills. The node forgets the choice when the group is removed or the node stops.
+    pub async fn trim_log(&self, group: GroupId, segment_bytes: u64) {
+        self.look(move |node, _| node.trim_log(group, segment_bytes)).await;
+    }
+
+    /// Keeps so many free bytes, besides the disk's reserve, for batches that [make room](crate::LogMachine::makes_room). Leaders
+    /// on this node refuse other batches that would need them. Replaces the amount of an earlier call.
+    pub async fn set_aside(&self, bytes: u64) {
+        self.look(move |node, _| node.set_aside(bytes)).await;
+    }
+
+    /// The space on the disk once all that this node has taken is written. `None` if it is unknown, or the node has stopped.
+    pub async fn space_left(&self) -> Option<crate::Space> {
+        self.look(|node, _| node.space_left()).await?
+    }
+
     /// Loses messages between this node and another one from now on, or none if `cut` is `None`: for tests, and for people
     /// who want to see what a partition does. The cut ends with the process.
     pub async fn cut(&self, node: NodeId, cut: Option<Cut>) {

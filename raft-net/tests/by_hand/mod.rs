@@ -29,6 +29,9 @@ pub(crate) const UNHEARD_OF: &str = "unheard of";
 /// A batch that a [`Tape`] refuses, because one before it is missing.
 pub(crate) const GAP: &str = "gap";
 
+/// A batch that begins with this makes room on the disk, as far as a [`Tape`] says.
+pub(crate) const COPY: &str = "copy";
+
 /// Appends all commands and batches. Answers with its length.
 #[derive(Default)]
 pub(crate) struct Tape(Vec<u8>);
@@ -42,6 +45,10 @@ impl LogMachine for Tape {
         } else {
             Prepared::Append(batch)
         }
+    }
+
+    fn makes_room(&self, batch: &[u8]) -> bool {
+        batch.starts_with(COPY.as_bytes())
     }
 
     fn knows(&self, command: &[u8]) -> bool {

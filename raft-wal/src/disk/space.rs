@@ -33,6 +33,12 @@ impl Space {
         (self.total / 100).clamp(8 * MIB, 256 * MIB)
     }
 
+    /// The bytes that writes may take if they free more than that, such as the copy of a compaction: all that is free but a
+    /// third of the reserve.
+    pub fn lendable(&self) -> u64 {
+        self.free.saturating_sub(self.reserve() / 3)
+    }
+
     /// What the node can still take, after it has written these bytes.
     pub fn room_after(&self, unwritten: u64) -> DiskRoom {
         let (free, reserve) = (self.free.saturating_sub(unwritten), self.reserve());

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use raft_core::{DiskId, GroupId, HardState, LogId, TermRuns};
+use raft_core::{DiskId, GroupId, HardState, LogId, LogIndex, TermRuns};
 
 use crate::batch::{Batch, Operation};
 use crate::disk::fs::DiskRequest;
@@ -149,6 +149,19 @@ impl Wal {
         {
             group.end.file = None;
         }
+    }
+
+    /// The last entry of the segment that holds entry `index`. The log can delete that file once it starts there or later.
+    /// `None` if it is the last segment, which may still grow, or if there is none.
+    pub fn segment_end(&self, group: GroupId, index: LogIndex) -> Option<LogIndex> {
+        let log = self.groups.get(&group)?.shared.read();
+        let next = log.segments().partition_point(|segment| segment.first <= index);
+        log.segments().get(next).filter(|_| next > 0).map(|next| next.first.prev())
+    }
+
+    /// The length of the segment that the next entry of a group goes to, in bytes. 0 if that entry begins a new one.
+    pub fn open_segment_bytes(&self, group: GroupId) -> u64 {
+        self.groups.get(&group).filter(|group| group.end.file.is_some()).map_or(0, |group| group.end.offset)
     }
 
     /// Joins the disk to a cluster, permanently. Does nothing if it belongs to that cluster already. Blocks on the

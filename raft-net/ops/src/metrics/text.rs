@@ -78,7 +78,7 @@ impl MetricsText {
     }
 
     /// Adds a number with a fraction. It is a counter if its name ends with `_total`.
-    pub(super) fn float(&mut self, name: &str, help: &str, value: f64) {
+    pub fn float(&mut self, name: &str, help: &str, value: f64) {
         self.family(if name.ends_with("_total") { "counter" } else { "gauge" }, name, help);
         self.sample(name, &[], value);
     }

@@ -144,6 +144,9 @@ impl Node {
         let remembered = self.wal.peer_marks(to.disk).unwrap_or(0);
         let has_room = self.disk_room() == DiskRoom::Enough;
         self.host.send(GroupId::ROOT, to.node, FrameBody::Ping { marks, remembered, has_room });
+        if !has_room {
+            self.offer_reserve(to.node);
+        }
     }
 
     pub(in crate::node) fn heard_ping(&mut self, now: Time, from: NodeId) {

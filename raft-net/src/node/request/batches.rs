@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{GroupId, LogId, LogIndex, ProposeError, ReadId, Time};
-use raft_wal::{DiskRoom, Entry, EntryKind};
+use raft_wal::{Entry, EntryKind};
 
 use crate::machine::Prepared;
 use crate::node::output::Ticket;
@@ -49,7 +49,7 @@ impl Node {
 
     fn append_batch(&mut self, now: Time, group: GroupId, batch: Bytes) -> Result<Taken, Outcome> {
         self.admit_write(group, batch.len()).map_err(Outcome::Refused)?;
-        if self.disk_room() != DiskRoom::Enough {
+        if !self.has_room_to_lead(group, &batch) {
             return Err(Outcome::Refused(Refusal::DiskFull));
         }
         let limit = self.options.limits.command_bytes;
@@ -64,7 +64,8 @@ impl Node {
         if !open.applier.takes_batches() {
             return Err(Outcome::Refused(Refusal::NoBatches(group)));
         }
-        if !self.host.majority_has_room(self.me, open.core.membership(), &open.behind) {
+        let loan = || open.applier.makes_room(&batch).then_some(batch.len() as u64);
+        if !self.host.majority_takes(self.me, open.core.membership(), &open.behind, loan) {
             return Err(Outcome::Refused(Refusal::DiskFull));
         }
         let last = open.core.log().last_index();

@@ -54,7 +54,9 @@ impl Node {
         self.space = Some(space);
         let is_enough = self.disk_room() == DiskRoom::Enough;
         let (free, reserve) = (space.free.saturating_sub(self.needed_room()) >> 20, space.reserve() >> 20);
+        self.adapt_trimming(now, space.free, is_enough != was_enough);
         if is_enough && !was_enough {
+            self.host.rooms.has_declined_state = false;
             tracing::info!("the disk has room for records again: {free} MiB are free");
         } else if !is_enough && was_enough {
             tracing::error!(
@@ -116,7 +118,7 @@ impl Node {
     }
 
     /// The bytes that this node has taken and that its files lack, including those of the present turn.
-    fn needed_room(&self) -> u64 {
+    pub(super) fn needed_room(&self) -> u64 {
         (self.wal.needed_room() + self.host.batch_bytes) as u64
     }
 

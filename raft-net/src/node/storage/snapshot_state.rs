@@ -1,9 +1,13 @@
 //! What a group remembers about the snapshots that it takes, sends and receives. [`super::snapshots`] acts on it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use raft_core::{LogId, LogIndex, Membership, NodeId, Snapshot, Time};
 use raft_wal::{StateFile, StateWriter};
+
+use crate::machine::WriteState;
+use crate::machine::dedup::Dedup;
+use crate::node::storage::state_work::NewState;
 
 /// What an entry counts in the log beside its payload, in bytes.
 const ENTRY_BYTES: u64 = 64;
@@ -27,6 +31,12 @@ pub(crate) struct Snapshots {
     pub(crate) is_discard_requested: bool,
     /// The last entry of the state that is being written.
     pub(super) taking: Option<LogId>,
+    /// The states that wait to be written after it, oldest first.
+    pub(super) captured: VecDeque<Captured>,
+    /// The number of states when the log was last dropped.
+    pub(super) kept: u64,
+    /// The last state after which a spare one was requested.
+    pub(super) spared: LogIndex,
     /// Whether the log may drop entries, as soon as no follower needs them.
     pub(super) is_log_too_long: bool,
     /// The last entry that readers did not need when the log was last dropped.
@@ -42,8 +52,22 @@ pub(crate) struct Snapshots {
     /// The followers for which this replica has tried to hand leadership over, because its oldest state is damaged.
     pub(super) passed_on: BTreeSet<NodeId>,
     pub(super) incoming: Option<Incoming>,
+    /// Until then, a disk that is nearly full fetches no state: the last one was too large for it.
+    pub(super) too_large_until: Time,
     /// A state that has arrived. The core is about to put it in the place of the log.
     pub(super) received: Option<StateFile>,
+}
+
+/// A copy of the machine's state, and its file.
+pub(super) struct Captured {
+    pub(super) file: NewState,
+    pub(super) content: (Dedup, WriteState),
+}
+
+impl std::fmt::Debug for Captured {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Captured").field("last", &self.file.last).finish_non_exhaustive()
+    }
 }
 
 /// A state that another replica sends.
@@ -77,6 +101,11 @@ impl Snapshots {
     /// An entry was applied.
     pub(crate) fn applied(&mut self, payload_bytes: u64) {
         self.applied_bytes += ENTRY_BYTES + payload_bytes;
+    }
+
+    /// The fewest bytes of log that are worth a state at the end of a segment.
+    pub(super) fn spacing(&self) -> u64 {
+        self.state_bytes.saturating_mul((self.kept / 2).max(1)).max(1)
     }
 
     /// When this group asks for a part of a state.

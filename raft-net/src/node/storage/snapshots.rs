@@ -16,7 +16,8 @@
 //!
 //! If readers need the log ([`LogMachine::needs_from`](crate::LogMachine::needs_from)), the group keeps it, with the
 //! states in it. The log can later start after any of them. If they need none of it, a disk that is nearly full gets all
-//! of it back, and so does an application that asks for it.
+//! of it back, and so does an application that asks for it. A [trimmed](super::trimming) log takes more states, and
+//! on a disk that is nearly full it does not keep a second one.
 
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ use crate::outcome::{Outcome, UnknownReason};
 const RETRY: Duration = Duration::from_millis(300);
 /// How often to ask for a part before giving up. The leader then offers a state again.
 const ATTEMPTS: u32 = 10;
+/// How long a disk that is nearly full waits after a state that was too large for it.
+const TOO_LARGE_PAUSE: Duration = Duration::from_secs(30);
 /// On a disk that is nearly full, a group takes only a state of at most so many bytes.
 const SMALL_STATE_BYTES: u64 = 1024 * 1024;
 /// There it takes one only to give back at least so many bytes of log.
@@ -64,7 +67,15 @@ impl Group {
         }
         self.load_state(host, wal);
         if room == DiskRoom::Enough {
-            self.take_state(host, wal, interval, u64::MAX);
+            self.capture_at_segment_end(host, wal);
+            self.write_captured(host);
+            if self.snapshots.taking.is_none() && self.lacks_spare_state(wal) {
+                // Only once, because the machine may fail to write it.
+                (self.snapshots.is_requested, self.snapshots.spared) = (true, self.snapshots.newest);
+            }
+            self.take_state(host, wal, self.state_interval(interval), u64::MAX);
+        } else {
+            self.snapshots.captured.clear();
         }
         let has_full_follower =
             || self.is_leader() && self.core.peers().any(|peer| host.full.contains(&peer));
@@ -76,7 +87,7 @@ impl Group {
             self.drop_unneeded_log(host, now, wal, WORTH_DROPPING_BYTES, SMALL_STATE_BYTES);
         }
         if self.snapshots.is_log_too_long || self.applier.unneeded() > self.snapshots.unneeded {
-            self.drop_log(host, now, wal);
+            self.drop_log(host, now, wal, room);
         }
         if !self.snapshots.wanted.is_empty() {
             self.offer_states(host, now, wal);
@@ -189,14 +200,18 @@ impl Group {
     // Dropping the log.
 
     /// Drops the log before the second newest intact state, or less if a follower or a reader still needs some of it.
-    fn drop_log(&mut self, host: &mut Host, now: Time, wal: &Wal) {
+    fn drop_log(&mut self, host: &mut Host, now: Time, wal: &Wal, room: DiskRoom) {
         if !self.applier.is_ready() {
             return; // Only the machine knows what readers need.
         }
         let mut states = wal.states(self.id).unwrap_or_default();
         // The machine may have begun before a damaged state, and still need the entries that it includes.
         states.retain(|state| !self.snapshots.damaged.contains(state));
-        states.pop();
+        self.snapshots.kept = states.len() as u64;
+        // Without room, no later state may come.
+        if room == DiskRoom::Enough || self.trimmed.is_none() {
+            states.pop();
+        }
         let unneeded = self.applier.unneeded();
         self.snapshots.unneeded = unneeded;
         states.retain(|state| state.index <= unneeded);
@@ -329,11 +344,22 @@ impl Group {
     fn ask_for_state(&mut self, host: &mut Host, now: Time, wal: &Wal, room: DiskRoom) {
         let purpose = self.state_purpose(Kind::Receive);
         let Some(incoming) = &mut self.snapshots.incoming else { return };
+        // A state in place of the log makes room. The others may have dropped the entries that would do that.
+        let makes_room = !incoming.is_in_log && self.core.log().last_index() > self.core.log().before().index;
+        let may_fit = room == DiskRoom::Low && now >= self.snapshots.too_large_until;
+        if room != DiskRoom::Enough && !(makes_room && may_fit) {
+            return self.wait_for_room(host, now);
+        }
         incoming.ask_at = Some(now.after(RETRY));
         if let Stage::Offered(membership) = &incoming.stage {
             if host.states.contains(purpose) {
                 return; // An earlier state is still being written.
             }
+            let why = match incoming.is_in_log {
+                true => "the others have dropped the lost entries: get a snapshot",
+                false => "far behind: install a snapshot",
+            };
+            tracing::info!(group = %self.id, from = %incoming.from, last = %incoming.last, "{why}");
             let id = StateId { last: incoming.last, membership: membership.clone() };
             let writer = match incoming.is_in_log {
                 true => wal.state_writer(self.id, id),
@@ -344,14 +370,28 @@ impl Group {
             }
         }
         incoming.attempts += 1;
-        // A state in place of the log makes room. The others may have dropped the entries that would do that.
-        let makes_room = !incoming.is_in_log && self.core.log().last_index() > self.core.log().before().index;
-        let has_room = room == DiskRoom::Enough || (room == DiskRoom::Low && makes_room);
-        if incoming.attempts > ATTEMPTS || !has_room {
+        if incoming.attempts > ATTEMPTS {
             return self.abandon_state(host, now);
         }
         let (from, last, offset) = (incoming.from, incoming.last, incoming.offset);
         host.send(self.id, from, FrameBody::StateRequest { last, offset });
+    }
+
+    /// Declines a state for lack of room. The leader repeats its offer in place of each heartbeat, and meanwhile this replica can
+    /// still vote and campaign.
+    fn wait_for_room(&mut self, host: &mut Host, now: Time) {
+        let Some(Incoming { last, stage, .. }) = self.snapshots.incoming.take() else { return };
+        if !matches!(stage, Stage::Offered(_)) {
+            self.snapshots.too_large_until = now.after(TOO_LARGE_PAUSE);
+        }
+        if !std::mem::replace(&mut host.rooms.has_declined_state, true) {
+            tracing::warn!(
+                group = %self.id,
+                "the disk has no room for a snapshot: this replica, and others that need one, catch up once it has"
+            );
+        }
+        self.core.snapshot_failed(last);
+        self.drain(host, now, Vec::new());
     }
 
     fn abandon_state(&mut self, host: &mut Host, now: Time) {
@@ -430,7 +470,6 @@ impl Group {
             && self.includes(last)
             && let Some(membership) = self.core.membership_at(last.index).cloned()
         {
-            tracing::info!(group = %self.id, %from, %last, "the others have dropped the lost entries: get a snapshot");
             self.snapshots.incoming = Some(Incoming::new(from, Snapshot { last, membership }, true));
         }
     }

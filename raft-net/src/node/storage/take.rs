@@ -4,19 +4,21 @@
 //! request. A marker ends one entry before the machine's checkpoint. So a state with content can always be taken at the
 //! checkpoint, also by a leader that commits nothing until a follower has that state.
 
-use raft_core::{GroupId, LogId, Time};
+use raft_core::{GroupId, LogId, LogIndex, Time};
 use raft_wal::{StateFile, StateId, Wal};
 
 use crate::machine::worker::Runner;
 use crate::metrics::counters::count;
 use crate::node::group::Group;
 use crate::node::host::Host;
-use crate::node::storage::snapshot_state::Snapshots;
+use crate::node::storage::snapshot_state::{Captured, Snapshots};
 use crate::node::storage::state_work::{Capture, Kind, NewState, Task};
 
 /// With so many states in the log, the next ones are taken half as often, with twice as many a third as often, and so on.
 /// So a long log has few states, and they are small beside it.
 const STATES_PER_INTERVAL: u64 = 8;
+/// The most states of a group that wait in memory for their files. Beyond that, a segment ends without one.
+const CAPTURED_MAX: usize = 8;
 
 impl Group {
     /// Whether a state of the applied entries can say who votes. A new member learns that from the log. A replica that began
@@ -33,12 +35,8 @@ impl Group {
         let interval = interval.max(state_bytes);
         let is_due = is_requested || applied_bytes >= interval;
         let purpose = self.state_purpose(Kind::Take);
-        // A state that arrives could have the same name.
-        let is_receiving =
-            self.snapshots.incoming.is_some() || host.states.contains(self.state_purpose(Kind::Receive));
-        let is_busy = taking.is_some() || is_receiving || host.states.contains(purpose);
-        let is_ready = self.applier.is_idle() && self.snapshots.unconfirmed.is_none();
-        if !is_due || is_busy || !is_ready || !self.knows_members() {
+        let is_busy = taking.is_some() || !self.snapshots.captured.is_empty();
+        if !is_due || is_busy || host.states.contains(purpose) || !self.may_capture(host) {
             return;
         }
         let states = wal.states(self.id).map_or(0, |states| states.len() as u64);
@@ -48,19 +46,57 @@ impl Group {
         (self.snapshots.is_requested, self.snapshots.applied_bytes) = (false, 0);
         let is_marker = self.applier.is_on_disk() && !is_requested;
         let index = if is_marker { self.applier.applied().prev() } else { self.applier.applied() };
-        let (term, membership) = (self.core.log().term_at(index), self.core.membership_at(index));
-        let (Some(term), Some(membership)) = (term, membership.cloned()) else { return };
-        let last = LogId::new(term, index);
-        let writer = wal.state_writer(self.id, StateId { last, membership });
-        // The machine is behind the newest state if that is damaged.
-        let Some(writer) = writer.filter(|_| index > self.snapshots.newest) else { return };
-        let file = NewState { writer, last, most };
+        let Some(file) = self.new_state(wal, index, most) else { return };
+        let last = file.last;
         if let Some(runner) = self.applier.lend() {
             self.snapshots.taking = Some(last);
             host.states.request(self.state_purpose(Kind::Work), Task::Capture { runner, file, is_marker });
         } else if let content @ Some(_) = self.applier.snapshot() {
             self.snapshots.taking = Some(last);
             host.states.request(purpose, Task::Take { file, content });
+        }
+    }
+
+    fn may_capture(&self, host: &Host) -> bool {
+        // A state that arrives could have the same name.
+        let is_receiving =
+            self.snapshots.incoming.is_some() || host.states.contains(self.state_purpose(Kind::Receive));
+        let is_ready = self.applier.is_idle() && self.snapshots.unconfirmed.is_none();
+        !is_receiving && is_ready && self.knows_members()
+    }
+
+    /// The file for a state that ends with the entry at `index`.
+    fn new_state(&self, wal: &Wal, index: LogIndex, most: u64) -> Option<NewState> {
+        let last = LogId::new(self.core.log().term_at(index)?, index);
+        let membership = self.core.membership_at(index)?.clone();
+        // The machine is behind the newest state if that is damaged.
+        let writer = wal.state_writer(self.id, StateId { last, membership });
+        Some(NewState { writer: writer.filter(|_| index > self.snapshots.newest)?, last, most })
+    }
+
+    /// Copies the state of a machine without a worker now, even if an earlier one is still being written. Entries must have been
+    /// applied since that one.
+    pub(super) fn capture_state(&mut self, host: &Host, wal: &Wal) {
+        if self.snapshots.captured.len() < CAPTURED_MAX
+            && self.may_capture(host)
+            && let Some(file) = self.new_state(wal, self.applier.applied(), u64::MAX)
+            && let Some(content) = self.applier.snapshot()
+        {
+            self.snapshots.applied_bytes = 0;
+            self.snapshots.captured.push_back(Captured { file, content });
+        }
+    }
+
+    /// Begins to write the oldest captured state, unless another one is being written.
+    pub(super) fn write_captured(&mut self, host: &mut Host) {
+        let purpose = self.state_purpose(Kind::Take);
+        if !self.snapshots.captured.is_empty()
+            && self.snapshots.taking.is_none()
+            && !host.states.contains(purpose)
+            && let Some(Captured { file, content }) = self.snapshots.captured.pop_front()
+        {
+            self.snapshots.taking = Some(file.last);
+            host.states.request(purpose, Task::Take { file, content: Some(content) });
         }
     }
 
