@@ -28,6 +28,7 @@ POINTS = {
     "kills": "killed_often",
     "damage": "damaged",
     "full-disk": "disk_full",
+    "disk-space": "disk_space",
     "file-systems": "file_systems",
     "links": "links_broken",
     "lost-logs": "lost_logs",
@@ -81,7 +82,7 @@ POINTS = {
 # Points that take much time. .ci/long runs them.
 ONLY_BY_NAME = ["frameworks", "restored", "exactly-once", "flink", "connect-source", "scarce-cpu", "mirror", "upgrade"]
 ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-faults", "follower-fetch"]
-ONLY_BY_NAME += ["job-queue-http"]
+ONLY_BY_NAME += ["job-queue-http", "disk-space"]
 
 
 class OutOfTime(Exception):

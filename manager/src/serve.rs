@@ -13,7 +13,7 @@ use flotilla_ops::http::{ConnectionLimits, HttpServer};
 use flotilla_ops::task::BackgroundTasks;
 use manager_metadata::machine::{MetadataMachine, MetadataView};
 use manager_metadata::{ManagerClient, join};
-use raft_core::NodeId;
+use raft_core::{GroupId, NodeId};
 use raft_net::{ClusterRole, Founders, HostPort, NodeBuilder, NodeConfig, NodeHandle, Trust};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -35,6 +35,8 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 
 /// A manager has one log, which is rarely written.
 const JOURNAL_BYTES: u64 = 2 << 20;
+/// Snapshots replace that log, so it can be short.
+const SEGMENT_BYTES: u64 = 1 << 20;
 
 /// The configuration of a manager.
 #[derive(Clone, Debug)]
@@ -210,6 +212,7 @@ pub async fn run_with_hosts(
         .join_late(true)
         .start_log_machine(Box::new(machine))
         .await?;
+    handle.trim_log(GroupId::ROOT, SEGMENT_BYTES).await;
     let token = match AdminToken::open(&token_file) {
         Ok(token) => token,
         Err(why) => {

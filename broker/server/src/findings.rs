@@ -22,7 +22,7 @@ impl Findings {
     pub(crate) fn gather(
         backend: &ClusterBackend,
         port: &Port,
-        _cleaner: &Cleaner,
+        cleaner: &Cleaner,
         gateway: &Gateway,
     ) -> Self {
         let mut findings = Self::default();
@@ -31,6 +31,7 @@ impl Findings {
             .push(crate::replicas::retention::producer_usage(&backend.metadata(), backend.registry()));
         findings.usage.extend(port.usage().into_iter().chain(gateway.usage()));
         port.add_refusals(&mut findings.problems, &mut findings.notices);
+        findings.problems.extend(cleaner.problems());
         findings.problems.extend(findings.usage.iter().filter_map(Usage::problem));
         findings.notices.extend(findings.usage.iter().filter_map(Usage::notice));
         findings

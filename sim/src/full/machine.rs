@@ -201,6 +201,10 @@ impl LogMachine for Machine {
         }
     }
 
+    fn makes_room(&self, batch: &[u8]) -> bool {
+        open(&Bytes::copy_from_slice(batch)).is_some_and(|(_, batch)| self.app.machine.makes_room(&batch))
+    }
+
     fn knows(&self, command: &[u8]) -> bool {
         open(&Bytes::copy_from_slice(command)).is_some_and(|(_, command)| self.app.machine.knows(&command))
     }

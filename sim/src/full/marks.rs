@@ -14,6 +14,7 @@ marks! {
     BrokerDrained = "a broker was drained and decommissioned",
     LearnerFollowed = "a node that is no voter followed the root group to the end",
     PassResumed = "a cleaner went on with the pass of another leader",
+    PassOnFullDisk = "a cleaner committed an entry of a pass on a full disk",
     TombstoneExpired = "a cleaner removed a tombstone",
     CommittedInV1 = "a producer committed a transaction in the older protocol",
     CommittedInV2 = "a producer committed a transaction in the protocol of KIP-890",

@@ -292,6 +292,11 @@ impl Mutant {
         matches!(self, M95 | M111 | M112 | M113 | M114 | M115 | M116 | M117 | M118)
     }
 
+    /// Whether the bug shows when a log is dropped as early as its readers allow.
+    pub(crate) fn needs_trimming(self) -> bool {
+        self == Self::M114
+    }
+
     /// Whether the bug is one of transactions.
     pub(crate) fn needs_transactions(self) -> bool {
         (Self::M119 as u8..=Self::M142 as u8).contains(&(self as u8))

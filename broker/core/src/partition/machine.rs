@@ -363,6 +363,10 @@ impl LogMachine for PartitionMachine {
         }
     }
 
+    fn makes_room(&self, batch: &[u8]) -> bool {
+        matches!(Step::decode(batch), Some((Step::Keep(_), _)))
+    }
+
     fn knows(&self, command: &[u8]) -> bool {
         AnyCommand::from_bytes(command).is_some()
     }

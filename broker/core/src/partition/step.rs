@@ -1,6 +1,7 @@
 //! Steps: the log entries with which a cleaner copies surviving records forward, and transactions begin and end.
 //!
-//! A step has the entry kind of a record batch, so a full disk refuses it. It takes no offset. Its bytes are 16 zeros, 0x80
+//! A step has the entry kind of a record batch, so a full disk refuses it, unless it is the cleaner's and fits into the
+//! reserve. It takes no offset. Its bytes are 16 zeros, 0x80
 //! where a record batch has its magic, a length of 4 bytes, that many bytes of postcard, and a chunk of record batches.
 
 use bytes::{BufMut, Bytes};

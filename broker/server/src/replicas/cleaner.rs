@@ -2,25 +2,27 @@
 //!
 //! The decisions are in [`broker_core::partition::cleaner`]. This task reads and proposes for them, and limits their rate.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use broker_core::partition::PartitionReader;
 use broker_core::partition::cleaner::{
-    Action, CleanerError, Ending, Job, Pass, Policy, Schedule, Tuning, Work,
+    Action, CleanerError, Disk, Ending, Job, Pass, Policy, Schedule, Tuning, Work,
 };
 use broker_core::record::now_ms;
 use broker_core::service::{PartitionError, PartitionRead, ReadLimit};
+use bytes::Bytes;
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::rounds;
 use manager_metadata::{ManagerClient, Metadata};
 use raft_core::GroupId;
-use raft_net::Outcome;
+use raft_net::{DiskRoom, Outcome, Refusal};
 use tokio::time::Instant;
 
 use super::registry::Registry;
+use super::uncleanable::{Cause, Uncleanable};
 
 /// How many bytes the cleaner copies in a second, unless the operator chooses another rate.
 pub const DEFAULT_CLEANER_RATE: u64 = 32 << 20;
@@ -29,6 +31,9 @@ pub const DEFAULT_CLEANER_RATE: u64 = 32 << 20;
 const TICK: Duration = Duration::from_secs(1);
 /// How long an entry may take.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// How often and how long to offer a step to full disks. The steps before it may be about to free them.
+const FULL_ATTEMPTS: u32 = 50;
+const FULL_PAUSE: Duration = Duration::from_millis(100);
 const READ_BYTES: usize = 1 << 20;
 /// Reading so many bytes counts as copying one, because it needs no other replica and no sync.
 const READS_PER_COPY: u64 = 4;
@@ -50,8 +55,9 @@ struct Report {
     work: Work,
     last_pass_ms: i64,
     last_pass_took: Duration,
-    /// The partitions in which it has stopped.
-    uncleanable: BTreeSet<GroupId>,
+    uncleanable: Uncleanable,
+    /// The partition whose running pass leaves no free space to producers.
+    crowding: Option<GroupId>,
 }
 
 /// A compacted partition on this broker.
@@ -88,12 +94,28 @@ impl Cleaner {
         let (mut ticks, mut schedules) = (rounds::every(TICK), HashMap::new());
         loop {
             ticks.tick().await;
-            for group in self.observe(&mut schedules) {
+            let partitions = self.all_compacted();
+            let dirty_bytes = self.dirty_bytes(&partitions);
+            let disk = Disk { free_bytes: self.free_bytes().await, dirty_bytes };
+            for group in self.observe(partitions, disk, &mut schedules) {
                 if let Some(schedule) = schedules.get_mut(&group) {
                     self.clean_if_due(group, schedule).await;
                 }
             }
         }
+    }
+
+    /// The disk space that a pass may use.
+    async fn free_bytes(&self) -> u64 {
+        self.client.handle().space_left().await.map_or(u64::MAX, |space| space.lendable())
+    }
+
+    /// See [`Disk::dirty_bytes`]. For a follower whose disk is full, any amount is too much.
+    fn dirty_bytes(&self, partitions: &[Compacted]) -> u64 {
+        if self.client.handle().read_status(|node| !node.full.is_empty()) {
+            return u64::MAX;
+        }
+        partitions.iter().map(|it| it.reader.state().compaction().dirty_bytes).sum()
     }
 
     fn compacted(&self, metadata: &Metadata, group: GroupId) -> Option<Compacted> {
@@ -113,14 +135,26 @@ impl Cleaner {
     }
 
     /// Looks at all replicas. Returns those that are due, the most urgent first.
-    fn observe(&self, schedules: &mut HashMap<GroupId, Schedule>) -> Vec<GroupId> {
-        let (mut known, mut due, mut uncleanable) = (std::mem::take(schedules), Vec::new(), BTreeSet::new());
-        for partition in self.all_compacted() {
+    fn observe(
+        &self,
+        partitions: Vec<Compacted>,
+        disk: Disk,
+        schedules: &mut HashMap<GroupId, Schedule>,
+    ) -> Vec<GroupId> {
+        let (mut known, mut due, mut uncleanable) =
+            (std::mem::take(schedules), Vec::new(), Uncleanable::default());
+        for partition in partitions {
             let Compacted { group, reader, policy } = &partition;
             let schedule = schedules.entry(*group).or_insert(known.remove(group).unwrap_or_default());
             schedule.observe(reader.state(), &self.tuning, now_ms());
+            schedule.observe_disk(disk);
             if partition.is_led() {
-                uncleanable.extend(schedule.stopped().map(|_| *group));
+                let obstacle = || schedule.obstacle(reader.state(), policy, &self.tuning, now_ms());
+                if let Some(cause) =
+                    schedule.stopped().map(Cause::of_error).or_else(|| Cause::of(obstacle()?))
+                {
+                    uncleanable.add(*group, cause);
+                }
                 let job = schedule.due(reader.state(), policy, &self.tuning, now_ms());
                 due.extend(job.map(|job| (job.urgency(), *group)));
             }
@@ -131,19 +165,20 @@ impl Cleaner {
     }
 
     async fn clean_if_due(&self, group: GroupId, schedule: &mut Schedule) {
-        // A broker that was away sees old configs first. They could compact a topic that keeps every record now.
-        let Ok(metadata) = self.client.read_current().await else { return };
-        // So could managers that were restored from a backup. Some broker may know better.
-        if self.client.check_followers(&metadata).is_err() {
-            return;
-        }
+        // A broker that was away sees old configs first. They could compact a topic that keeps every record now. So could
+        // managers that were restored from a backup. Some broker may know better.
+        let current = self.client.read_current().await.ok();
+        let confirmed = current.filter(|metadata| self.client.check_followers(metadata).is_ok());
+        let is_confirmed = confirmed.is_some();
+        let metadata = confirmed.unwrap_or_else(|| self.client.view().current());
         let Some(partition) = self.compacted(&metadata, group).filter(Compacted::is_led) else { return };
         let Some(job) = schedule.due(partition.reader.state(), &partition.policy, &self.tuning, now_ms())
         else {
             return;
         };
         let begun = Instant::now();
-        let result = self.pass(&partition, job).await;
+        let result = if is_confirmed { self.pass(&partition, job).await } else { Ok(Ending::Unconfirmed) };
+        self.set_aside(group, 0).await;
         let name = metadata.partition_of(group).map(|(topic, id)| format!("{}/{}", topic.name, id.as_u32()));
         let (name, took) = (name.unwrap_or_default(), begun.elapsed());
         match &result {
@@ -155,11 +190,7 @@ impl Cleaner {
                 report.passes += 1;
             }
             Ok(Ending::NoRoom { needed }) => {
-                tracing::warn!(
-                    partition = name,
-                    needed,
-                    "clean: a pass waits for twice as many free bytes on the disk"
-                );
+                tracing::warn!(partition = name, needed, "clean: a pass waits for free space on the disk");
             }
             Ok(ending) => tracing::debug!(partition = name, ?ending, "clean: the pass has ended"),
             Err(why) => tracing::error!(partition = name, %why, "clean: the cleaner stops in this partition"),
@@ -169,7 +200,7 @@ impl Cleaner {
 
     async fn pass(&self, partition: &Compacted, job: Job) -> Result<Ending, CleanerError> {
         let (Compacted { group, reader, policy }, handle) = (partition, self.client.handle());
-        let free = handle.load().await.and_then(|load| load.space).map_or(u64::MAX, |space| space.free);
+        let free = self.free_bytes().await;
         let secret = uuid::Uuid::new_v4().into_bytes();
         let mut pass = Box::new(Pass::new(job, reader.state(), self.tuning, free, secret));
         let mut throttle = Throttle { counted: Work::default(), free_at: Instant::now() };
@@ -179,7 +210,8 @@ impl Cleaner {
             // The thread fails only if the runtime stops.
             let Ok((action, advanced)) = tokio::task::spawn_blocking(advance).await else { break };
             pass = advanced;
-            self.account(&mut throttle, pass.work()).await;
+            let is_crowding = self.set_aside(*group, pass.space_needed()).await;
+            self.account(&mut throttle, pass.work(), is_crowding).await;
             let current = self.compacted(&self.client.view().current(), *group);
             let outcome = match action? {
                 Action::End(ending) => return Ok(ending),
@@ -198,8 +230,11 @@ impl Cleaner {
                     Err(_) => break,
                 },
                 Action::Submit(command) => handle.submit(*group, command, TIMEOUT).await,
-                Action::Propose(step) => handle.propose(*group, step, TIMEOUT).await,
+                Action::Propose(step) => self.propose(*group, step).await,
             };
+            if outcome == Outcome::Refused(Refusal::DiskFull) {
+                return Ok(Ending::DiskFull);
+            }
             if !matches!(outcome, Outcome::Done(_)) {
                 tracing::debug!(%group, ?outcome, "clean: an entry has failed");
                 break;
@@ -208,8 +243,29 @@ impl Cleaner {
         Ok(Ending::Interrupted)
     }
 
-    /// Counts what a pass has done since the last call, and waits until the rate allows more.
-    async fn account(&self, throttle: &mut Throttle, work: Work) {
+    async fn propose(&self, group: GroupId, step: Bytes) -> Outcome {
+        for _ in 0..FULL_ATTEMPTS {
+            match self.client.handle().propose(group, step.clone(), TIMEOUT).await {
+                Outcome::Refused(Refusal::DiskFull) => tokio::time::sleep(FULL_PAUSE).await,
+                outcome => return outcome,
+            }
+        }
+        Outcome::Refused(Refusal::DiskFull)
+    }
+
+    /// Keeps free space for the pass of a partition. Returns whether producers are refused until that has freed more.
+    async fn set_aside(&self, group: GroupId, bytes: u64) -> bool {
+        let handle = self.client.handle();
+        handle.set_aside(bytes).await;
+        let is_crowding =
+            bytes > 0 && handle.space_left().await.is_some_and(|it| it.room_after(bytes) != DiskRoom::Enough);
+        self.report().crowding = is_crowding.then_some(group);
+        is_crowding
+    }
+
+    /// Counts what a pass has done since the last call, and waits until the rate allows more. A pass that producers wait for
+    /// has no limit.
+    async fn account(&self, throttle: &mut Throttle, work: Work, is_crowding: bool) {
         let before = std::mem::replace(&mut throttle.counted, work);
         let (read, written) = (work.read - before.read, work.written - before.written);
         {
@@ -218,7 +274,9 @@ impl Cleaner {
             total.written += written;
             total.saved += work.saved - before.saved;
         }
-        if let rate @ 1.. = self.rate.load(Ordering::Relaxed) {
+        if let rate @ 1.. = self.rate.load(Ordering::Relaxed)
+            && !is_crowding
+        {
             let cost = Duration::from_secs_f64((written + read / READS_PER_COPY) as f64 / rate as f64);
             // Time in which the pass was slower than its rate earns no burst.
             throttle.free_at = (throttle.free_at + cost).max(Instant::now());
@@ -226,9 +284,15 @@ impl Cleaner {
         }
     }
 
-    /// The partitions in which the cleaner has stopped.
+    /// The partitions in which the cleaner has stopped at a batch that it cannot read. The managers describe those.
     pub(crate) fn uncleanable(&self) -> Vec<GroupId> {
-        self.report().uncleanable.iter().copied().collect()
+        self.report().uncleanable.unreadable()
+    }
+
+    /// What else keeps partitions from being compacted, for the status.
+    pub(crate) fn problems(&self) -> Vec<String> {
+        let report = self.report();
+        report.uncleanable.problems(&self.client.view().current(), report.crowding)
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText) {
@@ -242,7 +306,7 @@ impl Cleaner {
         );
         page.gauge(
             "flotilla_cleaner_uncleanable_partitions",
-            "Partitions in which the cleaner has stopped, because it cannot read a batch.",
+            "Partitions that are due for compaction and cannot get it. The status names the cause.",
             report.uncleanable.len() as u64,
         );
         page.gauge(
@@ -254,6 +318,16 @@ impl Cleaner {
             "flotilla_cleaner_last_pass_duration_milliseconds",
             "How long that pass took.",
             report.last_pass_took.as_millis() as u64,
+        );
+        page.float(
+            "flotilla_cleaner_last_pass_end_seconds",
+            "When the cleaner last finished a pass, since 1970. 0 before its first one.",
+            report.last_pass_ms as f64 / 1_000.0,
+        );
+        page.float(
+            "flotilla_cleaner_last_pass_duration_seconds",
+            "How long that pass took.",
+            report.last_pass_took.as_secs_f64(),
         );
         page.counter("flotilla_cleaner_passes_total", "Passes that the cleaner has finished.", report.passes);
         let Work { read, written, saved } = report.work;

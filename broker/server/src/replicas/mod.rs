@@ -21,3 +21,4 @@ pub(crate) mod retention;
 mod segments;
 pub(crate) mod throttles;
 pub(crate) mod transaction_metrics;
+mod uncleanable;

@@ -28,6 +28,8 @@ use super::registry::Registry;
 const TICK: Duration = Duration::from_secs(1);
 /// How often to look for old records.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// With less free disk space, which producers could fill in that time, it looks at each tick.
+const SHORT_BYTES: u64 = 1 << 30;
 /// How long one round may read batches whose headers were never checked.
 const CHECK_TIME: Duration = Duration::from_secs(2);
 /// How long a command may take. If it fails, a later round tries again.
@@ -53,7 +55,8 @@ pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
         ticks.tick().await;
         let commands = observe(&client, &registry, &mut replicas).await;
         submit(client.handle(), commands).await;
-        if Instant::now() >= next_round {
+        let is_short = client.handle().space_left().await.is_some_and(|space| space.free < SHORT_BYTES);
+        if is_short || Instant::now() >= next_round {
             next_round = Instant::now() + INTERVAL - TICK / 2;
             replicas.retain(|group, _| registry.contains(*group));
             registry.producers.prune();

@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker_core::partition::cleaner::{Action, CleanerError, Ending, Job, Pass, Policy, Schedule, Tuning};
+use broker_core::partition::cleaner::{
+    Action, CleanerError, Disk, Ending, Job, Pass, Policy, Schedule, Tuning,
+};
 use broker_core::partition::{BatchRead, Keep, PartitionState, WantedEntries};
 use broker_core::record::{BatchHeader, Batches, DecodedBatch, Offset, Rewriter};
 use broker_core::service::{PartitionView, ReadLimit};
@@ -13,7 +15,7 @@ use bytes::Bytes;
 use raft_core::GroupId;
 use raft_net::Outcome;
 use raft_net::sans_io::Ticket;
-use raft_wal::{Entry, EntryKind, LogReader};
+use raft_wal::{DiskRoom, Entry, EntryKind, LogReader};
 
 use super::{Cluster, Event, What};
 use crate::full::app::partition::Shared;
@@ -28,6 +30,8 @@ use crate::rng::{Rng, Stream};
 /// The longest pause between two actions of a pass, and between two looks at a replica.
 const BUSY: Micros = 4_000;
 const IDLE: Micros = 200_000;
+/// For so many free bytes on a full disk, a cleaner sees one.
+const SCALE: u64 = 1_000;
 
 /// The cleaners of all hosts.
 pub(super) struct Cleaners {
@@ -76,6 +80,7 @@ impl Cleaners {
         let tuning = Tuning {
             settle_ms: rng.below(50),
             retry_ms: 20,
+            pressed_bytes: 200,
             cheap_bytes: rng.below(3_000),
             map_keys: rng.between(8, 100) as usize,
             chunk_bytes: rng.between(1, 400) as usize,
@@ -183,6 +188,11 @@ impl Cluster {
         let (policy, tuning, state): (_, _, Arc<PartitionState>) =
             (*policy, *tuning, task.shared.state.clone());
         task.schedule.observe(&state, &tuning, now_ms);
+        let space = self.hosts[host].space;
+        let is_full = space.room_after(0) != DiskRoom::Enough;
+        // The partitions of a history are too small to fill a disk, so on a full one they count as larger.
+        let free_bytes = if is_full { space.lendable() / SCALE } else { u64::MAX };
+        task.schedule.observe_disk(Disk { free_bytes, dirty_bytes: if is_full { u64::MAX } else { 0 } });
         let leads = task.shared.view.borrow().serving().is_ok();
         let Some(mut running) = task.running.take() else {
             let is_resumed = state.compaction().is_running;
@@ -196,12 +206,14 @@ impl Cluster {
                 self.summary.marks.hit_if(is_foreign, Mark::PassResumed);
                 task.has_begun = true;
                 let secret = u128::from(self.cleaners.rng.any()).to_le_bytes();
-                let pass = Pass::new(job, &state, tuning, u64::MAX, secret);
+                let pass = Pass::new(job, &state, tuning, free_bytes, secret);
                 task.running = Some(Running { job, pass, begun_ms: now_ms, waits_for: None });
             }
             return Ok(());
         };
         let is_applied = running.waits_for.map_or(Some(true), |ticket| self.cleaners.outcomes[&ticket]);
+        let has_stepped = running.waits_for.is_some() && is_applied == Some(true);
+        self.summary.marks.hit_if(is_full && has_stepped, Mark::PassOnFullDisk);
         let ending = match is_applied {
             None => None,
             // A leader may notice late that it no longer leads.

@@ -131,6 +131,10 @@ impl Cluster {
         self.oracle.opened(replica, group);
         let log = process.node.open_group(process.clock(now), spec);
         let log = log.map_err(|error| wrong(id, group, &error))?;
+        // Only in some histories, because programs that embed the library need not ask for it.
+        if self.mutant.map_or(self.summary.seed % 4 >= 2, Mutant::needs_trimming) {
+            process.node.trim_log(group, self.plan.wal.segment_bytes);
+        }
         process.opened(log.clone());
         if self.plan.has_transactions() || self.plan.has_subscribers() && group == OFFSETS || is_shared {
             self.take_part(host, group, readers.clone(), log.clone());

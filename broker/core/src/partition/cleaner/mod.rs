@@ -17,4 +17,4 @@ mod tests;
 
 pub use pass::{Action, CleanerError, Ending, Pass, Work};
 pub use policy::{Policy, Tuning};
-pub use schedule::{Job, Schedule};
+pub use schedule::{Disk, Job, Schedule};

@@ -18,6 +18,8 @@ use crate::record::{Batch, BatchError, Batches, DecodedBatch, Offset};
 
 /// How many bytes one call decompresses before it returns, apart from its last batch.
 const SLICE_BYTES: u64 = 4 << 20;
+/// The log drops what a pass has read with a delay, of up to about one part in so many of the partition.
+const LAG_PARTS: u64 = 32;
 
 /// What the driver does next, before it calls [`Pass::advance`] again.
 #[derive(Debug)]
@@ -44,11 +46,15 @@ pub enum Ending {
         /// Whether it would have saved anything.
         could_remove: bool,
     },
-    /// It has not begun, because its copy would take more than half of the free disk space.
+    /// It has not begun, because the leader's disk has no room for its copy.
     NoRoom {
-        /// The size of the copy, in bytes.
+        /// The bytes that it must write before the log can drop any.
         needed: u64,
     },
+    /// A step was refused, because the leader's disk has no room for it, or those of a majority.
+    DiskFull,
+    /// It has not begun, because the managers have not confirmed the topic's policy.
+    Unconfirmed,
     /// An entry of it was not applied, or another leader has interfered.
     Interrupted,
 }
@@ -117,6 +123,9 @@ pub struct Pass {
     span: Span,
     tuning: Tuning,
     free_bytes: u64,
+    /// The estimated size of the whole copy, and of the part that the disk must hold beside all old records.
+    copy_bytes: u64,
+    needed_bytes: u64,
     stage: Stage,
     /// All transactions with records before the limit have ended, so this does not change.
     aborted: AbortedRanges,
@@ -127,7 +136,7 @@ pub struct Pass {
 }
 
 impl Pass {
-    /// Prepares a pass. The leader's disk has `free_bytes`, and `secret` is random.
+    /// Prepares a pass. It may use `free_bytes` of the leader's disk, and `secret` is random.
     pub fn new(job: Job, state: &PartitionState, tuning: Tuning, free_bytes: u64, secret: [u8; 16]) -> Self {
         let (from, dirty_from, aborted) = state.with(|inner| {
             let running = inner.base.as_ref().and_then(|base| base.running);
@@ -138,13 +147,22 @@ impl Pass {
             )
         });
         let limit = job.pass.limit;
-        let span = Span { from, dirty_from: dirty_from.min(limit), limit, horizon: job.pass.horizon };
+        // Dirty records that have arrived before the last step keep all chunks behind them in the log.
+        let (stepped_at, clean_bytes) = state.with(|inner| {
+            inner.base.as_ref().map_or((from, 0), |base| (base.stepped_at, base.bytes_from(Offset::ZERO)))
+        });
+        let pinned_until = if stepped_at > dirty_from { stepped_at } else { from };
+        let lag = u32::try_from(limit.since(from.min(limit)) / LAG_PARTS).unwrap_or(u32::MAX);
+        let (horizon, frees_from) = (job.pass.horizon, pinned_until.plus(lag));
+        let span = Span { from, dirty_from: dirty_from.min(limit), limit, horizon, frees_from };
         let stage = Stage::Planning(Planner::new(span, job.expiry, tuning.map_keys, secret));
         Self {
             job,
             span,
             tuning,
             free_bytes,
+            copy_bytes: clean_bytes,
+            needed_bytes: if stepped_at > dirty_from { clean_bytes } else { 0 },
             stage,
             aborted: aborted.map(|list| list.ranges(limit)).unwrap_or_default(),
             batches: VecDeque::new(),
@@ -156,6 +174,17 @@ impl Pass {
     /// What it has done so far.
     pub fn work(&self) -> Work {
         self.work
+    }
+
+    /// The free disk space that producers must leave to this pass now, in bytes. If they took it, the pass could never free any.
+    /// Until its plan is complete, that is a guess.
+    pub fn space_needed(&self) -> u64 {
+        if self.needed_bytes > self.free_bytes {
+            return 0;
+        }
+        let lag = self.needed_bytes.min(self.job.bytes / LAG_PARTS);
+        let left = |bytes: u64| bytes.saturating_sub(self.work.written);
+        left(self.needed_bytes).max(lag).min(left(self.copy_bytes))
     }
 
     /// Takes the result of [`Action::Read`].
@@ -267,17 +296,21 @@ impl Pass {
     /// Decides whether the copy is worth its cost.
     fn begin(&mut self, plan: Plan) -> Action {
         let job = self.job;
-        let left = plan.bytes.saturating_sub(plan.removed_bytes);
-        let needed = (u128::from(job.bytes) * u128::from(left) / u128::from(plan.bytes.max(1))) as u64;
+        let stored =
+            |plain: u64| (u128::from(job.bytes) * u128::from(plain) / u128::from(plan.bytes.max(1))) as u64;
+        let copy = stored(plan.bytes.saturating_sub(plan.removed_bytes));
+        let early = stored(plan.early_bytes.saturating_sub(plan.early_removed_bytes));
+        let needed = copy.min(early + self.tuning.cheap_bytes);
+        (self.copy_bytes, self.needed_bytes) = (copy, needed);
         // New tombstones count as saved. Otherwise those of keys that never existed would never expire.
         let saved = plan.removed_bytes + plan.tombstone_bytes;
         let is_worth =
-            needed <= self.tuning.cheap_bytes || saved >= plan.bytes / 10 || job.is_overdue && saved > 0;
+            copy <= self.tuning.cheap_bytes || saved >= plan.bytes / 10 || job.is_overdue && saved > 0;
         self.stage = Stage::Copying(Copier::new(job.pass.number, self.span, plan, self.tuning));
         match () {
             () if job.is_resumed => Action::Yield,
             () if !is_worth => Action::End(Ending::Skipped { could_remove: saved > 0 }),
-            () if needed > self.free_bytes / 2 => Action::End(Ending::NoRoom { needed }),
+            () if needed > self.free_bytes => Action::End(Ending::NoRoom { needed }),
             () => Action::Submit(job.pass.to_bytes()),
         }
     }

@@ -30,6 +30,8 @@ pub(super) struct Span {
     pub(super) limit: Offset,
     /// Tombstones before this offset have expired.
     pub(super) horizon: Offset,
+    /// The log drops nothing before the pass has come to this offset.
+    pub(super) frees_from: Offset,
 }
 
 impl Span {
@@ -45,6 +47,9 @@ pub(super) struct Plan {
     removed: RoaringTreemap,
     pub(super) bytes: u64,
     pub(super) removed_bytes: u64,
+    /// The size of the records before [`Span::frees_from`], and of those among them that go.
+    pub(super) early_bytes: u64,
+    pub(super) early_removed_bytes: u64,
     /// The size of the dirty tombstones. They can expire only after a pass.
     pub(super) tombstone_bytes: u64,
     /// The clean records before this offset are older than `retention.ms`.
@@ -56,9 +61,16 @@ impl Plan {
         self.removed.contains(offset.as_i64().unsigned_abs())
     }
 
-    fn remove(&mut self, offset: u64, size: u64) {
+    fn count(&mut self, span: &Span, record: &StoredRecord<'_>) {
+        self.bytes += record.size as u64;
+        self.early_bytes += if record.offset < span.frees_from { record.size as u64 } else { 0 };
+    }
+
+    fn remove(&mut self, span: &Span, offset: u64, size: u64) {
         if self.removed.insert(offset) {
             self.removed_bytes += size;
+            self.early_removed_bytes +=
+                if offset < span.frees_from.as_i64().unsigned_abs() { size } else { 0 };
         }
     }
 }
@@ -179,7 +191,7 @@ impl Planner {
     fn take_dirty(&mut self, record: &StoredRecord<'_>) -> bool {
         if record.offset >= self.counted {
             self.counted = record.offset.plus(1);
-            self.plan.bytes += record.size as u64;
+            self.plan.count(&self.span, record);
             self.plan.tombstone_bytes += if record.is_tombstone { record.size as u64 } else { 0 };
         }
         let Some(hash) = self.hash(record) else { return true };
@@ -188,7 +200,7 @@ impl Planner {
         if let Some(last) = self.map.get_mut(&hash) {
             let replaced = std::mem::replace(last, entry);
             let offset = self.span.dirty_from.as_i64().unsigned_abs() + (replaced >> SIZE_BITS);
-            self.plan.remove(offset, replaced & size_max);
+            self.plan.remove(&self.span, offset, replaced & size_max);
         } else if self.map.len() < self.map_keys {
             // While the table doubles, the old one exists, too. So it grows to its full size from a small one.
             if self.map.len() == self.map_keys / 4 {
@@ -203,7 +215,7 @@ impl Planner {
 
     fn take_clean(&mut self, record: &StoredRecord<'_>) {
         if self.hashes.start == 0 {
-            self.plan.bytes += record.size as u64;
+            self.plan.count(&self.span, record);
             self.expiry.take_if(|(oldest, until)| {
                 !(0..*oldest).contains(&record.timestamp_ms) || record.offset >= *until
             });
@@ -214,7 +226,7 @@ impl Planner {
         let is_expired =
             record.is_tombstone && record.offset < self.span.horizon && !self.span.is_last(record);
         if is_expired || self.hash(record).is_some_and(|hash| self.map.contains_key(&hash)) {
-            self.plan.remove(record.offset.as_i64().unsigned_abs(), record.size as u64);
+            self.plan.remove(&self.span, record.offset.as_i64().unsigned_abs(), record.size as u64);
         }
     }
 

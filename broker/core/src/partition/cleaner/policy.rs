@@ -48,6 +48,8 @@ pub struct Tuning {
     pub retry_ms: u64,
     /// A dirty part of this size need not wait for `segment.ms`.
     pub dirty_bytes: u64,
+    /// While disk space is short, a dirty part of this size is enough, if it is an eighth of the clean part.
+    pub pressed_bytes: u64,
     /// Survivors of at most this size are copied, however little that saves.
     pub cheap_bytes: u64,
     /// The most keys in the offset map.
@@ -66,6 +68,7 @@ impl Default for Tuning {
             settle_ms: 5_000,
             retry_ms: 5_000,
             dirty_bytes: 16 << 20,
+            pressed_bytes: 64 << 10,
             cheap_bytes: 1 << 20,
             // What a hash table of 2^22 slots holds. With 25 bytes each, that is 100 MiB.
             map_keys: 7 << 19,

@@ -4,6 +4,7 @@ mod model;
 mod passes;
 mod reading;
 mod scheduling;
+mod space;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use raft_core::{LogId, LogIndex, Term};
 use raft_net::{Body, LogMachine, Prepared};
 use raft_wal::{Entry, EntryKind};
 
-use super::{Action, CleanerError, Ending, Job, Pass, Policy, Schedule, Tuning};
+use super::{Action, CleanerError, Disk, Ending, Job, Pass, Policy, Schedule, Tuning};
 use crate::partition::{BatchRead, Command, PartitionMachine, PartitionState, WantedEntries};
 use crate::record::{Batches, Content, Offset, contents};
 use crate::service::{PartitionView, ReadLimit};
@@ -42,6 +43,7 @@ struct Replica {
     policy: Policy,
     tuning: Tuning,
     free_bytes: u64,
+    dirty_on_disk: u64,
     now: i64,
 }
 
@@ -58,6 +60,7 @@ impl Replica {
             policy: EAGER,
             tuning: Tuning { settle_ms: 0, retry_ms: 0, chunk_bytes: 1, merge_bytes: 0, ..Tuning::default() },
             free_bytes: u64::MAX,
+            dirty_on_disk: 0,
             now: 10 * DAY_MS,
         }
     }
@@ -175,6 +178,7 @@ impl Replica {
     }
 
     fn due(&mut self) -> Option<Job> {
+        self.schedule.observe_disk(Disk { free_bytes: self.free_bytes, dirty_bytes: self.dirty_on_disk });
         (0..2).for_each(|_| self.schedule.observe(&self.state, &self.tuning, self.now));
         self.schedule.due(&self.state, &self.policy, &self.tuning, self.now)
     }
