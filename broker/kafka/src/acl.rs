@@ -165,6 +165,11 @@ impl AclFilter {
             && self.host.as_ref().is_none_or(|host| is_same_host(host, &acl.host))
     }
 
+    /// The name that the resource of each matching ACL has. `None` if it can match several.
+    pub fn only_name(&self) -> Option<&str> {
+        self.resource_name.as_deref().filter(|_| self.pattern_type != MATCH)
+    }
+
     /// A matching ACL as the response shows it: with the host as this filter spells it, so that a client that compares
     /// the texts recognizes its ACL.
     pub fn shown(&self, acl: Acl) -> Acl {

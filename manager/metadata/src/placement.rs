@@ -17,10 +17,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft_core::NodeId;
 
+use crate::state::configs::cluster::limits;
 use crate::state::racks::RackNumber;
 use crate::state::{BrokerId, BrokerState, MAX_REPLICAS, Metadata, Partition, Replicas, ReplicasError};
 
-/// The most replicas that new partitions may bring a broker to. Lost copies are restored beyond it.
+/// The default of `max.replicas.per.broker`. Lost copies are restored beyond it.
 pub const MAX_REPLICAS_PER_BROKER: u64 = 12_000;
 
 /// The partitions that a broker already holds.
@@ -75,6 +76,8 @@ pub struct Candidate {
     pub broker: BrokerId,
     /// The partitions that it already holds.
     pub load: Load,
+    /// `max.replicas.per.broker`
+    pub replicas_max: u64,
     /// Its rack, if it names one.
     pub rack: Option<RackNumber>,
     /// Whether it is up. A broker that is down gets its copy when it returns.
@@ -118,9 +121,9 @@ pub enum PlacementError {
         /// The first such broker.
         broker: BrokerId,
     },
-    /// A broker would have more than [`MAX_REPLICAS_PER_BROKER`].
+    /// A broker would have more than [`Candidate::replicas_max`].
     #[error(
-        "broker {broker} would hold more than {MAX_REPLICAS_PER_BROKER} partitions: use fewer, delete topics, or add brokers"
+        "broker {broker} would hold more than max.replicas.per.broker partitions: use fewer, delete topics, add brokers, or raise it"
     )]
     Crowded {
         /// The first such broker.
@@ -247,7 +250,7 @@ pub fn check_total_room(
     candidates: &[Candidate],
 ) -> Result<(), PlacementError> {
     let partitions = partitions as u64;
-    let room = |it: &Candidate| MAX_REPLICAS_PER_BROKER.saturating_sub(it.load.replicas).min(partitions);
+    let room = |it: &Candidate| it.replicas_max.saturating_sub(it.load.replicas).min(partitions);
     let is_short = candidates.iter().map(room).sum::<u64>() < partitions.saturating_mul(replicas as u64);
     match candidates.iter().max_by_key(|it| it.load.replicas) {
         Some(fullest) if is_short => Err(PlacementError::Crowded { broker: fullest.broker }),
@@ -264,7 +267,7 @@ fn check_room(sets: &[Vec<usize>], brokers: &[Candidate]) -> Result<(), Placemen
     let mut held: Vec<u64> = brokers.iter().map(|broker| broker.load.replicas).collect();
     for &place in sets.iter().flatten() {
         held[place] += 1;
-        if held[place] > MAX_REPLICAS_PER_BROKER {
+        if held[place] > brokers[place].replicas_max {
             return Err(PlacementError::Crowded { broker: brokers[place].broker });
         }
     }
@@ -362,9 +365,16 @@ impl Metadata {
         let loads = Load::of(self.topics().flat_map(|topic| &topic.partitions).map(|it| &it.replicas));
         let live: BTreeSet<&NodeId> = live.iter().collect();
         let racks = self.racks();
+        let replicas_max = self.cluster_number(&limits::MAX_REPLICAS_PER_BROKER).unsigned_abs();
         let candidate = |broker| {
             let (rack, is_live) = (racks.of(broker), live.contains(&broker));
-            Candidate { broker, load: loads.get(&broker).copied().unwrap_or_default(), rack, is_live }
+            Candidate {
+                broker,
+                load: loads.get(&broker).copied().unwrap_or_default(),
+                replicas_max,
+                rack,
+                is_live,
+            }
         };
         in_service.map(|broker| candidate(broker.id())).collect()
     }
@@ -378,7 +388,13 @@ mod tests {
     use super::*;
 
     fn candidate(id: u64, load: Load) -> Candidate {
-        Candidate { broker: NodeId::new(id), load, rack: None, is_live: true }
+        Candidate {
+            broker: NodeId::new(id),
+            load,
+            replicas_max: MAX_REPLICAS_PER_BROKER,
+            rack: None,
+            is_live: true,
+        }
     }
 
     fn equal(brokers: u64) -> Vec<Candidate> {

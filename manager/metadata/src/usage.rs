@@ -2,6 +2,8 @@
 //! reached.
 
 use crate::state::Metadata;
+use crate::state::configs::cluster::limits::MAX_REPLICAS_PER_BROKER;
+use crate::state::entries::Entries;
 
 /// From this share of a limit on, the status has a notice.
 const WARNING_PERCENT: u128 = 80;
@@ -39,7 +41,30 @@ impl Usage {
 impl Metadata {
     /// The use of each limit on the metadata.
     pub fn usage(&self) -> Vec<Usage> {
-        Vec::new()
+        let replicas = Usage {
+            name: "replicas_per_broker",
+            what: "replicas on one broker",
+            remedy: "add brokers, or raise max.replicas.per.broker",
+            used: self.candidates(&[]).iter().map(|it| it.load.replicas).max().unwrap_or(0),
+            max: self.cluster_number(&MAX_REPLICAS_PER_BROKER).unsigned_abs(),
+        };
+        Entries::ALL.into_iter().map(|entries| self.usage_of(entries)).chain([replicas]).collect()
+    }
+
+    fn usage_of(&self, entries: Entries) -> Usage {
+        const RAISE: &str = "raise max.metadata.entries";
+        const EXPIRE: &str = "set group.share.expiration.ms, or raise max.metadata.entries";
+        let (name, what, remedy) = match entries {
+            Entries::Users => ("users", "passwords and superusers", RAISE),
+            Entries::Acls => ("acls", "ACLs", RAISE),
+            Entries::Quotas => ("quotas", "quotas", RAISE),
+            Entries::ShareGroups => ("share_groups", "share groups", EXPIRE),
+            Entries::ShareStarts => {
+                ("share_group_starts", "subscriptions and reset partitions of share groups", EXPIRE)
+            }
+            Entries::ConfiguredGroups => ("configured_groups", "groups with configs", EXPIRE),
+        };
+        Usage { name, what, remedy, used: self.count(entries) as u64, max: self.limit(entries) as u64 }
     }
 }
 

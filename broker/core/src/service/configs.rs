@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use manager_metadata::configs::cluster::nodes::AUTO_CREATE_TOPICS_ENABLE;
 use manager_metadata::configs::{BrokerConfigs, ClusterConfigs, ConfigChange, ConfigDef, table};
-use manager_metadata::groups::{GroupRefused, GroupSettings, MAX_CONFIGURED_GROUPS, MAX_GROUP_NAME_BYTES};
+use manager_metadata::groups::{GroupRefused, GroupSettings, MAX_GROUP_NAME_BYTES};
 use manager_metadata::{Rack, TopicName, TopicSettings};
 use raft_core::NodeId;
 
@@ -84,11 +84,11 @@ pub enum ConfigTarget {
 /// Why the configs of a group were not changed.
 impl From<GroupRefused> for TopicError {
     fn from(refused: GroupRefused) -> Self {
-        const _: () = assert!(MAX_CONFIGURED_GROUPS == 10_000 && MAX_GROUP_NAME_BYTES == 255);
+        const _: () = assert!(MAX_GROUP_NAME_BYTES == 255);
         let feature = match refused {
             GroupRefused::Setting(error) => return Self::Setting(error),
             GroupRefused::BadName => "a config of a group whose name has more than 255 bytes",
-            GroupRefused::TooManyConfigured => "setting configs for more than 10,000 groups",
+            GroupRefused::TooManyConfigured => "setting configs for more groups than max.metadata.entries",
             _ => "this change of a group",
         };
         Self::Unsupported { feature }

@@ -9,8 +9,7 @@ use kafka_protocol::messages::alter_client_quotas_request::{AlterClientQuotasReq
 use kafka_protocol::messages::alter_client_quotas_response::{
     AlterClientQuotasResponse, EntityData, EntryData as Altered,
 };
-use manager_metadata::AccessRefused;
-use manager_metadata::access::{AccessChange, MAX_QUOTAS, Operation, QuotaChange};
+use manager_metadata::access::{AccessChange, MAX_CHANGES, Operation, QuotaChange};
 
 use super::call::{ADMIN_TIMEOUT, Call, CallError};
 use crate::client_quota::{self, ClientQuotaError};
@@ -83,12 +82,10 @@ fn changes(entry: &EntryData) -> Result<Vec<QuotaChange>, ClientQuotaError> {
 }
 
 async fn change(backend: &dyn Backend, changes: Vec<QuotaChange>) -> Result<(), SecurityError> {
-    match changes.len() {
-        0 => Ok(()),
-        // A command has a bound.
-        1..=MAX_QUOTAS => backend.change_access(AccessChange::Quotas(changes), ADMIN_TIMEOUT).await,
-        _ => Err(AccessRefused::TooManyQuotas.into()),
+    for part in changes.chunks(MAX_CHANGES) {
+        backend.change_access(AccessChange::Quotas(part.to_vec()), ADMIN_TIMEOUT).await?;
     }
+    Ok(())
 }
 
 #[cfg(any(test, feature = "testing"))]

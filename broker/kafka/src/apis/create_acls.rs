@@ -7,8 +7,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use kafka_protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
-use manager_metadata::AccessRefused;
-use manager_metadata::access::{AccessChange, AclBinding, MAX_RULES, Operation};
+use manager_metadata::access::{AccessChange, AclBinding, MAX_CHANGES, Operation};
 
 use super::call::{ADMIN_TIMEOUT, Call, CallError};
 use crate::acl::{Acl, AclError};
@@ -71,14 +70,12 @@ fn rule(creation: &AclCreation) -> Result<AclBinding, AclError> {
 }
 
 async fn add(backend: &dyn Backend, add: Vec<AclBinding>) -> Result<(), SecurityError> {
-    match add.len() {
-        0 => Ok(()),
-        // A command has a bound.
-        1..=MAX_RULES => {
-            backend.change_access(AccessChange::Rules { add, remove: Vec::new() }, ADMIN_TIMEOUT).await
-        }
-        _ => Err(AccessRefused::TooManyRules.into()),
+    for part in add.chunks(MAX_CHANGES) {
+        backend
+            .change_access(AccessChange::Rules { add: part.to_vec(), remove: Vec::new() }, ADMIN_TIMEOUT)
+            .await?;
     }
+    Ok(())
 }
 
 #[cfg(any(test, feature = "testing"))]

@@ -3,13 +3,15 @@
 //! The response lists each removed rule once, for the first filter that chooses it. Otherwise a small request could cause a
 //! huge response.
 
+use std::collections::HashMap;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 use kafka_protocol::messages::delete_acls_response::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsResponse,
 };
-use manager_metadata::access::{AccessChange, AclBinding, Operation};
+use manager_metadata::access::{AccessChange, AclBinding, MAX_CHANGES, Operation};
 
 use super::call::{ADMIN_TIMEOUT, Call, CallError};
 use super::describe_acls::FILTER;
@@ -26,7 +28,7 @@ pub(super) const API: Api = Api {
     fields: &[Field::new("filters", Shape::Structs(FILTER))],
 };
 
-/// How many filters a request may have. Each is compared with all rules.
+/// How many filters a request may have. One without a name is compared with all rules.
 const MAX_FILTERS: usize = 1000;
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
@@ -41,18 +43,26 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let mut chosen: Vec<Vec<Acl>> = vec![Vec::new(); request.filters.len()];
     if refused.is_none() {
         let filters: Vec<AclFilter> = request.filters.iter().map(filter).collect();
+        let mut by_name: HashMap<Option<&str>, Vec<usize>> = HashMap::new();
+        filters
+            .iter()
+            .enumerate()
+            .for_each(|(at, filter)| by_name.entry(filter.only_name()).or_default().push(at));
         let mut remove: Vec<AclBinding> = Vec::new();
         for rule in call.backend().access().rules() {
             let acl = Acl::from(rule);
-            if let Some(first) = filters.iter().position(|filter| filter.matches(&acl)) {
+            let first_of = |name| by_name.get(&name)?.iter().copied().find(|at| filters[*at].matches(&acl));
+            if let Some(first) = first_of(None).into_iter().chain(first_of(Some(&acl.resource_name))).min() {
                 chosen[first].push(filters[first].shown(acl));
                 remove.push(rule.clone());
             }
         }
-        if !remove.is_empty() {
-            let change = AccessChange::Rules { add: Vec::new(), remove };
-            let removed = call.backend().change_access(change, ADMIN_TIMEOUT).await;
-            refused = removed.err().map(|error| (error_code::of_security(&error), error.to_string()));
+        for part in remove.chunks(MAX_CHANGES) {
+            let change = AccessChange::Rules { add: Vec::new(), remove: part.to_vec() };
+            if let Err(error) = call.backend().change_access(change, ADMIN_TIMEOUT).await {
+                refused = Some((error_code::of_security(&error), error.to_string()));
+                break;
+            }
         }
     }
     let error = |asked| {

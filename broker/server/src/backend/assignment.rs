@@ -1,7 +1,7 @@
 //! Checks whether the brokers that a user has chosen can hold new partitions. No I/O.
 
 use broker_core::service::{AssignmentError, TopicError};
-use manager_metadata::placement::{MAX_REPLICAS_PER_BROKER, PlacementError};
+use manager_metadata::placement::PlacementError;
 use manager_metadata::{BrokerState, Metadata, PlacementRefused, Replicas};
 use raft_core::NodeId;
 
@@ -12,7 +12,7 @@ pub(super) fn check(metadata: &Metadata, live: &[NodeId], partitions: &[Replicas
     }
     for candidate in metadata.candidates(live) {
         let added = partitions.iter().filter(|replicas| replicas.contains(candidate.broker)).count() as u64;
-        if added > 0 && candidate.load.replicas + added > MAX_REPLICAS_PER_BROKER {
+        if added > 0 && candidate.load.replicas + added > candidate.replicas_max {
             return Err(TopicError::Unplaced(PlacementError::Crowded { broker: candidate.broker }));
         }
     }

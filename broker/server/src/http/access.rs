@@ -255,8 +255,7 @@ pub(super) async fn alter_acls(
     let add = wanted.add.into_iter().map(Acl::new_binding).collect::<Result<Vec<_>, _>>()?;
     let remove = wanted.remove.iter().map(Acl::binding).collect::<Result<Vec<_>, _>>()?;
     let access = gateway.backend.access();
-    let existing =
-        |acls: &[AclBinding]| acls.iter().filter(|acl| access.rules().any(|rule| rule == *acl)).count();
+    let existing = |acls: &[AclBinding]| acls.iter().filter(|acl| access.has_rule(acl)).count();
     if add.len() + remove.len() > 100 {
         return Err(HttpError::invalid("change at most 100 ACLs in one request"));
     }

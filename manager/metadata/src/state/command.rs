@@ -294,6 +294,12 @@ impl Command {
             Self::AlterConfigs { .. } => ("change configs", FeatureLevel::KAFKA_PARITY),
             Self::SetReplicas { .. } => ("move a partition", FIRST),
             Self::RaiseLevel { .. } => ("raise the feature level", FIRST),
+            Self::ChangeAccess(
+                AccessChange::Password { credential: Some(credential), .. }
+                | AccessChange::OrdinaryPassword { credential: Some(credential), .. },
+            ) if credential.level() > FeatureLevel::ACCESS => {
+                ("use a salt of this length", credential.level())
+            }
             Self::ChangeAccess(AccessChange::OrdinaryPassword { .. }) => {
                 ("change a password", FeatureLevel::ORDINARY_PASSWORD)
             }
@@ -310,6 +316,9 @@ impl Command {
             Self::ConfirmRecovery { .. } => ("confirm a recovery", FeatureLevel::RECOVERY),
             Self::ChangeGroup { change: GroupChange::Configs(_), .. } => {
                 ("change the configs of a group", FeatureLevel::SHARE_GROUPS)
+            }
+            Self::ChangeGroup { change: GroupChange::Expire(_), .. } => {
+                ("expire a share group", FeatureLevel::CLUSTER_CONFIGS)
             }
             Self::ChangeGroup { .. } => ("use share groups", FeatureLevel::SHARE_GROUPS),
         }

@@ -3,8 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use super::groups::{
-    GroupConfigs, GroupSettings, Groups, MAX_CONFIGURED_GROUPS, MAX_SHARE_GROUPS, MAX_SHARE_GROUPS_PER_TOPIC,
-    MAX_SHARE_STARTS, OffsetReset, ShareGroup, Subscription, is_valid_name,
+    GroupConfigs, GroupSettings, Groups, OffsetReset, ShareGroup, Subscription, is_valid_name,
 };
 use super::invariants::rule;
 use super::level::FeatureLevel;
@@ -29,8 +28,7 @@ impl Metadata {
 
     /// The share groups that have a start in this topic, the oldest first.
     pub fn share_groups_of(&self, topic: TopicId) -> impl Iterator<Item = &Arc<ShareGroup>> {
-        let numbers = self.groups.readers.get(&topic).into_iter().flatten();
-        numbers.filter_map(|number| self.share_group_by_number(*number))
+        self.groups.readers_of(topic).filter_map(|number| self.share_group_by_number(number))
     }
 
     /// The configs that count for a group of any kind. It need not exist.
@@ -56,13 +54,6 @@ impl Metadata {
             "there are no groups below their level",
         )?;
         rule(groups.by_number.size() == groups.by_name.size(), "the number of a share group is used once")?;
-        rule(
-            groups.by_name.size() <= MAX_SHARE_GROUPS
-                && groups.starts <= MAX_SHARE_STARTS
-                && groups.settings.size() <= MAX_CONFIGURED_GROUPS
-                && groups.readers.values().all(|readers| readers.len() <= MAX_SHARE_GROUPS_PER_TOPIC),
-            "groups have a bound",
-        )?;
         let mut names = groups.by_name.keys().chain(groups.settings.keys());
         rule(names.all(|name| is_valid_name(name)), "a group has a valid name")?;
         rule(groups.settings.values().all(|it| !it.is_empty()), "only configs that were set are stored")?;

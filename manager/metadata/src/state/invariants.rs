@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::access::{Access, MAX_QUOTAS, MAX_RULES, MAX_USERS};
+use super::access::Access;
 use super::level::FeatureLevel;
 use super::metadata::Metadata;
 use super::model::{Partition, Topic};
@@ -22,6 +22,7 @@ impl Metadata {
         self.check_nodes()?;
         self.check_access()?;
         self.check_groups()?;
+        rule(self.is_within_limits(), "users, ACLs, quotas and groups have a bound")?;
         let mut assigned = self.assignments.groups();
         rule(assigned.all(|group| self.partition(group).is_some()), "only existing partitions are assigned")?;
         let mut held = self.held.iter().map(|id| self.topic_by_id(*id));
@@ -81,15 +82,11 @@ impl Metadata {
             "the first level has no users",
         )?;
         rule(!access.is_on || !access.superusers.is_empty(), "a superuser can let everyone in again")?;
-        rule(
-            access.user_count() <= MAX_USERS
-                && access.rules.len() <= MAX_RULES
-                && access.quotas.len() <= MAX_QUOTAS,
-            "access has a bound",
-        )?;
         let mut credentials = access.credentials();
         rule(
-            credentials.all(|(_, mechanism, credential)| credential.check(mechanism).is_ok()),
+            credentials.all(|(_, mechanism, credential)| {
+                credential.check(mechanism).is_ok() && credential.level() <= self.level
+            }),
             "a credential fits its mechanism",
         )
     }

@@ -19,6 +19,7 @@ pub(crate) mod command;
 mod compaction;
 pub mod configs;
 mod encoding;
+pub(crate) mod entries;
 mod group_queries;
 pub mod groups;
 mod internal;

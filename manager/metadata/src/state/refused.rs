@@ -6,7 +6,7 @@
 use raft_core::{DiskId, GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::access::{MAX_QUOTAS, MAX_RULES, MAX_USERS, Mechanism, UserName};
+use super::access::{Mechanism, UserName};
 use super::level::FeatureLevel;
 use super::names::{BrokerId, TopicId, TopicName, TopicRef};
 use super::settings::SettingError;
@@ -347,16 +347,18 @@ pub enum AccessRefused {
     #[error("the password was encoded wrongly: use another client")]
     BadCredential,
     /// There are as many passwords and superusers as possible.
-    #[error("there would be more than {MAX_USERS} passwords and superusers: delete some users")]
+    #[error(
+        "there would be too many passwords and superusers: delete some users, or raise max.metadata.entries"
+    )]
     TooManyUsers,
     /// There are as many rules as possible.
-    #[error("there would be more than {MAX_RULES} rules: use prefixes and '*'")]
+    #[error("there would be too many ACLs: use prefixes and '*', or raise max.metadata.entries")]
     TooManyRules,
     /// No user could undo it.
     #[error("no superuser would be left: name one first, with `flotilla cluster superuser NAME`")]
     NoSuperuser,
     /// There are as many quotas as possible.
-    #[error("there would be more than {MAX_QUOTAS} quotas: use defaults")]
+    #[error("there would be too many quotas: use defaults, or raise max.metadata.entries")]
     TooManyQuotas,
     /// The user is a superuser, and the one who asks is none.
     #[error("only a superuser may change the password of a superuser")]

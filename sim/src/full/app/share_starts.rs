@@ -61,6 +61,7 @@ impl ShareStarts {
         let new = |partitions| vec![Start { at, reset: None }; partitions];
         match change {
             GroupChange::Delete => self.groups.remove(&name).is_some(),
+            GroupChange::Expire(_) => unreachable!("it is never drawn"),
             GroupChange::DeleteOffsets(gone) => {
                 self.groups.get_mut(&name).map(|group| group.remove(&gone[0])).is_some()
             }

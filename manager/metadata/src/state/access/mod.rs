@@ -1,15 +1,18 @@
 //! Who may do what, and how much: users with their credentials, the rules for them, and quotas. [`Access::allows`] and
 //! [`Access::quota`] decide.
 
+mod acl_set;
 mod acls;
 mod quotas;
 mod search;
 mod users;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize};
+
+use self::acl_set::AclSet;
 
 pub use acls::{AclBinding, Effect, MAX_RESOURCE_BYTES, Operation, Pattern, PatternError, Resource, Who};
 pub use quotas::{
@@ -17,23 +20,19 @@ pub use quotas::{
 };
 pub use users::{CredentialError, MAX_USER_NAME_BYTES, Mechanism, ScramCredential, UserName, UserNameError};
 
-/// The most passwords and superusers together.
-pub const MAX_USERS: usize = 10_000;
-/// The most rules.
-pub const MAX_RULES: usize = 10_000;
-/// The most quotas.
-pub const MAX_QUOTAS: usize = 10_000;
+/// So many ACLs or quotas always fit into one [`AccessChange`].
+pub const MAX_CHANGES: usize = 10_000;
 
-/// Users, rules and quotas, as the managers store them.
+/// Users, rules and quotas, as the managers store them. A clone copies only a few pointers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Access {
     /// Whether clients must log in, and may do only what rules allow.
     pub(super) is_on: bool,
-    pub(super) credentials: BTreeMap<(UserName, Mechanism), ScramCredential>,
+    pub(super) credentials: RedBlackTreeMapSync<(UserName, Mechanism), ScramCredential>,
     /// The users that may do everything.
-    pub(super) superusers: BTreeSet<UserName>,
-    pub(super) rules: BTreeSet<AclBinding>,
-    pub(super) quotas: BTreeMap<(QuotaEntity, QuotaKind), ByteRate>,
+    pub(super) superusers: RedBlackTreeSetSync<UserName>,
+    pub(super) rules: AclSet,
+    pub(super) quotas: RedBlackTreeMapSync<(QuotaEntity, QuotaKind), ByteRate>,
 }
 
 /// A change of users or their rights. It has a bound, because a command has one.
@@ -105,12 +104,17 @@ impl Access {
 
     /// How many entries there are for users.
     pub(super) fn user_count(&self) -> usize {
-        self.credentials.len() + self.superusers.len()
+        self.credentials.size() + self.superusers.size()
     }
 
     /// All rules, sorted.
     pub fn rules(&self) -> impl ExactSizeIterator<Item = &AclBinding> {
-        self.rules.iter()
+        self.rules.sorted.iter()
+    }
+
+    /// Whether this ACL exists.
+    pub fn has_rule(&self, rule: &AclBinding) -> bool {
+        self.rules.sorted.contains(rule)
     }
 
     /// Whether a user that is connected from an address may do this. As in Kafka, one rule that denies it outweighs all that
@@ -148,9 +152,9 @@ impl Access {
             return Some(Effect::Allow);
         }
         let mut effect = None;
-        let about = |who| search::rules_about(&self.rules, who, resource);
+        let about = |who| search::rules_about(&self.rules.sorted, who, from, resource);
         let rules = about(Who::Everyone).into_iter().chain(about(Who::User(user.clone())));
-        for rule in rules.filter(|rule| rule.is_from(from)) {
+        for rule in rules {
             match rule.effect {
                 Effect::Deny if rule.operation.includes(operation) => return Some(Effect::Deny),
                 Effect::Allow if rule.operation.implies(operation) => effect = Some(Effect::Allow),
@@ -162,20 +166,8 @@ impl Access {
 
     /// Whether a user may do this with any topic or group at all. Then it may also do what needs no particular one.
     pub fn allows_any(&self, user: &UserName, from: IpAddr, operation: Operation) -> bool {
-        let is_allowed = |rule: &AclBinding| {
-            rule.effect == Effect::Allow && rule.is_from(from) && rule.operation.implies(operation)
-        };
-        self.superusers.contains(user) || self.rules_for(user).any(is_allowed)
-    }
-
-    /// The rules that name this user, and those for everyone.
-    fn rules_for(&self, user: &UserName) -> impl Iterator<Item = &AclBinding> {
-        let of = |who: Who| {
-            self.rules
-                .range(AclBinding::first_of(who.clone(), Resource::Cluster)..)
-                .take_while(move |rule| rule.who == who)
-        };
-        of(Who::Everyone).chain(of(Who::User(user.clone())))
+        let grants = |who| self.rules.grants(&who, from, operation);
+        self.superusers.contains(user) || grants(Who::Everyone) || grants(Who::User(user.clone()))
     }
 }
 
@@ -195,7 +187,7 @@ mod tests {
     }
 
     fn access(rules: impl IntoIterator<Item = AclBinding>) -> Access {
-        Access { rules: rules.into_iter().collect(), ..Access::default() }
+        Access { rules: Vec::from_iter(rules).into(), ..Access::default() }
     }
 
     fn exactly(name: &str) -> Pattern {
@@ -205,7 +197,7 @@ mod tests {
     #[test]
     fn without_a_rule_only_superusers_may_do_anything() {
         let mut access = access([]);
-        access.superusers.insert(user("root"));
+        access.superusers.insert_mut(user("root"));
         for operation in Operation::ALL {
             assert!(!access.allows(&user("ann"), HERE, operation, &Resource::Topic("lines")));
             assert!(access.allows(&user("root"), HERE, operation, &Resource::Topic("lines")));
@@ -238,6 +230,23 @@ mod tests {
         assert!(may("bob", Operation::Write) && may("ann", Operation::Read));
         assert!(!may("ann", Operation::Write));
         assert!(may("ann", Operation::Describe), "to deny one operation denies nothing that it implies");
+    }
+
+    #[test]
+    fn a_right_on_any_resource_lasts_until_its_last_acl_is_removed() {
+        let writes = |topic| rule("ann", Effect::Allow, Operation::Write, Resource::Topic(exactly(topic)));
+        let elsewhere = AclBinding { from: Some([10, 0, 0, 1].into()), ..writes("c") };
+        let denied = AclBinding { effect: Effect::Deny, ..writes("d") };
+        let mut access = access([writes("a"), writes("a"), writes("b"), elsewhere, denied]);
+        let may = |access: &Access, name, operation| access.allows_any(&user(name), HERE, operation);
+        assert!(may(&access, "ann", Operation::Describe) && !may(&access, "ann", Operation::Read));
+        assert!(!may(&access, "bob", Operation::Write));
+        for topic in ["a", "a", "b"] {
+            assert!(may(&access, "ann", Operation::Write));
+            access.rules.remove(&writes(topic));
+        }
+        assert!(!may(&access, "ann", Operation::Write));
+        assert!(access.allows_any(&user("ann"), [10, 0, 0, 1].into(), Operation::Write));
     }
 
     #[test]

@@ -191,7 +191,7 @@ mod tests {
         assert_eq!(access.quota(QuotaKind::Produce, &ann, Some(&app)), None);
         for (entity, bytes) in order.iter().rev().zip(1..) {
             let rate = ByteRate::new(bytes).unwrap();
-            access.quotas.insert((entity.clone(), QuotaKind::Produce), rate);
+            access.quotas.insert_mut((entity.clone(), QuotaKind::Produce), rate);
             assert_eq!(access.quota(QuotaKind::Produce, &ann, Some(&app)), Some((entity, rate)));
             assert_eq!(
                 access.quota(QuotaKind::Fetch, &ann, Some(&app)),

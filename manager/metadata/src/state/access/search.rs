@@ -1,16 +1,23 @@
 //! Finds the rules about one resource without reading all rules. A request can name 200,000 resources.
 
-use std::collections::BTreeSet;
+use std::net::IpAddr;
 
-use super::acls::{AclBinding, MAX_RESOURCE_BYTES, Pattern, Resource, Who};
+use rpds::RedBlackTreeSetSync;
 
-/// The rules that name `who`, and whose pattern matches the resource.
+use super::acls::{AclBinding, MAX_RESOURCE_BYTES, Operation, Pattern, Resource, Who};
+
+/// Up to so many rules with one pattern are read one by one. If there are more, most are for other addresses.
+const FEW: usize = 16;
+
+/// The rules that name `who`, that count for this address, and whose pattern matches the resource.
 pub(super) fn rules_about<'a>(
-    rules: &'a BTreeSet<AclBinding>,
+    rules: &'a RedBlackTreeSetSync<AclBinding>,
     who: Who,
+    from: IpAddr,
     resource: &Resource<&str>,
 ) -> Vec<&'a AclBinding> {
-    let mut search = Search { rules, first: AclBinding::first_of(who, Resource::Cluster), found: Vec::new() };
+    let first = AclBinding::first_of(who, Resource::Cluster);
+    let mut search = Search { rules, from, first, found: Vec::new() };
     match resource {
         Resource::Cluster => search.take(Resource::Cluster),
         Resource::Topic(name) => search.take_matching(Resource::Topic, name),
@@ -21,7 +28,8 @@ pub(super) fn rules_about<'a>(
 }
 
 struct Search<'a> {
-    rules: &'a BTreeSet<AclBinding>,
+    rules: &'a RedBlackTreeSetSync<AclBinding>,
+    from: IpAddr,
     /// The lowest rule about the resource that was looked up last.
     first: AclBinding,
     found: Vec<&'a AclBinding>,
@@ -31,9 +39,21 @@ impl<'a> Search<'a> {
     /// Takes the rules with exactly this resource.
     fn take(&mut self, resource: Resource<Pattern>) {
         self.first.resource = resource;
-        let Self { rules, first, found } = self;
+        let Self { rules, from, first, found } = self;
         let is_same = |rule: &&AclBinding| rule.who == first.who && rule.resource == first.resource;
-        found.extend(rules.range(&*first..).take_while(is_same));
+        let same: Vec<_> =
+            rules.range::<AclBinding, _>(&*first..).take_while(is_same).take(FEW + 1).collect();
+        if same.len() <= FEW {
+            return found.extend(same.into_iter().filter(|rule| rule.is_from(*from)));
+        }
+        for operation in Operation::ALL {
+            for from in [None, Some(from.to_canonical())] {
+                let start = AclBinding { operation, from, ..first.clone() };
+                let is_next =
+                    |rule: &&AclBinding| is_same(rule) && (rule.operation, rule.from) == (operation, from);
+                found.extend(rules.range(start..).take_while(is_next));
+            }
+        }
     }
 
     fn take_matching(&mut self, kind: fn(Pattern) -> Resource<Pattern>, name: &str) {
@@ -51,7 +71,11 @@ impl<'a> Search<'a> {
 
     /// The prefix in the rule before those that were looked up last, if it is for the same user and kind of resource.
     fn prefix_before(&self) -> Option<&'a str> {
-        let before = self.rules.range(..&self.first).next_back().filter(|rule| rule.who == self.first.who)?;
+        let before = self
+            .rules
+            .range::<AclBinding, _>(..&self.first)
+            .next_back()
+            .filter(|rule| rule.who == self.first.who)?;
         match (&before.resource, &self.first.resource) {
             (Resource::Topic(Pattern::Prefix(prefix)), Resource::Topic(_))
             | (Resource::Group(Pattern::Prefix(prefix)), Resource::Group(_))
@@ -106,14 +130,31 @@ mod tests {
         }
     }
 
+    const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
+    #[test]
+    fn among_the_rules_for_many_addresses_it_finds_those_for_one() {
+        let all = AclBinding::first_of(Who::Everyone, Resource::Topic(Pattern::Any));
+        let reads = |from| AclBinding { operation: Operation::Read, from, ..all.clone() };
+        let wanted =
+            [all.clone(), reads(Some(HERE)), AclBinding { effect: Effect::Deny, ..reads(Some(HERE)) }];
+        for others in [1, 200] {
+            let others = (0..others).map(|host| reads(Some([10, 0, 0, host].into())));
+            let rules = others.chain(wanted.clone()).collect();
+            assert!(
+                rules_about(&rules, Who::Everyone, HERE, &Resource::Topic("lines")).into_iter().eq(&wanted)
+            );
+        }
+    }
+
     proptest! {
-        /// The broker used to compare each name with each rule. With 9,000 rules, one request took it a minute.
         #[test]
         fn the_search_finds_what_a_comparison_with_each_rule_finds(
             rules in prop::collection::btree_set(rule(), 0..100),
             who in who(),
             name in "[aéè]{0,5}|[aéè]{200,300}",
         ) {
+            let rules: RedBlackTreeSetSync<_> = rules.into_iter().collect();
             for resource in [Resource::Cluster, Resource::Topic(&*name), Resource::Group(&*name), Resource::TransactionalId(&*name)] {
                 let is_about = |rule: &&AclBinding| match (&rule.resource, &resource) {
                     (Resource::Cluster, Resource::Cluster) => true,
@@ -123,7 +164,7 @@ mod tests {
                     _ => false,
                 };
                 let expected: Vec<&AclBinding> = rules.iter().filter(|rule| rule.who == who).filter(is_about).collect();
-                let mut found = rules_about(&rules, who.clone(), &resource);
+                let mut found = rules_about(&rules, who.clone(), HERE, &resource);
                 found.sort();
                 prop_assert_eq!(found, expected);
             }

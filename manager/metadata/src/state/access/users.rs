@@ -7,6 +7,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::state::level::FeatureLevel;
+
+/// The longest salt, in bytes.
+const MAX_SALT_BYTES: usize = 64 << 10;
 /// The longest name of a user.
 pub const MAX_USER_NAME_BYTES: usize = 255;
 
@@ -130,8 +134,8 @@ pub enum CredentialError {
     /// Too few iterations make passwords easy to guess, and too many keep a broker busy.
     #[error("use 4096 to 16384 iterations")]
     Iterations,
-    /// The salt is too short or too long.
-    #[error("use a salt of 8 to 64 bytes")]
+    /// The salt is empty or too long.
+    #[error("use a salt of 1 to {MAX_SALT_BYTES} bytes")]
     Salt,
     /// A key does not have the length of the mechanism's hash.
     #[error("a key has the wrong length")]
@@ -158,7 +162,7 @@ impl ScramCredential {
         if !(4096..=16384).contains(&self.iterations) {
             return Err(CredentialError::Iterations);
         }
-        if !(8..=64).contains(&self.salt.len()) {
+        if !(1..=MAX_SALT_BYTES).contains(&self.salt.len()) {
             return Err(CredentialError::Salt);
         }
         let has_length = |key: &[u8]| key.len() == mechanism.key_bytes();
@@ -167,6 +171,11 @@ impl ScramCredential {
         } else {
             Err(CredentialError::Key)
         }
+    }
+
+    /// The feature level that can store it.
+    pub(crate) fn level(&self) -> FeatureLevel {
+        if (8..=64).contains(&self.salt.len()) { FeatureLevel::ACCESS } else { FeatureLevel::CLUSTER_CONFIGS }
     }
 
     /// The salt, which the client gets.
@@ -228,7 +237,9 @@ mod tests {
         assert!(new(16, 4096, 64).is_ok());
         assert_eq!(new(16, 4095, 64), Err(CredentialError::Iterations));
         assert_eq!(new(16, 16385, 64), Err(CredentialError::Iterations));
-        assert_eq!(new(7, 4096, 64), Err(CredentialError::Salt));
+        assert!(new(1, 4096, 64).is_ok() && new(MAX_SALT_BYTES, 4096, 64).is_ok());
+        assert_eq!(new(0, 4096, 64), Err(CredentialError::Salt));
+        assert_eq!(new(MAX_SALT_BYTES + 1, 4096, 64), Err(CredentialError::Salt));
         assert_eq!(new(16, 4096, 32), Err(CredentialError::Key));
     }
 }

@@ -4,27 +4,29 @@ use std::sync::Arc;
 
 use raft_core::LogIndex;
 
-use crate::state::access::{Access, AccessChange, MAX_QUOTAS, MAX_RULES, MAX_USERS, QuotaChange};
+use crate::state::access::{Access, AccessChange, QuotaChange};
+use crate::state::entries::Entries;
+use crate::state::level::FeatureLevel;
 use crate::state::metadata::Metadata;
 use crate::state::refused::AccessRefused;
 
 impl Metadata {
     pub(super) fn change_access(&mut self, at: LogIndex, change: AccessChange) -> Result<(), AccessRefused> {
-        let mut next = Access::clone(&self.access);
-        next.change(change)?;
-        if next.user_count() > MAX_USERS {
+        let (before, mut next) = (&self.access, Access::clone(&self.access));
+        let has_changed = next.change(change, self.level)?;
+        if !self.has_room(Entries::Users, before.user_count(), next.user_count()) {
             return Err(AccessRefused::TooManyUsers);
         }
-        if next.rules.len() > MAX_RULES {
+        if !self.has_room(Entries::Acls, before.rules.len(), next.rules.len()) {
             return Err(AccessRefused::TooManyRules);
         }
-        if next.quotas.len() > MAX_QUOTAS {
+        if !self.has_room(Entries::Quotas, before.quotas.size(), next.quotas.size()) {
             return Err(AccessRefused::TooManyQuotas);
         }
         if next.is_on && next.superusers.is_empty() {
             return Err(AccessRefused::NoSuperuser);
         }
-        if next != *self.access {
+        if has_changed {
             self.access = Arc::new(next);
             self.changed_at = at;
         }
@@ -33,45 +35,55 @@ impl Metadata {
 }
 
 impl Access {
-    fn change(&mut self, change: AccessChange) -> Result<(), AccessRefused> {
-        match change {
+    /// Returns whether anything is different afterwards. It compares only what the change names.
+    fn change(&mut self, change: AccessChange, level: FeatureLevel) -> Result<bool, AccessRefused> {
+        let before = self.clone();
+        Ok(match change {
             AccessChange::Password { mechanism, credential: Some(credential), .. }
-                if credential.check(mechanism).is_err() =>
+                if credential.check(mechanism).is_err() || credential.level() > level =>
             {
                 return Err(AccessRefused::BadCredential);
             }
             AccessChange::Password { user, mechanism, credential: Some(credential) } => {
-                self.credentials.insert((user, mechanism), credential);
+                let is_new = before.credential(&user, mechanism) != Some(&credential);
+                self.credentials.insert_mut((user, mechanism), credential);
+                is_new
             }
             AccessChange::Password { user, mechanism, credential: None } => {
-                if self.credentials.remove(&(user.clone(), mechanism)).is_none() {
+                if !self.credentials.remove_mut(&(user.clone(), mechanism)) {
                     return Err(AccessRefused::NoCredential { user, mechanism });
                 }
+                true
             }
             AccessChange::OrdinaryPassword { user, .. } if self.superusers.contains(&user) => {
                 return Err(AccessRefused::Superuser);
             }
             AccessChange::OrdinaryPassword { user, mechanism, credential } => {
-                self.change(AccessChange::Password { user, mechanism, credential })?;
+                self.change(AccessChange::Password { user, mechanism, credential }, level)?
             }
-            AccessChange::Superuser { user, is_superuser: true } => drop(self.superusers.insert(user)),
-            AccessChange::Superuser { user, is_superuser: false } => drop(self.superusers.remove(&user)),
+            AccessChange::Superuser { user, is_superuser: true } => {
+                self.superusers.insert_mut(user);
+                self.superusers.size() != before.superusers.size()
+            }
+            AccessChange::Superuser { user, is_superuser: false } => self.superusers.remove_mut(&user),
             AccessChange::Rules { add, remove } => {
-                for rule in &remove {
-                    self.rules.remove(rule);
-                }
-                self.rules.extend(add);
+                remove.iter().for_each(|rule| self.rules.remove(rule));
+                add.iter().for_each(|rule| self.rules.insert(rule.clone()));
+                add.iter().chain(&remove).any(|rule| self.has_rule(rule) != before.has_rule(rule))
             }
-            AccessChange::Required(is_on) => self.is_on = is_on,
+            AccessChange::Required(is_on) => core::mem::replace(&mut self.is_on, is_on) != is_on,
             AccessChange::Quotas(changes) => {
+                let mut named = Vec::new();
                 for QuotaChange { entity, kind, rate } in changes {
+                    let key = (entity, kind);
                     match rate {
-                        Some(rate) => self.quotas.insert((entity, kind), rate),
-                        None => self.quotas.remove(&(entity, kind)),
-                    };
+                        Some(rate) => self.quotas.insert_mut(key.clone(), rate),
+                        None => drop(self.quotas.remove_mut(&key)),
+                    }
+                    named.push(key);
                 }
+                named.iter().any(|key| self.quotas.get(key) != before.quotas.get(key))
             }
-        }
-        Ok(())
+        })
     }
 }

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use raft_core::LogIndex;
 
 use crate::state::configs::ConfigChange;
+use crate::state::entries::Entries;
 use crate::state::groups::{
-    GroupChange, GroupRefused, MAX_CONFIGURED_GROUPS, MAX_SHARE_GROUPS, MAX_SHARE_GROUPS_PER_TOPIC,
-    MAX_SHARE_STARTS, OffsetReset, ShareGroup, Subscription, is_valid_name,
+    GroupChange, GroupRefused, MAX_READERS_BELOW_LEVEL_10, OffsetReset, ShareGroup, Subscription,
+    is_valid_name,
 };
-use crate::state::{Metadata, Topic, TopicId};
+use crate::state::{FeatureLevel, Metadata, Topic, TopicId};
 
 /// A share group while a command changes it.
 struct Draft<'a> {
@@ -37,6 +38,7 @@ impl Metadata {
                 self.changed_at = at;
                 return Ok(());
             }
+            GroupChange::Expire(number) => return self.expire_group(at, name, number),
             GroupChange::Subscribe(topics) => Draft::of(self, name)?.subscribed(&topics, false)?,
             GroupChange::SubscribeFromEarliest(topics) => Draft::of(self, name)?.subscribed(&topics, true)?,
             GroupChange::Reset(resets) => Draft::of(self, name)?.reset(&resets)?,
@@ -47,7 +49,8 @@ impl Metadata {
         };
         let Draft { group, last_number, .. } = draft;
         let before = self.share_group(name);
-        if self.groups.starts - before.map_or(0, |it| it.starts()) + group.starts() > MAX_SHARE_STARTS {
+        let starts = self.groups.starts - before.map_or(0, |it| it.starts()) + group.starts();
+        if !self.has_room(Entries::ShareStarts, self.groups.starts, starts) {
             return Err(GroupRefused::TooManyStarts);
         }
         if before.is_none_or(|before| **before != group) {
@@ -65,6 +68,17 @@ impl Metadata {
         self.clone().change_group(self.changed_at, name, change.clone())
     }
 
+    fn expire_group(&mut self, at: LogIndex, name: &str, number: Option<u64>) -> Result<(), GroupRefused> {
+        if self.share_group(name).map(|group| group.number) != number {
+            return Err(GroupRefused::Unknown);
+        }
+        if self.groups.settings.remove_mut(name) || number.is_some() {
+            self.groups.remove(name);
+            self.changed_at = at;
+        }
+        Ok(())
+    }
+
     fn alter_group_configs(
         &mut self,
         at: LogIndex,
@@ -79,7 +93,9 @@ impl Metadata {
         }
         if after.is_empty() {
             self.groups.settings.remove_mut(name);
-        } else if before.is_empty() && self.groups.settings.size() >= MAX_CONFIGURED_GROUPS {
+        } else if before.is_empty()
+            && self.count(Entries::ConfiguredGroups) >= self.limit(Entries::ConfiguredGroups)
+        {
             return Err(GroupRefused::TooManyConfigured);
         } else {
             self.groups.settings.insert_mut(name.to_owned(), after);
@@ -95,7 +111,7 @@ impl<'a> Draft<'a> {
         let mut last_number = metadata.groups.last_number;
         let group = match metadata.share_group(name) {
             Some(group) => ShareGroup::clone(group),
-            None if metadata.share_groups().len() >= MAX_SHARE_GROUPS => {
+            None if metadata.count(Entries::ShareGroups) >= metadata.limit(Entries::ShareGroups) => {
                 return Err(GroupRefused::TooManyGroups);
             }
             None => {
@@ -143,7 +159,9 @@ impl<'a> Draft<'a> {
         if self.group.reads(topic.id) {
             return Ok(());
         }
-        if self.metadata.share_groups_of(topic.id).count() >= MAX_SHARE_GROUPS_PER_TOPIC {
+        if self.metadata.level < FeatureLevel::CLUSTER_CONFIGS
+            && self.metadata.share_groups_of(topic.id).count() >= MAX_READERS_BELOW_LEVEL_10
+        {
             return Err(GroupRefused::TooManyReaders { topic: topic.name.clone() });
         }
         let number = next(&mut self.last_number)?;

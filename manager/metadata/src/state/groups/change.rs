@@ -2,10 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    MAX_CONFIGURED_GROUPS, MAX_GROUP_NAME_BYTES, MAX_SHARE_GROUPS, MAX_SHARE_GROUPS_PER_TOPIC,
-    MAX_SHARE_STARTS,
-};
+use super::{MAX_GROUP_NAME_BYTES, MAX_READERS_BELOW_LEVEL_10};
 use crate::state::configs::ConfigChange;
 use crate::state::{PartitionId, SettingError, TopicId, TopicName};
 
@@ -25,6 +22,9 @@ pub enum GroupChange {
     Configs(Vec<ConfigChange>),
     /// Like [`Self::Subscribe`], but a new start is the beginning of each partition, whatever the configs say.
     SubscribeFromEarliest(Vec<TopicId>),
+    /// Deletes the share group and its configs, if it still has this number. With `None`, deletes the configs if there is still no
+    /// such group. From feature level 10 on.
+    Expire(Option<u64>),
 }
 
 impl GroupChange {
@@ -33,7 +33,7 @@ impl GroupChange {
         match self {
             Self::Reset(resets) => resets.iter().any(|reset| reset.topic == topic),
             Self::DeleteOffsets(topics) => topics.contains(&topic),
-            Self::Delete => true,
+            Self::Delete | Self::Expire(_) => true,
             Self::Subscribe(_) | Self::SubscribeFromEarliest(_) | Self::Configs(_) => false,
         }
     }
@@ -83,11 +83,13 @@ pub enum GroupRefused {
     #[error(transparent)]
     Setting(SettingError),
     /// There are as many share groups as possible.
-    #[error("there would be more than {MAX_SHARE_GROUPS} share groups: delete some")]
+    #[error(
+        "there would be too many share groups: delete some, set group.share.expiration.ms, or raise max.metadata.entries"
+    )]
     TooManyGroups,
     /// As many share groups as possible read this topic.
     #[error(
-        "more than {MAX_SHARE_GROUPS_PER_TOPIC} share groups would read topic '{topic}': delete some, or their offsets"
+        "more than {MAX_READERS_BELOW_LEVEL_10} share groups would read topic '{topic}': delete some, or upgrade all nodes"
     )]
     TooManyReaders {
         /// The topic.
@@ -95,12 +97,12 @@ pub enum GroupRefused {
     },
     /// The share groups have as many starts as possible.
     #[error(
-        "the share groups would have more than {MAX_SHARE_STARTS} subscriptions and reset partitions: delete some \
-         groups, or their offsets"
+        "the share groups would have too many subscriptions and reset partitions: delete some groups or their \
+         offsets, or raise max.metadata.entries"
     )]
     TooManyStarts,
     /// As many groups as possible have configs.
-    #[error("more than {MAX_CONFIGURED_GROUPS} groups would have configs: delete those of some groups")]
+    #[error("too many groups would have configs: delete those of some groups, or raise max.metadata.entries")]
     TooManyConfigured,
     /// All 2^64 numbers are used up.
     #[error("the cluster has no numbers left for share groups")]

@@ -19,17 +19,8 @@ pub use super::configs::AutoOffsetReset;
 /// The longest name of a group, in bytes.
 pub const MAX_GROUP_NAME_BYTES: usize = 255;
 
-/// The most share groups of a cluster.
-pub const MAX_SHARE_GROUPS: usize = 10_000;
-
-/// The most share groups that read one topic. Each of its partitions keeps a state for each of them.
-pub const MAX_SHARE_GROUPS_PER_TOPIC: usize = 100;
-
-/// The most subscriptions of all share groups. Each partition whose offset was reset counts as one more.
-pub const MAX_SHARE_STARTS: usize = 100_000;
-
-/// The most groups for which configs are set.
-pub const MAX_CONFIGURED_GROUPS: usize = 10_000;
+/// The most share groups that read one topic, below feature level 10.
+pub(super) const MAX_READERS_BELOW_LEVEL_10: usize = 100;
 
 pub(super) fn is_valid_name(name: &str) -> bool {
     (1..=MAX_GROUP_NAME_BYTES).contains(&name.len())

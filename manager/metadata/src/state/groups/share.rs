@@ -74,7 +74,7 @@ impl ShareGroup {
         self.topics.contains_key(&topic)
     }
 
-    /// What it counts towards [`super::MAX_SHARE_STARTS`].
+    /// What it counts towards the limit on starts.
     pub(in crate::state) fn starts(&self) -> usize {
         self.topics.values().map(|subscription| 1 + subscription.resets.len()).sum()
     }

@@ -1,9 +1,8 @@
 //! All share groups and all configs of groups, with their indexes.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use rpds::RedBlackTreeMapSync;
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize};
 
 use super::{GroupSettings, ShareGroup};
@@ -17,8 +16,8 @@ pub(in crate::state) struct Groups {
     pub(in crate::state) last_number: u64,
     pub(in crate::state) by_name: RedBlackTreeMapSync<String, Arc<ShareGroup>>,
     pub(in crate::state) by_number: RedBlackTreeMapSync<u64, Arc<ShareGroup>>,
-    /// The numbers of the groups that read a topic. No set is empty.
-    pub(in crate::state) readers: RedBlackTreeMapSync<TopicId, BTreeSet<u64>>,
+    /// Each topic with the number of each group that reads it.
+    pub(in crate::state) readers: RedBlackTreeSetSync<(TopicId, u64)>,
     /// The sum of [`ShareGroup::starts`].
     pub(in crate::state) starts: usize,
     /// No entry is empty.
@@ -40,9 +39,7 @@ impl Groups {
         let group = Arc::new(group);
         self.starts += group.starts();
         for topic in group.topics() {
-            let mut readers = self.readers.get(&topic).cloned().unwrap_or_default();
-            readers.insert(group.number);
-            self.readers.insert_mut(topic, readers);
+            self.readers.insert_mut((topic, group.number));
         }
         self.by_name.insert_mut(group.name.clone(), group.clone());
         self.by_number.insert_mut(group.number, group);
@@ -54,19 +51,18 @@ impl Groups {
         self.by_number.remove_mut(&group.number);
         self.starts -= group.starts();
         for topic in group.topics() {
-            let mut readers = self.readers.get(&topic).cloned().unwrap_or_default();
-            readers.remove(&group.number);
-            if readers.is_empty() {
-                self.readers.remove_mut(&topic);
-            } else {
-                self.readers.insert_mut(topic, readers);
-            }
+            self.readers.remove_mut(&(topic, group.number));
         }
+    }
+
+    /// The numbers of the groups that read a topic, ascending.
+    pub(in crate::state) fn readers_of(&self, topic: TopicId) -> impl Iterator<Item = u64> {
+        self.readers.range((topic, 0)..=(topic, u64::MAX)).map(|(_, number)| *number)
     }
 
     /// Takes a deleted topic out of all groups.
     pub(in crate::state) fn forget_topic(&mut self, topic: TopicId) {
-        for number in self.readers.get(&topic).cloned().unwrap_or_default() {
+        for number in self.readers_of(topic).collect::<Vec<_>>() {
             if let Some(group) = self.by_number.get(&number) {
                 let mut group = ShareGroup::clone(group);
                 group.topics.remove(&topic);

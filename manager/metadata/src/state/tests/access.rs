@@ -5,8 +5,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::state::access::{
-    AccessChange, AclBinding, ByteRate, ClientId, Effect, EntityName, MAX_QUOTAS, MAX_RULES, Mechanism,
-    Operation, Pattern, QuotaChange, QuotaEntity, QuotaKind, Resource, ScramCredential, UserName, Who,
+    AccessChange, AclBinding, ByteRate, ClientId, Effect, EntityName, MAX_CHANGES, Mechanism, Operation,
+    Pattern, QuotaChange, QuotaEntity, QuotaKind, Resource, ScramCredential, UserName, Who,
 };
 
 fn user(name: &str) -> UserName {
@@ -157,10 +157,10 @@ fn a_password_can_be_taken_away_once() {
 }
 
 #[test]
-fn rules_have_a_bound_and_repeated_ones_count_once() {
+fn below_level_10_rules_have_a_bound_and_repeated_ones_count_once() {
     let mut metadata = second();
     let rules = |count| (0..count).map(|number| rule(&format!("user-{number}"))).collect::<Vec<_>>();
-    apply(&mut metadata, add(rules(MAX_RULES)));
+    apply(&mut metadata, add(rules(10_000)));
     let changed_at = metadata.changed_at();
     assert_eq!(apply(&mut metadata, add(rules(3))), Response::ChangeAccess(Ok(())));
     assert_eq!(metadata.changed_at(), changed_at, "nothing has changed");
@@ -170,16 +170,45 @@ fn rules_have_a_bound_and_repeated_ones_count_once() {
 }
 
 #[test]
-fn quotas_have_a_bound_and_the_last_change_of_one_counts() {
+fn below_level_10_quotas_have_a_bound_and_the_last_change_of_one_counts() {
     let mut metadata = second();
-    let many = (0..MAX_QUOTAS).map(|number| quota(&format!("client-{number}"), Some(1)));
+    let many = (0..10_000).map(|number| quota(&format!("client-{number}"), Some(1)));
     apply(&mut metadata, quotas(many.collect()));
     assert_eq!(refusal(&metadata, quotas(vec![quota("one-more", Some(1))])), AccessRefused::TooManyQuotas);
     let swap = vec![quota("client-0", None), quota("one-more", Some(1)), quota("one-more", Some(2))];
     assert_eq!(apply(&mut metadata, quotas(swap)), Response::ChangeAccess(Ok(())));
     let access = metadata.access();
     let last = access.quotas().last().map(|(_, kind, rate)| (kind, rate.as_u64()));
-    assert_eq!((access.quotas().len(), last), (MAX_QUOTAS, Some((QuotaKind::Fetch, 2))));
+    assert_eq!((access.quotas().len(), last), (10_000, Some((QuotaKind::Fetch, 2))));
+}
+
+#[test]
+fn a_setting_bounds_the_acls_and_refuses_only_growth() {
+    let mut metadata = cluster_at(FeatureLevel::CLUSTER_CONFIGS);
+    let rules = |count| (0..count).map(|number| rule(&format!("user-{number}"))).collect::<Vec<_>>();
+    assert_eq!(apply(&mut metadata, add(rules(MAX_CHANGES + 1))), Response::ChangeAccess(Ok(())));
+    let changes = vec![crate::state::configs::ConfigChange::set("max.metadata.entries", "5")];
+    let resource = crate::state::configs::ConfigResource::Broker(None);
+    apply(&mut metadata, Command::AlterConfigs { resource, changes });
+    let acls = metadata.usage().into_iter().find(|usage| usage.name == "acls").unwrap();
+    assert_eq!((acls.used, acls.max), (10_001, 5));
+    assert_eq!(refusal(&metadata, add(vec![rule("one-more")])), AccessRefused::TooManyRules);
+    let remove = Command::ChangeAccess(AccessChange::Rules { add: Vec::new(), remove: rules(1) });
+    assert_eq!(apply(&mut metadata, remove), Response::ChangeAccess(Ok(())));
+}
+
+#[test]
+fn a_short_or_long_salt_needs_level_10() {
+    for bytes in [4, 100] {
+        let salted =
+            ScramCredential::new(Mechanism::ScramSha256, vec![1; bytes], 4096, vec![1; 32], vec![2; 32]);
+        let command = set_credential("ann", salted.ok());
+        assert_eq!(command.level(), FeatureLevel::CLUSTER_CONFIGS);
+        assert_eq!(refusal(&second(), command.clone()), AccessRefused::BadCredential);
+        let mut metadata = cluster_at(FeatureLevel::CLUSTER_CONFIGS);
+        assert_eq!(apply(&mut metadata, command), Response::ChangeAccess(Ok(())));
+        assert_eq!(Metadata::decode(&metadata.encode()), Ok(metadata));
+    }
 }
 
 fn any_command() -> impl Strategy<Value = Command> {
@@ -207,6 +236,7 @@ proptest! {
             let before = metadata.clone();
             let response = apply(&mut metadata, command);
             prop_assert_eq!(metadata.check_invariants(), Ok(()));
+            prop_assert_eq!(metadata.changed_at() == before.changed_at(), metadata.access() == before.access());
             if properties::is_refusal(&response) {
                 prop_assert_eq!(&metadata, &before);
             }

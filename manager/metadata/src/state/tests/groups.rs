@@ -179,8 +179,8 @@ fn below_level_9_nothing_about_groups_is_written() {
 }
 
 #[test]
-fn a_topic_has_at_most_100_share_groups() {
-    let mut metadata = after((0..MAX_SHARE_GROUPS_PER_TOPIC).map(|n| subscribe(&n.to_string(), &[1])));
+fn below_level_10_a_topic_has_at_most_100_share_groups() {
+    let mut metadata = after((0..100).map(|n| subscribe(&n.to_string(), &[1])));
     let full = GroupRefused::TooManyReaders { topic: name("jobs") };
     assert_eq!(refusal(&metadata, subscribe("g", &[2, 1])), full);
     assert_eq!(refusal(&metadata, reset("g", &[(1, 0, 0)])), full);
@@ -190,11 +190,10 @@ fn a_topic_has_at_most_100_share_groups() {
 }
 
 #[test]
-fn groups_and_their_configs_have_a_bound() {
+fn below_level_10_groups_and_their_configs_have_a_bound() {
     let limit = [("share.delivery.count.limit", "3")];
-    let groups = (0..MAX_SHARE_GROUPS).map(|n| subscribe(&n.to_string(), &[]));
-    let mut metadata =
-        after(groups.chain((0..MAX_CONFIGURED_GROUPS).map(|n| configure(&n.to_string(), &limit))));
+    let groups = (0..10_000).map(|n| subscribe(&n.to_string(), &[]));
+    let mut metadata = after(groups.chain((0..10_000).map(|n| configure(&n.to_string(), &limit))));
     assert_eq!(refusal(&metadata, subscribe("g", &[])), GroupRefused::TooManyGroups);
     assert_eq!(refusal(&metadata, configure("g", &limit)), GroupRefused::TooManyConfigured);
     accept(&mut metadata, subscribe("0", &[1]));
@@ -203,14 +202,41 @@ fn groups_and_their_configs_have_a_bound() {
 }
 
 #[test]
-fn resets_have_a_bound() {
+fn below_level_10_resets_have_a_bound() {
     let all: Vec<_> = (0..999).map(|partition| (4, partition, 0)).collect();
-    let groups = (0..MAX_SHARE_STARTS / 1000).map(|n| reset(&n.to_string(), &all));
+    let groups = (0..100).map(|n| reset(&n.to_string(), &all));
     let mut metadata = after([create("wide", 4, &[&[1][..]; 999])].into_iter().chain(groups));
     assert_eq!(refusal(&metadata, subscribe("g", &[1])), GroupRefused::TooManyStarts);
     accept(&mut metadata, reset("0", &all));
     accept(&mut metadata, delete("wide"));
     accept(&mut metadata, subscribe("g", &[1]));
+}
+
+#[test]
+fn idle_share_groups_lock_no_new_one_out() {
+    let mut metadata = cluster(FeatureLevel::CLUSTER_CONFIGS);
+    (0..10_001).for_each(|n| accept(&mut metadata, subscribe(&n.to_string(), &[1])));
+    assert_eq!(metadata.share_groups_of(topic_id(1)).count(), 10_001);
+    assert_eq!(metadata.check_invariants(), Ok(()));
+}
+
+#[test]
+fn expiry_takes_a_group_with_its_configs_but_not_a_later_one_of_its_name() {
+    let mut metadata = cluster(FeatureLevel::CLUSTER_CONFIGS);
+    let configs = || configure("g", &[("share.delivery.count.limit", "3")]);
+    accept(&mut metadata, configs());
+    accept(&mut metadata, subscribe("g", &[1]));
+    let expire = change("g", GroupChange::Expire(metadata.share_group("g").map(|group| group.number)));
+    assert_eq!(expire.level(), FeatureLevel::CLUSTER_CONFIGS);
+    assert_eq!(refusal(&metadata, change("g", GroupChange::Expire(None))), GroupRefused::Unknown);
+    accept(&mut metadata, expire.clone());
+    assert_eq!((metadata.share_groups().len(), metadata.configured_groups().len()), (0, 0));
+
+    accept(&mut metadata, configs());
+    accept(&mut metadata, change("g", GroupChange::Expire(None)));
+    assert_eq!(metadata.configured_groups().len(), 0);
+    accept(&mut metadata, subscribe("g", &[1]));
+    assert_eq!(refusal(&metadata, expire), GroupRefused::Unknown);
 }
 
 #[test]

@@ -145,3 +145,20 @@ fn a_broker_finds_the_partitions_it_must_hold_and_candidates_carry_their_loads()
     let loads: Vec<_> = candidates.iter().map(|c| (c.load.replicas, c.load.leaders, c.is_live)).collect();
     assert_eq!(loads, [(1, 1, false), (2, 1, true), (1, 0, true)], "each broker once, and no manager");
 }
+
+#[test]
+fn a_cluster_config_bounds_the_replicas_of_a_broker() {
+    use crate::placement::{PlacementError, place};
+    use crate::state::configs::{ConfigChange, ConfigResource};
+
+    let mut metadata = cluster_at(FeatureLevel::CLUSTER_CONFIGS);
+    apply(&mut metadata, create("jobs", 1, &[&[1], &[1]]));
+    let changes = vec![ConfigChange::set("max.replicas.per.broker", "3")];
+    apply(&mut metadata, Command::AlterConfigs { resource: ConfigResource::Broker(None), changes });
+    let (usage, first) = (metadata.usage(), raft_core::NodeId::new(1));
+    let replicas = usage.iter().find(|usage| usage.name == "replicas_per_broker").unwrap();
+    assert_eq!((replicas.used, replicas.max), (2, 3));
+    let candidates = &metadata.candidates(&[first])[..1];
+    assert!(place(1, 1, candidates, 0).is_ok());
+    assert_eq!(place(2, 1, candidates, 0), Err(PlacementError::Crowded { broker: first }));
+}
