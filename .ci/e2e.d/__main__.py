@@ -47,6 +47,7 @@ POINTS = {
     "groups": "groups",
     "consumer-protocol": "consumer_protocol",
     "share-groups": "share_groups",
+    "group-expiry": "group_expiry",
     "job-queue-http": "job_queue_http",
     "job-faults": "job_faults",
     "follower-fetch": "follower_fetch",

@@ -32,6 +32,7 @@ impl Findings {
         findings.usage.extend(port.usage().into_iter().chain(gateway.usage()));
         port.add_refusals(&mut findings.problems, &mut findings.notices);
         findings.problems.extend(cleaner.problems());
+        findings.usage.extend(backend.group_usage());
         findings.problems.extend(findings.usage.iter().filter_map(Usage::problem));
         findings.notices.extend(findings.usage.iter().filter_map(Usage::notice));
         findings

@@ -22,6 +22,7 @@ mod log;
 mod log_time;
 mod machine;
 mod partition;
+mod refusal;
 mod runtime;
 #[cfg(test)]
 mod tests;
@@ -36,4 +37,5 @@ pub use log_time::LogTime;
 pub(crate) use machine::newer_version;
 pub use machine::{StoreMachine, StoreReader};
 pub use partition::CoordinatorPartition;
+pub(crate) use refusal::LastRefusal;
 pub use runtime::{COMMANDS_MAX, Runtime};

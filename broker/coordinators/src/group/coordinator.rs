@@ -10,15 +10,16 @@ use broker_core::participant::Begin;
 use broker_core::record::LeaderEpoch;
 use broker_core::service::group::*;
 use manager_metadata::TopicId;
+use manager_metadata::usage::Usage;
 use raft_core::Time;
 
 use super::classic::ClassicGroups;
 use super::consumer::{AssignmentJob, ConsumerGroups, Target};
 use super::output::{Outbox, Output, Purpose, Reply, Request, outcome};
-use super::settings::{RETENTION, Settings};
+use super::settings::Settings;
 use super::store::{Applied, Command, GroupStore};
 use super::view::ClusterView;
-use crate::coordinator::{Coordinator, NotReplicated, ProposalId, Ticket};
+use crate::coordinator::{Coordinator, LastRefusal, LogTime, NotReplicated, ProposalId, Ticket};
 
 /// Coordinates the groups of one partition of the internal topic, as long as this broker leads it.
 ///
@@ -26,8 +27,11 @@ use crate::coordinator::{Coordinator, NotReplicated, ProposalId, Ticket};
 /// member is new. Clients read committed offsets from the store, not here.
 #[derive(Debug)]
 pub struct GroupCoordinator {
+    /// What it was started with, and what counts with the cluster configs.
+    own_settings: Settings,
     settings: Settings,
     out: Outbox,
+    store_full: LastRefusal,
     /// No name is in both.
     pub(super) classic: ClassicGroups,
     consumers: ConsumerGroups,
@@ -41,9 +45,17 @@ impl Coordinator for GroupCoordinator {
 
     fn load(settings: Settings, epoch: LeaderEpoch, now: Time, store: &GroupStore) -> Self {
         let mut out = Outbox::default();
+        out.part_bytes = settings.part_bytes;
         let classic = ClassicGroups::load(settings.clone(), epoch, now, store, &mut out);
         let consumers = ConsumerGroups::load(settings.clone(), now, store, &mut out);
-        Self { settings, out, classic, consumers }
+        Self {
+            own_settings: settings.clone(),
+            settings,
+            out,
+            store_full: LastRefusal::default(),
+            classic,
+            consumers,
+        }
     }
 
     fn handle(&mut self, now: Time, ticket: Ticket, request: Request) {
@@ -73,6 +85,9 @@ impl Coordinator for GroupCoordinator {
     }
 
     fn replicated(&mut self, now: Time, proposal: ProposalId, result: Result<Applied, NotReplicated>) {
+        if result == Ok(Applied::Full) {
+            self.store_full.note(now);
+        }
         let Self { out, classic, consumers, .. } = self;
         let Some(purpose) = out.ended(proposal) else { return };
         let outcome = outcome(result.clone());
@@ -214,9 +229,22 @@ impl GroupCoordinator {
         self.group_type(group).map_or(GroupError::NotFound, GroupError::OtherType)
     }
 
-    /// Takes the metadata that this broker has now. Call it before the requests of members.
+    /// Takes the metadata that this broker has now, with its cluster configs. Call it before the requests of members.
     pub fn see(&mut self, view: Arc<dyn ClusterView>) {
-        self.consumers.see(view);
+        self.settings = view.settings(&self.own_settings);
+        self.out.part_bytes = self.settings.part_bytes;
+        self.classic.settings = self.settings.clone();
+        self.consumers.see(view, self.settings.clone());
+    }
+
+    /// The settings that count now.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Whether a member waits for the assignor to see its subscription. If so, the next job may begin without a pause.
+    pub fn hurry_assignment(&mut self, now: Time, group: &GroupName, member: &MemberId) -> bool {
+        self.consumers.hurry_assignment(now, group, member)
     }
 
     /// The work for the assignor, if the group needs a new target and none is being computed. Each job must come back
@@ -238,9 +266,10 @@ impl GroupCoordinator {
         &mut self,
         now: Time,
         ticket: Ticket,
-        request: CommitOffsets,
+        mut request: CommitOffsets,
         begin: Option<Begin>,
     ) {
+        self.consumers.drop_offsets_of_predecessors(&mut request);
         if let Err(error) = self.check_commit(now, &request, begin.is_some()) {
             return self.out.answer(ticket, Reply::Committed(Err(error)));
         }
@@ -249,7 +278,7 @@ impl GroupCoordinator {
             return self.out.answer(ticket, Reply::Committed(Ok(())));
         }
         // No client may fill the store for years.
-        let retention = retention.filter(|chosen| *chosen < RETENTION);
+        let retention = retention.filter(|chosen| *chosen < self.settings.retention);
         let purpose = Purpose::Commit { ticket, group: group.clone() };
         let command = match begin {
             Some(begin) => Command::CommitTxnOffsets { group, begin, topics },
@@ -340,6 +369,72 @@ impl GroupCoordinator {
     /// Tells the store the time of this leader: see [`Command::FollowClock`]. All replicas must know that command.
     pub fn follow_clock(&mut self) {
         self.out.replicate(Command::FollowClock, Purpose::Record);
+    }
+
+    /// Sets the size of the store: see [`Command::Resize`]. All replicas must know that command.
+    pub fn resize(&mut self, bytes_max: u64) {
+        self.out.replicate(Command::Resize(bytes_max), Purpose::Record);
+    }
+
+    /// Stores when share groups were used: see [`Command::NoteShareUses`]. All replicas must know that command.
+    pub fn note_share_uses(&mut self, uses: Vec<(GroupName, Option<LogTime>)>) {
+        if !uses.is_empty() {
+            self.out.replicate(Command::NoteShareUses(uses), Purpose::Record);
+        }
+    }
+
+    /// The use of each limit of this coordinator. `stored` has [`GroupStore::all_bytes`] and [`GroupStore::offset_bytes_max`].
+    pub fn usage(&self, now: Time, stored: (u64, u64)) -> Vec<Usage> {
+        const RAISE: &str = "raise group.coordinator.max.bytes";
+        let Self { settings, classic, consumers, .. } = self;
+        let usage = |name, what, remedy, used: usize, max: usize| Usage {
+            name,
+            what,
+            remedy,
+            used: used as u64,
+            max: max as u64,
+        };
+        let store = Usage {
+            name: "group_store_bytes",
+            what: "bytes of offsets and members in one group coordinator",
+            remedy: "delete groups, lower offsets.retention.minutes, or raise group.coordinator.max.bytes",
+            used: stored.0,
+            max: stored.1,
+        };
+        let (memory, groups) =
+            (classic.memory.max(consumers.memory), classic.list().len().max(consumers.list().len()));
+        let memory = usage(
+            "group_member_bytes",
+            "bytes for the members in one group coordinator",
+            RAISE,
+            memory,
+            settings.memory_max,
+        );
+        vec![
+            self.store_full.shown(now, store),
+            self.out.memory_full.shown(now, memory),
+            usage(
+                "groups_per_coordinator",
+                "groups in one group coordinator",
+                RAISE,
+                groups,
+                settings.groups_max,
+            ),
+            usage(
+                "classic_group_members",
+                "members in one classic group",
+                "raise group.max.size",
+                classic.largest(),
+                settings.members_max,
+            ),
+            usage(
+                "consumer_group_members",
+                "members in one consumer group",
+                "raise group.consumer.max.size",
+                consumers.largest(),
+                settings.consumers_max,
+            ),
+        ]
     }
 
     /// All groups, sorted by name.

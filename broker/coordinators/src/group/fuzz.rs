@@ -70,8 +70,10 @@ static ENTRIES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
         ..StoredConsumer::default()
     };
     let members = [(MemberId::new("a"), Some(consumer)), (MemberId::new("b"), None)].into();
+    let change = Command::ChangeMembers { group: group(), epoch: first, members };
+    let parts = change.split(1, 100).unwrap_or_default();
     let commands = [
-        Command::ChangeMembers { group: group(), epoch: first, members },
+        change,
         Command::CommitTxnOffsets {
             group: group(),
             begin: Begin { txn, asked_at: MarkerCount(0) },
@@ -87,10 +89,12 @@ static ENTRIES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
             topics: vec![TopicPartitions { topic, partitions: vec![partition] }],
         },
         Command::DeleteGroup { group: group() },
+        Command::Resize(1 << 20),
+        Command::NoteShareUses(vec![(group(), Some(LogTime::from_millis(500)))]),
     ];
     let epoch = LeaderEpoch::from_term(Term::new(1));
     let entry = |command| Entry { epoch, at: LogTime::from_millis(1000), command }.to_bytes();
-    commands.into_iter().map(entry).collect()
+    commands.into_iter().chain(parts).map(entry).collect()
 });
 
 /// Feeds a replica with entries and snapshots: for each one a number for its kind, and edits of something valid.

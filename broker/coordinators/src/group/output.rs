@@ -11,7 +11,7 @@ use broker_core::service::transaction::{Marker, TransactionError};
 use manager_metadata::TopicName;
 
 use super::store::{Applied, Command};
-use crate::coordinator::{self, NotReplicated, ProposalId, Ticket};
+use crate::coordinator::{self, LastRefusal, NotReplicated, ProposalId, Ticket};
 
 pub(super) type Output = coordinator::Output<Reply, Command>;
 
@@ -109,6 +109,10 @@ pub(super) struct Outbox {
     outputs: VecDeque<Output>,
     in_flight: BTreeMap<ProposalId, Purpose>,
     last: u64,
+    /// See [`Settings::part_bytes`](super::Settings::part_bytes).
+    pub(super) part_bytes: Option<usize>,
+    /// When the memory for members was last too small for a request.
+    pub(super) memory_full: LastRefusal,
 }
 
 impl Outbox {
@@ -116,7 +120,17 @@ impl Outbox {
         self.outputs.push_back(Output::Answer { ticket, reply });
     }
 
+    /// If the command is split, the outcome of its last part is its own.
     pub(super) fn replicate(&mut self, command: Command, purpose: Purpose) -> ProposalId {
+        let mut parts = self.part_bytes.and_then(|bytes| command.split(self.last, bytes)).unwrap_or_default();
+        let last = parts.pop().unwrap_or(command);
+        for part in parts {
+            self.propose(part, Purpose::Record);
+        }
+        self.propose(last, purpose)
+    }
+
+    fn propose(&mut self, command: Command, purpose: Purpose) -> ProposalId {
         self.last += 1;
         let proposal = ProposalId(self.last);
         self.in_flight.insert(proposal, purpose);
@@ -158,7 +172,7 @@ impl Outbox {
 pub(super) fn outcome(result: Result<Applied, NotReplicated>) -> Result<Applied, GroupError> {
     match result {
         Ok(Applied::Stale) | Err(NotReplicated::NotLeader) => Err(GroupError::NotCoordinator),
-        Ok(Applied::Full) | Err(NotReplicated::DiskFull | NotReplicated::TimedOut) => {
+        Ok(Applied::Full | Applied::Incomplete) | Err(NotReplicated::DiskFull | NotReplicated::TimedOut) => {
             Err(GroupError::Unavailable)
         }
         Ok(Applied::NotFound) => Err(GroupError::NotFound),

@@ -7,6 +7,7 @@ use broker_core::participant::Begin;
 use broker_core::service::group::*;
 use broker_core::service::transaction::Marker;
 use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
 
 use super::consumer::{AssignmentJob, Pattern, Target};
 use super::{ClusterView, GroupRuntime, Reply, Request};
@@ -14,6 +15,9 @@ use crate::coordinator::CoordinatorError;
 
 /// How long a request waits for the assignor. If that takes longer, a later heartbeat brings the result.
 const ASSIGNOR_WAIT: Duration = Duration::from_millis(100);
+/// The same for a heartbeat with a new subscription, and how often it looks whether a job that began before it has ended.
+const TARGET_WAIT: Duration = Duration::from_secs(2);
+const TARGET_POLL: Duration = Duration::from_millis(5);
 
 impl GroupRuntime {
     /// Adds a member to a group, and waits for the end of the rebalance.
@@ -43,6 +47,44 @@ impl GroupRuntime {
         }
         let reply = self.handle(Request::ConsumerHeartbeat(request)).await?;
         if let Reply::Placed(placed) = reply { placed } else { Err(GroupError::NotCoordinator) }
+    }
+
+    /// Like [`consumer_heartbeat`](Self::consumer_heartbeat), but the response to a new subscription has the partitions that are
+    /// free for it. `assign` calls [`assign`](Self::assign).
+    ///
+    /// The request is followed by the heartbeat that the member would send next, and both get one response.
+    pub async fn heartbeat_and_assign<F: Future<Output = Result<(), GroupError>>>(
+        &self,
+        request: ConsumerHeartbeat,
+        assign: impl Fn() -> F,
+    ) -> Result<Option<ConsumerPlace>, GroupError> {
+        assign().await?;
+        if request.topics.is_none() && request.pattern.is_none() {
+            return self.consumer_heartbeat(request).await;
+        }
+        let mut next = ConsumerHeartbeat { topics: None, pattern: None, ..request.clone() };
+        let owned = next.owned.take();
+        let Some(first) = self.consumer_heartbeat(request).await? else { return Ok(None) };
+        // The member must hear of a step that has moved it, before it takes the next one.
+        let has_partitions =
+            first.assignment.as_ref().is_some_and(|it| !it.is_empty()) && first.assignment != owned;
+        if has_partitions || ![Presence::Joins, Presence::Stays(first.epoch)].contains(&next.presence) {
+            return Ok(Some(first));
+        }
+        let waits =
+            || self.with(|coordinator, now| coordinator.hurry_assignment(now, &next.group, &next.member));
+        let deadline = Instant::now() + TARGET_WAIT;
+        while waits()? && Instant::now() < deadline {
+            assign().await?;
+            if waits()? {
+                sleep(TARGET_POLL).await;
+            }
+        }
+        let second = self
+            .consumer_heartbeat(ConsumerHeartbeat { presence: Presence::Stays(first.epoch), ..next })
+            .await?;
+        Ok(second
+            .map(|second| ConsumerPlace { assignment: second.assignment.or(first.assignment), ..second }))
     }
 
     /// Shows the coordinator the metadata, and assigns the partitions of a group anew if that is due. The assignor runs

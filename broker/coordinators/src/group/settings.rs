@@ -2,8 +2,17 @@
 
 use core::time::Duration;
 
-/// How long offsets are kept after the last member of their group has left. Kafka's default. Old clients may choose less.
+use manager_metadata::configs::cluster::groups as names;
+use manager_metadata::{FeatureLevel, Metadata};
+
+/// The default of `offsets.retention.minutes`.
 pub const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// A coordinator may have one group for so many bytes of its memory.
+const BYTES_PER_GROUP: usize = 512;
+
+/// What keeps all members of a group within one entry, as long as commands cannot be split.
+const UNSPLIT_GROUP_BYTES_MAX: usize = 3 << 20;
 
 /// The shortest time that a group waits for a member.
 const REBALANCE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
@@ -21,10 +30,12 @@ pub struct Settings {
     pub session_timeout_max: Duration,
     /// The longest time that a group waits for a member when it rebalances. If a member asks for more, it gets this.
     pub rebalance_timeout_max: Duration,
-    /// Members of a group that subscribe with a pattern.
+    /// Different patterns with which the members of a group subscribe.
     pub patterns_max: usize,
-    /// Members of a group.
+    /// Members of a classic group.
     pub members_max: usize,
+    /// Members of a group of the consumer protocol.
+    pub consumers_max: usize,
     /// What the members of one group tell each other, in bytes, and separately the size of their assignment.
     pub group_bytes_max: usize,
     /// Groups of one coordinator. Further ones get no members, but their offsets can still be committed.
@@ -33,6 +44,11 @@ pub struct Settings {
     pub memory_max: usize,
     /// Texts in one commit, in bytes.
     pub commit_bytes_max: usize,
+    /// How long offsets are kept after the last member of their group has left. Old clients may choose less.
+    pub retention: Duration,
+    /// A larger command for the members of a group goes into the log in parts of this size. `None` while a replica may not know
+    /// parts.
+    pub part_bytes: Option<usize>,
 }
 
 impl Default for Settings {
@@ -45,10 +61,13 @@ impl Default for Settings {
             rebalance_timeout_max: Duration::from_millis(i32::MAX as u64),
             patterns_max: 1_000,
             members_max: 10_000,
-            group_bytes_max: 3 << 20,
-            groups_max: 100_000,
+            consumers_max: 10_000,
+            group_bytes_max: usize::MAX,
+            groups_max: (64 << 20) / BYTES_PER_GROUP,
             memory_max: 64 << 20,
             commit_bytes_max: 4 << 20,
+            retention: RETENTION,
+            part_bytes: Some(256 << 10),
         }
     }
 }
@@ -57,6 +76,32 @@ impl Settings {
     /// For one person at a terminal: a consumer gets its partitions at once.
     pub fn dev() -> Self {
         Self { initial_rebalance_delay: Duration::ZERO, ..Self::default() }
+    }
+
+    /// These settings with the cluster configs that are set in their place, and within what the feature level allows.
+    pub fn configured(&self, metadata: &Metadata) -> Self {
+        let number = |config| metadata.cluster_config(config).and_then(|value| value.parse::<u32>().ok());
+        let count = |config| number(config).map(|count| count as usize);
+        let time = |config| number(config).map(|millis| Duration::from_millis(millis.into()));
+        let minutes = |config| number(config).map(|minutes| Duration::from_secs(60) * minutes);
+        let memory = count(&names::GROUP_COORDINATOR_MAX_BYTES);
+        let splits = metadata.level() >= FeatureLevel::CLUSTER_CONFIGS;
+        Self {
+            initial_rebalance_delay: time(&names::GROUP_INITIAL_REBALANCE_DELAY_MS)
+                .unwrap_or(self.initial_rebalance_delay),
+            session_timeout_min: time(&names::GROUP_MIN_SESSION_TIMEOUT_MS)
+                .unwrap_or(self.session_timeout_min),
+            session_timeout_max: time(&names::GROUP_MAX_SESSION_TIMEOUT_MS)
+                .unwrap_or(self.session_timeout_max),
+            members_max: count(&names::GROUP_MAX_SIZE).unwrap_or(self.members_max),
+            consumers_max: count(&names::GROUP_CONSUMER_MAX_SIZE).unwrap_or(self.consumers_max),
+            group_bytes_max: if splits { self.group_bytes_max } else { UNSPLIT_GROUP_BYTES_MAX },
+            groups_max: memory.map_or(self.groups_max, |bytes| bytes / BYTES_PER_GROUP),
+            memory_max: memory.unwrap_or(self.memory_max),
+            retention: minutes(&names::OFFSETS_RETENTION_MINUTES).unwrap_or(self.retention),
+            part_bytes: self.part_bytes.filter(|_| splits),
+            ..self.clone()
+        }
     }
 
     /// How long a group waits for a member that asks for `requested`.

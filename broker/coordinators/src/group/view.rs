@@ -1,4 +1,4 @@
-//! What a group coordinator needs to know about the cluster in order to assign partitions.
+//! What a group coordinator needs to know about the cluster in order to assign partitions, and for its settings.
 
 use core::fmt::Debug;
 
@@ -6,6 +6,8 @@ use broker_core::service::group::{GroupName, GroupTopic, Viewer};
 use manager_metadata::access::{Access, Operation, Resource};
 use manager_metadata::groups::GroupConfigs;
 use manager_metadata::{Metadata, Topic, TopicId, TopicKind};
+
+use super::settings::Settings;
 
 /// A topic that exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +37,9 @@ pub trait ClusterView: Debug + Send + Sync + 'static {
 
     /// The configs that count for a group.
     fn configs(&self, group: &GroupName) -> GroupConfigs;
+
+    /// The settings that count for a coordinator that was started with `own`.
+    fn settings(&self, own: &Settings) -> Settings;
 }
 
 impl ClusterView for Metadata {
@@ -62,6 +67,10 @@ impl ClusterView for Metadata {
     fn configs(&self, group: &GroupName) -> GroupConfigs {
         self.group_configs(group.as_str())
     }
+
+    fn settings(&self, own: &Settings) -> Settings {
+        own.configured(self)
+    }
 }
 
 fn known(topic: &Topic) -> KnownTopic {
@@ -85,6 +94,8 @@ pub struct FixedView {
     pub access: Access,
     /// The configs of every group.
     pub configs: GroupConfigs,
+    /// Takes the place of [`Settings::part_bytes`], if it is set.
+    pub part_bytes: Option<usize>,
 }
 
 impl ClusterView for FixedView {
@@ -110,5 +121,9 @@ impl ClusterView for FixedView {
 
     fn configs(&self, _group: &GroupName) -> GroupConfigs {
         self.configs.clone()
+    }
+
+    fn settings(&self, own: &Settings) -> Settings {
+        Settings { part_bytes: self.part_bytes.or(own.part_bytes), ..own.clone() }
     }
 }

@@ -8,6 +8,7 @@ use broker_core::service::group::{GroupError, GroupName, GroupType, ListedGroup,
 use broker_core::service::share::{ShareGroupDescription, ShareHeartbeat, ShareMembership};
 use manager_metadata::Metadata;
 use manager_metadata::groups::{GroupChange, GroupRefused};
+use manager_metadata::usage::Usage;
 use raft_core::Time;
 use tokio::time::{Instant, sleep};
 
@@ -119,7 +120,13 @@ impl ShareCoordinator {
         Ok(listed)
     }
 
-    /// Makes a change that needs a group without members: resets or deletes offsets, or deletes the group.
+    /// The use of the limits on members.
+    pub fn usage(&self, cluster: &dyn Cluster) -> [Usage; 2] {
+        let mut roster = self.roster.lock().unwrap_or_else(PoisonError::into_inner);
+        roster.usage(Time::ZERO.after(self.started.elapsed()), &cluster.metadata())
+    }
+
+    /// Makes a change that needs a group without members: resets or deletes offsets, or deletes or expires the group.
     pub async fn change_empty(
         &self,
         cluster: &dyn Cluster,

@@ -26,6 +26,8 @@ pub(super) struct Group {
     partitions: BTreeMap<TopicId, usize>,
     /// The version of the metadata that the assignment fits. `None` if the members or their topics have changed since.
     assigned_at: Option<LogIndex>,
+    /// No session ends earlier.
+    next_expiry: Time,
 }
 
 #[derive(Default)]
@@ -39,7 +41,7 @@ struct Member {
     /// The partitions that it was told last, and those that it should have.
     assignment: Arc<ShareAssignment>,
     target: Arc<ShareAssignment>,
-    expires: Option<Time>,
+    expires: Time,
     bytes: usize,
 }
 
@@ -99,7 +101,8 @@ impl Group {
         }
         (member.rack, member.client) = (rack.or(member.rack), client);
         member.bytes = member_bytes(&member.topics, member.rack.as_ref(), &member.client);
-        member.expires = Some(now.after(configs.share_session_timeout));
+        member.expires = now.after(configs.share_session_timeout);
+        self.next_expiry = self.next_expiry.min(member.expires);
         self.members.insert(id.clone(), member);
         self.reassign(metadata, stored);
 
@@ -122,7 +125,10 @@ impl Group {
 
     /// Removes the members whose sessions have ended.
     pub(super) fn expire(&mut self, now: Time) {
-        self.retain(|_, member| member.expires > Some(now));
+        if self.next_expiry <= now {
+            self.retain(|_, member| member.expires > now);
+            self.next_expiry = self.members.values().map(|member| member.expires).min().unwrap_or(now);
+        }
     }
 
     pub(super) fn describe(&self) -> ShareGroupDescription {

@@ -7,14 +7,19 @@
 //! - `assignor`: which member fetches from which partition.
 //! - `group`: the members of one group, and their epochs.
 //! - `roster`: all groups of a broker, their limits, and what a new coordinator may assume.
+//! - `uses` and `expiry`: which groups brokers have served, and which are idle for too long.
 //! - `coordinator`: the requests, with the changes of the metadata that they need. Only this part waits.
 
 mod assignor;
 mod coordinator;
+mod expiry;
 mod group;
 mod roster;
 #[cfg(test)]
 mod tests;
+mod uses;
 
 pub use coordinator::{Cluster, ShareCoordinator};
-pub use roster::{MEMBER_ID_CHARS_MAX, MEMBERS_MAX, MEMORY_MAX, TOPICS_MAX, Tenure};
+pub use expiry::{Due, Expiry, Round};
+pub use roster::{MEMBER_ID_CHARS_MAX, Tenure};
+pub use uses::{RecentUses, UseQuestion, UseReport};

@@ -7,20 +7,17 @@ use std::sync::{Arc, Weak};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::group::{GroupError, GroupName};
 use broker_core::service::share::{ShareGroupDescription, ShareHeartbeat, ShareMembership};
+use manager_metadata::configs::cluster::groups::{GROUP_COORDINATOR_MAX_BYTES, GROUP_SHARE_MAX_SIZE};
 use manager_metadata::groups::MAX_GROUP_NAME_BYTES;
+use manager_metadata::usage::Usage;
 use manager_metadata::{Metadata, TopicId};
 use raft_core::Time;
 
 use super::group::Group;
+use crate::coordinator::LastRefusal;
 
-/// The most members of a share group. Kafka's default.
-pub const MEMBERS_MAX: usize = 200;
-/// The most topics that a member subscribes to.
-pub const TOPICS_MAX: usize = 1_000;
 /// The longest id of a member, as in Kafka.
 pub const MEMBER_ID_CHARS_MAX: usize = 36;
-/// The memory for the members of all share groups of a broker, in bytes.
-pub const MEMORY_MAX: usize = 64 << 20;
 
 /// How long a member may take to find a new coordinator, once its next heartbeat is due.
 const RETURN_TIME: Duration = Duration::from_secs(4);
@@ -47,11 +44,12 @@ pub(super) struct Situation<'a> {
 
 #[derive(Default)]
 pub(super) struct Roster {
-    /// Only groups that were in the metadata at the last sweep, or since.
+    /// Only groups that were in the metadata and in use at the last sweep, or since.
     groups: BTreeMap<GroupName, Entry>,
     /// The sum of [`Group::bytes`] at the last sweep, and all growth since.
     bytes: usize,
     next_sweep: Option<Time>,
+    memory_full: LastRefusal,
 }
 
 struct Entry {
@@ -61,6 +59,8 @@ struct Entry {
     is_new: bool,
     /// Alive while the offsets are changed or the group is deleted.
     closed: Weak<()>,
+    /// Without members, it is forgotten after this time.
+    kept_until: Time,
     group: Group,
 }
 
@@ -84,7 +84,7 @@ impl Roster {
         request: &ShareHeartbeat,
     ) -> Result<Vec<TopicId>, GroupError> {
         check(request)?;
-        self.sweep(at);
+        self.sweep(at.now, at.metadata);
         let (bytes, name, none) = (self.bytes, request.group.as_str(), Group::default());
         let session_timeout = at.metadata.group_configs(name).share_session_timeout;
         let group = match self.entry(at, &request.group) {
@@ -100,8 +100,11 @@ impl Roster {
                 if request.epoch != ShareHeartbeat::JOIN && !is_adopted {
                     return Err(GroupError::UnknownMember);
                 }
-                if entry.group.size() >= MEMBERS_MAX {
-                    return Err(GroupError::Limit(format!("a share group may have {MEMBERS_MAX} members")));
+                let most = at.metadata.cluster_number(&GROUP_SHARE_MAX_SIZE);
+                if entry.group.size() as u64 >= most.unsigned_abs() {
+                    return Err(GroupError::Limit(format!(
+                        "a share group may have {most} members: raise group.share.max.size"
+                    )));
                 }
                 if entry.closed.strong_count() > 0 {
                     return Err(GroupError::Unavailable);
@@ -113,7 +116,11 @@ impl Roster {
             return Ok(Vec::new());
         }
         let growth = group.growth(request);
-        if growth > 0 && bytes + growth > MEMORY_MAX {
+        if growth > 0
+            && (bytes + growth) as u64
+                > at.metadata.cluster_number(&GROUP_COORDINATOR_MAX_BYTES).unsigned_abs()
+        {
+            self.memory_full.note(at.now);
             return Err(GroupError::Unavailable);
         }
         let stored = at.metadata.share_group(name);
@@ -131,12 +138,15 @@ impl Roster {
         self.admit(at, &request)?;
         // The group was deleted a moment ago. The next attempt creates it again.
         let stored = at.metadata.share_group(request.group.as_str()).ok_or(GroupError::Unavailable)?;
-        let group = &mut self.entry(at, &request.group).ok_or(GroupError::Unavailable)?.group;
+        let configs = at.metadata.group_configs(&stored.name);
+        let Entry { group, kept_until, .. } =
+            self.entry(at, &request.group).ok_or(GroupError::Unavailable)?;
+        *kept_until = at.now.after(configs.share_session_timeout);
         if request.epoch == ShareHeartbeat::LEAVE {
             group.leave(&request.member);
             return Ok(ShareMembership { epoch: request.epoch, interval: Duration::ZERO, assignment: None });
         }
-        let (growth, configs) = (group.growth(&request), at.metadata.group_configs(&stored.name));
+        let growth = group.growth(&request);
         let membership = group.heartbeat(at.now, request, (at.metadata, stored), &configs);
         self.bytes += growth;
         Ok(membership)
@@ -144,7 +154,7 @@ impl Roster {
 
     /// `None` if there is no such share group.
     pub(super) fn describe(&mut self, at: Situation<'_>, name: &GroupName) -> Option<ShareGroupDescription> {
-        self.sweep(at);
+        self.sweep(at.now, at.metadata);
         self.entry(at, name).map(|entry| entry.group.describe())
     }
 
@@ -152,6 +162,7 @@ impl Roster {
     pub(super) fn created(&mut self, at: Situation<'_>, name: &GroupName) {
         if let Some(entry) = self.entry(at, name) {
             entry.is_new = true;
+            entry.kept_until = at.now.after(at.metadata.group_configs(name.as_str()).share_session_timeout);
         }
     }
 
@@ -171,10 +182,31 @@ impl Roster {
         Ok(closed)
     }
 
+    /// The use of the limits on members.
+    pub(super) fn usage(&mut self, now: Time, metadata: &Metadata) -> [Usage; 2] {
+        self.sweep(now, metadata);
+        let members = Usage {
+            name: "share_group_members",
+            what: "members in one share group",
+            remedy: "raise group.share.max.size",
+            used: self.groups.values().map(|entry| entry.group.size()).max().unwrap_or(0) as u64,
+            max: metadata.cluster_number(&GROUP_SHARE_MAX_SIZE).unsigned_abs(),
+        };
+        let memory = Usage {
+            name: "share_member_bytes",
+            what: "bytes for the members of share groups",
+            remedy: "raise group.coordinator.max.bytes",
+            used: self.bytes as u64,
+            max: metadata.cluster_number(&GROUP_COORDINATOR_MAX_BYTES).unsigned_abs(),
+        };
+        [members, self.memory_full.shown(now, memory)]
+    }
+
     /// The live members of a group. `None` if it is not in the metadata.
     fn entry(&mut self, at: Situation<'_>, name: &GroupName) -> Option<&mut Entry> {
         let key = (at.tenure.epoch, at.metadata.share_group(name.as_str())?.number);
-        let new = || Entry { key, is_new: false, closed: Weak::new(), group: Group::default() };
+        let new =
+            || Entry { key, is_new: false, closed: Weak::new(), kept_until: at.now, group: Group::default() };
         let entry = self.groups.entry(name.clone()).or_insert_with(new);
         if entry.key != key {
             *entry = new();
@@ -184,13 +216,17 @@ impl Roster {
     }
 
     /// Frees the memory of groups that get no requests, also of those that have moved to another broker.
-    fn sweep(&mut self, at: Situation<'_>) {
-        if self.next_sweep > Some(at.now) {
+    fn sweep(&mut self, now: Time, metadata: &Metadata) {
+        if self.next_sweep > Some(now) {
             return;
         }
-        self.next_sweep = Some(at.now.after(SWEEP_INTERVAL));
-        self.groups.retain(|_, entry| at.metadata.share_group_by_number(entry.key.1).is_some());
-        self.groups.values_mut().for_each(|entry| entry.group.expire(at.now));
+        self.next_sweep = Some(now.after(SWEEP_INTERVAL));
+        self.groups.retain(|_, entry| {
+            entry.group.expire(now);
+            let is_in_use =
+                entry.group.size() > 0 || now < entry.kept_until || entry.closed.strong_count() > 0;
+            is_in_use && metadata.share_group_by_number(entry.key.1).is_some()
+        });
         self.bytes = self.groups.values().map(|entry| entry.group.bytes()).sum();
     }
 }
@@ -210,8 +246,6 @@ fn check(request: &ShareHeartbeat) -> Result<(), GroupError> {
             format!("invalid member epoch {}", request.epoch)
         } else if request.epoch == ShareHeartbeat::JOIN && topics == 0 {
             "a member must subscribe to a topic when it joins".to_owned()
-        } else if topics > TOPICS_MAX {
-            format!("a member may subscribe to {TOPICS_MAX} topics, not to {topics}")
         } else {
             return Ok(());
         };

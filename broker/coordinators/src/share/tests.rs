@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use broker_core::record::LeaderEpoch;
 use broker_core::service::group::{ClientInfo, GroupError, GroupName, GroupState, GroupType, MemberId};
 use broker_core::service::share::{ShareHeartbeat, ShareMembership};
-use manager_metadata::configs::ConfigChange;
-use manager_metadata::groups::{GroupChange, GroupRefused, MAX_SHARE_GROUPS_PER_TOPIC, OffsetReset};
+use manager_metadata::configs::{ConfigChange, ConfigResource};
+use manager_metadata::groups::{GroupChange, GroupRefused, OffsetReset};
 use manager_metadata::testing::{create, delete, registration, replicas, topic_id};
 use manager_metadata::{BrokerRegistration, Command, FeatureLevel, Metadata, PartitionId, Response};
 use raft_core::NodeId;
@@ -102,6 +102,11 @@ impl Broker {
             Response::ChangeGroup(changed) => changed,
             other => panic!("{other:?}"),
         }
+    }
+
+    fn set(&self, config: &str, value: &str) {
+        let changes = vec![ConfigChange::set(config, value)];
+        self.apply(Command::AlterConfigs { resource: ConfigResource::Broker(None), changes });
     }
 
     fn elect(&self) {
@@ -293,7 +298,6 @@ async fn a_new_coordinator_waits_for_members_before_it_takes_a_group_for_empty()
 #[tokio::test(start_paused = true)]
 async fn a_refused_heartbeat_creates_no_group() {
     let broker = Broker::new();
-    let many = Some((0..=TOPICS_MAX).map(|n| n.to_string()).collect());
     let invalid = [
         join_of(" "),
         join_of(&"x".repeat(256)),
@@ -302,7 +306,6 @@ async fn a_refused_heartbeat_creates_no_group() {
         full("a", -2, &["jobs"]),
         full("a", 0, &[]),
         ShareHeartbeat { rack: Some(String::new()), ..join_of("g") },
-        ShareHeartbeat { topics: many, ..join_of("g") },
     ];
     for request in invalid {
         assert!(
@@ -319,21 +322,27 @@ async fn a_refused_heartbeat_creates_no_group() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_has_200_members_and_a_topic_100_groups() {
+async fn settings_bound_the_members_and_the_groups() {
     let broker = Broker::new();
-    for member in 0..MEMBERS_MAX {
+    for member in 0..300 {
         assert!(!assigned(&broker.join(&member.to_string(), &["jobs"]).await).is_empty());
     }
+    broker.set("group.share.max.size", "300");
     assert!(matches!(broker.send(join_of("g")).await, Err(GroupError::Limit(_))));
     broker.join("0", &["jobs"]).await;
-    assert_eq!(broker.members().len(), MEMBERS_MAX);
+    let [members, _] = broker.coordinator.usage(&broker);
+    assert_eq!((broker.members().len(), members.used, members.max), (300, 300, 300));
 
-    for group in 1..MAX_SHARE_GROUPS_PER_TOPIC {
+    broker.set("max.metadata.entries", "120");
+    for group in 1..120 {
         broker.send(join_of(&group.to_string())).await.unwrap();
     }
     let changes = broker.changes.load(SeqCst);
     let refused = broker.send(join_of("one more")).await;
-    assert!(matches!(&refused, Err(GroupError::Limit(why)) if why.contains("'jobs'")), "{refused:?}");
+    assert!(
+        matches!(&refused, Err(GroupError::Limit(why)) if why.contains("max.metadata.entries")),
+        "{refused:?}"
+    );
     assert_eq!(broker.changes.load(SeqCst), changes, "the managers' log is spared");
 }
 
@@ -341,7 +350,7 @@ async fn a_group_has_200_members_and_a_topic_100_groups() {
 async fn the_memory_for_members_is_bounded_and_returns_when_they_expire() {
     let broker = Broker::new();
     let large = |member: usize| ShareHeartbeat {
-        rack: Some("x".repeat(MEMORY_MAX / 5)),
+        rack: Some("x".repeat((64 << 20) / 5)),
         ..full(&member.to_string(), ShareHeartbeat::JOIN, &["jobs"])
     };
     for member in 0..4 {
@@ -349,9 +358,11 @@ async fn the_memory_for_members_is_bounded_and_returns_when_they_expire() {
     }
     let other = ShareHeartbeat { group: GroupName::new("other"), ..large(4) };
     assert_eq!(broker.send(other.clone()).await, Err(GroupError::Unavailable));
+    assert!(broker.coordinator.usage(&broker)[1].problem().is_some(), "although a fifth is free");
     broker.beat("3", 4).await.unwrap();
     advance(45 * SECOND).await;
     broker.send(other).await.unwrap();
+    assert_eq!(broker.coordinator.usage(&broker)[1].problem(), None);
 }
 
 #[tokio::test(start_paused = true)]

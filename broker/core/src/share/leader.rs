@@ -4,7 +4,7 @@
 //! that until it is applied or the leadership ends. Changes are numbered in their order, and an answer waits until
 //! [`ShareLeader::committed`] has reached its number.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 use raft_core::Time;
@@ -26,6 +26,8 @@ const CHANGES_MAX: usize = 16_384;
 pub struct ShareLeader {
     epoch: LeaderEpoch,
     groups: BTreeMap<u64, Group>,
+    /// The groups that may have locks, or records for the dead-letter topic. The others cost no time.
+    busy: BTreeSet<u64>,
     /// The changes that are not committed, oldest first.
     changes: VecDeque<Change>,
     committed: u64,
@@ -45,7 +47,10 @@ impl ShareLeader {
         let load = |(of, ledger): (Subscription, _)| {
             (of.group, Group { reset: of.reset, begun: 0, queue: Queue::load(ledger, policy_of(of.group)) })
         };
-        Self { epoch, groups: ledger.groups().map(load).collect(), changes: VecDeque::new(), committed: 0 }
+        let groups: BTreeMap<_, _> = ledger.groups().map(load).collect();
+        let busy =
+            groups.iter().filter(|(_, group)| group.queue.is_busy()).map(|(number, _)| *number).collect();
+        Self { epoch, groups, busy, changes: VecDeque::new(), committed: 0 }
     }
 
     /// The number of the change with which a group has begun this reset or a later one. `None` if it has to [begin](Self::begin).
@@ -67,6 +72,7 @@ impl ShareLeader {
     pub fn forget(&mut self, of: Subscription) {
         if self.groups.get(&of.group).is_some_and(|group| group.reset == of.reset) {
             self.groups.remove(&of.group);
+            self.busy.remove(&of.group);
             self.changes.push_back(Change { of, transition: Transition::Forget });
         }
     }
@@ -83,9 +89,9 @@ impl ShareLeader {
         (!offsets.is_empty() && queue.room() > 0).then(|| (offsets, queue.room()))
     }
 
-    /// Whether any group can acquire something.
-    pub fn has_wanted(&self, view: &PartitionView) -> bool {
-        self.groups.keys().any(|group| self.wanted(*group, view).is_some())
+    /// Frees the memory of the groups that have settled no record since the last call.
+    pub fn rest(&mut self) {
+        self.groups.values_mut().for_each(|group| group.queue.rest());
     }
 
     /// Settles the available offsets before the start of the log.
@@ -139,7 +145,7 @@ impl ShareLeader {
 
     /// When to call [`tick`](Self::tick).
     pub fn next_deadline(&self) -> Option<Time> {
-        self.groups.values().filter_map(|group| group.queue.next_deadline).min()
+        self.busy().filter_map(|(_, group)| group.queue.next_deadline).min()
     }
 
     /// How many records the members of a group have locked.
@@ -157,7 +163,7 @@ impl ShareLeader {
             (!records.is_empty())
                 .then_some(Archiving { of: Subscription { group: *number, reset: group.reset }, records })
         };
-        self.groups.iter().filter_map(of_group).collect()
+        self.busy().filter_map(of_group).collect()
     }
 
     /// Settles records that were [archiving](Self::archiving): their letters are committed, or the group wants none any more.
@@ -189,6 +195,7 @@ impl ShareLeader {
             let group = self.groups.get_mut(&of.group).filter(|group| group.begun < self.committed);
             if let (Some(group), Transition::Records(offsets, outcome)) = (group, transition) {
                 group.queue.committed(offsets, outcome);
+                self.busy.extend(group.queue.is_busy().then_some(of.group));
             }
         }
     }
@@ -206,14 +213,21 @@ impl ShareLeader {
         let group = self.groups.get_mut(&number)?;
         let result = change(&mut group.queue);
         self.changes.extend(group.take_changes(number));
+        self.busy.extend(group.queue.is_busy().then_some(number));
         Some(result)
     }
 
     fn change_all(&mut self, change: impl Fn(&mut Queue)) {
-        for (number, group) in &mut self.groups {
+        self.busy.retain(|number| {
+            let Some(group) = self.groups.get_mut(number) else { return false };
             change(&mut group.queue);
             self.changes.extend(group.take_changes(*number));
-        }
+            group.queue.is_busy()
+        });
+    }
+
+    fn busy(&self) -> impl Iterator<Item = (&u64, &Group)> {
+        self.busy.iter().filter_map(|number| self.groups.get_key_value(number))
     }
 }
 

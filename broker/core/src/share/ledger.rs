@@ -62,7 +62,7 @@ impl Ledger {
     }
 
     /// The state of each group.
-    pub fn groups(&self) -> impl Iterator<Item = (Subscription, &GroupLedger)> {
+    pub fn groups(&self) -> impl ExactSizeIterator<Item = (Subscription, &GroupLedger)> {
         self.groups
             .iter()
             .map(|(group, ledger)| (Subscription { group: *group, reset: ledger.reset }, ledger))

@@ -75,6 +75,8 @@ pub(super) struct Queue {
     remembered: RangeMap<Offset, Option<LockOwner>>,
     /// The ranges of `remembered` as they were added, oldest first.
     remembered_order: VecDeque<Range<Offset>>,
+    /// Whether `remembered` has grown since the last [`rest`](Self::rest).
+    has_remembered: bool,
     /// The number of offsets in `locks` and `settling`.
     held: u64,
     /// No lock ends earlier.
@@ -93,6 +95,7 @@ impl Queue {
             archiving: RangeMap::new(),
             remembered: RangeMap::new(),
             remembered_order: VecDeque::new(),
+            has_remembered: false,
             held: 0,
             next_deadline: None,
             outcomes: Vec::new(),
@@ -112,6 +115,18 @@ impl Queue {
     pub(super) fn room(&self) -> u64 {
         let is_blocked = self.archiving.len() >= ARCHIVING_RANGES_MAX;
         if is_blocked { 0 } else { u64::from(self.policy.max_record_locks).saturating_sub(self.held) }
+    }
+
+    /// Whether it may have locks, or has records for the dead-letter topic.
+    pub(super) fn is_busy(&self) -> bool {
+        self.next_deadline.is_some() || !self.archiving.is_empty()
+    }
+
+    /// Forgets who has accepted which records, unless one was settled since the last call.
+    pub(super) fn rest(&mut self) {
+        if !std::mem::take(&mut self.has_remembered) {
+            (self.remembered, self.remembered_order) = Default::default();
+        }
     }
 
     pub(super) fn first_available(&self) -> Offset {
@@ -314,6 +329,7 @@ impl Queue {
         {
             self.remembered.remove(oldest);
         }
+        self.has_remembered = true;
         self.remembered_order.push_back(offsets.clone());
         self.remembered.insert(offsets, accepted_by);
     }

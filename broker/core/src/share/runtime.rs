@@ -173,7 +173,7 @@ impl ShareRuntime {
         let (committed, has_records) = {
             let mut leader = self.lock();
             leader.settled(settle);
-            (leader.committed(), leader.has_wanted(&view))
+            (leader.committed(), settle.changes.iter().any(|it| leader.wanted(it.of.group, &view).is_some()))
         };
         self.committed.send_replace(Some(committed));
         if has_records {

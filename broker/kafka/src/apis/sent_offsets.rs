@@ -1,7 +1,7 @@
 //! Checks the offsets of OffsetCommit and TxnOffsetCommit.
 
 use broker_core::record::{LeaderEpoch, Offset};
-use broker_core::service::group::{CommittedOffset, GroupTopic, OFFSET_METADATA_BYTES_MAX, TopicOffsets};
+use broker_core::service::group::{CommittedOffset, GroupTopic, TopicOffsets};
 use kafka_protocol::ResponseError;
 use manager_metadata::access::Operation;
 use manager_metadata::{PartitionId, TopicName};
@@ -33,16 +33,22 @@ pub(super) fn check<'a>(
     }
     let known = TopicName::new(topic).ok().zip(call.backend().topic_id(topic));
     let count = known.as_ref().map_or(0, |(_, (_, count))| *count);
-    let mut partitions = Vec::new();
-    errors.extend(sent.map(|sent| committed(&sent, count).map(|offset| partitions.push(offset)).err()));
+    let (mut partitions, metadata_max) = (Vec::new(), call.backend().offset_metadata_max());
+    errors.extend(
+        sent.map(|sent| committed(&sent, count, metadata_max).map(|offset| partitions.push(offset)).err()),
+    );
     known.map(|(name, (id, _))| TopicOffsets { topic: GroupTopic { id, name }, partitions })
 }
 
-fn committed(sent: &SentOffset<'_>, count: usize) -> Result<(PartitionId, CommittedOffset), ResponseError> {
+fn committed(
+    sent: &SentOffset<'_>,
+    count: usize,
+    metadata_max: usize,
+) -> Result<(PartitionId, CommittedOffset), ResponseError> {
     let number = PartitionId::from_kafka(sent.partition).filter(|number| number.as_usize() < count);
     let number = number.ok_or(ResponseError::UnknownTopicOrPartition)?;
     let metadata = sent.metadata.unwrap_or_default();
-    if metadata.encode_utf16().count() > OFFSET_METADATA_BYTES_MAX {
+    if metadata.encode_utf16().count() > metadata_max {
         return Err(ResponseError::OffsetMetadataTooLarge);
     }
     let (offset, leader_epoch) = (Offset::committed(sent.offset), LeaderEpoch::from_wire(sent.leader_epoch));

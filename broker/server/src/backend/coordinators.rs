@@ -29,7 +29,7 @@ impl ClusterBackend {
 }
 
 /// Never changes, because an internal topic always keeps its number of partitions.
-fn partition_of<'a>(topic: &'a Topic, key: &str) -> Option<&'a Partition> {
+pub(super) fn partition_of<'a>(topic: &'a Topic, key: &str) -> Option<&'a Partition> {
     topic.partitions.get(hash(key) as usize % topic.partitions.len().max(1))
 }
 

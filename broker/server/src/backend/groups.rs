@@ -1,5 +1,6 @@
 //! Consumer groups: finds the partition of the internal topic that coordinates a group, and asks its coordinator.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,8 @@ use async_trait::async_trait;
 use broker_coordinators::group::{GroupPartition, GroupRuntime};
 use broker_core::service::group::*;
 use manager_metadata::InternalTopic;
+use manager_metadata::configs::cluster::groups::OFFSET_METADATA_MAX_BYTES;
+use manager_metadata::usage::Usage;
 use raft_core::NodeId;
 
 use super::ClusterBackend;
@@ -26,9 +29,27 @@ impl ClusterBackend {
 
     /// The coordinator, once it has seen the metadata, and has assigned the group's partitions if that was due.
     async fn assigned(&self, group: &GroupName) -> Result<GroupRuntime, GroupError> {
-        let (runtime, client) = (self.group_runtime(group)?, self.client.with_timeout(READ_TIME));
-        runtime.assign(group, self.metadata(), async move { client.read_current().await.ok() }).await?;
+        let runtime = self.group_runtime(group)?;
+        self.assign(&runtime, group).await?;
         Ok(runtime)
+    }
+
+    async fn assign(&self, runtime: &GroupRuntime, group: &GroupName) -> Result<(), GroupError> {
+        let client = self.client.with_timeout(READ_TIME);
+        runtime.assign(group, self.metadata(), async move { client.read_current().await.ok() }).await
+    }
+
+    /// The use of each limit on groups, in the fullest of this broker's coordinators.
+    pub(crate) fn group_usage(&self) -> Vec<Usage> {
+        let of_partition = |partition: Arc<GroupPartition>| {
+            let stored = partition.read_local(|store| (store.all_bytes(), store.offset_bytes_max()));
+            partition.runtime().ok()?.with(|coordinator, now| coordinator.usage(now, stored)).ok()
+        };
+        let mut all: Vec<Usage> =
+            self.registry().group_partitions().into_iter().filter_map(of_partition).flatten().collect();
+        all.sort_by_key(|usage| usage.used);
+        let fullest: BTreeMap<_, _> = all.into_iter().map(|usage| (usage.name, usage)).collect();
+        fullest.into_values().chain(self.share_coordinator.usage(self)).collect()
     }
 
     /// Share groups are in the metadata, so the coordinator does not know that their names are taken.
@@ -80,7 +101,8 @@ impl Groups for ClusterBackend {
         request: ConsumerHeartbeat,
     ) -> Result<Option<ConsumerPlace>, GroupError> {
         self.refuse_share_group(&request.group)?;
-        self.assigned(&request.group).await?.consumer_heartbeat(request).await
+        let (runtime, group) = (self.group_runtime(&request.group)?, request.group.clone());
+        runtime.heartbeat_and_assign(request, || self.assign(&runtime, &group)).await
     }
 
     async fn check_member_epoch(
@@ -92,9 +114,15 @@ impl Groups for ClusterBackend {
         self.group_runtime(&group)?.check_member_epoch(&group, &member, epoch)
     }
 
+    fn offset_metadata_max(&self) -> usize {
+        usize::try_from(self.metadata().cluster_number(&OFFSET_METADATA_MAX_BYTES)).unwrap_or(usize::MAX)
+    }
+
     async fn commit_offsets(&self, request: CommitOffsets) -> Result<(), GroupError> {
         self.refuse_share_group(&request.group)?;
-        self.group_runtime(&request.group)?.commit_offsets(request).await
+        let runtime = self.group_runtime(&request.group)?;
+        runtime.with(|coordinator, _| coordinator.see(self.metadata()))?;
+        runtime.commit_offsets(request).await
     }
 
     async fn committed_offsets(

@@ -20,6 +20,7 @@ mod producer_ids;
 mod quorum;
 pub(crate) mod reassignments;
 pub(crate) mod remote_leaders;
+mod share_expiry;
 mod share_groups;
 mod share_lag;
 mod share_partitions;
@@ -35,7 +36,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker_coordinators::share::ShareCoordinator;
+use broker_coordinators::share::{RecentUses, ShareCoordinator};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::{
     BrokerSettings, Catalog, ClusterInfo, Security, SecurityError, TopicInfo, TopicKey,
@@ -78,6 +79,7 @@ pub struct ClusterBackend {
     transfers: Transfers,
     topic_changes: TopicChanges,
     share_coordinator: ShareCoordinator,
+    recent_uses: Mutex<RecentUses>,
     settings: BrokerSettings,
     managers: Vec<(NodeId, HostPort)>,
     /// Whether strangers may reach this broker, so that clients may have to log in.
@@ -108,6 +110,7 @@ impl ClusterBackend {
             transfers: Transfers::default(),
             topic_changes,
             share_coordinator: ShareCoordinator::default(),
+            recent_uses: Mutex::default(),
             settings,
             managers: managers.iter().map(|(id, address)| (id, address.clone())).collect(),
             has_strangers,

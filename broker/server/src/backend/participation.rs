@@ -47,6 +47,10 @@ impl ClusterBackend {
             let response = Box::pin(placement::hand_over_here(&self.client, call.request())).await;
             return self.handle().respond(call, response).await;
         }
+        if call.request().first() == Some(&super::share_expiry::USES) {
+            let response = self.answer_uses(call.request());
+            return self.handle().respond(call, response).await;
+        }
         let response = match Call::from_bytes(call.request()) {
             Some(Call::Join(join)) => Response::Joined(self.join_here(join).await),
             Some(Call::Mark { marker, participants }) => {

@@ -52,7 +52,8 @@ impl ShareGroups for ClusterBackend {
     }
 
     async fn share_heartbeat(&self, request: ShareHeartbeat) -> Result<ShareMembership, GroupError> {
-        self.share_coordinator.heartbeat(self, request).await
+        let group = request.group.clone();
+        self.share_coordinator.heartbeat(self, request).await.inspect(|_| self.note_share_use(group.as_str()))
     }
 
     async fn describe_share_group(&self, group: GroupName) -> Result<ShareGroupDescription, GroupError> {
@@ -139,7 +140,10 @@ impl Cluster for ClusterBackend {
         timeout: Duration,
     ) -> Option<Result<(), GroupRefused>> {
         match self.client.with_timeout(timeout).change_group(group.as_str(), change).await {
-            Ok(()) => Some(Ok(())),
+            Ok(()) => {
+                self.note_share_use(group.as_str());
+                Some(Ok(()))
+            }
             Err(RequestError::Refused(refused)) => Some(Err(refused)),
             Err(why) => {
                 tracing::debug!(?group, %why, "cannot change a share group");

@@ -143,6 +143,7 @@ impl SharePartitions for ClusterBackend {
             (self.metadata(), PartitionId::from_kafka(partition).ok_or(PartitionError::Absent)?);
         let (number, start) =
             start_of(&metadata, group, topic, partition).ok_or(ShareError::NotSubscribed)?;
+        self.note_share_use(group);
         Ok(self.share_runtime(raft_group, &reader)?.open(number, start, &metadata.group_configs(group)))
     }
 

@@ -1,31 +1,43 @@
 //! What share-partitions need while no member asks: a runtime on each new leader, current configs, a task for dead letters, and the
-//! removal of deleted groups.
+//! removal of deleted and expired groups. An idle group costs work only when the metadata changes.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_core::record::LeaderEpoch;
 use broker_core::share::{ShareRuntime, Subscription};
 use flotilla_ops::{rounds, task};
 use manager_metadata::Metadata;
-use raft_core::GroupId;
+use raft_core::{GroupId, LogIndex};
 use tokio::task::JoinSet;
 
 use super::ClusterBackend;
 use super::share_partitions::policy;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The rounds after which a leader frees the memory of groups that nobody has used in all of them.
+const ROUNDS_TO_REST: u32 = 300;
 
 /// The state of a share group in a partition.
 type Found = (GroupId, Arc<ShareRuntime>, Subscription);
+
+/// The partitions in which all was up to date, with the version of the metadata, the epoch and the number of states then.
+type Checked = HashMap<GroupId, (LogIndex, LeaderEpoch, usize)>;
 
 impl ClusterBackend {
     /// Runs until the node stops.
     pub(crate) async fn keep_share_partitions(self: Arc<Self>) {
         let rounds = async {
-            let mut ticks = rounds::every(INTERVAL);
+            let (mut ticks, mut checked) = (rounds::every(INTERVAL), Checked::new());
             loop {
-                ticks.tick().await;
-                self.forget_deleted(self.refresh_share_partitions()).await;
+                for _ in 0..ROUNDS_TO_REST {
+                    ticks.tick().await;
+                    self.forget_deleted(self.refresh_share_partitions(&mut checked)).await;
+                }
+                for (_, runtime) in self.share_runtimes.all() {
+                    runtime.with(|leader, _| leader.rest());
+                }
             }
         };
         let letters = async {
@@ -37,26 +49,34 @@ impl ClusterBackend {
                 while tasks.try_join_next().is_some() {}
             }
         };
-        tokio::join!(rounds, letters);
+        tokio::join!(rounds, letters, self.expire_share_groups());
     }
 
     /// Returns the states that this broker's metadata does not know.
-    fn refresh_share_partitions(&self) -> Vec<Found> {
+    fn refresh_share_partitions(&self, checked: &mut Checked) -> Vec<Found> {
         drop(self.share_runtimes.all());
-        let (metadata, mut unknown) = (self.metadata(), Vec::new());
+        let (metadata, before, mut unknown) = (self.metadata(), core::mem::take(checked), Vec::new());
         for group in self.registry.groups() {
             let Some(reader) = self.registry.get(group) else { continue };
-            let states: Vec<_> = reader.state().ledger(|ledger| ledger.groups().map(|(of, _)| of).collect());
-            if states.is_empty() {
+            let count = reader.state().ledger(|ledger| ledger.groups().len());
+            if count == 0 {
                 continue;
             }
             let Ok(runtime) = self.share_runtime(group, &reader) else { continue };
-            for of in states {
-                if is_current(&metadata, group, of) {
-                    runtime.with(|leader, _| leader.configure(of.group, policy(&metadata, of.group)));
-                } else {
-                    unknown.push((group, runtime.clone(), of));
+            let (version, unknown_before) = ((metadata.changed_at(), runtime.epoch(), count), unknown.len());
+            if before.get(&group) != Some(&version) {
+                let states: Vec<_> =
+                    reader.state().ledger(|ledger| ledger.groups().map(|(of, _)| of).collect());
+                for of in states {
+                    if is_current(&metadata, group, of) {
+                        runtime.with(|leader, _| leader.configure(of.group, policy(&metadata, of.group)));
+                    } else {
+                        unknown.push((group, runtime.clone(), of));
+                    }
                 }
+            }
+            if unknown.len() == unknown_before {
+                checked.insert(group, version);
             }
         }
         unknown

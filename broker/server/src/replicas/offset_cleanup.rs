@@ -1,4 +1,4 @@
-//! The background work of a group coordinator: deletes expired offsets, and those of deleted topics.
+//! The background work of a group coordinator: follows the cluster configs, and deletes expired offsets and those of deleted topics.
 
 use core::convert::Infallible;
 use core::future::pending;
@@ -6,48 +6,65 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker_coordinators::coordinator::LogTime;
-use broker_coordinators::group::RETENTION;
-use broker_coordinators::group::{GroupReader, GroupRuntime};
+use broker_coordinators::group::{GroupReader, GroupRuntime, RETENTION};
 use manager_metadata::{FeatureLevel, ManagerClient, TopicId};
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio::time::timeout;
 
-/// The pause between two searches for old offsets, and before the first one. Kafka's default.
-const CHECK_INTERVAL: Duration = Duration::from_secs(600);
-/// The pause before the next search if there was more to clean up.
-const NEXT_PART: Duration = Duration::from_secs(1);
-/// The most groups, or topics, that one command cleans up. The next search finds the others.
+/// The longest pause between two searches for old offsets, and before the first one. Kafka's default.
+const SEARCH_INTERVAL_MAX: Duration = Duration::from_secs(600);
+/// A short retention has this many searches.
+const SEARCHES_PER_RETENTION: u32 = 10;
+/// How often the task looks at the wall clock, by which offsets expire, and repeats a command that has failed.
+const LOOK_INTERVAL: Duration = Duration::from_secs(3);
+/// The most groups, or topics, that one command cleans up. The next one has the others.
 const CLEANED_AT_ONCE: usize = 1_000;
 
 /// Cleans up as long as it is polled.
 pub(super) async fn run(runtime: GroupRuntime, reader: GroupReader, client: ManagerClient) -> Infallible {
-    let mut metadata = client.view().clone();
-    let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
-    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut metadata, mut searched_at) = (client.view().clone(), LogTime::now());
+    let (mut has_news, mut has_more) = (true, false);
     loop {
-        if client.view().current().level() >= FeatureLevel::KAFKA_PARITY
-            && reader.read(|store| store.needs_clock(LogTime::now()))
-        {
-            let _ = runtime.with(|coordinator, _| coordinator.follow_clock());
+        let retention = follow_cluster(&runtime, &reader, &client);
+        let now = LogTime::now();
+        let interval = SEARCH_INTERVAL_MAX.min(retention / SEARCHES_PER_RETENTION);
+        let interval = if has_more { LOOK_INTERVAL } else { interval };
+        // The clock may have been set back.
+        let is_due = now.since(searched_at).max(searched_at.since(now)) >= interval;
+        if is_due {
+            let old = reader.read(|store| store.expirable(now, retention, CLEANED_AT_ONCE));
+            (searched_at, has_more) = (now, old.len() == CLEANED_AT_ONCE);
+            let _ = runtime.with(|coordinator, _| coordinator.expire(old, retention));
         }
-        let deleted = deleted_topics(&reader, &client).await;
+        let deleted = if has_news || is_due { deleted_topics(&reader, &client).await } else { Vec::new() };
         if !deleted.is_empty() {
             let _ = runtime.with(|coordinator, _| coordinator.forget_topics(deleted));
         }
-        tokio::select! {
-            news = metadata.changed() => if news.is_err() {
-                // The node stops.
-                pending::<()>().await;
-            },
-            _ = checks.tick() => {
-                let now = LogTime::now();
-                let old = reader.read(|store| store.expirable(now, RETENTION, CLEANED_AT_ONCE));
-                if old.len() == CLEANED_AT_ONCE {
-                    checks.reset_after(NEXT_PART);
-                }
-                let _ = runtime.with(|coordinator, _| coordinator.expire(old, RETENTION));
-            }
-        }
+        has_news = match timeout(LOOK_INTERVAL, metadata.changed()).await {
+            // The node stops.
+            Ok(Err(_)) => pending().await,
+            changed => changed.is_ok(),
+        };
     }
+}
+
+/// Gives the coordinator the metadata, and its store the time and the size that it should have. Returns the retention.
+fn follow_cluster(runtime: &GroupRuntime, reader: &GroupReader, client: &ManagerClient) -> Duration {
+    let metadata = client.view().current();
+    let level = metadata.level();
+    let (needs_clock, bytes_max) =
+        reader.read(|store| (store.needs_clock(LogTime::now()), store.bytes_max()));
+    let retention = runtime.with(|coordinator, _| {
+        coordinator.see(metadata);
+        if level >= FeatureLevel::KAFKA_PARITY && needs_clock {
+            coordinator.follow_clock();
+        }
+        let wanted = coordinator.settings().memory_max as u64;
+        if level >= FeatureLevel::CLUSTER_CONFIGS && bytes_max != wanted {
+            coordinator.resize(wanted);
+        }
+        coordinator.settings().retention
+    });
+    retention.unwrap_or(RETENTION)
 }
 
 /// The topics in the store that were deleted.

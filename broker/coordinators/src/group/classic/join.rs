@@ -16,6 +16,8 @@ use crate::group::store::Command;
 
 /// The number of protocols that a member may name. Clients have one for each assignor.
 const PROTOCOLS_MAX: usize = 64;
+/// The number of unused member ids that even a small group may have. A client that dies before it uses its id takes no place.
+const INVITED_MAX: usize = 10_000;
 
 impl Group {
     /// Handles a request to join. It is answered when the next generation begins, or at once.
@@ -74,7 +76,7 @@ impl Group {
         };
         let bytes = self.members.bytes() - known.map_or(0, Member::bytes) + requested_bytes(request);
         let is_new = request.member.is_none() && request.instance.is_none();
-        let too_many_invited = is_new && self.invited.len() >= limits.members_max;
+        let too_many_invited = is_new && self.invited.len() >= INVITED_MAX.max(limits.members_max);
         if taken >= limits.members_max || bytes > limits.group_bytes_max || too_many_invited {
             return Err(GroupError::GroupFull);
         }

@@ -36,7 +36,7 @@ pub(super) use join::new_id;
 /// The classic groups of a coordinator. A group that only has offsets is one, too.
 #[derive(Debug)]
 pub(super) struct ClassicGroups {
-    settings: Settings,
+    pub(super) settings: Settings,
     groups: BTreeMap<GroupName, Group>,
     timers: Timers,
     ids: StaticIds,
@@ -96,6 +96,7 @@ impl ClassicGroups {
         let known = request.member.as_ref().and_then(|id| group?.members.get(id));
         let added = requested_bytes(&request).saturating_sub(known.map_or(0, Member::bytes));
         if added > 0 && self.memory + added > self.settings.memory_max {
+            out.memory_full.note(now);
             return Err(GroupError::Unavailable);
         }
         if group.is_none() && request.member.is_none() {
@@ -116,6 +117,12 @@ impl ClassicGroups {
         request: SyncGroup,
         out: &mut Outbox,
     ) -> Result<(), GroupError> {
+        // Assignments may take more, so that the members that have joined can go on.
+        let assigned: usize = request.assignments.iter().map(|(_, assignment)| assignment.len()).sum();
+        if assigned > 0 && self.memory + assigned > self.settings.memory_max / 2 * 3 {
+            out.memory_full.note(now);
+            return Err(GroupError::Unavailable);
+        }
         let name = request.group.clone();
         self.on_group(now, &name, out, |group, turn| group.sync(turn, ticket, request))
             .unwrap_or(Err(GroupError::UnknownMember))
@@ -275,6 +282,11 @@ impl ClassicGroups {
 
     pub(super) fn contains(&self, group: &GroupName) -> bool {
         self.groups.contains_key(group)
+    }
+
+    /// The number of members in the largest group.
+    pub(super) fn largest(&self) -> usize {
+        self.groups.values().map(|group| group.members.len()).max().unwrap_or(0)
     }
 
     pub(super) fn list(&self) -> impl ExactSizeIterator<Item = ListedGroup> {

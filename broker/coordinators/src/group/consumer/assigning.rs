@@ -15,12 +15,12 @@ use super::group::{Group, Turn};
 use super::job::{AssignmentJob, Target};
 use super::members::{Member, TARGET_BYTES};
 
-/// The shortest time between two runs of the assignor for one group. Members that start together share a run.
+/// The shortest time between two runs of the assignor for one group, unless a member waits for its first target.
 const PAUSE: Duration = Duration::from_millis(200);
 /// The same after a run whose result did not fit.
 const FULL_PAUSE: Duration = Duration::from_secs(10);
-/// The most partitions of a group. With more, a command could be too large for the log.
-const PARTITIONS_MAX: usize = 100_000;
+/// The most partitions of a group, as long as commands cannot be split.
+const UNSPLIT_PARTITIONS_MAX: usize = 100_000;
 
 /// How up to date the target of a group is.
 #[derive(Debug, Default)]
@@ -32,6 +32,8 @@ pub(super) struct Assigning {
     /// The number of the job that runs.
     running: Option<u64>,
     next_at: Time,
+    /// Whether the result of the last job did not fit.
+    is_full: bool,
     /// The topics that members subscribed to then, also by patterns.
     pub(super) topics: BTreeSet<TopicId>,
 }
@@ -48,6 +50,15 @@ impl Group {
         Some(AssignmentJob { group: self.name.clone(), number, assignor: self.assignor(), members })
     }
 
+    /// Ends the pause if this member has no target, and can get one. Returns whether that is so.
+    pub(super) fn hurry_assignment(&mut self, now: Time, member: &MemberId) -> bool {
+        let waits = !self.assigning.is_full && self.members.get(member).is_some_and(|it| it.target.is_none());
+        if waits {
+            self.assigning.next_at = now;
+        }
+        waits
+    }
+
     pub(super) fn end_assignment(
         &mut self,
         turn: &mut Turn<'_>,
@@ -57,8 +68,9 @@ impl Group {
         if self.assigning.running.take_if(|running| *running == job.number).is_none() {
             return;
         }
-        let Some(Target { mut members, topics, version }) = target.filter(|it| self.has_room_for(turn, it))
-        else {
+        let target = target.filter(|it| self.has_room_for(turn, it));
+        self.assigning.is_full = target.is_none();
+        let Some(Target { mut members, topics, version }) = target else {
             (self.assigning.is_stale, self.assigning.next_at) = (true, turn.now.after(FULL_PAUSE));
             return;
         };
@@ -67,7 +79,9 @@ impl Group {
         let mut has_changed = false;
         self.members.retarget(|id, member| {
             // The member may have changed its subscription while the assignor ran.
-            let is_same = |then: &Member| then.stored.interest == member.stored.interest;
+            let is_same = |then: &Member| {
+                Arc::ptr_eq(&then.stored, &member.stored) || then.stored.interest == member.stored.interest
+            };
             let target = members.remove(id).filter(|_| job.members.get(id).is_some_and(is_same))?;
             has_changed |= !member.aims_at(&target);
             Some(Arc::new(target))
@@ -80,13 +94,14 @@ impl Group {
         }
     }
 
-    fn has_room_for(&self, turn: &Turn<'_>, target: &Target) -> bool {
+    fn has_room_for(&self, turn: &mut Turn<'_>, target: &Target) -> bool {
         let size = |(_, member): (&MemberId, &Member)| member.target.as_ref().map_or(0, |it| it.len());
         let before: usize = self.members.iter().map(size).sum();
         let partitions: usize = target.members.values().map(BTreeSet::len).sum();
-        let fits =
-            partitions <= PARTITIONS_MAX && partitions.saturating_sub(before) * TARGET_BYTES <= turn.room;
+        let fits = (turn.settings.part_bytes.is_some() || partitions <= UNSPLIT_PARTITIONS_MAX)
+            && partitions.saturating_sub(before) * TARGET_BYTES <= turn.room;
         if !fits {
+            turn.out.memory_full.note(turn.now);
             tracing::warn!(group = ?self.name, partitions, "no room for the assignment of a group");
         }
         fits

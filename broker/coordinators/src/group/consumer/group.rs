@@ -111,7 +111,7 @@ impl Group {
     /// Checks the limits for a member that is new, or takes the place of `before`.
     pub(super) fn check_room(
         &self,
-        turn: &Turn<'_>,
+        turn: &mut Turn<'_>,
         id: &MemberId,
         next: &StoredConsumer,
         before: Option<&MemberId>,
@@ -119,16 +119,19 @@ impl Group {
         let before = before.and_then(|id| Some((id, &*self.members.get(id)?.stored)));
         let limits = turn.settings;
         let more_texts = next.texts(id).saturating_sub(before.map_or(0, |(id, it)| it.texts(id)));
-        let adds_pattern =
-            next.interest.pattern.is_some() && before.is_none_or(|(_, it)| it.interest.pattern.is_none());
-        if before.is_none() && self.members.len() >= limits.members_max
+        let patterns = self.members.patterns();
+        let adds_pattern = next.interest.pattern.as_ref().is_some_and(|it| !patterns.contains_key(it));
+        if before.is_none() && self.members.len() >= limits.consumers_max
             || more_texts > 0 && self.members.texts() + more_texts > limits.group_bytes_max
-            || adds_pattern && self.members.patterns() >= limits.patterns_max
+            || adds_pattern && patterns.len() >= limits.patterns_max
         {
             return Err(GroupError::GroupFull);
         }
         let more_memory = next.bytes(id).saturating_sub(before.map_or(0, |(id, it)| it.bytes(id)));
         let is_new = before.is_none_or(|(known, _)| known != id);
+        if more_memory > turn.room {
+            turn.out.memory_full.note(turn.now);
+        }
         if more_memory > turn.room || is_new && !self.journal.has_room() {
             return Err(GroupError::Unavailable);
         }

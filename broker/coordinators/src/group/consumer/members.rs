@@ -66,7 +66,7 @@ pub(super) struct Members {
     instances: BTreeMap<InstanceId, MemberId>,
     /// The partitions that a member may be using.
     held: PartitionSet,
-    patterns: usize,
+    patterns: BTreeMap<String, usize>,
     texts: usize,
     memory: usize,
 }
@@ -114,9 +114,9 @@ impl Members {
         self.held.contains(partition)
     }
 
-    /// How many members have a pattern.
-    pub(super) fn patterns(&self) -> usize {
-        self.patterns
+    /// How many members have each pattern. Never zero.
+    pub(super) fn patterns(&self) -> &BTreeMap<String, usize> {
+        &self.patterns
     }
 
     /// The size of all members' texts, in bytes.
@@ -135,7 +135,9 @@ impl Members {
         let stored = &member.stored;
         self.instances.extend(stored.instance.iter().map(|instance| (instance.clone(), id.clone())));
         self.held.extend(stored.held());
-        self.patterns += usize::from(stored.interest.pattern.is_some());
+        if let Some(pattern) = &stored.interest.pattern {
+            *self.patterns.entry(pattern.clone()).or_default() += 1;
+        }
         self.texts += stored.texts(id);
         self.memory += member.memory(id);
         self.by_id.insert(id.clone(), member);
@@ -150,7 +152,10 @@ impl Members {
         for partition in stored.held() {
             self.held.remove(partition);
         }
-        self.patterns -= usize::from(stored.interest.pattern.is_some());
+        if let Some(pattern) = &stored.interest.pattern {
+            let others = self.patterns.remove(pattern).filter(|count| *count > 1);
+            self.patterns.extend(others.map(|count| (pattern.clone(), count - 1)));
+        }
         self.texts -= stored.texts(id);
         self.memory -= member.memory(id);
         Some(member)
@@ -178,7 +183,7 @@ impl Members {
         let mut again = Self::default();
         self.by_id.iter().for_each(|(id, member)| again.insert(id, member.clone()));
         assert_eq!((&again.instances, &again.held), (&self.instances, &self.held));
-        assert_eq!((again.patterns, again.texts, again.memory), (self.patterns, self.texts, self.memory));
+        assert_eq!((&again.patterns, again.texts, again.memory), (&self.patterns, self.texts, self.memory));
         let held = self.by_id.values().flat_map(|member| member.stored.held());
         assert_eq!(held.count(), self.held.len(), "one holder for a partition: {self:?}");
         let named = self.by_id.values().filter(|member| member.stored.instance.is_some());

@@ -51,7 +51,7 @@ pub(super) struct ConsumerGroups {
     timers: Timers,
     view: Arc<dyn ClusterView>,
     /// How much memory the members of all groups take, in bytes.
-    memory: usize,
+    pub(super) memory: usize,
     /// The number of the last [`AssignmentJob`].
     last_job: u64,
 }
@@ -70,8 +70,8 @@ impl ConsumerGroups {
         loaded
     }
 
-    pub(super) fn see(&mut self, view: Arc<dyn ClusterView>) {
-        self.view = view;
+    pub(super) fn see(&mut self, view: Arc<dyn ClusterView>, settings: Settings) {
+        (self.view, self.settings) = (view, settings);
     }
 
     pub(super) fn tick(&mut self, now: Time, out: &mut Outbox) {
@@ -181,6 +181,16 @@ impl ConsumerGroups {
         Some(job)
     }
 
+    pub(super) fn hurry_assignment(&mut self, now: Time, group: &GroupName, member: &MemberId) -> bool {
+        self.groups.get_mut(group).is_some_and(|group| group.hurry_assignment(now, member))
+    }
+
+    pub(super) fn drop_offsets_of_predecessors(&self, request: &mut CommitOffsets) {
+        if let Some(group) = self.groups.get(&request.group) {
+            group.drop_offsets_of_predecessors(request, &*self.view);
+        }
+    }
+
     pub(super) fn end_assignment(
         &mut self,
         now: Time,
@@ -234,6 +244,11 @@ impl ConsumerGroups {
 
     pub(super) fn get(&self, group: &GroupName) -> Option<&Group> {
         self.groups.get(group)
+    }
+
+    /// The number of members in the largest group.
+    pub(super) fn largest(&self) -> usize {
+        self.groups.values().map(|group| group.members.len()).max().unwrap_or(0)
     }
 
     pub(super) fn list(&self) -> impl ExactSizeIterator<Item = ListedGroup> {

@@ -5,11 +5,46 @@ use std::collections::BTreeSet;
 use broker_core::service::group::{
     CommitOffsets, Generation, GroupError, GroupTopic, MemberId, TopicPartitions,
 };
-use manager_metadata::TopicName;
+use manager_metadata::{TopicId, TopicName};
 
 use super::group::Group;
+use crate::group::view::ClusterView;
 
 impl Group {
+    /// Takes the offsets out of a commit that are meant for a deleted topic, and would land on a new one with its name.
+    ///
+    /// A commit names its topics, and the deleted one no longer has a name. But a member gets no new partition while it holds one
+    /// that it must give up. So these are its offsets for a topic that it subscribes to and does not hold, while it holds the
+    /// partition with that number in a deleted topic.
+    pub(in crate::group) fn drop_offsets_of_predecessors(
+        &self,
+        request: &mut CommitOffsets,
+        view: &dyn ClusterView,
+    ) {
+        let Some(member) = request.member.as_ref().and_then(|id| self.members.get(id)) else { return };
+        let member = &*member.stored;
+        let holds =
+            |partition| member.assigned.contains_key(&partition) || member.revoking.contains_key(&partition);
+        let is_deleted = |topic: TopicId| view.topic_with_id(topic).is_none();
+        let mut of_deleted = None;
+        for offsets in &mut request.topics {
+            let GroupTopic { id, name } = &offsets.topic;
+            if member.interest.pattern.is_none() && !member.interest.topics.contains(name.as_str()) {
+                continue;
+            }
+            offsets.partitions.retain(|(partition, _)| {
+                let find = || {
+                    member
+                        .held()
+                        .filter(|(topic, _)| is_deleted(*topic))
+                        .map(|(_, it)| *it)
+                        .collect::<BTreeSet<_>>()
+                };
+                holds((*id, *partition)) || !of_deleted.get_or_insert_with(find).contains(partition)
+            });
+        }
+    }
+
     /// Checks that the client may commit offsets. If the group has members, only they may, and transactions that name none.
     ///
     /// A commit may race the heartbeat that brings a new epoch. So an earlier epoch counts for the partitions that the
@@ -55,7 +90,7 @@ impl Group {
         let interests = self.members.iter().map(|(_, member)| &member.stored.interest);
         let named: BTreeSet<&str> = interests.flat_map(|it| &it.topics).map(String::as_str).collect();
         // A pattern that the assignor has not seen yet may match anything.
-        let (has_patterns, has_target) = (self.members.patterns() > 0, self.has_target());
+        let (has_patterns, has_target) = (!self.members.patterns().is_empty(), self.has_target());
         let is_read = |topic: &GroupTopic| {
             named.contains(topic.name.as_str())
                 || has_patterns && (!has_target || self.assigning.topics.contains(&topic.id))

@@ -50,6 +50,7 @@ impl GroupStore {
 
     fn restamp(&mut self, moved: impl Fn(LogTime) -> LogTime) {
         self.now = moved(self.now);
+        self.share_uses.values_mut().for_each(|used_at| *used_at = moved(*used_at));
         for group in self.groups.values_mut() {
             group.since = moved(group.since);
             group.offsets.restamp(&moved);

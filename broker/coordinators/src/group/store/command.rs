@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::consumers::StoredConsumer;
 use super::generation::StoredGeneration;
-use crate::coordinator::{self, encode};
+use super::parts::Part;
+use crate::coordinator::{self, LogTime, encode};
 
 /// An entry in the log of the offsets topic.
 pub type Entry = coordinator::Entry<Command>;
@@ -85,6 +86,12 @@ pub enum Command {
         /// The members that are new or have changed, and with `None` those that are gone. Others stay as they are.
         members: BTreeMap<MemberId, Option<StoredConsumer>>,
     },
+    /// A piece of a large command. Needs [`FeatureLevel::CLUSTER_CONFIGS`](manager_metadata::FeatureLevel), like the next two.
+    Part(Part),
+    /// Sets the size at which the store refuses to grow, in bytes.
+    Resize(u64),
+    /// Notes when share groups were used, unless the store knows of a later use. `None` forgets a group.
+    NoteShareUses(Vec<(GroupName, Option<LogTime>)>),
 }
 
 /// The answer to a [`Command`].
@@ -105,6 +112,8 @@ pub enum Applied {
     Stale,
     /// The transaction may have ended. Nothing has changed.
     NotOpen,
+    /// The command lacks a part. No group has changed.
+    Incomplete,
 }
 
 impl Applied {

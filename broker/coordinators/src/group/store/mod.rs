@@ -10,7 +10,9 @@ mod command;
 mod consumers;
 mod generation;
 mod offset_table;
+mod parts;
 mod pending;
+mod share_uses;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -28,6 +30,7 @@ use serde::{Deserialize, Serialize};
 
 use self::clock::Rewind;
 use self::offset_table::{Expiry, OffsetTable};
+use self::parts::Partial;
 use self::pending::PendingOffsets;
 use crate::coordinator::{LogTime, Store, newer_version};
 
@@ -35,8 +38,9 @@ pub use clock::CLOCK_SKEW_MAX;
 pub use command::{Applied, Command, Entry};
 pub use consumers::{ClassicProtocol, Consumers, Interest, StoredConsumer};
 pub use generation::{Membership, StoredGeneration, StoredMember};
+pub use parts::Part;
 
-/// The size at which a store refuses to grow, in bytes: room for about half a million offsets.
+/// The size at which a store refuses to grow, in bytes, until [`Command::Resize`]: room for about half a million offsets.
 pub const STORE_BYTES_MAX: u64 = 64 << 20;
 
 // What these take besides their texts, in bytes, roughly. When the store is full, all replicas must refuse the same
@@ -61,6 +65,11 @@ pub struct GroupStore {
     /// `None` until the first command of a transaction.
     #[serde(skip)]
     pending: Option<PendingOffsets>,
+    /// Set if the last entry was a part of a command, and not its last one.
+    #[serde(skip)]
+    partial: Option<Partial>,
+    #[serde(skip)]
+    share_uses: BTreeMap<GroupName, LogTime>,
 }
 
 /// A group and its offsets.
@@ -121,7 +130,17 @@ impl Store for GroupStore {
             self.rewinds.get_or_insert_default();
         }
         self.set_time(entry.at);
+        let partial = self.partial.take();
         match entry.command {
+            Command::Part(part) => match self.take_part(partial, epoch, part) {
+                Ok(command) => self.apply(epoch, Entry { epoch, at: entry.at, command }),
+                Err(answer) => answer,
+            },
+            Command::Resize(bytes_max) => {
+                self.bytes_max = bytes_max;
+                Applied::Done
+            }
+            Command::NoteShareUses(uses) => self.note_share_uses(uses),
             Command::FollowClock => Applied::Done,
             Command::StoreGeneration { group, generation } => self.store_generation(group, generation),
             Command::CommitOffsets { group, retention, topics } => {
@@ -185,7 +204,20 @@ impl GroupStore {
             bytes_max,
             rewinds: None,
             pending: None,
+            partial: None,
+            share_uses: BTreeMap::new(),
         }
+    }
+
+    /// The size at which it refuses to grow, in bytes.
+    pub fn bytes_max(&self) -> u64 {
+        self.bytes_max
+    }
+
+    /// The size at which it refuses further offsets, in bytes. The last quarter is for generations: without room for the next one,
+    /// a group cannot rebalance.
+    pub fn offset_bytes_max(&self) -> u64 {
+        self.bytes_max / 4 * 3
     }
 
     /// The last generation of each classic group, sorted by name: what a new coordinator starts with.
@@ -279,13 +311,13 @@ impl GroupStore {
         self.change(&group, |stored| stored.offsets.commit(topics, at, retention))
     }
 
-    fn all_bytes(&self) -> u64 {
+    /// How much memory its groups and offsets take, in bytes, roughly.
+    pub fn all_bytes(&self) -> u64 {
         self.bytes + self.pending.as_ref().map_or(0, PendingOffsets::bytes)
     }
 
-    /// The last quarter is for generations. Without room for the next one, a group cannot rebalance.
     fn has_room_for_offsets(&self, growth: u64) -> bool {
-        growth == 0 || self.all_bytes() + growth <= self.bytes_max / 4 * 3
+        growth == 0 || self.all_bytes() + growth <= self.offset_bytes_max()
     }
 
     /// Creates a group, unless it exists.

@@ -13,12 +13,19 @@ use super::{Consumers, GroupStore};
 const WITH_TRANSACTIONS: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80T";
 /// The same for a store that has a group of the consumer protocol.
 const WITH_CONSUMERS: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80C";
+/// The same for a store that has parts of a command, or uses of share groups.
+const WITH_PARTS_AND_USES: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80U";
 
 impl GroupStore {
     /// Writes the whole state.
     pub(super) fn write(&self, mut out: impl io::Write) -> postcard::Result<()> {
         let mut begin = |mark| out.write_all(mark).map_err(|_| postcard::Error::SerializeBufferFull);
         let consumers: BTreeMap<_, _> = self.consumer_groups().map(|(name, _, it)| (name, it)).collect();
+        if self.partial.is_some() || !self.share_uses.is_empty() {
+            begin(WITH_PARTS_AND_USES)?;
+            let rest = (self, &self.rewinds, &self.pending, consumers);
+            return postcard::to_io(&(&self.partial, &self.share_uses, rest), out).map(drop);
+        }
         if !consumers.is_empty() {
             begin(WITH_CONSUMERS)?;
             return postcard::to_io(&(self, &self.rewinds, &self.pending, consumers), out).map(drop);
@@ -33,14 +40,12 @@ impl GroupStore {
 
     /// Reads what [`write`](Self::write) has written.
     pub(super) fn read(bytes: &[u8]) -> postcard::Result<Self> {
+        if let Some(content) = bytes.strip_prefix(WITH_PARTS_AND_USES) {
+            let ((partial, share_uses), rest) = postcard::take_from_bytes(content)?;
+            return Ok(Self { partial, share_uses, ..Self::read_with_consumers(rest)? });
+        }
         if let Some(content) = bytes.strip_prefix(WITH_CONSUMERS) {
-            let (mut store, rewinds, pending, consumers): (Self, _, _, BTreeMap<GroupName, Consumers>) =
-                postcard::from_bytes(content)?;
-            for (name, members) in consumers {
-                let group = store.groups.get_mut(&name).ok_or(postcard::Error::DeserializeBadEncoding)?;
-                group.consumers = Some(members);
-            }
-            return Ok(Self { rewinds, pending, ..store });
+            return Self::read_with_consumers(content);
         }
         if let Some(content) = bytes.strip_prefix(WITH_TRANSACTIONS) {
             let (store, rewinds, pending) = postcard::from_bytes(content)?;
@@ -49,5 +54,15 @@ impl GroupStore {
         let (store, rest) = postcard::take_from_bytes(bytes)?;
         let rewinds = if rest.is_empty() { None } else { Some(postcard::from_bytes(rest)?) };
         Ok(Self { rewinds, ..store })
+    }
+
+    fn read_with_consumers(content: &[u8]) -> postcard::Result<Self> {
+        let (mut store, rewinds, pending, consumers): (Self, _, _, BTreeMap<GroupName, Consumers>) =
+            postcard::from_bytes(content)?;
+        for (name, members) in consumers {
+            let group = store.groups.get_mut(&name).ok_or(postcard::Error::DeserializeBadEncoding)?;
+            group.consumers = Some(members);
+        }
+        Ok(Self { rewinds, pending, ..store })
     }
 }

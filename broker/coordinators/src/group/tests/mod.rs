@@ -2,4 +2,6 @@
 
 pub(super) mod broker;
 mod machine;
+mod parts;
 mod runtime;
+mod settings;

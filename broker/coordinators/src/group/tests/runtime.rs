@@ -132,3 +132,50 @@ async fn after_it_has_resigned_no_request_waits() {
     assert_eq!(runtime.join(consumer()).await, Err(GroupError::NotCoordinator));
     assert_eq!(runtime.with(|_, _| ()), Err(CoordinatorError::NotCoordinator));
 }
+
+#[tokio::test]
+async fn the_response_to_a_new_subscription_has_its_partitions() {
+    use broker_core::service::group::{ConsumerHeartbeat, GroupTopic, MemberId, Presence};
+    use manager_metadata::{TopicId, TopicName};
+
+    use crate::group::{FixedView, KnownTopic};
+
+    struct FastLog;
+    impl Log<GroupStore> for FastLog {
+        async fn replicate(&self, _: Entry) -> Replicating<Applied> {
+            Box::pin(async { Ok(Applied::Done) })
+        }
+    }
+    let runtime = GroupRuntime::start(Settings::dev(), epoch(), &GroupStore::default(), FastLog);
+    let topic = |(name, partitions)| KnownTopic {
+        topic: GroupTopic { id: TopicId::random(), name: TopicName::new(name).unwrap() },
+        partitions,
+    };
+    let topics = [("a", 2), ("b", 3), ("c", 4)].map(topic).into();
+    let (name, view) = (group(), std::sync::Arc::new(FixedView { topics, ..FixedView::default() }));
+    let send = async |member, presence, topics: &[&str]| {
+        let request = ConsumerHeartbeat {
+            group: group(),
+            member: MemberId::new(member),
+            instance: None,
+            presence,
+            client: ClientInfo::default(),
+            viewer: None,
+            rack: None,
+            rebalance_timeout: Some(Duration::from_secs(60)),
+            topics: Some(topics.iter().map(ToString::to_string).collect()),
+            pattern: None,
+            assignor: None,
+            owned: None,
+        };
+        let assign = || runtime.assign(&name, view.clone(), async { None });
+        let place = runtime.heartbeat_and_assign(request, assign).await.unwrap().unwrap();
+        (place.epoch, place.assignment.map(|partitions| partitions.len()))
+    };
+    assert_eq!(send("ann", Presence::Joins, &["a"]).await.1, Some(2));
+    assert_eq!(runtime.describe_consumers(&name).unwrap().state, GroupState::Stable);
+    let (epoch, count) = send("bob", Presence::Joins, &["b"]).await;
+    assert_eq!(count, Some(3));
+    assert_eq!(send("bob", Presence::Stays(epoch), &["b", "c"]).await.1, Some(7));
+    assert_eq!(send("eve", Presence::Joins, &["a"]).await.1, Some(0), "the partitions are not free");
+}

@@ -7,7 +7,9 @@ use super::consumer::{ConsumerGroupDescription, ConsumerHeartbeat, ConsumerPlace
 use super::error::GroupError;
 use super::membership::{Heartbeat, JoinGroup, Joined, Leaving, SyncGroup, Synced};
 use super::names::{Generation, GroupName, MemberId};
-use super::offsets::{CommitOffsets, GroupOffsets, StillSubscribed, TopicPartitions};
+use super::offsets::{
+    CommitOffsets, GroupOffsets, OFFSET_METADATA_BYTES_MAX, StillSubscribed, TopicPartitions,
+};
 use super::overview::{GroupDescription, ListedGroup};
 
 /// Coordinates groups. Each broker coordinates some of them, and refuses requests for the others with
@@ -46,6 +48,12 @@ pub trait Groups: Send + Sync + 'static {
         member: MemberId,
         epoch: Option<Generation>,
     ) -> Result<(), GroupError>;
+
+    /// The longest text that a client can keep with an offset: `offset.metadata.max.bytes`, which despite its name counts UTF-16
+    /// code units.
+    fn offset_metadata_max(&self) -> usize {
+        OFFSET_METADATA_BYTES_MAX
+    }
 
     /// Commits offsets. Returns when a majority has them on disk.
     async fn commit_offsets(&self, request: CommitOffsets) -> Result<(), GroupError>;

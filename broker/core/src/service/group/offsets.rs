@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::names::{Generation, GroupName, InstanceId, MemberId};
 use crate::record::{LeaderEpoch, Offset};
 
-/// The longest text that a client can keep with an offset. It is the default of Kafka's `offset.metadata.max.bytes`,
-/// which despite its name counts UTF-16 code units.
+/// The default of `offset.metadata.max.bytes`.
 pub const OFFSET_METADATA_BYTES_MAX: usize = 4096;
 
 /// A topic. If a topic is deleted and created again, the new one has another id, and its offsets start anew.
@@ -29,7 +28,7 @@ pub struct CommittedOffset {
     pub offset: Offset,
     /// The leader epoch of the last record that was read, if the client knows it.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// A text of the client, at most [`OFFSET_METADATA_BYTES_MAX`] long.
+    /// A text of the client, no longer than `offset.metadata.max.bytes`.
     pub metadata: String,
 }
 

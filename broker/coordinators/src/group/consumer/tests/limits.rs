@@ -5,9 +5,9 @@ use super::*;
 #[test]
 fn a_full_group_refuses_new_members_and_keeps_the_old_ones() {
     let long = ConsumerHeartbeat { topics: names(&[&"x".repeat(200)]), ..joining("bob") };
-    let pattern = |id| ConsumerHeartbeat { pattern: Some("x".to_owned()), ..joining(id) };
+    let pattern = |id| ConsumerHeartbeat { pattern: Some(format!("x{id}")), ..joining(id) };
     for (settings, request, error) in [
-        (Settings { members_max: 1, ..Settings::dev() }, joining("bob"), GroupError::GroupFull),
+        (Settings { consumers_max: 1, ..Settings::dev() }, joining("bob"), GroupError::GroupFull),
         (Settings { group_bytes_max: 200, ..Settings::dev() }, long.clone(), GroupError::GroupFull),
         (Settings { patterns_max: 1, ..Settings::dev() }, pattern("bob"), GroupError::GroupFull),
         (Settings { memory_max: 1000, ..Settings::dev() }, long, GroupError::Unavailable),
@@ -55,4 +55,27 @@ fn a_group_for_which_the_store_has_no_room_is_forgotten_with_its_members() {
         (cluster.broker.coordinator.list(), cluster.broker.coordinator.next_deadline()),
         (vec![], None)
     );
+}
+
+#[test]
+fn members_with_the_same_pattern_count_it_once() {
+    let mut cluster = Cluster::with(Settings { patterns_max: 1, ..Settings::dev() });
+    for id in ["ann", "bob"] {
+        cluster.join_with(id, ConsumerHeartbeat { pattern: Some("x".to_owned()), ..joining(id) });
+    }
+    assert_eq!(cluster.member_ids(), ["ann", "bob"]);
+}
+
+#[test]
+fn a_hundred_members_subscribe_to_a_thousand_topics_with_the_longest_names() {
+    let topics: std::collections::BTreeSet<_> = (0..1000).map(|number| format!("{number:0249}")).collect();
+    let mut cluster = Cluster::new();
+    cluster.broker.is_held = true;
+    let join =
+        |number: u32| ConsumerHeartbeat { topics: Some(topics.clone()), ..joining(&number.to_string()) };
+    let tickets: Vec<_> = (0..100).map(|number| cluster.start(join(number))).collect();
+    cluster.broker.release();
+    assert!(tickets.into_iter().all(|ticket| cluster.placed(ticket).is_ok()));
+    cluster.broker.take_over(Fate::Lost);
+    assert_eq!(cluster.member_ids().len(), 100);
 }

@@ -172,3 +172,33 @@ fn an_empty_group_changes_its_protocol_with_its_offsets_and_a_deleted_one_starts
     assert_eq!((cluster.topics_with_offsets(), cluster.broker.coordinator.list()), (vec![], vec![]));
     assert!(cluster.alone().epoch < ann.epoch);
 }
+
+#[test]
+fn an_offset_for_a_deleted_topic_does_not_land_on_a_new_one_with_its_name() {
+    let mut cluster = Cluster::new();
+    cluster.set_topic("other", 1);
+    let mut ann =
+        cluster.join_with("ann", ConsumerHeartbeat { topics: names(&["lines", "other"]), ..joining("ann") });
+    cluster.settle(&mut [&mut ann]);
+    let reborn = GroupTopic { id: topic("reborn").id, ..topic("lines") };
+    cluster.set_topic("lines", 0);
+    cluster.view.topics.push(KnownTopic { topic: reborn.clone(), partitions: 4 });
+    let commit = |ann: &Consumer| {
+        let mut request = by(ann, "lines", 0);
+        request.topics[0].topic = reborn.clone();
+        request.topics.extend(offset("other", 0).topics);
+        request
+    };
+    cluster.assign();
+    assert_eq!(cluster.commit(commit(&ann)), Ok(()), "before she hears of the deletion");
+    cluster.beat(&mut ann);
+    assert_eq!(ann.owned, partitions("other", [0]));
+    assert_eq!(cluster.commit(commit(&ann)), Ok(()), "while she gives the partitions up");
+    assert_eq!(cluster.commit_in_transaction(commit(&ann)), Ok(()));
+    assert_eq!(cluster.topics_with_offsets(), ["other"]);
+    assert_eq!(cluster.broker.store.unstable(&group()), Vec::from_iter(partitions("other", [0])));
+
+    cluster.settle(&mut [&mut ann]);
+    assert_eq!(cluster.commit(commit(&ann)), Ok(()));
+    assert_eq!(cluster.topics_with_offsets(), ["other", "lines"]);
+}
