@@ -130,6 +130,8 @@ invariants! {
     X19 = "each record of a share group is finally accepted, archived with its letter, or gone",
     /// A command of another term or reset changes nothing.
     X20 = "the delivery state of a partition is the one that its log gives",
+    /// Unless the broker that has seen the use died before the coordinator had it in its log.
+    X21 = "a share group expires once it is idle, and not earlier than the expiration after its last use",
     /// By the clocks of its leaders, whatever the timestamps of the records say.
     X25 = "a partition forgets exactly the producers that have been idle for too long",
 }

@@ -97,7 +97,7 @@ fn groups_of_the_consumer_protocol_break_no_invariant_unless_they_have_a_mistake
     let seeds = |count: u64| format!("848000000000..{}", 848_000_000_000 + count);
     let (code, out) = sim(&["swarm", "--seeds", &seeds(5)]);
     assert_eq!(code, Some(0), "{out}");
-    for (mutant, invariant) in [("m144", "X16"), ("m145", "X16"), ("m146", "X9")] {
+    for (mutant, invariant) in [("m144", "X16"), ("m145", "X16"), ("m146", "X9"), ("m171", "X21")] {
         let (code, out) = sim(&["swarm", "--seeds", &seeds(50), "--mutant", mutant]);
         assert!(code == Some(1) && out.contains(invariant), "{out}");
     }

@@ -187,13 +187,19 @@ pub enum Mutant {
     M158,
     /// A new leader finds records that wait for the dead-letter topic, and does not start to write letters.
     M159,
+    /// A coordinator takes the silence of a broker to mean that nobody uses a share group there.
+    M170,
+    /// A coordinator expires a share group whose workers only other brokers see.
+    M171,
+    /// A coordinator answers its members before the last part of their command is in the log.
+    M172,
     /// A partition believes the timestamps of a batch, and forgets a producer that has just written old records.
     M180,
 }
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 85] = [
+    pub const ALL: [Mutant; 88] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -278,6 +284,9 @@ impl Mutant {
         Self::M157,
         Self::M158,
         Self::M159,
+        Self::M170,
+        Self::M171,
+        Self::M172,
         Self::M180,
     ];
 
@@ -302,9 +311,10 @@ impl Mutant {
         (Self::M119 as u8..=Self::M142 as u8).contains(&(self as u8))
     }
 
-    /// Whether the bug is one of the consumer protocol.
+    /// Whether the bug is one of the consumer protocol, or needs its coordinator.
     pub(crate) fn needs_subscribers(self) -> bool {
         (Self::M143 as u8..=Self::M147 as u8).contains(&(self as u8))
+            || matches!(self, Self::M170 | Self::M171 | Self::M172)
     }
 
     /// Whether the bug is one of share groups.

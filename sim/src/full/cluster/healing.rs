@@ -119,7 +119,7 @@ impl Cluster {
     /// Checks whether the healed cluster has recovered.
     pub(super) fn look(&mut self) -> Checked {
         let (cleaners, transactions) = (self.check_cleaners(), self.check_transactions());
-        let subscribers = self.check_subscribers();
+        let subscribers = self.check_subscribers().and(self.check_idle_shares());
         let shares = self.check_shares();
         let Some(healing) = &self.healing else { return Ok(()) };
         let missing = healing.wanted.iter().find(|(group, op)| !self.oracle.clients.is_done(*group, *op));

@@ -21,6 +21,7 @@ mod participants;
 mod processes;
 mod producers;
 mod runtimes;
+mod share_expiry;
 mod share_leaders;
 mod share_requests;
 mod share_workers;
@@ -58,6 +59,7 @@ use events::Event;
 use healing::Healing;
 pub use healing::MIN_STEPS;
 use managers::Managers;
+use share_expiry::IdleShares;
 use shares::Shares;
 use subscribers::Subscribers;
 use tasks::{Place, Task};
@@ -115,6 +117,17 @@ impl RunOptions {
         !self.has_shares() && self.mutant.map_or(is_chosen, Mutant::needs_subscribers)
     }
 
+    /// Whether the group coordinator expires share groups. This is so in half of the seeds with the consumer protocol.
+    fn has_idle_shares(&self) -> bool {
+        let is_needed = |mutant| matches!(mutant, Mutant::M170 | Mutant::M171);
+        self.has_subscribers() && self.mutant.map_or(mix(self.seed) & 1 == 0, is_needed)
+    }
+
+    /// Whether it splits even small commands into parts. This is so in another half of them.
+    fn has_parts(&self) -> bool {
+        self.mutant.map_or(mix(self.seed) & 2 == 0, |mutant| mutant == Mutant::M172)
+    }
+
     /// Whether share groups read a partition. This is so in yet another 32nd of the seeds.
     fn has_shares(&self) -> bool {
         let is_chosen = self.seed % 32 == 27 && self.seed < SUBSCRIBERS_FROM
@@ -158,6 +171,7 @@ pub(crate) struct Cluster {
     transactions: Transactions,
     shares: Shares,
     subscribers: Subscribers,
+    idle_shares: IdleShares,
     summary: Summary,
 }
 
@@ -216,7 +230,8 @@ impl Cluster {
             cleaners,
             transactions,
             shares,
-            subscribers: Subscribers::new(seed),
+            subscribers: Subscribers::new(seed, options.has_parts()),
+            idle_shares: IdleShares::new(seed, options.has_idle_shares()),
             plan,
             summary,
         }
@@ -240,6 +255,7 @@ impl Cluster {
         }
         if self.plan.has_subscribers() {
             self.start_subscribers();
+            self.start_idle_shares();
         }
         if !self.plan.membership_requests.is_empty() || self.managers.is_some() {
             self.schedule(500_000, Event::Operate);

@@ -63,6 +63,11 @@ impl Hosted for GroupCoordinator {
     fn tampers(cluster: &Cluster, command: &mut GroupCommand) -> Option<Applied> {
         cluster.tamper_with_members(command)
     }
+
+    fn started(cluster: &mut Cluster, host: usize, epoch: broker_core::record::LeaderEpoch) -> Checked {
+        cluster.start_expiry(host, epoch);
+        Ok(())
+    }
 }
 
 fn answer_in(outcome: Outcome) -> Option<Answer> {

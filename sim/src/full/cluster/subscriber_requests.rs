@@ -134,6 +134,9 @@ impl Cluster {
 
     /// See [`Hosted::tampers`](super::runtimes::Hosted::tampers).
     pub(super) fn tamper_with_members(&self, command: &mut Command) -> Option<Applied> {
+        if self.mutant == Some(Mutant::M172) && matches!(command, Command::Part(part) if part.is_last) {
+            return Some(Applied::Done);
+        }
         let Command::ChangeMembers { members, .. } = command else { return None };
         match self.mutant? {
             Mutant::M143 => return Some(Applied::Done),

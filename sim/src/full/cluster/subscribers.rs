@@ -79,10 +79,11 @@ struct Subscriber {
 }
 
 impl Subscribers {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, has_parts: bool) -> Self {
         let mut rng = Rng::new(seed, Stream::Consumers);
         let mut view = FixedView { topics: vec![known(0, 0, 4), known(1, 1, 2)], ..FixedView::default() };
         view.configs.consumer_session_timeout = Duration::from_micros(rng.between(500, 2_500) * MS);
+        view.part_bytes = has_parts.then_some(100);
         let (mishaps, pace) = (rng.between(10, 80), rng.between(20, 80) * MS);
         let classic = if rng.chance(500) { 600 } else { 0 };
         let (seen, members) = Default::default();

@@ -579,6 +579,27 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "X19",
     ),
     info(
+        170,
+        "silent broker taken for idle",
+        "A coordinator takes the silence of a broker to mean that nobody uses a share group there.",
+        "the design of expiry",
+        "X21",
+    ),
+    info(
+        171,
+        "workers elsewhere unseen",
+        "A coordinator expires a share group whose workers only other brokers see.",
+        "the design of expiry",
+        "X21",
+    ),
+    info(
+        172,
+        "answered before the last part",
+        "A coordinator answers its members before the last part of their command is in the log.",
+        "the design of parts",
+        "X16",
+    ),
+    info(
         180,
         "producer aged by its timestamps",
         "A partition believes the timestamps of a batch, and forgets a producer that has just written old records.",
