@@ -83,7 +83,7 @@ POINTS = {
 # Points that take much time. .ci/long runs them.
 ONLY_BY_NAME = ["frameworks", "restored", "exactly-once", "flink", "connect-source", "scarce-cpu", "mirror", "upgrade"]
 ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-faults", "follower-fetch"]
-ONLY_BY_NAME += ["job-queue-http", "disk-space"]
+ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry"]
 
 
 class OutOfTime(Exception):

@@ -85,7 +85,11 @@ impl Configs for ClusterBackend {
                 (ConfigResource::Broker(broker), name, changes.is_empty(), None)
             }
             ConfigTarget::Group(name) => {
-                return alter_group(&client(), &metadata, &name, changes, intent).await;
+                alter_group(&client(), &metadata, &name, changes, intent).await?;
+                if intent == Intent::Do {
+                    self.note_share_use(&name);
+                }
+                return Ok(());
             }
         };
         // MirrorMaker 2 repeats the configs of all topics every ten minutes, which need not enter the log.
