@@ -29,6 +29,7 @@ from jobs.tests import JobEvidence  # noqa: E402, F401
 from paired.tests import PairedBenchmarks  # noqa: E402, F401
 from points.faults import lost_commits  # noqa: E402
 from report import Report  # noqa: E402
+from soak.tests import WriteCache  # noqa: E402, F401
 from soak.usage import is_flat  # noqa: E402
 from stage import Stage, run  # noqa: E402
 from steady import Stream  # noqa: E402

@@ -17,7 +17,7 @@ from pathlib import Path
 from clients import EAGER, consumer
 from cluster import Cluster
 from confluent_kafka import Producer, TopicPartition
-from soak.machine import Disk
+from soak.disk import Disk, cut_power
 from stage import Stage, run
 
 TITLE = "direct I/O on ext4, XFS, tmpfs and ramfs, through power cuts"
@@ -36,18 +36,20 @@ def play(_stage, report):
             continue
         with Stage(f"file-systems-{kind}") as stage, ExitStack() as mounts:
             cluster = Cluster(stage)
-            disks = [disk for node in cluster.brokers if (disk := _mount(kind, cluster.data(node), mounts))]
+            disks = [disk for node in cluster.brokers if (disk := _mount(kind, cluster, node, mounts))]
             mounts.callback(stage.kill_all)
             _cut_repeatedly(cluster.start().wait_ready(), disks, kind, report)
 
 
-def _mount(kind, path, mounts):
+def _mount(kind, cluster, node, mounts):
+    path = cluster.data(node)
     if kind in ("tmpfs", "ramfs"):
         path.mkdir()
         run(["mount", "-t", kind, kind, path], check=True)
         mounts.callback(run, ["umount", path])
         return None
     disk = Disk(path, kind)
+    disk.hold(cluster.brokers[node])
     mounts.callback(disk.unmount)
     return disk
 
@@ -59,10 +61,7 @@ def _cut_repeatedly(cluster, disks, kind, report):
         cluster.wait_led(TOPIC, PARTITIONS)
         producer = _produce(cluster, random.Random(cut), acknowledged)
         direct |= {found for broker in cluster.brokers.values() for found in _opened_directly(broker.pid)}
-        for disk in disks:
-            disk.fail()
-        for broker in cluster.brokers.values():
-            broker.kill()
+        cut_power(disks, cluster.brokers.values())
         producer.poll(0)
         producer.purge()
         del producer

@@ -17,6 +17,7 @@ from stage import Stage
 from steady import STREAMS, SteadyLoad
 
 from . import faults
+from .disk import cut_power
 from .site import HEALED_WITHIN, LONG_LIVED, Site
 from .usage import Usage
 
@@ -74,11 +75,9 @@ def soak(site, report, seed, minutes):
                 report.say("; ".join(map(str, usages)))
 
         report.say("all machines lose power")
-        with ExitStack() as ends:
-            for node in faults.ALL:
-                ends.enter_context(faults.disk_failure(site, node, None))
-            for process in site.nodes.values():
-                process.kill()
+        cut_power(site.disks.values(), site.nodes.values())
+        for node in site.nodes:
+            site.reboot(node)
         recover(site, load, report)
         audit(site, load, report)
     if minutes >= FLAT_FROM_MINUTES:

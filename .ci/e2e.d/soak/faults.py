@@ -10,6 +10,7 @@ from cluster import NOT_YET
 from stage import run
 from until import until
 
+from .disk import cut_power
 from .site import BROKERS, HEALED_WITHIN, LONG_LIVED, MANAGERS, RESTORE_AFTER
 
 
@@ -40,16 +41,14 @@ def disk_failure(site, node, _):
     site.disks[node].fail()
     yield
     site.nodes[node].kill()
-    site.disks[node].unmount()
-    site.disks[node].mount()
-    site.nodes[node].start()
+    site.reboot(node)
 
 
 @contextmanager
-def power_cut(site, node, chance):
-    with disk_failure(site, node, chance):
-        site.nodes[node].kill()
-        yield
+def power_cut(site, node, _):
+    cut_power([site.disks[node]], [site.nodes[node]])
+    yield
+    site.reboot(node)
 
 
 @contextmanager

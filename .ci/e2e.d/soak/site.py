@@ -6,7 +6,8 @@ from cluster import Cluster
 from stage import binary, run
 from until import until
 
-from .machine import Disk, Machine, make_bridge
+from .disk import Disk
+from .machine import Machine, make_bridge
 
 MANAGERS, BROKERS = (101, 102, 103), (1, 2, 3, 4)
 # These processes live through the whole run, because a restart would hide a leak.
@@ -21,10 +22,17 @@ class Site(Cluster):
         self.machines = {node: Machine(stage, node) for node in (*MANAGERS, *BROKERS)}
         super().__init__(stage, MANAGERS, BROKERS, machines=self.machines)
         self.disks = {node: Disk(self.data(node)) for node in self.nodes}
+        for node, disk in self.disks.items():
+            disk.hold(self.nodes[node])
         self.token = stage.dir / "admin-token"
         self.token.write_text(secrets.token_hex(32))
         for process in self.managers.values():
             process.argv += ["--token-file", str(self.token), "--restore-after", str(RESTORE_AFTER)]
+
+    def reboot(self, node):
+        self.disks[node].unmount()
+        self.disks[node].mount()
+        self.nodes[node].start()
 
     def order(self, *words):
         """Repeats a command of `manager` until it succeeds, as an operator would."""

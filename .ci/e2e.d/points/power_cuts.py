@@ -1,0 +1,124 @@
+"""All three nodes lose power at once, again and again, on disks that drop or tear the writes that were not flushed.
+
+Then the test is tested: it must fail when strace skips the syncs of the journal. `E2E_CUTS` is the number of
+cuts.
+"""
+
+import os
+import random
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
+
+from confluent_kafka import KafkaError, Message, Producer
+
+from clients import EAGER
+from cluster import Cluster, ThreeNodes
+from raw_client import Client
+from report import Report
+from soak.disk import Disk, cut_power
+from stage import Process, Stage
+from strace import Attached
+from until import until
+
+TITLE = "power cuts lose nothing, unless the journal's sync is skipped"
+CUTS = int(os.environ.get("E2E_CUTS", 20))
+SECONDS = 300 + 60 * CUTS
+TOPIC, PARTITIONS = "numbers", 4
+# Small records are durable only through the journal. Large ones go to their segments, whose syncs flush the whole disk.
+SMALL, MIXED = (100, 1_000), (100, 1_000, 40_000, 200_000)
+RECORDS_BETWEEN_CUTS, IN_FLIGHT = 200, 8
+# A cut may happen to spare the few writes that a missing sync endangers.
+CUTS_TO_DO_HARM = 5
+
+
+def play(stage: Stage, report: Report) -> None:
+    if os.geteuid() != 0:
+        return report.skip("mounting a file system needs root")
+    cluster = ThreeNodes(stage)
+    with ExitStack() as mounts:
+        site = Site(cluster, mounts)
+        unflushed = sum(site.cut_under_load(MIXED if cut % 2 else SMALL) for cut in range(CUTS))
+        report.check(f"the {CUTS} cuts hit writes that were not flushed", unflushed > 0, f"{unflushed} writes")
+        law = f"no node finds damage, and all {len(site.acknowledged)} acknowledged records are there, unchanged"
+        if not report.check_none(law, site.harm()):
+            return
+        cluster.wait_no_problems("after the cuts")
+
+        harm: list[str] = []
+        for _ in range(CUTS_TO_DO_HARM):
+            site.cut_under_load(SMALL, skip_syncs=True)
+            if harm := site.harm():
+                break
+        report.check("without the journal's sync, that check fails", harm, f"{len(harm)} findings: {harm[:1]!s:.250}")
+
+
+class Site:
+    def __init__(self, cluster: Cluster, mounts: ExitStack) -> None:
+        self._cluster, self._luck = cluster, random.Random(0)
+        self._disks: list[Disk] = []
+        self.acknowledged: list[tuple[int, int, bytes]] = []
+        for node, process in cluster.nodes.items():
+            self._disks.append(disk := Disk(cluster.data(node).parent))
+            mounts.callback(disk.unmount)
+            disk.hold(process)
+        mounts.callback(cluster.kill_all)
+        cluster.start().wait_ready().create_topic(TOPIC, PARTITIONS)
+
+    def cut_under_load(self, sizes: Sequence[int], skip_syncs: bool = False) -> int:
+        """Restarts the nodes afterwards. Returns the number of writes that were not flushed."""
+        cluster = self._cluster
+        cluster.wait_led(TOPIC, PARTITIONS)
+        producer = Producer({"bootstrap.servers": cluster.bootstrap, "linger.ms": 0, "log_level": 0, **EAGER})
+        is_cut = False
+
+        def send() -> None:
+            value = self._luck.randbytes(self._luck.choice(sizes))
+            producer.produce(TOPIC, value, partition=self._luck.randrange(PARTITIONS), on_delivery=delivered)
+
+        def delivered(error: KafkaError | None, message: Message) -> None:
+            if not error:
+                self.acknowledged.append((message.partition(), message.offset(), message.value()))
+            if not is_cut:
+                send()
+
+        with ExitStack() as tracers:
+            for node in cluster.nodes if skip_syncs else ():
+                journal = [word for file in cluster.data(node).glob("journal/*") for word in ("-P", str(file))]
+                skipping = [*journal, "-o", os.devnull, "-e", "trace=fdatasync", "-e", "inject=fdatasync:retval=0"]
+                tracers.enter_context(Attached(cluster.nodes[node], skipping))
+            enough = len(self.acknowledged) + RECORDS_BETWEEN_CUTS
+            for _ in range(IN_FLIGHT):
+                send()
+            until("records are acknowledged", lambda: producer.poll(0.1) and len(self.acknowledged) > enough, 120, 0)
+            is_cut = True
+            unflushed = cut_power(self._disks, cluster.nodes.values())
+        producer.poll(0)
+        producer.purge()
+        producer.close()
+        for disk in self._disks:
+            disk.unmount()
+            disk.mount()
+        cluster.start()
+        return unflushed
+
+    def harm(self) -> list[str]:
+        """A node that misses writes in the middle of its journal refuses to start. At the end, only we miss them."""
+        cluster = self._cluster
+
+        def damage() -> list[str]:
+            logs = "".join(process.log_since() for process in cluster.nodes.values())
+            return [line for line in logs.splitlines() if "damage" in line or "doubt" in line]
+
+        def is_back(process: Process) -> bool:
+            return "Flotilla is ready" in process.log_since().rpartition("--- start")[2]
+
+        until("the nodes are back, or find damage", lambda: damage() or all(map(is_back, cluster.nodes.values())), 120)
+        if found := damage():
+            return found
+        with closing(Client(cluster)) as client:
+            found = [client.read(TOPIC, partition) for partition in range(PARTITIONS)]
+        return damage() + [
+            f"partition {partition}, offset {offset}"
+            for partition, offset, value in self.acknowledged
+            if found[partition].get(offset) != (None, value)
+        ]
