@@ -79,13 +79,15 @@ POINTS = {
     "settings": "settings",
     "habits": "habits",
     "scarce-cpu": "scarce_cpu",
+    "aging": "aging",
+    "large": "large",
     "power-cuts": "power_cuts",
 }
 # Points that take much time. .ci/long runs them.
 ONLY_BY_NAME = ["frameworks", "restored", "exactly-once", "flink", "connect-source", "scarce-cpu", "mirror", "upgrade"]
 ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-faults", "follower-fetch"]
 ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry"]
-ONLY_BY_NAME += ["power-cuts"]
+ONLY_BY_NAME += ["aging", "large", "power-cuts"]
 
 
 class OutOfTime(Exception):
