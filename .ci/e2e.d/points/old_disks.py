@@ -1,7 +1,8 @@
 """The data directories that each release has written still work: those of managers, brokers and ATMs.
 
 `fixtures` has an archive for each release. Its processes were killed, so their journals hold records. Never change an
-archive. For a new release, `E2E_WRITE_FIXTURE=0.2.0 .ci/e2e old-disks` adds one.
+archive. For a new release, `E2E_WRITE_FIXTURE=0.2.0 .ci/e2e old-disks` adds one of each kind. stored_state.py describes
+the kind `nodes`.
 """
 
 import json
@@ -13,6 +14,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 import migration
 import replicas
+import stored_state
 from cluster import Cluster
 from points.atms import Bank
 from stage import Stage, binary, run
@@ -34,14 +36,15 @@ def play(_, report):
         return
     migration.check(report)
     if release := os.environ.get("E2E_WRITE_FIXTURE"):
-        for name, write in (("queue", _write_queue), ("bank", _write_bank)):
+        for name, write in (("queue", _write_queue), ("bank", _write_bank), ("nodes", stored_state.write)):
             with Stage("fixture") as stage:
                 write(stage)
                 stage.kill_all()
                 _pack(stage, FIXTURES / f"{name}-{release}.tar.xz")
     release = run([binary("broker"), "--version"], check=True).stdout.split()[1]
-    for name, read in (("queue", _read_queue), ("bank", _read_bank)):
+    for name in ("queue", "bank"):
         report.check(f"the {name} of {release} has a fixture", (FIXTURES / f"{name}-{release}.tar.xz").exists())
+    for name, read in (("queue", _read_queue), ("bank", _read_bank), ("nodes", stored_state.read)):
         for fixture in sorted(FIXTURES.glob(f"{name}-*")):
             with Stage("fixture") as stage, tarfile.open(fixture) as archive:
                 archive.extractall(stage.dir)
@@ -54,9 +57,11 @@ def play(_, report):
 
 
 def _pack(stage, path):
+    # The replicas of a file follow each other, so that they compress to little more than one.
+    names = sorted((file.relative_to(stage.dir) for file in stage.dir.glob("data-*/**/*")), key=lambda it: it.parts[1:])
     with tarfile.open(path, "x:xz", preset=9) as archive:
-        for directory in sorted(stage.dir.glob("data-*")):
-            archive.add(directory, directory.name, filter=_essential)
+        for name in names:
+            archive.add(stage.dir / name, name, recursive=False, filter=_essential)
 
 
 def _essential(file):

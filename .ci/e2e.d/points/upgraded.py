@@ -3,18 +3,24 @@
 
 On the way, each version must read the disk of the other, and get whole copies from it, with their snapshots. If the
 earlier version cannot compact, its topics with that policy must be held afterwards. If it has no transactions, they
-must be refused until the last node is upgraded.
+must be refused until the last node is upgraded. So must cluster configs. If it has share groups, each step also has a
+day of the point `aging`, with transactions, groups of each kind and compaction.
 """
 
+import itertools
 import os
 import shutil
+import time
 from pathlib import Path
 
 import group_apis
 import replicas
+from aging import churn
+from aging.lasting import Lasting
 from cluster import Cluster
 from compacted import feature_level
 from held import COMPACTION_LEVEL, HeldTopics
+from raw_client import BROKER_RESOURCE, Client, Refused
 from reserved import TRANSACTION_LEVEL, ReservedName
 from stage import binary
 from steady import STREAMS, TRIMMED, SteadyLoad
@@ -22,6 +28,7 @@ from until import until
 
 TITLE = "a rolling upgrade from an earlier version, under load"
 SECONDS = 900
+SHARE_GROUP_LEVEL, CLUSTER_CONFIG_LEVEL = 9, 10
 
 
 def play(stage, report):
@@ -47,7 +54,14 @@ def play(stage, report):
             cluster.wait_no_problems(f"after the restart of node {node}", 120)
             load.wait_progress()
 
+    def live_a_day():
+        if lasting:
+            day, now_ms = next(days), int(1000 * time.time())
+            churn.live_a_day(client, day, now_ms)
+            lasting.live_a_day(day, now_ms)
+
     def check(when):
+        live_a_day()
         with load.sending:
             report.check_none(f"{when}: no error, and each record is there once", load.check())
             for topic in ("__consumer_offsets", *(stream.topic for stream in STREAMS)):
@@ -55,6 +69,9 @@ def play(stage, report):
 
     def check_mixed(when):
         check(when)
+        report.check(f"{when}: the feature level is still {old_level}", feature_level(cluster) == old_level)
+        if old_level < CLUSTER_CONFIG_LEVEL:
+            report.check(f"{when}: cluster configs are refused", not _takes_cluster_config(client))
         if reserved:
             reserved.check_refused(report, when)
         if lacks_new_groups:
@@ -65,9 +82,14 @@ def play(stage, report):
 
     with SteadyLoad(cluster.bootstrap) as load:
         until("the old version has dropped the beginning of a log", has_snapshots, 400, every=5)
-        held = HeldTopics(cluster) if feature_level(cluster) < COMPACTION_LEVEL else None
-        reserved = ReservedName(cluster) if feature_level(cluster) < TRANSACTION_LEVEL else None
-        lacks_new_groups = feature_level(cluster) < group_apis.CONSUMER_GROUP_LEVEL
+        old_level, client, days = feature_level(cluster), Client(cluster), itertools.count()
+        held = HeldTopics(cluster) if old_level < COMPACTION_LEVEL else None
+        reserved = ReservedName(cluster) if old_level < TRANSACTION_LEVEL else None
+        lacks_new_groups = old_level < group_apis.CONSUMER_GROUP_LEVEL
+        lasting = Lasting(client) if old_level >= SHARE_GROUP_LEVEL else None
+        if lasting:
+            churn.prepare(client)
+        live_a_day()
         restart([101, 1], new)
         restart([1], new, lose_disk=True)
         check_mixed("a new broker has its copies from old ones")
@@ -77,7 +99,10 @@ def play(stage, report):
         restart([3], old, lose_disk=True)
         check_mixed("an old broker has its copies from new ones")
         restart([3], new)
+        until("the cluster takes cluster configs", lambda: _takes_cluster_config(client), 120, every=0.5)
         check("all nodes are upgraded")
+        if lasting:
+            lasting.check(report)
         group_apis.await_listed(cluster)
         if held:
             held.check(report)
@@ -85,3 +110,11 @@ def play(stage, report):
             reserved.check_upgraded(report)
             check("after the transactions")
         report.note("acknowledged", f"{load.acknowledged} records")
+
+
+def _takes_cluster_config(client):
+    try:
+        client.configure(BROKER_RESOURCE, "", {"offsets.retention.minutes": 20_000})
+    except Refused:
+        return False
+    return True
