@@ -111,21 +111,21 @@ def reloaded(cluster, report):
 
 
 def log_level(cluster, report):
-    def debugs(topic):
-        """The nodes that write a line of level DEBUG while a topic is created."""
+    def debugs():
+        """The nodes that write a line of level DEBUG while a client connects to each."""
         begin = {node: process.log_size() for node, process in cluster.processes.items()}
-        cluster.run("topic", "create", topic, "-p", 3)
-        cluster.run("produce", topic, "x")
+        for node in cluster.hosts:
+            cluster.described(node, "broker", str(node))
         return [node for node, position in begin.items() if "DEBUG" in cluster.processes[node].log_since(position)]
 
     cluster.configure_node(2, 'log-level = "debug"')
     cluster.reload(2)
-    found = debugs("a")
+    found = debugs()
     report.check("SIGHUP changes the log level of one node", found == [2], found)
     for level, expected in (("debug", [1, 2, 3]), ("warn", [])):
         cluster.run("cluster", "config", "set", f"log.level={level}")
         cluster.wait_config("log.level", level)
-        found = debugs(level)
+        found = debugs()
         report.check(f"log.level={level} counts on all nodes", found == expected, found)
 
 

@@ -133,7 +133,7 @@ impl Alteration<'_> {
         changes.retain(|change| is_known(change) || change.operation != ConfigOperation::Delete);
         if self.kind == BROKER && !changes.iter().all(is_known) {
             return Err(TopicError::Unsupported {
-                feature: "changing a broker config that `flotilla cluster config list --all` does not name",
+                feature: "changing a broker config other than a cluster config or a throttle",
             });
         }
         changes.iter().try_for_each(check_promise)?;

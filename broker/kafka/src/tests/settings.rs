@@ -10,6 +10,7 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request as part,
 };
 use kafka_protocol::protocol::StrBytes;
+use manager_metadata::configs::cluster;
 use manager_metadata::configs::table;
 
 use super::{Client, Server};
@@ -116,8 +117,10 @@ async fn a_broker_describes_itself_and_no_other() {
     ] {
         assert!(found.contains(&row), "{row:?}");
     }
-    assert!(response.results[0].configs.iter().all(|config| config.read_only));
-    assert!(response.results[2].configs.is_empty(), "brokers share no settings");
+    for config in &response.results[0].configs {
+        assert_eq!(config.read_only, cluster::find(&config.name).is_none(), "{:?}", config.name);
+    }
+    assert!(response.results[2].configs.is_empty(), "nothing is set for all brokers");
 }
 
 fn change(name: &str, operation: i8, value: Option<&str>) -> part::AlterableConfig {
@@ -194,6 +197,25 @@ async fn a_throttle_of_a_broker_overrides_the_default_of_all_until_it_is_deleted
 }
 
 #[tokio::test]
+async fn a_topic_describes_the_default_that_it_inherits_from_the_cluster() {
+    let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
+    let mut client = server.client().await;
+    let retention = resource(TOPIC, "lines").with_configuration_keys(Some(vec![text("retention.ms")]));
+    let describe = DescribeConfigsRequest::default().with_resources(vec![retention]);
+    let steps = [
+        (BROKER, "", change("log.retention.hours", SET, Some("1")), ("3600000", 3)),
+        (BROKER, "1", change("log.retention.ms", SET, Some("9")), ("9", 2)),
+        (TOPIC, "lines", change("retention.ms", SET, Some("5")), ("5", 1)),
+        (TOPIC, "lines", change("retention.ms", DELETE, None), ("9", 2)),
+        (BROKER, "1", change("log.retention.ms", DELETE, None), ("3600000", 3)),
+    ];
+    for (kind, name, change, (value, source)) in steps {
+        assert_eq!(alter(&mut client, kind, name, vec![change]).await, 0);
+        assert_eq!(rows(&client.call(4, &describe).await.results[0]), [("retention.ms", value, source)]);
+    }
+}
+
+#[tokio::test]
 async fn a_new_topic_comes_back_with_all_its_configs() {
     let server = Server::start(FakeBroker::with_lines(Commits::AtOnce)).await;
     let config =
@@ -209,6 +231,11 @@ async fn a_new_topic_comes_back_with_all_its_configs() {
     let set = configs.iter().filter(|config| config.config_source == 1);
     let set: Vec<_> = set.map(|config| (config.name.as_str(), config.value.as_deref())).collect();
     assert_eq!((configs.len(), set), (37, vec![("segment.ms", Some("60000"))]));
+}
+
+#[test]
+fn the_cluster_may_allow_every_batch_that_the_log_takes() {
+    assert_eq!(cluster::defaults::MAX_BATCH_BYTES as usize, broker_core::record::MAX_BATCH_BYTES);
 }
 
 #[test]
@@ -235,7 +262,7 @@ async fn a_change_that_is_refused_says_what_is_allowed() {
             "1",
             set("retention.ms", "1"),
             42,
-            "changing a broker config other than a replication throttle is not supported",
+            "changing a broker config other than a cluster config or a throttle is not supported",
         ),
     ];
     let resources = cases.iter().map(|(kind, name, configs, ..)| altered(*kind, name, configs.clone()));

@@ -313,7 +313,10 @@ fn the_table_is_sorted_and_takes_its_own_defaults() {
     assert!(GROUP_CONFIGS.is_sorted_by(|one, next| one.name < next.name));
     let defaults: Vec<_> =
         GROUP_CONFIGS.iter().map(|it| ConfigChange::set(it.name, &it.default_value())).collect();
-    assert_eq!(GroupSettings::default().altered(&defaults).unwrap().configs(&Default::default()), GroupConfigs::default());
+    assert_eq!(
+        GroupSettings::default().altered(&defaults).unwrap().configs(&Default::default()),
+        GroupConfigs::default()
+    );
 }
 
 /// What level 9 adds: commands with their responses, and the state after them. Never change this file.
