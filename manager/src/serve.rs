@@ -252,6 +252,7 @@ pub async fn run_with_hosts(
     tasks.spawn("connections", admin::managers::report_connections(client.clone()));
     tasks.spawn("registered disks", join::prefer_registered_disks(client.clone()));
     tasks.spawn("log level", join::follow_log_level(view.clone(), flotilla_ops::log_level::set_for_cluster));
+    tasks.spawn("daily snapshots", manager_metadata::snapshots::take_daily(client.clone()));
     tasks.spawn("controller", look_after(client, restore_after, restore));
     Ok(Manager { handle, view, peer_addr, http_addr: http.address(), http, tasks })
 }

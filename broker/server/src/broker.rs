@@ -169,6 +169,7 @@ impl Broker {
         tasks.spawn("deleted users", port.revoke_deleted_users(client.view().clone()));
         tasks.spawn("remote leaders", remote_leaders::run(backend.clone(), peers));
         tasks.spawn("registered disks", manager_metadata::join::prefer_registered_disks(client.clone()));
+        tasks.spawn("daily snapshots", manager_metadata::snapshots::take_daily(client.clone()));
         tasks.spawn("recoveries", join::confirm_recoveries(client.clone()));
         let (config_file, values) = watch::channel(config.cluster_configs);
         tasks.spawn("config file", config_file::report(client.clone(), values));

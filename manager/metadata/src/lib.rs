@@ -20,6 +20,7 @@ pub mod join;
 pub mod machine;
 pub mod placement;
 pub mod reassign;
+pub mod snapshots;
 pub mod state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
