@@ -16,6 +16,8 @@ from stage import http_get
 from .churn import EVENTS, PARTITIONS
 
 GROWTH = 1.1
+# DescribeProducers may list no more than 1,000 producers of a partition, so a leak can look flat there.
+PRODUCERS_MAX = 500
 
 Census = dict[str, float]
 
@@ -68,3 +70,4 @@ def compare(report: Report, periods: Sequence[Sequence[Census]]) -> None:
         print(f"| {name} | {' | '.join(f'{value:,.1f}' for value in values)} | {change} |")
     for name, (_, half, _, end) in means.items():
         report.check(f"{name} grows by 10 % at most", end <= GROWTH * half, f"{half:,.1f}, then {end:,.1f}")
+    report.check("a partition knows only recent producers", means["producers of a partition"][3] < PRODUCERS_MAX)
