@@ -22,10 +22,10 @@ def metadata(names: int = 0) -> bytes:
     return frame(3, 4, struct.pack(">i", names) + topics + b"\0")
 
 
-def fetch(topic: str, partitions: int, most: int, session: bool = False) -> bytes:
+def fetch(topic: str, partitions: int, most: int, session: bool = False, wait_ms: int = 0) -> bytes:
     """A Fetch of `most` bytes from the start of each partition."""
     listed = b"".join(struct.pack(">iqqi", number, 0, -1, most) for number in range(partitions))
-    head = struct.pack(">iiiibiii", -1, 0, 1, 50 << 20, 0, 0, 0 if session else -1, 1)
+    head = struct.pack(">iiiibiii", -1, wait_ms, 1, 50 << 20, 0, 0, 0 if session else -1, 1)
     return frame(1, 7, head + wire.string(topic) + struct.pack(">i", partitions) + listed + struct.pack(">i", 0))
 
 

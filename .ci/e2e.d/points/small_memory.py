@@ -1,4 +1,4 @@
-"""A node in a cgroup of 512 MiB gets far more than that to receive and to send. It must slow its clients down, and live."""
+"""A node in a cgroup of 512 MiB has far more than that to receive and send. It must slow clients down, and live."""
 
 import contextlib
 import json
@@ -137,6 +137,7 @@ def _benchmark(node, _report):
 
 def _greedy_clients(node, report):
     node.command("topic", "create", "wide", "-p", str(WIDE))
+    node.command("topic", "create", "empty")
     node.command("produce", "wide", "first", "-p", str(WIDE - 1))
     _all_at_once(node, _produce(_batch(1000), range(WIDE), "wide"), 4, 20)
     node.post("/consumers", json.dumps({"topic": TOPIC, "consumer": "reader"}).encode())
@@ -149,9 +150,10 @@ def _greedy_clients(node, report):
         ("kafka", 100, fetch("wide", WIDE, 1100, session=True) * 30),
         ("kafka", 100, metadata(40_000) * 8),
         ("kafka", 20, metadata(199_000) * 2),
-        ("kafka", 2500, metadata()),
+        ("kafka", 2500, fetch("empty", 1, MIB, wait_ms=60_000) + metadata() * 64),
         ("http", 300, posted + bytes(3_999_999)),
         ("http", 200, read),
+        ("http", 200, b"GET /metrics HTTP/1.1\r\nHost: h\r\n\r\n"),
     ]
     with contextlib.ExitStack() as stack:
         unsent = {}
@@ -167,7 +169,8 @@ def _greedy_clients(node, report):
             _send_some(unsent)
             time.sleep(0.02)
         report.check(
-            "beside greedy clients from 20 addresses, metrics are served", node.metric("flotilla_healthy") >= 0
+            "beside greedy clients from 20 addresses, metrics are served",
+            node.metric("flotilla_kafka_connections") > 2500,
         )
     node.command("produce", "wide", "last", "-p", "0")
     until(

@@ -61,7 +61,7 @@ struct Table {
     last_id: u64,
     connections: HashMap<u64, Connection>,
     clients: HashMap<Principal, Client>,
-    /// The connections from each canonical address, whoever uses them.
+    /// The connections from each canonical address, of all users.
     addresses: HashMap<IpAddr, usize>,
     /// The established connections of all clients.
     established: usize,
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn configured_limits_refuse_new_connections_whoever_has_logged_in_and_close_none() {
+    fn configured_limits_refuse_new_connections_of_any_user_and_close_none() {
         let clients = clients(100);
         let overrides = [(peer(2, 0).ip(), 3), (peer(3, 0).ip(), 0)].into();
         clients.configure(ConnectionConfigs { total: 6, per_ip: 2, overrides });

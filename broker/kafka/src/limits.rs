@@ -47,9 +47,10 @@ pub struct Limits {
     /// less. When there is no room for one batch, they wait.
     pub all_fetched_bytes: usize,
     /// Size of all Metadata responses that are not sent yet, in bytes. There is a second budget of the same size for
-    /// the lists in all other requests and responses. What takes less than 64 KiB is not counted. Further requests
-    /// wait.
+    /// the lists in all other requests and responses. Further requests wait.
     pub all_listed_bytes: usize,
+    /// Lists that take at most this many bytes are not counted, and never wait.
+    pub uncounted_bytes: usize,
     /// Memory for fetch sessions, in bytes. Further ones are declined.
     pub all_fetch_session_bytes: usize,
     /// Memory for share sessions, in bytes. Further ones are refused.
@@ -78,6 +79,7 @@ impl Default for Limits {
             max_fetch_bytes: 50 << 20,
             all_fetched_bytes: 256 << 20,
             all_listed_bytes: 256 << 20,
+            uncounted_bytes: 64 << 10,
             all_fetch_session_bytes: 256 << 20,
             all_share_session_bytes: 128 << 20,
             all_redirect_bytes: 128 << 20,

@@ -25,8 +25,6 @@ use crate::wire::{Reply, RequestMemory};
 
 pub(crate) use crate::pool::Reserved;
 
-/// Reservations for elements and topics up to this size are not counted.
-const SMALL_BYTES: usize = 64 * 1024;
 /// Memory for one partition in a Metadata response, while the response is built.
 const PARTITION_BYTES: usize = 300;
 /// Memory for one element of a request and the response to it.
@@ -42,6 +40,8 @@ pub(crate) struct ResponseBudget {
     fetch_sessions: Arc<Share>,
     share_sessions: Arc<Share>,
     redirects: Arc<Share>,
+    /// See [`Limits::uncounted_bytes`].
+    uncounted_bytes: usize,
 }
 
 /// A response, with the memory that is reserved for it.
@@ -69,6 +69,7 @@ impl ResponseBudget {
             fetch_sessions: share("kafka_fetch_sessions", limits.all_fetch_session_bytes),
             share_sessions: share("kafka_share_sessions", limits.all_share_session_bytes),
             redirects: share("kafka_redirects", limits.all_redirect_bytes),
+            uncounted_bytes: limits.uncounted_bytes,
         }
     }
 
@@ -76,11 +77,11 @@ impl ResponseBudget {
     pub(crate) fn for_client(&self, client: &Principal) -> Self {
         let [batches, topics, elements, waiting, fetch_sessions, share_sessions, redirects] =
             self.shares().map(|share| share.pool().share(client));
-        Self { batches, topics, elements, waiting, fetch_sessions, share_sessions, redirects }
+        Self { batches, topics, elements, waiting, fetch_sessions, share_sessions, redirects, ..*self }
     }
 
     pub(crate) fn shares(&self) -> [&Arc<Share>; 7] {
-        let Self { batches, topics, elements, waiting, fetch_sessions, share_sessions, redirects } = self;
+        let Self { batches, topics, elements, waiting, fetch_sessions, share_sessions, redirects, .. } = self;
         [batches, topics, elements, waiting, fetch_sessions, share_sessions, redirects]
     }
 
@@ -116,13 +117,13 @@ impl ResponseBudget {
 
     /// Reserves memory for this many partitions in a Metadata response.
     pub(crate) async fn topics(&self, partitions: usize) -> Reserved {
-        reserve_large(&self.topics, partitions.saturating_mul(PARTITION_BYTES)).await
+        self.reserve_large(&self.topics, partitions.saturating_mul(PARTITION_BYTES)).await
     }
 
     /// Reserves memory for a response about groups or producers, which is built already. `None` if too many wait.
     pub(crate) async fn groups(&self, bytes: usize) -> Option<Reserved> {
-        let _waiting = if bytes <= SMALL_BYTES { Reserved::default() } else { self.hold(bytes)? };
-        Some(reserve_large(&self.topics, bytes).await)
+        let _waiting = if bytes <= self.uncounted_bytes { Reserved::default() } else { self.hold(bytes)? };
+        Some(self.reserve_large(&self.topics, bytes).await)
     }
 
     /// Counts a part of a response that is built already, and has to wait. `None` if there is no room: drop it then.
@@ -152,10 +153,10 @@ impl ResponseBudget {
 
     /// Reserves memory for this many elements of a request, and the response to each.
     pub(crate) async fn elements(&self, elements: usize) -> Reserved {
-        reserve_large(&self.elements, elements.saturating_mul(ELEMENT_BYTES)).await
+        self.reserve_large(&self.elements, elements.saturating_mul(ELEMENT_BYTES)).await
     }
-}
 
-async fn reserve_large(share: &Arc<Share>, bytes: usize) -> Reserved {
-    if bytes <= SMALL_BYTES { Reserved::default() } else { share.reserve(bytes).await }
+    async fn reserve_large(&self, share: &Arc<Share>, bytes: usize) -> Reserved {
+        if bytes <= self.uncounted_bytes { Reserved::default() } else { share.reserve(bytes).await }
+    }
 }

@@ -44,6 +44,9 @@ impl Capacity {
             all_fetch_session_bytes: self.part(32, full.all_fetch_session_bytes),
             all_share_session_bytes: self.part(64, full.all_share_session_bytes),
             all_redirect_bytes: self.part(128, full.all_redirect_bytes),
+            // No pool counts these two, and each connection can have both.
+            in_flight_requests: self.part(32 * MIB, full.in_flight_requests).max(8),
+            uncounted_bytes: self.part(32 * KIB, full.uncounted_bytes),
             // Each can take 64 MiB.
             decompressions: self.part(8 * 64 * MIB, usize::MAX).max(1),
             ..full
@@ -57,6 +60,7 @@ impl Capacity {
             calls: (self.files / 64).clamp(8, 256),
             readers: self.part(256 * MIB, 8).max(2),
             body_bytes: self.part(32, 128 * MIB),
+            listed_bytes: self.part(64, 128 * MIB),
             unsent_bytes: self.part(16, 256 * MIB),
         }
     }
@@ -152,7 +156,7 @@ mod tests {
             kafka.all_in_flight_bytes + kafka.all_fetched_bytes + 3 * kafka.all_listed_bytes + sessions;
         let node =
             3 * capacity.node_queue_bytes() + capacity.log(Default::default()).tail_cache_bytes as usize;
-        port + http.body_bytes + http.unsent_bytes + node + 29 * capacity.cleaner_keys()
+        port + http.body_bytes + http.listed_bytes + http.unsent_bytes + node + 29 * capacity.cleaner_keys()
     }
 
     #[test]

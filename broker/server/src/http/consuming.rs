@@ -34,6 +34,7 @@ use super::offsets::{Positions, consumer};
 use super::query::Query;
 use super::response::{self, Page};
 use super::shares::{ClientKey, Lease};
+use super::unsent_lists::Counted;
 use super::watching::Watched;
 
 /// The longest wait for messages.
@@ -114,7 +115,7 @@ pub(super) async fn messages(
         let lease = lease.or_else(|| gateway.unsent.try_acquire(&client, bytes));
         if lease.is_some() || bytes <= SMALL_BYTES {
             let body = response::body(&page, bytes, lease)?;
-            return Ok(([(CONTENT_TYPE, "application/json")], body).into_response());
+            return Ok(([(CONTENT_TYPE, "application/json")], Extension(Counted), body).into_response());
         }
         // A request that waits for memory holds none, and keeps no one from reading. It reads again afterwards.
         drop((page, turn));

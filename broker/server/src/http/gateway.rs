@@ -69,6 +69,8 @@ pub(crate) struct Gateway {
     pub(super) reading: Pool,
     /// Bytes of responses that their clients have not read yet.
     pub(super) unsent: Pool,
+    /// The same for lists and metrics, so that slow consumers do not hold up a scrape.
+    pub(super) listed: Pool,
     /// Bytes of request bodies.
     pub(super) bodies: Pool,
     /// The groups that this broker coordinates, as a scrape has found them.
@@ -209,6 +211,7 @@ impl Gateway {
             call_sockets: Mutex::default(),
             reading: limits.reading(),
             unsent: limits.unsent(),
+            listed: limits.listed(),
             bodies: limits.bodies(),
             scraped_groups: Default::default(),
         }
@@ -330,12 +333,13 @@ impl Gateway {
     }
 
     /// What requests hold of the pools for which they wait.
-    pub(crate) fn queues(&self) -> [Queue; 4] {
+    pub(crate) fn queues(&self) -> [Queue; 5] {
         let bytes = |name, (used, max)| Queue::bytes(name, used, max);
         let items = |name, (used, max)| Queue::items(name, used, max);
         let watches = self.limits.watches;
         [
             bytes("http_bodies", self.bodies.total_use()),
+            bytes("http_lists", self.listed.total_use()),
             bytes("http_responses", self.unsent.total_use()),
             items("http_readers", self.reading.total_use()),
             items("http_watches", (watches - self.watch_sockets.available_permits(), watches)),

@@ -25,7 +25,9 @@ pub(crate) struct HttpLimits {
     pub(crate) readers: usize,
     /// Request bodies, in bytes.
     pub(crate) body_bytes: usize,
-    /// Responses that are not sent yet, in bytes.
+    /// Responses without messages that are not sent yet, in bytes.
+    pub(crate) listed_bytes: usize,
+    /// Responses with messages that are not sent yet, in bytes.
     pub(crate) unsent_bytes: usize,
 }
 
@@ -53,6 +55,10 @@ impl HttpLimits {
 
     pub(super) fn bodies(&self) -> Pool {
         pool(self.body_bytes, self.body_bytes / 4)
+    }
+
+    pub(super) fn listed(&self) -> Pool {
+        pool(self.listed_bytes, self.listed_bytes / 4)
     }
 
     pub(super) fn unsent(&self) -> Pool {

@@ -14,7 +14,7 @@
 //! - `auth`: who sends a request, and what it may do.
 //! - `gateway`: finds topics and leaders, and repeats what is safe to repeat.
 //! - `fetch`, `watching`: read from a leader, and wait there.
-//! - `limits`, `shares`, `body`, `response`: keep one client from taking the memory of all.
+//! - `limits`, `shares`, `body`, `response`, `unsent_lists`: keep one client from taking the memory of all.
 
 mod access;
 mod ack;
@@ -44,6 +44,7 @@ mod shares;
 mod tests;
 mod topic;
 mod topics;
+mod unsent_lists;
 mod watching;
 
 use std::io;
@@ -108,7 +109,9 @@ pub(crate) async fn serve(
     hosts: Vec<AllowedHost>,
 ) -> io::Result<HttpServer> {
     let limits = gateway.limits.server();
-    let routes = guard::with_hosts(routes(gateway).merge(probes), hosts, certificates.clone());
+    let routes =
+        routes(gateway.clone()).merge(probes).layer(from_fn_with_state(gateway, unsent_lists::count));
+    let routes = guard::with_hosts(routes, hosts, certificates.clone());
     HttpServer::serve(address, routes, limits, certificates).await
 }
 

@@ -876,6 +876,7 @@ paths:
       responses:
         '200': {$ref: '#/components/responses/Text'}
         '403': {$ref: '#/components/responses/Text'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /openapi.yaml:
     get:
       operationId: getOpenApi

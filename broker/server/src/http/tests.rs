@@ -39,6 +39,7 @@ const LIMITS: HttpLimits = HttpLimits {
     calls: 8,
     readers: 8,
     body_bytes: 128 << 20,
+    listed_bytes: 32 << 20,
     unsent_bytes: 256 << 20,
 };
 
@@ -76,7 +77,7 @@ impl Server {
         let http = serve(
             SocketAddr::from(([127, 0, 0, 1], 0)),
             gateway.clone(),
-            Router::new(),
+            Router::new().route("/large", axum::routing::get(async || vec![b'x'; 16 << 20])),
             None,
             vec!["*.allowed.example".parse().expect("a domain")],
         )

@@ -101,3 +101,20 @@ async fn waiting_consumers_leave_room_for_other_requests_and_all_get_the_next_me
     }
     assert_eq!(problems(), [""; 0]);
 }
+
+#[tokio::test]
+async fn an_address_that_does_not_read_a_large_list_gets_no_further_one() {
+    let server = Server::with_lines().await;
+    let request = b"GET /large HTTP/1.1\r\nHost: h\r\n\r\n";
+    let mut unread = server.open_from(2, request).await;
+    assert_eq!(status_of(&mut unread).await, "200");
+    assert_eq!(status_of(&mut server.open_from(2, request).await).await, "503");
+    assert_eq!(status_of(&mut server.open_from(3, request).await).await, "200");
+    assert_eq!(
+        status_of(&mut server.open_from(2, b"GET /topics HTTP/1.1\r\nHost: h\r\n\r\n").await).await,
+        "200"
+    );
+    drop(unread);
+    let again = async { while status_of(&mut server.open_from(2, request).await).await != "200" {} };
+    timeout(DEADLINE, again).await.expect("its memory is free again");
+}
