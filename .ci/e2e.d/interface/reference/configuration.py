@@ -43,7 +43,7 @@ The other commands read their flags and topic configs in the same way.
 
 | kind | examples | rules |
 |---|---|---|
-| duration | `500ms`, `30s`, `5m`, `1h30m`, `7d`, `2w`, `1.5 hours` | A number alone counts in the unit that the setting names |
+| duration | `500ms`, `30s`, `5m`, `1h30m`, `7d`, `2w`, `6mo`, `1y`, `1.5 hours` | A number alone counts in the unit that the setting names. `mo` is 30 days and `y` 365; `M` is refused |
 | size | `500k`, `10MB`, `1MiB`, `1.5G` | `k`, `M`, `G` and `T` are powers of 1000, and `Ki`, `Mi`, `Gi` and `Ti` powers of 1024. A number alone counts in the unit that the setting names |
 | address | `node1:9092`, `node1`, `9092`, `[::1]:9092`, `http://node1:8001/` | A host alone gets the default port. A port alone is on 127.0.0.1, or on `bind` if `flotilla serve` listens on it. To listen on all interfaces, write `:9092`. A scheme is ignored: `https://` does not turn TLS on |
 | list | `["a", "b"]`, `a,b`, `a, b` | The first form is for the file. In `managers`, Kafka's `ID@HOST` also works |

@@ -160,13 +160,13 @@ impl FromStr for Target {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const USAGE: &str = "use earliest, latest, an offset from 0, a time such as 2026-03-01T14:30 or 1h, or @UNIX_TIME. \
+        const USAGE: &str = "use earliest, latest, an offset from 0, a time such as 2026-03-01T14:30, 5min or 6mo, or @UNIX_TIME. \
                              To move by a number of records, use --shift-by";
         match trim(text).to_ascii_lowercase().as_str() {
             "earliest" | "start" | "beginning" => Ok(Self::Earliest),
             "latest" | "end" => Ok(Self::Latest),
-            text => match text.parse() {
-                Ok(offset) if offset >= 0 && !text.starts_with('+') => Ok(Self::Offset(offset)),
+            lower => match lower.parse() {
+                Ok(offset) if offset >= 0 && !lower.starts_with('+') => Ok(Self::Offset(offset)),
                 Ok(_) => Err(USAGE),
                 Err(_) => time::parse(text).map(Self::Time).map_err(|_| USAGE),
             },

@@ -10,7 +10,7 @@ use super::{trim, units};
 /// The text is not a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "use a time such as 2026-03-01, 2026-03-01T14:30 (UTC) or 2026-03-01T14:30+01:00, a duration before now such as 1h, \
+    "use a time such as 2026-03-01, 2026-03-01T14:30 (UTC) or 2026-03-01T14:30+01:00, a duration before now such as 1h, 5min or 6mo, \
      or a Unix time of 10 or 13 digits"
 )]
 pub struct TimeError;
@@ -25,7 +25,7 @@ pub fn parse(text: &str) -> Result<i64, TimeError> {
 }
 
 fn parse_at(text: &str, now: OffsetDateTime) -> Result<i64, TimeError> {
-    let text = trim(trim(text).trim_start_matches('@')).to_ascii_uppercase();
+    let text = trim(trim(text).trim_start_matches('@'));
     if let Ok(number) = text.parse::<u64>() {
         return match text.len() {
             10 => Ok(number as i64 * 1000),
@@ -33,8 +33,9 @@ fn parse_at(text: &str, now: OffsetDateTime) -> Result<i64, TimeError> {
             _ => Err(TimeError),
         };
     }
-    let iso = text.replacen(' ', "T", 1);
-    let time = if let Ok(ago) = units::duration(text.trim_start_matches('-').trim_end_matches("AGO"), None) {
+    let upper = text.to_ascii_uppercase();
+    let (iso, before_ago) = (upper.replacen(' ', "T", 1), &text[..upper.trim_end_matches("AGO").len()]);
+    let time = if let Ok(ago) = units::duration(before_ago.trim_start_matches('-'), None) {
         ago.try_into().ok().and_then(|ago| now.checked_sub(ago))
     } else if iso.contains('T') {
         let in_utc = |_| PrimitiveDateTime::parse(&iso, &Iso8601::PARSING).map(PrimitiveDateTime::assume_utc);
@@ -74,7 +75,8 @@ mod tests {
         for text in same {
             assert_eq!(parse_at(text, now), Ok(MARCH), "{text}");
         }
-        for text in ["", "5", "20260301", "03/01/2026", "2026-13-01", "1969-12-31", "30000d"] {
+        for text in ["", "5", "20260301", "03/01/2026", "2026-13-01", "1969-12-31", "30000d", "6M", "6M ago"]
+        {
             assert_eq!(parse_at(text, now), Err(TimeError), "{text}");
         }
         assert_eq!([show(MARCH + 250), show(i64::MAX)], ["2026-03-01T00:00:00.25Z", "9223372036854775807"]);

@@ -1,18 +1,22 @@
 //! Durations such as `7d` and `1h30m`, and sizes such as `1G` and `1MiB`.
 //!
-//! Units may have any letter case and a space before them. Numbers may have a decimal point, but no comma: `1,500` means
-//! different things in different countries.
+//! Units may have any letter case and a space before them. What people read in different ways is refused: a comma in a
+//! number, as in `1,500`, and a capital `M` in a duration, which is a month in systemd and Grafana.
 
 use std::time::Duration;
 
 use super::trim;
+use crate::table::count;
 
 /// The text is not a duration or a size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnitError {
     /// It is no duration.
-    #[error("use a duration such as 500ms, 30s, 5m, 1h30m or 7d")]
+    #[error("use a duration such as 500ms, 30s, 5m, 1h30m, 7d, 6mo or 1y")]
     Duration,
+    /// It is a duration in `M`.
+    #[error("M could mean minutes or months: write min or mo")]
+    Ambiguous,
     /// It is no size.
     #[error("use a size such as 500k, 10MB, 1MiB or 1G")]
     Size,
@@ -22,21 +26,24 @@ pub enum UnitError {
 }
 
 const SECOND: u128 = 1_000_000_000;
-/// Each unit in nanoseconds.
-const TIMES: [(&[&str], u128); 6] = [
+/// Each unit in nanoseconds. A month has 30 days, and a year 365.
+const TIMES: [(&[&str], u128); 8] = [
     (&["ms", "msec", "millisecond", "milliseconds"], SECOND / 1_000),
     (&["s", "sec", "secs", "second", "seconds"], SECOND),
     (&["m", "min", "mins", "minute", "minutes"], 60 * SECOND),
     (&["h", "hr", "hrs", "hour", "hours"], 3_600 * SECOND),
     (&["d", "day", "days"], 86_400 * SECOND),
     (&["w", "week", "weeks"], 7 * 86_400 * SECOND),
+    (&["mo", "month", "months"], 30 * 86_400 * SECOND),
+    (&["y", "yr", "yrs", "year", "years"], 365 * 86_400 * SECOND),
 ];
 
 /// Parses a duration. A number alone counts in `bare`, and is refused if that is `None`.
 ///
 /// # Errors
-/// [`UnitError::Duration`], also for more than 584 years.
+/// [`UnitError::Duration`], also for more than 584 years, or [`UnitError::Ambiguous`].
 pub fn duration(text: &str, bare: Option<Duration>) -> Result<Duration, UnitError> {
+    let has_capital_m = text.split(|c: char| !c.is_ascii_alphabetic()).any(|unit| unit == "M");
     let text = trim(text).to_ascii_lowercase();
     let total = || {
         let (mut rest, mut nanos) = (text.as_str(), 0u128);
@@ -54,7 +61,8 @@ pub fn duration(text: &str, bare: Option<Duration>) -> Result<Duration, UnitErro
             rest = after;
         }
     };
-    total().map(Duration::from_nanos).ok_or(UnitError::Duration)
+    let nanos = total().ok_or(UnitError::Duration)?;
+    if has_capital_m { Err(UnitError::Ambiguous) } else { Ok(Duration::from_nanos(nanos)) }
 }
 
 /// Parses the value of a flag that counts in seconds if it has no unit.
@@ -102,13 +110,59 @@ pub fn rate(text: &str, bare: u64) -> Result<u64, UnitError> {
 /// See [`UnitError`].
 pub fn config_value(name: &str, value: &str) -> Result<String, UnitError> {
     let value = trim(value);
+    if value.parse::<i128>().is_ok() {
+        return Ok(value.to_owned());
+    }
+    if let Some(unit) = time_unit(name) {
+        let nanos = duration(value, None)?.as_nanos();
+        let inexact = UnitError::Range("a whole number of the unit with which the config's name ends");
+        return nanos.is_multiple_of(unit).then(|| (nanos / unit).to_string()).ok_or(inexact);
+    }
     Ok(match name.rsplit('.').next() {
-        _ if value.parse::<i128>().is_ok() => value.to_owned(),
-        Some("ms") => duration(value, None)?.as_millis().to_string(),
         Some("bytes") => size(value, 1)?.to_string(),
         Some("rate") => rate(value, 1)?.to_string(),
         _ => value.to_owned(),
     })
+}
+
+/// The inverse of [`config_value`], for people: `7 days` for `retention.ms=604800000`. `None` for a config that is neither a
+/// duration nor a size.
+pub fn config_in_words(name: &str, value: &str) -> Option<String> {
+    let number: i64 = trim(value).parse().ok()?;
+    let in_words = |number: u64| match time_unit(name) {
+        Some(unit) => Some(show_duration(u128::from(number) * unit)),
+        None => name.ends_with(".bytes").then(|| show_size(number)),
+    };
+    match number {
+        -1 if name.contains("retention.") => Some("no limit".to_owned()),
+        i64::MAX => in_words(0).map(|_| "no limit".to_owned()),
+        _ => in_words(number.try_into().ok()?),
+    }
+}
+
+/// The unit of a config that is a duration, in nanoseconds.
+fn time_unit(name: &str) -> Option<u128> {
+    let last = name.rsplit('.').next().filter(|last| ["ms", "seconds", "minutes", "hours"].contains(last))?;
+    TIMES.iter().find(|(names, _)| names.contains(&last)).map(|(_, unit)| *unit)
+}
+
+/// Exact to the millisecond, such as `1 hour 30 minutes`.
+fn show_duration(mut nanos: u128) -> String {
+    const NAMED: [(&str, u128); 5] = [
+        ("day", 86_400 * SECOND),
+        ("hour", 3_600 * SECOND),
+        ("minute", 60 * SECOND),
+        ("second", SECOND),
+        ("millisecond", SECOND / 1_000),
+    ];
+    let mut parts = Vec::new();
+    for (name, unit) in NAMED {
+        if nanos >= unit {
+            parts.push(count(nanos / unit, name));
+            nanos %= unit;
+        }
+    }
+    if parts.is_empty() { count(0, "second") } else { parts.join(" ") }
 }
 
 /// A size for people, such as `1.5 MB`.
@@ -159,6 +213,33 @@ mod tests {
     }
 
     #[test]
+    fn a_capital_m_is_neither_minutes_nor_months() {
+        for text in ["6M", "6 M", "1.5M", "1y6M", "1H30M"] {
+            assert_eq!(duration(text, None), Err(UnitError::Ambiguous), "{text}");
+        }
+        let seconds = |text| duration(text, None).map(|time| time.as_secs());
+        let (typed, day) = (["6m", "6MIN", "6000MS", "6mo", "6 Months", "1y"], 86_400);
+        assert_eq!(typed.map(seconds), [360, 360, 6, 180 * day, 180 * day, 365 * day].map(Ok));
+    }
+
+    #[test]
+    fn a_config_is_said_in_words() {
+        for (name, value, words) in [
+            ("retention.ms", "30", Some("30 milliseconds")),
+            ("retention.ms", "5400000", Some("1 hour 30 minutes")),
+            ("retention.ms", "0", Some("0 seconds")),
+            ("retention.ms", "-1", Some("no limit")),
+            ("max.compaction.lag.ms", "9223372036854775807", Some("no limit")),
+            ("offsets.retention.minutes", "10080", Some("7 days")),
+            ("retention.bytes", "1500000", Some("1.5 MB")),
+            ("share.delivery.count.limit", "5", None),
+            ("cleanup.policy", "delete", None),
+        ] {
+            assert_eq!(config_in_words(name, value).as_deref(), words, "{name}={value}");
+        }
+    }
+
+    #[test]
     fn sizes_are_decimal_or_binary() {
         let bytes = |text| size(text, 1).ok();
         let typed = ["7", "7B", "500k", "1 mb", "1.5M", "1MiB", "1Gi", "1G"];
@@ -175,5 +256,7 @@ mod tests {
         assert_eq!(config_value("retention.ms", "-1").as_deref(), Ok("-1"));
         assert_eq!(config_value("cleanup.policy", " compact").as_deref(), Ok("compact"));
         assert_eq!(config_value("retention.ms", "1G"), Err(UnitError::Duration));
+        assert_eq!(config_value("offsets.retention.minutes", "30d").as_deref(), Ok("43200"));
+        assert!(config_value("log.retention.hours", "30min").is_err(), "it would become 0");
     }
 }
