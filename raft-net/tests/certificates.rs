@@ -180,6 +180,25 @@ async fn new_certificates_are_used_without_a_restart() {
 }
 
 #[test]
+fn the_expiry_is_that_of_the_certificate_in_use_and_of_the_authority_that_has_signed_it() {
+    let (dir, _) = authority([1]);
+    let certificates = Certificates::load(dir.path(), id(1)).unwrap();
+    let years =
+        |end: std::time::SystemTime| (end.elapsed().unwrap_err().duration().div_duration_f64(YEAR)).round();
+    let first = certificates.expiry();
+    assert_eq!([first.node, first.authority].map(years), [1.0, 20.0]);
+
+    // Another authority in the same file is valid for longer, but has not signed this certificate.
+    let other = CertificateParams::default().self_signed(&KeyPair::generate().unwrap()).unwrap();
+    let end = rcgen::date_time_ymd(2999, 1, 1);
+    reissue(dir.path(), 1, |params| params.not_after = end);
+    let file = dir.path().join(AUTHORITY_FILE);
+    std::fs::write(&file, other.pem() + &std::fs::read_to_string(&file).unwrap()).unwrap();
+    assert!(certificates.reload().unwrap());
+    assert_eq!((certificates.expiry().node, certificates.expiry().authority), (end.into(), first.authority));
+}
+
+#[test]
 fn a_missing_or_wrong_file_is_named() {
     let (certificates, _) = authority([1, 2]);
     let dir = certificates.path();

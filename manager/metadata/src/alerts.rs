@@ -31,6 +31,8 @@ pub struct Alerts {
     pub problems: Vec<String>,
     /// What an operator should know about it, although no work has stopped. Each text continues "broker 1 ".
     pub notices: Vec<String>,
+    /// Whether its certificate has expired, so that no node can connect to it again.
+    pub has_expired_certificate: bool,
 }
 
 /// A client that has used up its share of one of a broker's resources.

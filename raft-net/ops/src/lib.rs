@@ -3,6 +3,7 @@
 //! The feature `http` adds the HTTP server and client.
 #![forbid(unsafe_code)]
 
+pub mod expiry;
 pub mod flags;
 #[cfg(feature = "http")]
 pub mod http;
@@ -18,3 +19,4 @@ pub mod ready;
 pub mod rounds;
 pub mod table;
 pub mod task;
+pub mod unlisted;

@@ -26,6 +26,7 @@ use crate::runtime::inbox::{Inbox, Request, Write};
 use crate::runtime::proposal::{Proposal, ProposeOptions};
 use crate::runtime::reports::Reports;
 use crate::schema;
+use crate::tls::certificates::Certificates;
 
 /// How many groups [`NodeHandle::hand_over`] hands over at the same time.
 const TRANSFERS_AT_ONCE: usize = 64;
@@ -66,6 +67,7 @@ pub struct NodeHandle {
     pub(crate) reports: Arc<Reports>,
     pub(crate) calls: Arc<Calls>,
     pub(crate) founders: Arc<[NodeId]>,
+    pub(crate) certificates: Option<Arc<Certificates>>,
     pub(crate) found: Arc<[FoundLog]>,
     pub(crate) removed: Arc<[GroupId]>,
     /// Carries no value. It closes when the node has ended.

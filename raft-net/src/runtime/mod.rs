@@ -279,6 +279,7 @@ async fn set_up(
         reports,
         calls,
         founders,
+        certificates: shared.certificates.clone(),
         found,
         removed,
         ended,

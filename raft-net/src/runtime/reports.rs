@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::frame::{Frame, FrameBody};
 use crate::runtime::NodeHandle;
+use crate::tls::expiry::CertificateExpiry;
 
 /// Only the root group has incarnation 0.
 const REPORTS: GroupId = GroupId::new(u32::MAX, 0);
@@ -46,6 +47,11 @@ impl Reports {
 }
 
 impl NodeHandle {
+    /// When the certificates of this node expire. `None` if it has none.
+    pub fn certificate_expiry(&self) -> Option<CertificateExpiry> {
+        self.certificates.as_ref().map(|certificates| certificates.expiry())
+    }
+
     /// Sends a report about this node to the connected founders, where it replaces the previous one. Delivery is not
     /// confirmed, so repeat it every second while it holds. Founders drop a report of more than 64 KiB.
     pub async fn report_to_founders(&self, report: Bytes) {

@@ -24,6 +24,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use limits::{ExplainingVerifier, unsupported, unsupported_key};
 
+use crate::tls::expiry::CertificateExpiry;
 use crate::tls::limits;
 
 /// The file with the certificate of the authority.
@@ -138,6 +139,7 @@ pub struct Certificates {
 /// The content of the three files, and what follows from it.
 struct Loaded {
     files: [Vec<u8>; 3],
+    expiry: CertificateExpiry,
     calling: Arc<ClientConfig>,
     called: Arc<ServerConfig>,
     for_clients: Arc<ServerConfig>,
@@ -198,6 +200,11 @@ impl Certificates {
 
     fn current(&self) -> Arc<Loaded> {
         self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// When the certificates that are in use expire.
+    pub fn expiry(&self) -> CertificateExpiry {
+        self.current().expiry
     }
 
     /// How to call another node.
@@ -351,6 +358,14 @@ impl Loaded {
         let (others, now) = (&chain[1..], UnixTime::now());
         verify_server_cert_signed_by_trust_anchor(&parsed, &roots, others, now, algorithms)
             .map_err(|why| unfit(explain_rejection(&why, others, &files[0])))?;
+        let mut signers = certificates(&files[0], &dir.join(AUTHORITY_FILE))?;
+        signers.retain(|authority| {
+            let mut alone = RootCertStore::empty();
+            alone.add(authority.clone()).is_ok()
+                && verify_server_cert_signed_by_trust_anchor(&parsed, &alone, others, now, algorithms).is_ok()
+        });
+        let expiry = CertificateExpiry::of(&chain, &signers);
+        let expiry = expiry.ok_or_else(|| unfit("its validity cannot be read".to_owned()))?;
         let key = || {
             PrivateKeyDer::from_pem_slice(&without_boms(&files[2]))
                 .map_err(|_| CertificateError::Format { file: names_key.clone(), expected: "private key" })
@@ -391,6 +406,6 @@ impl Loaded {
         for_clients.send_tls13_tickets = 0;
         for_clients.session_storage = Arc::new(NoServerSessionStorage {});
         let (calling, called, for_clients) = (Arc::new(calling), Arc::new(called), Arc::new(for_clients));
-        Ok(Self { files, calling, called, for_clients })
+        Ok(Self { files, expiry, calling, called, for_clients })
     }
 }

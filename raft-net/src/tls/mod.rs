@@ -2,4 +2,5 @@
 
 pub(crate) mod authority;
 pub(crate) mod certificates;
+pub(crate) mod expiry;
 mod limits;

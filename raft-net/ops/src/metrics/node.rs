@@ -3,6 +3,7 @@
 use raft_net::{Counts, Load, NodeHandle, Queue, QueueUnit};
 
 use super::MetricsText;
+use crate::expiry::unix_seconds;
 
 /// Adds what a node has counted, and its load if the node answered in time.
 pub fn add_node(page: &mut MetricsText, handle: &NodeHandle, load: Option<&Load>) {
@@ -17,6 +18,12 @@ pub fn add_node(page: &mut MetricsText, handle: &NodeHandle, load: Option<&Load>
     let counts = handle.counts();
     add_replicas(page, &counts);
     add_peers(page, handle, &counts);
+    let expiry = handle.certificate_expiry().into_iter();
+    page.gauges(
+        ("flotilla_certificate_expiry_timestamp_seconds", "certificate"),
+        "When the certificate of the `node` or of its `authority` expires, in seconds since 1970. Absent without TLS.",
+        expiry.flat_map(|it| [("node", unix_seconds(it.node)), ("authority", unix_seconds(it.authority))]),
+    );
     super::process::add(page);
 }
 
