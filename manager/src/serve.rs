@@ -25,8 +25,8 @@ use crate::admin::token::{AdminToken, TOKEN_FILE};
 use crate::admin::{self, Shown};
 use crate::controller::{isolation, reassign, upgrade};
 use crate::events;
-use crate::status::metrics;
 use crate::status::view::{ClusterView, ViewSource};
+use crate::status::{metrics, reports};
 
 /// How long a stopping manager may take to hand leadership over.
 const HANDING_OVER: Duration = Duration::from_secs(2);
@@ -249,7 +249,8 @@ pub async fn run_with_hosts(
     tasks.spawn("catch-up", catch_up(client.clone(), current));
     tasks.spawn("events", events::watch(client.clone(), cluster_view, history));
     tasks.spawn("registration", join::register_manager(client.clone()));
-    tasks.spawn("connections", admin::managers::report_connections(client.clone()));
+    tasks.spawn("reports", reports::send(client.clone()));
+    tasks.spawn("unlisted managers", flotilla_ops::unlisted::warn_of_unlisted_managers(handle.clone()));
     tasks.spawn("registered disks", join::prefer_registered_disks(client.clone()));
     tasks.spawn("log level", join::follow_log_level(view.clone(), flotilla_ops::log_level::set_for_cluster));
     tasks.spawn("daily snapshots", manager_metadata::snapshots::take_daily(client.clone()));
@@ -312,6 +313,7 @@ fn view_source(
         let restore = restore.read().unwrap_or_else(PoisonError::into_inner).clone();
         let cluster_view = handle
             .read_status(|node_status| ClusterView::gather(handle.replica(), &managers, node_status, &view));
-        ClusterView { restore, foreign: handle.foreign_nodes(), ..cluster_view }
+        let expired_certificate = flotilla_ops::expiry::CertificateFindings::of(&handle).expired;
+        ClusterView { restore, expired_certificate, foreign: handle.foreign_nodes(), ..cluster_view }
     })
 }

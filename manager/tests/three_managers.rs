@@ -550,7 +550,7 @@ async fn a_change_needs_the_token_of_the_manager() {
     };
     let refused = asked(Some("a-wrong-word")).await;
     assert!(
-        refused.starts_with("this needs the manager's token: use --token-file with a copy of /"),
+        refused.starts_with("the token is wrong for this manager: use --token-file with a copy of /"),
         "{refused}"
     );
     assert_eq!(asked(None).await, "broker 7 is not registered", "a command finds the token on this machine");

@@ -155,6 +155,7 @@ fn facts(metadata: &Metadata) -> ClusterView {
         root: Some(root),
         has_new_disk: false,
         disk_hangs: false,
+        expired_certificate: None,
         leaders: partitions.map(|partition| (partition.group, leader(&partition.replicas))).collect(),
         behind: BTreeMap::new(),
         live: metadata.brokers().map(|broker| broker.id()).collect(),

@@ -144,8 +144,8 @@ impl AdminAuth {
         checked.ok()
     }
 
-    /// Says how to get in.
-    fn refusal(&self, from: SocketAddr, peer: &Peer) -> Response {
+    /// Says what is wrong with the credentials in `sent`, and how to get in.
+    fn refusal(&self, sent: &HeaderMap, from: SocketAddr, peer: &Peer) -> Response {
         let mut refused = HeaderMap::from_iter([(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))]);
         if peer.is_encrypted {
             refused.append(
@@ -153,7 +153,9 @@ impl AdminAuth {
                 HeaderValue::from_static("Basic realm=\"Flotilla\", charset=\"UTF-8\""),
             );
         }
-        let mut file = format!("the file {TOKEN_FILE} in its data directory");
+        let mut file = format!(
+            "the file that its setting token-file names, or else of {TOKEN_FILE} in its data directory"
+        );
         // Others need not know where this manager keeps its files.
         if from.ip().to_canonical().is_loopback() {
             file = self.token.file.display().to_string();
@@ -161,7 +163,17 @@ impl AdminAuth {
                 refused.insert(NAMES_FILE, named);
             }
         }
-        let why = format!("this needs the manager's token: use --token-file with a copy of {file}\n");
+        let has = |scheme: &str| {
+            sent.get(AUTHORIZATION).is_some_and(|it| it.as_bytes().starts_with(scheme.as_bytes()))
+        };
+        let fault = if has("Bearer ") {
+            "the token is wrong for this manager"
+        } else if has("Basic ") && peer.is_encrypted && self.view.current().access().is_on() {
+            "the user or the password is wrong. The manager's token works too"
+        } else {
+            "this needs the manager's token"
+        };
+        let why = format!("{fault}: use --token-file with a copy of {file}\n");
         (StatusCode::UNAUTHORIZED, refused, why).into_response()
     }
 }
@@ -181,7 +193,7 @@ pub(crate) async fn check(
             request.extensions_mut().insert(principal);
             next.run(request).await
         }
-        Err(Denied::Unauthenticated) => auth.refusal(from, &peer),
+        Err(Denied::Unauthenticated) => auth.refusal(request.headers(), from, &peer),
         Err(Denied::Forbidden(user)) => {
             let needed = match need {
                 Need::See => "an ACL that allows describe on the cluster",
@@ -298,6 +310,22 @@ mod tests {
         );
         current.send(true).unwrap();
         assert!(sees(&HeaderMap::new()).await);
+    }
+
+    #[tokio::test]
+    async fn a_refusal_tells_wrong_credentials_from_missing_ones() {
+        let [_, closed] = gates();
+        for (sent, expected) in [
+            (None, "this needs the manager's token: "),
+            (Some("Bearer another-token"), "the token is wrong for this manager: "),
+            (Some("Basic YW5uOng="), "the user or the password is wrong."),
+        ] {
+            let sent =
+                HeaderMap::from_iter(sent.map(|value| (AUTHORIZATION, HeaderValue::from_static(value))));
+            let refusal = closed.refusal(&sent, HERE, &Peer { is_encrypted: true, owner: None });
+            let text = axum::body::to_bytes(refusal.into_body(), 1000).await.unwrap();
+            assert!(text.starts_with(expected.as_bytes()), "{text:?}");
+        }
     }
 
     #[tokio::test]

@@ -3,28 +3,20 @@
 //! Nodes connect only to the managers in their configured list. A manager that some of them do not list must get no vote,
 //! because it could lead, and they would not hear of any change. So a manager without a vote reports whom it is connected to.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use flotilla_ops::rounds;
-use manager_metadata::{FeatureLevel, ManagerClient};
+use manager_metadata::ManagerClient;
 use raft_core::{GroupId, NodeId};
 use raft_net::{NodeHandle, RequestError};
-use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-/// How often a manager without a vote reports.
-const REPORT_EVERY: Duration = Duration::from_millis(500);
+use crate::status::reports::{REPORT_EVERY, Report, voters};
+
 /// How long a new manager has to connect. Together with the change itself, it fits into the time of one HTTP request.
 const CONNECT_TIME: Duration = Duration::from_secs(4);
-
-#[derive(Serialize, Deserialize)]
-struct Report {
-    connected: BTreeSet<NodeId>,
-}
 
 /// Why the voters were not changed.
 #[derive(Debug, thiserror::Error)]
@@ -106,7 +98,7 @@ async fn add_voter(client: &ManagerClient, node: NodeId) -> Result<(), ChangeErr
 fn check_joined(client: &ManagerClient, node: NodeId) -> Result<(), ChangeError> {
     let (handle, metadata) = (client.handle(), client.view().current());
     let report = handle.peer_reports().get(&node).and_then(|report| serde_json::from_slice(report).ok());
-    let Some(Report { connected }) = report.filter(|_| metadata.manager_knows(node).is_some()) else {
+    let Some(Report { connected, .. }) = report.filter(|_| metadata.manager_knows(node).is_some()) else {
         return Err(ChangeError::Absent(node));
     };
     let voters = voters(handle);
@@ -117,27 +109,8 @@ fn check_joined(client: &ManagerClient, node: NodeId) -> Result<(), ChangeError>
     }
 }
 
-fn voters(handle: &NodeHandle) -> BTreeSet<NodeId> {
-    let root = handle.membership(GroupId::ROOT);
-    root.iter().flat_map(|root| root.voters().voters()).map(|voter| voter.node).collect()
-}
-
 fn quorum(handle: &NodeHandle) -> String {
     let voters: Vec<String> = voters(handle).iter().map(NodeId::to_string).collect();
     let warning = if voters.len() == 2 { " Two managers survive no failure: add a third." } else { "" };
     format!("Voters: {}.{warning}", voters.join(", "))
-}
-
-/// Reports this manager's connections whenever it has no vote, as long as it is polled.
-pub(crate) async fn report_connections(client: ManagerClient) {
-    let (handle, mut ticks) = (client.handle(), rounds::every(REPORT_EVERY));
-    loop {
-        ticks.tick().await;
-        if !voters(handle).contains(&handle.id())
-            && client.view().current().level() >= FeatureLevel::KAFKA_PARITY
-        {
-            let report = Report { connected: handle.live().into_iter().collect() };
-            handle.report_to_founders(serde_json::to_vec(&report).unwrap_or_default().into()).await;
-        }
-    }
 }

@@ -8,6 +8,7 @@ pub(crate) mod auth;
 mod brokers;
 pub mod client;
 pub mod configs;
+mod current;
 pub mod dev;
 mod lists;
 pub(crate) mod managers;
@@ -28,11 +29,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, put};
 use flotilla_ops::http::guard;
 use manager_metadata::ManagerClient;
-use manager_metadata::alerts::Alerts;
 
+use self::current::Currency;
 use crate::events::History;
-use crate::status::Status;
 use crate::status::view::ViewSource;
+use crate::status::{Status, reports};
 
 /// The time for a manager to decide. The answer must be on its way before the connection is closed.
 const TIMEOUT: Duration = Duration::from_secs(4);
@@ -51,13 +52,15 @@ pub(crate) struct Shown {
 pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
     let Shown { view, history, brokers, auth, control } = shown;
     let client = client.with_timeout(TIMEOUT);
+    let currency = Currency::new(&client);
     let pages = Router::new()
-        .route("/v1/status", get(status).with_state((view.clone(), client.handle().clone())))
         .route("/v1/brokers", get(lists::brokers))
         .route("/v1/topics", get(lists::topics))
         .route("/v1/partitions", get(lists::partitions))
         .route("/v1/rebalance", get(lists::rebalance))
-        .with_state(view);
+        .route_layer(from_fn_with_state(currency.clone(), current::check))
+        .with_state(view.clone())
+        .route("/v1/status", get(status).with_state((view, client.handle().clone(), currency.clone())));
     let events = Router::new().route("/v1/events", get(lists::events)).with_state(history.clone());
     let groups = Router::new().route("/v1/groups", get(relay::groups)).with_state(brokers.clone());
     let relayed = get(relay::data).post(relay::data).put(relay::data).patch(relay::data).delete(relay::data);
@@ -68,6 +71,7 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .layer(from_fn_with_state(auth.for_relay(), auth::check));
     let partition = Router::new()
         .route("/v1/topics/{topic}/partitions/{partition}", get(partition::show))
+        .route_layer(from_fn_with_state(currency, current::check))
         .with_state((client.clone(), history));
     let rights = Router::new()
         .route("/v1/access", put(access::require).delete(access::open))
@@ -101,8 +105,16 @@ pub(crate) async fn refuse_foreign(request: Request, next: Next) -> Response {
     }
 }
 
-async fn status(State((view, handle)): State<(ViewSource, raft_net::NodeHandle)>) -> Response {
-    json(&Status::with_alerts(&view(), &Alerts::received(&handle)))
+async fn status(
+    State((view, handle, currency)): State<(ViewSource, raft_net::NodeHandle, Currency)>,
+) -> Response {
+    let is_current = currency.follows_a_leader() && currency.is_current().await;
+    let mut view = view();
+    // A leader counts once this manager has its metadata. Before that, a cluster would look empty and healthy.
+    if let Some(root) = view.root.as_mut().filter(|_| !is_current) {
+        root.leader = None;
+    }
+    json(&Status::with_alerts(&view, &reports::all(&handle)))
 }
 
 fn json(page: &impl serde::Serialize) -> Response {

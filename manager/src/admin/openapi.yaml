@@ -142,7 +142,7 @@ paths:
                     type: array
                     items: {type: string}
                     description: The worst first. Empty if the cluster is healthy
-                  notices: {type: array, items: {type: string}}
+                  notices: {type: array, items: {type: string}, description: What needs attention although no work has stopped}
                   manager: {type: integer, description: The manager that responds}
                   leader: {type: [integer, 'null']}
                   managers_up: {type: array, items: {type: integer}}
@@ -180,6 +180,7 @@ paths:
                     feature_level: {type: integer}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/NotCurrent'}
   /v1/topics:
     get:
       operationId: listTopics
@@ -214,6 +215,7 @@ paths:
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/NotCurrent'}
   /v1/partitions:
     get:
       operationId: listPartitions
@@ -239,6 +241,7 @@ paths:
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/NotCurrent'}
   /v1/topics/{topic}/partitions/{partition}:
     parameters: [{$ref: '#/components/parameters/topic'}, {$ref: '#/components/parameters/partition'}]
     get:
@@ -292,6 +295,7 @@ paths:
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
+        '503': {$ref: '#/components/responses/NotCurrent'}
   /v1/events:
     get:
       operationId: listEvents
@@ -323,7 +327,7 @@ paths:
     get:
       operationId: listGroups
       summary: Relays a broker's `GET /groups`. 404 without `--broker-http`, and 502 if no broker responds
-      x-access: reader
+      x-access: reader; shows the groups and topics that a user may `describe`
       responses:
         '200':
           description: OK
@@ -384,6 +388,7 @@ paths:
                     description: Why nothing moves, or not all that should
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/NotCurrent'}
   /v1/brokers/{id}/draining:
     parameters: [{$ref: '#/components/parameters/id'}]
     put:
@@ -778,6 +783,9 @@ components:
     Conflict: {description: The change is refused, content: {text/plain: {schema: {type: string}}}}
     Misdirected: {description: Ask another manager, content: {text/plain: {schema: {type: string}}}}
     NoBroker: {description: No broker responds, content: {text/plain: {schema: {type: string}}}}
+    NotCurrent:
+      description: No leading manager confirms that this one has the present metadata
+      content: {text/plain: {schema: {type: string}}}
     Unavailable:
       description: The managers cannot decide now. A change may still take effect
       content: {text/plain: {schema: {type: string}}}
@@ -791,7 +799,7 @@ components:
         away_seconds: {type: [integer, 'null']}
         partitions: {type: integer, description: The partitions that it should hold}
         leads: {type: integer}
-        may_stop: {type: boolean, description: Whether every partition keeps a majority in sync without it}
+        may_stop: {type: boolean, description: 'Whether every partition keeps a majority in sync without it, and it can rejoin'}
     Partition:
       type: object
       required: [topic, partition, leader, replicas, in_sync, is_stopped]

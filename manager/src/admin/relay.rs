@@ -55,6 +55,17 @@ impl Brokers {
         Self { addresses: addresses.into(), client, is_node, is_open, first: Arc::default() }
     }
 
+    /// `target` with the user whose ACLs the broker applies.
+    fn on_behalf_of(&self, principal: Principal, from: SocketAddr, target: &str) -> String {
+        let user = match principal {
+            // Also without a user: this manager may not know yet that clients must log in.
+            Principal::Anyone if self.is_node => None,
+            Principal::User(user) if self.is_node => Some(user.as_str().to_owned()),
+            _ => return target.to_owned(),
+        };
+        Caller { user, from: from.ip() }.add_to(target)
+    }
+
     /// The response of the first broker that answers. A change goes to a second broker only if the first has not got it.
     async fn send(
         &self,
@@ -110,9 +121,13 @@ impl Brokers {
     }
 }
 
-/// Serves `GET /v1/groups`, with all groups for anyone who may see the cluster.
-pub(super) async fn groups(State(brokers): State<Brokers>) -> Response {
-    match brokers.send(&Method::GET, "/groups", Bytes::new()).await {
+/// Serves `GET /v1/groups`, also where the console shows no data.
+pub(super) async fn groups(
+    State(brokers): State<Brokers>,
+    Extension(principal): Extension<Principal>,
+    Extension(from): Extension<SocketAddr>,
+) -> Response {
+    match brokers.send(&Method::GET, &brokers.on_behalf_of(principal, from, "/groups"), Bytes::new()).await {
         Ok(response) if response.status != StatusCode::OK => {
             (StatusCode::BAD_GATEWAY, response.body).into_response()
         }
@@ -142,18 +157,11 @@ pub(super) async fn data(
     };
     let target =
         uri.path_and_query().and_then(|target| target.as_str().strip_prefix("/v1/data")).unwrap_or("/");
-    let user = match principal {
-        Principal::Anyone if !brokers.is_open => {
-            let why = "this console shows data only to users who log in: turn access on, or start the manager with --console-data\n";
-            return (StatusCode::FORBIDDEN, why).into_response();
-        }
-        Principal::Anyone => Some(None),
-        Principal::User(user) => Some(Some(user.as_str().to_owned())),
-        Principal::Admin => None,
-    };
-    // Also without a user: this manager may not know yet that clients must log in.
-    let caller = user.filter(|_| brokers.is_node).map(|user| Caller { user, from: from.ip() });
-    let target = caller.map_or_else(|| target.to_owned(), |caller| caller.add_to(target));
+    if principal == Principal::Anyone && !brokers.is_open {
+        let why = "this console shows data only to users who log in: turn access on, or start the manager with --console-data\n";
+        return (StatusCode::FORBIDDEN, why).into_response();
+    }
+    let target = brokers.on_behalf_of(principal, from, target);
     brokers.send(&method, &target, body).await.map(passed_on).into_response()
 }
 

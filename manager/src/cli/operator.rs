@@ -41,6 +41,19 @@ fn read(managers: &Managers) -> anyhow::Result<(Status, Managers)> {
     first
 }
 
+/// Like [`read`], for lists. A manager without a leader would make them from metadata that is empty or out of date.
+fn read_current(managers: &Managers) -> anyhow::Result<(Status, Managers)> {
+    let (status, manager) = read(managers)?;
+    if status.leader.is_none() {
+        anyhow::bail!(
+            "manager {} does not know the present state of the cluster: {}. See flotilla cluster status",
+            status.manager,
+            status.problems.first().map_or("no leader is known", String::as_str)
+        );
+    }
+    Ok((status, manager))
+}
+
 /// Prints a result. The reader may have enough, as in `flotilla cluster partitions | head`.
 fn print(json: bool, result: &impl Serialize, text: &impl Display) -> anyhow::Result<()> {
     match json {
@@ -62,7 +75,7 @@ pub(crate) fn status(managers: &Managers, json: bool) -> anyhow::Result<ExitCode
 
 /// Lists the partitions without a leader or with too few copies.
 pub(crate) fn problems(managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
-    let partitions = read(managers)?.0.partitions;
+    let partitions = read_current(managers)?.0.partitions;
     let text = match &partitions[..] {
         [] => "Every partition has a leader and all its copies.\n".to_owned(),
         bad => Partitions(bad).to_string(),
@@ -73,7 +86,7 @@ pub(crate) fn problems(managers: &Managers, json: bool) -> anyhow::Result<ExitCo
 
 /// Lists all partitions.
 pub(crate) fn partitions(managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
-    let (_, managers) = read(managers)?;
+    let (_, managers) = read_current(managers)?;
     let mut partitions: Vec<PartitionStatus> = Vec::new();
     let mut after = String::new();
     loop {
@@ -89,13 +102,13 @@ pub(crate) fn partitions(managers: &Managers, json: bool) -> anyhow::Result<Exit
 }
 
 pub(crate) fn brokers(managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
-    let brokers: Vec<BrokerDetails> = get(&read(managers)?.1, "/v1/brokers")?;
+    let brokers: Vec<BrokerDetails> = get(&read_current(managers)?.1, "/v1/brokers")?;
     print(json, &brokers, &Brokers(&brokers))?;
     Ok(ExitCode::SUCCESS)
 }
 
 pub(crate) fn rebalance(managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
-    let preview: Preview = get(&read(managers)?.1, "/v1/rebalance")?;
+    let preview: Preview = get(&read_current(managers)?.1, "/v1/rebalance")?;
     print(json, &preview, &preview)?;
     Ok(ExitCode::SUCCESS)
 }

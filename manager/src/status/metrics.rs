@@ -9,9 +9,9 @@ use flotilla_ops::metrics::{MetricsText, add_node, load};
 use raft_net::NodeHandle;
 
 use super::view::{ClusterView, ViewSource};
-use crate::status::ClusterCounts;
+use super::{ClusterCounts, Status, notices, reports};
 
-pub(super) fn add_cluster(page: &mut MetricsText, view: &ClusterView) {
+fn add_cluster(page: &mut MetricsText, view: &ClusterView, handle: &NodeHandle) {
     if !view.root.is_some_and(|root| root.serving) {
         return;
     }
@@ -40,6 +40,22 @@ pub(super) fn add_cluster(page: &mut MetricsText, view: &ClusterView) {
     page.gauge("flotilla_cluster_brokers_away", "Registered brokers that are away.", counts.brokers_away);
     page.gauge("flotilla_cluster_managers", "Managers.", counts.managers);
     page.gauge("flotilla_cluster_managers_away", "Managers that are away.", counts.managers_away);
+    page.gauge(
+        "flotilla_cluster_topics_with_one_replica",
+        "Topics with a partition that has one replica, although there are more brokers.",
+        notices::topics_with_only(1, &view.metadata).count() as u64,
+    );
+    let Status { problems, notices, .. } = Status::with_alerts(view, &reports::all(handle));
+    page.gauge(
+        "flotilla_cluster_problems",
+        "Problems that `flotilla cluster status` lists.",
+        problems.len() as u64,
+    );
+    page.gauge(
+        "flotilla_cluster_notices",
+        "Notices that `flotilla cluster status` lists.",
+        notices.len() as u64,
+    );
     page.limits(view.metadata.usage().iter().map(|usage| (usage.name, usage.used, usage.max)));
 }
 
@@ -51,7 +67,7 @@ pub(crate) fn routes(handle: NodeHandle, view: ViewSource) -> Router {
         let mut page = MetricsText::default();
         page.healthy(view.health().is_ok());
         add_node(&mut page, &handle, load.as_ref());
-        add_cluster(&mut page, &view);
+        add_cluster(&mut page, &view, &handle);
         page
     };
     readable(Router::new().route("/metrics", get(metrics)))

@@ -1,7 +1,7 @@
 //! Whether the cluster is healthy, why not, and what to do: `flotilla cluster status`.
 //!
 //! Any manager can tell. It sees itself which brokers are away, and the leaders of the partitions tell all nodes which
-//! copies are behind. [`Status::of`] computes the page from [`ClusterView`], without I/O. Brokers add what only they know
+//! copies are behind. [`Status::of`] computes the page from [`ClusterView`], without I/O. Nodes add what only they know
 //! as [`Alerts`].
 
 mod counts;
@@ -11,6 +11,7 @@ mod notices;
 pub mod preview;
 mod problems;
 pub mod reassignments;
+pub(crate) mod reports;
 mod text;
 pub mod view;
 
@@ -69,7 +70,7 @@ pub struct BrokerStatus {
     pub partitions: u64,
     /// How many partitions it leads.
     pub leads: u64,
-    /// Whether every partition keeps a majority of good copies if this broker stops now.
+    /// Whether every partition keeps a majority of good copies if this broker stops now, and it can rejoin.
     pub may_stop: bool,
 }
 
@@ -94,6 +95,18 @@ pub struct PartitionStatus {
 fn is_there(view: &ClusterView, broker: BrokerId) -> bool {
     let is_away = view.restore.as_ref().is_some_and(|restore| restore.away.contains_key(&broker.as_u64()));
     view.live.contains(&broker) && !is_away
+}
+
+/// The alerts of this manager and of the nodes that are connected to it, each with a name such as "broker 1".
+fn reporting<'a>(
+    view: &'a ClusterView,
+    alerts: &'a BTreeMap<NodeId, Alerts>,
+) -> impl Iterator<Item = (String, &'a Alerts)> {
+    let connected = alerts.iter().filter(|(node, _)| **node == view.manager || view.live.contains(node));
+    connected.map(|(node, alerts)| {
+        let role = if view.managers.contains(*node) { "manager" } else { "broker" };
+        (format!("{role} {node}"), alerts)
+    })
 }
 
 /// The brokers of [`is_there`], looked up once for all partitions.
@@ -195,7 +208,7 @@ impl Status {
         Self::with_alerts(view, &BTreeMap::new())
     }
 
-    /// The status, as one manager sees it with the alerts of the brokers.
+    /// The status, as one manager sees it with the alerts of the nodes.
     pub fn with_alerts(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -> Self {
         let (metadata, there): (&Metadata, _) = (&view.metadata, there(view));
         let partitions: Vec<(&Topic, u32, Copies<'_>)> = metadata
@@ -213,10 +226,13 @@ impl Status {
         // One without a leader has no majority to lose. But it may lack a leader only for a moment.
         let (needs_draining, needs_any) =
             (needy().next().is_some(), needy().any(|copies| copies.leader.is_some()));
+        // Open connections outlive a certificate, but a broker that restarts needs new ones.
+        let cannot_rejoin = reporting(view, alerts).any(|(_, alerts)| alerts.has_expired_certificate);
         let brokers = metadata.brokers().map(|broker| {
             let mut tally = tallies.remove(&broker.id()).unwrap_or_default();
-            tally.is_needed |=
-                needs_any || (is_copying || needs_draining) && broker.state == BrokerState::Draining;
+            tally.is_needed |= needs_any
+                || cannot_rejoin
+                || (is_copying || needs_draining) && broker.state == BrokerState::Draining;
             broker_status(view, broker, tally)
         });
         let brokers: Vec<BrokerStatus> = brokers.collect();

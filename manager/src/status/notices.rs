@@ -4,46 +4,76 @@ use std::collections::BTreeMap;
 
 use manager_metadata::alerts::Alerts;
 use manager_metadata::usage::Usage;
-use manager_metadata::{BrokerId, Metadata};
+use manager_metadata::{BrokerState, Metadata, Topic};
+use raft_core::NodeId;
 
+use super::reporting;
 use super::view::ClusterView;
 
-/// How many topics a notice names.
-const MAX_NAMED: usize = 100;
+/// How many held topics a notice names.
+const MAX_HELD: usize = 100;
+/// How many topics with too few replicas it names. Each needs the same command, so the rest can wait.
+const MAX_FRAGILE: usize = 20;
 
-pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -> Vec<String> {
-    let mut notices = held_topics(&view.metadata);
-    notices.extend(disputed_configs(&view.metadata));
-    notices
-        .extend(view.metadata.usage().iter().filter_map(Usage::notice).map(|it| format!("the cluster {it}")));
-    for (broker, alerts) in alerts.iter().filter(|(broker, _)| view.live.contains(broker)) {
-        notices.extend(alerts.notices.iter().map(|notice| format!("broker {broker} {notice}")));
+pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<NodeId, Alerts>) -> Vec<String> {
+    let metadata = &*view.metadata;
+    let mut notices: Vec<String> = held_topics(metadata).into_iter().collect();
+    notices.extend(disputed_configs(metadata));
+    notices.extend(too_few_replicas(metadata));
+    notices.extend(metadata.usage().iter().filter_map(Usage::notice).map(|it| format!("the cluster {it}")));
+    for (node, alerts) in reporting(view, alerts) {
+        notices.extend(alerts.notices.iter().map(|notice| format!("{node} {notice}")));
     }
     notices
 }
 
-fn held_topics(metadata: &Metadata) -> Vec<String> {
-    let mut held = metadata.topics().filter(|topic| metadata.is_held(topic.id));
-    let names: Vec<&str> = held.by_ref().take(MAX_NAMED).map(|topic| topic.name.as_str()).collect();
-    if names.is_empty() {
-        return Vec::new();
-    }
-    let others = match held.count() {
+fn held_topics(metadata: &Metadata) -> Option<String> {
+    let held = metadata.topics().map(|topic| &**topic).filter(|topic| metadata.is_held(topic.id));
+    Some(format!(
+        "these topics were `compact` before the upgrade, and still keep every record: {}. To compact one, set its \
+         policy again: flotilla topic alter NAME --config cleanup.policy=compact (or compact,delete, if it has that)",
+        names(held, MAX_HELD)?
+    ))
+}
+
+fn brokers_in_service(metadata: &Metadata) -> usize {
+    metadata.brokers().filter(|broker| broker.state == BrokerState::InService).count()
+}
+
+/// The topics whose weakest partition has this many replicas, although the cluster has brokers for more.
+pub(super) fn topics_with_only(replicas: usize, metadata: &Metadata) -> impl Iterator<Item = &Topic> {
+    let has_room = brokers_in_service(metadata) > replicas;
+    let fewest = |topic: &Topic| topic.partitions.iter().map(|it| it.replicas.as_slice().len()).min();
+    metadata.topics().map(|topic| &**topic).filter(move |topic| has_room && fewest(topic) == Some(replicas))
+}
+
+fn too_few_replicas(metadata: &Metadata) -> impl Iterator<Item = String> {
+    let wanted = brokers_in_service(metadata).min(3);
+    let risks = [
+        (1, "one replica, so one lost disk loses their records"),
+        (2, "two replicas, so they stop if either is away"),
+    ];
+    risks.into_iter().filter_map(move |(replicas, risk)| {
+        let names = names(topics_with_only(replicas, metadata), MAX_FRAGILE)?;
+        Some(format!("these topics have {risk}: {names}. To add replicas: flotilla topic alter NAME --replicas {wanted}"))
+    })
+}
+
+/// Names the first topics, and counts the others. `None` if there is none.
+fn names<'a>(mut topics: impl Iterator<Item = &'a Topic>, most: usize) -> Option<String> {
+    let names: Vec<&str> = topics.by_ref().take(most).map(|topic| topic.name.as_str()).collect();
+    let others = match topics.count() {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    vec![format!(
-        "these topics were `compact` before the upgrade, and still keep every record: {}{others}. To compact one, set its \
-         policy again: flotilla topic alter NAME --config cleanup.policy=compact (or compact,delete, if it has that)",
-        names.join(", ")
-    )]
+    (!names.is_empty()).then(|| names.join(", ") + &others)
 }
 
 fn disputed_configs(metadata: &Metadata) -> impl Iterator<Item = String> {
     let configs = metadata.cluster_configs();
     configs.disputed().into_iter().map(|(name, values)| {
         let values = values.iter().map(|(value, brokers)| {
-            let brokers: Vec<_> = brokers.iter().map(BrokerId::to_string).collect();
+            let brokers: Vec<_> = brokers.iter().map(NodeId::to_string).collect();
             format!("{} on broker {}", value.escape_debug(), brokers.join(" and "))
         });
         format!(

@@ -9,7 +9,7 @@ use manager_metadata::{BrokerId, BrokerState, Rack, Topic};
 use raft_core::{GroupId, NodeId};
 
 use super::view::{ClusterView, Unhealthy};
-use super::{BrokerStatus, Copies, is_there};
+use super::{BrokerStatus, Copies, is_there, reporting};
 
 pub(super) fn problems(
     view: &ClusterView,
@@ -19,7 +19,8 @@ pub(super) fn problems(
     partitions: &[(&Topic, u32, Copies<'_>)],
 ) -> Vec<String> {
     let health = view.health().err();
-    let mut problems: Vec<String> = health.iter().map(Unhealthy::to_string).collect();
+    let own = health.as_ref().map(Unhealthy::to_string);
+    let mut problems: Vec<String> = own.iter().cloned().collect();
     if matches!(health, Some(Unhealthy::NoLeader { .. })) && view.live.is_empty() {
         // It does not see the brokers either. They may be well.
         let id = view.manager;
@@ -27,6 +28,10 @@ pub(super) fn problems(
             "manager {id} is connected to no other node: ask another manager, or start the other nodes"
         ));
         return problems;
+    }
+    let mut reported = Vec::new();
+    for (node, alerts) in reporting(view, alerts) {
+        reported.extend(alerts.problems.iter().map(|problem| format!("{node} {problem}")));
     }
     let alerts = || alerts.iter().filter(|(broker, _)| view.live.contains(broker));
     // Waiting does not help these, so they come before all advice to wait.
@@ -51,9 +56,7 @@ pub(super) fn problems(
         problems.extend(alerts.offenders.iter().map(|offender| share_exhausted(*broker, offender)));
     }
     problems.extend(alerts().filter_map(|(broker, alerts)| uncleanable(*broker, alerts, partitions)));
-    for (broker, alerts) in alerts() {
-        problems.extend(alerts.problems.iter().map(|problem| format!("broker {broker} {problem}")));
-    }
+    problems.extend(reported.into_iter().filter(|problem| Some(problem) != own.as_ref()));
     problems.extend(
         view.metadata.usage().iter().filter_map(Usage::problem).map(|it| format!("the cluster {it}")),
     );

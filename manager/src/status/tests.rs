@@ -32,6 +32,39 @@ fn a_healthy_cluster_says_so_and_any_broker_may_stop() {
 }
 
 #[test]
+fn topics_with_fewer_replicas_than_the_cluster_could_give_them_are_a_notice() {
+    let notices = |brokers: u64| {
+        let mut commands: Vec<Command> = (1..=brokers).map(register).collect();
+        commands.push(create("single", 7, &[&[1]]));
+        commands.extend((brokers > 1).then(|| create("double", 8, &[&[1, 2]])));
+        let status = Status::of(&ClusterView { metadata: apply_all(&commands).into(), ..cluster_view() });
+        status.notices
+    };
+    assert_eq!(notices(1), [""; 0]);
+    assert!(
+        matches!(&notices(2)[..], [only] if only.contains(": single.") && only.ends_with("--replicas 2"))
+    );
+    let [one, two] = &notices(3)[..] else { panic!("{:?}", notices(3)) };
+    assert!(
+        one.contains("one replica") && one.contains(": single.") && one.ends_with("--replicas 3"),
+        "{one}"
+    );
+    assert!(two.contains("two replicas") && two.contains(": double."), "{two}");
+}
+
+#[test]
+fn an_expired_certificate_of_any_node_is_one_problem_and_no_broker_may_stop() {
+    let text = "has a certificate that expired".to_owned();
+    let expired = Alerts { has_expired_certificate: true, problems: vec![text.clone()], ..Alerts::default() };
+    for (id, name) in [(3, "broker 3"), (101, "manager 101"), (103, "manager 103")] {
+        let view = ClusterView { expired_certificate: (id == 101).then(|| text.clone()), ..cluster_view() };
+        let status = Status::with_alerts(&view, &[(NodeId::new(id), expired.clone())].into());
+        assert_eq!(status.problems, [format!("{name} {text}")]);
+        assert!(status.brokers.iter().all(|broker| !broker.may_stop));
+    }
+}
+
+#[test]
 fn while_a_copy_is_behind_no_other_broker_may_stop() {
     let mut view = cluster_view();
     view.behind.insert(GroupId::new(2, 1), vec![NodeId::new(3)]);

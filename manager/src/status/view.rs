@@ -30,6 +30,8 @@ pub struct ClusterView {
     pub has_new_disk: bool,
     /// Whether the disk of this manager has been busy with one write for seconds.
     pub disk_hangs: bool,
+    /// What the status says if the certificate of this manager has expired.
+    pub expired_certificate: Option<String>,
     /// The leader of each group, from the announcement with the highest term.
     pub leaders: BTreeMap<GroupId, (Term, NodeId)>,
     /// The members of each group that are behind, as its leader says.
@@ -95,6 +97,14 @@ pub enum Unhealthy {
     DiskHangs {
         /// This manager.
         id: NodeId,
+    },
+    /// The certificate of this manager has expired.
+    #[error("manager {id} {text}")]
+    CertificateExpired {
+        /// This manager.
+        id: NodeId,
+        /// When, and what to do.
+        text: String,
     },
     /// This manager has a new disk, which has no vote yet.
     #[error(
@@ -245,6 +255,7 @@ impl ClusterView {
                 .collect(),
             metadata: view.current(),
             unreadable: view.unreadable(),
+            expired_certificate: None,
             foreign: Vec::new(),
             restore: None,
         }
@@ -263,6 +274,9 @@ impl ClusterView {
         }
         if self.disk_hangs {
             return Err(Unhealthy::DiskHangs { id: self.manager });
+        }
+        if let Some(text) = self.expired_certificate.clone() {
+            return Err(Unhealthy::CertificateExpired { id: self.manager, text });
         }
         if self.without_vote.contains(&self.manager) {
             return Err(Unhealthy::NoVote { id: self.manager });

@@ -1,0 +1,54 @@
+//! What a manager tells the others about itself: whom it is connected to, and its alerts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use flotilla_ops::expiry::CertificateFindings;
+use flotilla_ops::rounds;
+use manager_metadata::alerts::Alerts;
+use manager_metadata::{FeatureLevel, ManagerClient};
+use raft_core::{GroupId, NodeId};
+use raft_net::NodeHandle;
+use serde::{Deserialize, Serialize};
+
+pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(500);
+
+/// It can also be read as the [`Alerts`] of a broker.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub(crate) connected: BTreeSet<NodeId>,
+    #[serde(flatten)]
+    alerts: Alerts,
+}
+
+/// The alerts of all nodes that have some, including this one.
+pub(crate) fn all(handle: &NodeHandle) -> BTreeMap<NodeId, Alerts> {
+    let mut all = Alerts::received(handle);
+    all.insert(handle.id(), own(handle));
+    all
+}
+
+fn own(handle: &NodeHandle) -> Alerts {
+    let CertificateFindings { problems, notices, expired } = CertificateFindings::of(handle);
+    Alerts { has_expired_certificate: expired.is_some(), ..Alerts::default().with_texts(problems, notices) }
+}
+
+/// Reports whenever this manager has alerts or no vote, as long as it is polled.
+pub(crate) async fn send(client: ManagerClient) {
+    let (handle, mut ticks) = (client.handle(), rounds::every(REPORT_EVERY));
+    loop {
+        ticks.tick().await;
+        let alerts = own(handle);
+        let has_news = alerts != Alerts::default() || !voters(handle).contains(&handle.id());
+        if has_news && client.view().current().level() >= FeatureLevel::KAFKA_PARITY {
+            let report = Report { connected: handle.live().into_iter().collect(), alerts };
+            handle.report_to_founders(serde_json::to_vec(&report).unwrap_or_default().into()).await;
+        }
+    }
+}
+
+/// The managers that have a vote.
+pub(crate) fn voters(handle: &NodeHandle) -> BTreeSet<NodeId> {
+    let root = handle.membership(GroupId::ROOT);
+    root.iter().flat_map(|root| root.voters().voters()).map(|voter| voter.node).collect()
+}
