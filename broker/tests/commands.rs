@@ -186,6 +186,57 @@ fn a_group_continues_at_its_offset_and_lags_only_by_records_that_exist() {
 }
 
 #[test]
+fn partitions_without_a_commit_count_as_lag() {
+    let shell = Shell::start();
+    shell.ok("topic create lines --partitions 3");
+    shell.ok("produce lines -p 0 a b");
+    shell.ok("produce lines -p 1 c d e");
+    assert_eq!(shell.ok("consume lines --group g --count 1").len(), 2);
+    let group = shell.json("group describe g");
+    assert_eq!((&group["lag"], group["partitions"].as_array().map(Vec::len)), (&json!(4), Some(3)));
+    assert_eq!(shell.json("group list")[0]["lag"], 4);
+    shell.warns("group describe g", "committed nothing in 1 partition,");
+}
+
+#[test]
+fn a_shorter_retention_says_what_it_means_and_what_it_deletes() {
+    let shell = Shell::start();
+    shell.warns("topic create audit -p 1 -c retention.ms=1y", "retention.ms=31536000000 means 365 days.");
+    for (days, bytes) in [(40, 100_000), (40, 100_000), (10, 100_000), (0, 10), (0, 10)] {
+        let timestamp = broker_core::record::now_ms() - days * 86_400_000;
+        let line = json!({"value": "x".repeat(bytes), "timestamp": timestamp});
+        shell.ok_with("produce audit --json-lines", line.to_string().as_bytes());
+    }
+    let deletes = |change| shell.json(&format!("topic alter audit --dry-run {change}"))["deletes"].clone();
+    let of_five = |records| json!({"records": records, "of": 5, "uncounted": 0});
+    assert_eq!(deletes("-c retention.ms=1mo"), of_five(2));
+    assert_eq!(deletes("--reset retention.ms"), of_five(3));
+    assert_eq!(deletes("-c retention.bytes=150k"), of_five(1));
+    assert_eq!(deletes("-c retention.bytes=1G"), of_five(0));
+    assert_eq!(
+        [deletes("-c retention.ms=2y"), deletes("-c cleanup.policy=compact -c retention.ms=1s")],
+        [Value::Null, Value::Null]
+    );
+    assert_eq!(shell.json("topic describe audit")["settings"], json!({"retention.ms": "31536000000"}));
+
+    for line in ["topic alter audit -c retention.ms=6M", "group alter g -c share.session.timeout.ms=1M"] {
+        let refused = shell.run(line);
+        assert!(
+            refused.status.code() == Some(2) && text(&refused.stderr).contains("write min or mo"),
+            "{line}"
+        );
+    }
+    for line in
+        ["consume audit --since 6M", "consume audit -o @6M", "group reset-offsets g --topic audit --to 6M"]
+    {
+        assert_eq!(shell.run(line).status.code(), Some(2), "{line}");
+    }
+    // Without a terminal, nothing is asked.
+    shell.warns("topic alter audit -c retention.ms=1mo", "deletes up to 2 of 5 records.");
+    assert_eq!(shell.json("topic describe audit")["settings"], json!({"retention.ms": "2592000000"}));
+}
+
+#[test]
 fn a_negative_committed_offset_is_no_position() {
     let shell = Shell::start();
     shell.ok("topic create lines --partitions 1");
@@ -202,9 +253,10 @@ fn a_negative_committed_offset_is_no_position() {
         let response = client(&shell.0.kafka(1)).call(&request, 7).expect("a response");
         assert_eq!(response.topics[0].partitions[0].error_code, 0);
         let group = shell.json("group describe g");
-        let expected = json!([{"topic": "lines", "partition": 0, "committed": null, "end": 2, "lag": null, "member": null,
+        let expected = json!([{"topic": "lines", "partition": 0, "committed": null, "end": 2, "lag": 2, "member": null,
             "members": [], "records": null}]);
-        assert_eq!((&group["lag"], &group["partitions"]), (&json!(0), &expected));
+        assert_eq!((&group["lag"], &group["partitions"]), (&json!(2), &expected));
+        assert_eq!(shell.json("group list")[0]["lag"], 2);
         assert_eq!(shell.ok("consume lines --group g"), "a\nb\n");
     }
 }

@@ -153,6 +153,7 @@ impl Broker {
         );
         let tasks = BackgroundTasks::default();
         tasks.spawn("reconciler", reconciler.run());
+        tasks.spawn("open transactions", crate::replicas::transaction_metrics::watch(registry.clone()));
         tasks.spawn("calls of brokers", backend.clone().serve_calls());
         tasks.spawn("retention", retention::run(client.clone(), registry));
         tasks.spawn("share-partitions", backend.clone().keep_share_partitions());
@@ -161,11 +162,16 @@ impl Broker {
         tasks.spawn("membership changes", members::run(client.clone()));
         tasks.spawn("reassignments", reassignments::complete(client.clone()));
         tasks.spawn("leader balance", balance::run(client.clone()));
+        tasks.spawn("uncommitted groups", gateway.clone().watch_uncommitted());
         tasks.spawn(
             "alerts",
             health::send_alerts(backend.clone(), port.clone(), cleaner.clone(), gateway, capacity),
         );
         tasks.spawn("network configs", port.clone().follow_configs(client.view().clone()));
+        tasks.spawn(
+            "unlisted managers",
+            flotilla_ops::unlisted::warn_of_unlisted_managers(client.handle().clone()),
+        );
         tasks.spawn("deleted users", port.revoke_deleted_users(client.view().clone()));
         tasks.spawn("remote leaders", remote_leaders::run(backend.clone(), peers));
         tasks.spawn("registered disks", manager_metadata::join::prefer_registered_disks(client.clone()));

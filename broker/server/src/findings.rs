@@ -1,6 +1,7 @@
 //! Collects what the parts of a broker have to say in the status: their problems, and how much of their limits they use.
 
 use broker_kafka::Port;
+use flotilla_ops::expiry::CertificateFindings;
 use manager_metadata::usage::Usage;
 
 use crate::backend::ClusterBackend;
@@ -33,6 +34,11 @@ impl Findings {
         port.add_refusals(&mut findings.problems, &mut findings.notices);
         findings.problems.extend(cleaner.problems());
         findings.usage.extend(backend.group_usage());
+        let certificates = CertificateFindings::of(backend.handle());
+        findings.problems.extend(certificates.problems);
+        findings.notices.extend(certificates.notices);
+        findings.notices.extend(backend.registry().stalls.notice(&backend.metadata()));
+        findings.notices.extend(gateway.uncommitted.notice());
         findings.problems.extend(findings.usage.iter().filter_map(Usage::problem));
         findings.notices.extend(findings.usage.iter().filter_map(Usage::notice));
         findings

@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use broker_kafka::Port;
+use flotilla_ops::expiry::CertificateFindings;
 use flotilla_ops::http::guard;
 use flotilla_ops::metrics::{self, MetricsText};
 use flotilla_ops::ready::has_caught_up;
@@ -47,6 +48,8 @@ enum Unhealthy {
     Silent,
     #[error("{0}")]
     Refused(RegisterBrokerRefused),
+    #[error("this broker {0}")]
+    CertificateExpired(String),
     #[error("the disk of this broker has been busy with one write for too long: check the disk")]
     DiskStalled,
     #[error(
@@ -100,8 +103,9 @@ pub(super) async fn send_alerts(
         });
         let Findings { problems, mut notices, .. } = Findings::gather(&backend, &port, &cleaner, &gateway);
         notices.extend(flotilla_ops::memory::resident().and_then(|bytes| capacity.notice(bytes)));
-        let alerts =
+        let mut alerts =
             Alerts::new(port.offenders(), stopped, cleaner.uncleanable()).with_texts(problems, notices);
+        alerts.has_expired_certificate = CertificateFindings::of(backend.handle()).expired.is_some();
         let is_empty = alerts == Alerts::default();
         if !(is_empty && was_empty) && backend.metadata().level() >= FeatureLevel::KAFKA_PARITY {
             backend.handle().report_to_founders(alerts.encode()).await;
@@ -182,6 +186,9 @@ impl Monitor {
     fn health(&self, load: Option<&Load>) -> Result<(), Unhealthy> {
         if let Some(refused) = &*self.refused.borrow() {
             return Err(Unhealthy::Refused(refused.clone()));
+        }
+        if let Some(text) = CertificateFindings::of(self.backend.handle()).expired {
+            return Err(Unhealthy::CertificateExpired(text));
         }
         let load = load.ok_or(Unhealthy::Silent)?;
         check_disk(load)?;

@@ -6,7 +6,7 @@
 //! - `broker` starts and stops everything, `capacity` divides its memory, and `health` serves the probes and the metrics.
 //! - `backend` serves requests: it implements the traits of [`broker_core::service`].
 //! - `replicas` works in the background: it opens, moves, trims and removes replicas.
-//! - `http` is the queue over HTTP. It shares [`group_view`] with the command line.
+//! - `http` is the queue over HTTP. It shares [`group_view`] and [`shorter_retention`] with the command line.
 #![forbid(unsafe_code)]
 
 mod backend;
@@ -21,6 +21,7 @@ mod http;
 mod join;
 mod leaders;
 mod replicas;
+pub mod shorter_retention;
 #[cfg(test)]
 mod testing;
 

@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use broker_core::record::Isolation;
 use flotilla_ops::note;
 use flotilla_ops::process::StopSignals;
 
@@ -16,6 +17,7 @@ use super::connect::{PATIENCE, find_topic};
 use super::failure::Failure;
 use super::format::write_json;
 use super::group::{Member, Standing};
+use super::held_back::{HeldBack, StallWatch};
 use super::start::Range;
 use crate::client::consumer::{Consumer, Fetched};
 use crate::client::topic::IfAbsent;
@@ -65,6 +67,7 @@ fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result
     }
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut consumer = Consumer::new(topic, positions, PATIENCE).with_isolation(args.isolation);
+    let (is_committed, mut stalls) = (args.isolation == Isolation::ReadCommitted, StallWatch::new());
     while !is_stopping.load(Relaxed) {
         for (partition, end) in &ends {
             if consumer.positions().get(partition).is_some_and(|position| position >= end) {
@@ -73,6 +76,9 @@ fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result
         }
         if left == 0 || !is_follower && consumer.positions().is_empty() {
             break;
+        }
+        if is_follower && is_committed {
+            stalls.look(consumer.topic(), &args.at);
         }
         for fetched in consumer.poll()? {
             let batch = match fetched {
@@ -114,7 +120,11 @@ fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result
             share.keep(&mut consumer)?;
         }
     }
-    share.map_or(Ok(()), Share::leave)
+    share.map_or(Ok(()), Share::leave)?;
+    if is_committed && !is_follower && left > 0 && !is_stopping.load(Relaxed) {
+        HeldBack::of(consumer.topic()).tell(&args.topic, &args.at);
+    }
+    Ok(())
 }
 
 /// Leaves the group without a commit, because the last records may not have reached the reader.

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
+use broker_core::record::Isolation::{ReadCommitted, ReadUncommitted};
 use broker_core::service::COMPACTION_TAG;
 use flotilla_ops::input::units::show_size;
 use flotilla_ops::note;
 use flotilla_ops::table::Table;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -21,12 +23,11 @@ use super::compaction::{self, Compaction};
 use super::connect::{check_topic_name, connect};
 use super::failure::Failure;
 use super::group::{Cluster, EARLIEST, LATEST};
+use super::held_back::HeldBack;
 use super::metadata::{METADATA, metadata, metadata_request, topic_name};
-use super::topic::{configs, refusal};
+use super::topic::{CHOSEN_FOR_TOPIC, configs, refusal};
 use crate::client::{Client, ClientError};
 
-/// Kafka's number for a config that was chosen for a topic.
-const CHOSEN_FOR_TOPIC: i8 = 1;
 /// How long each broker may take to report on its replicas.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -43,7 +44,7 @@ pub(super) fn run(name: &str, all: bool, at: &Bootstrap, out: &mut impl Write) -
     // A broker that is cut off from most others closes the connection after that answer.
     let settings = settings(name, all, &mut connect(at)?)?;
     let mut reports = Reports::collect(name, &topic, &brokers, at);
-    reports.measure(name, &topic, at);
+    reports.measure(name, at);
     let live = brokers.iter().map(|broker| broker.node_id.0).collect();
     let mut partitions: Vec<Described> =
         topic.partitions.iter().map(|partition| Described::of(partition, &live, &reports)).collect();
@@ -90,6 +91,7 @@ pub(super) fn run(name: &str, all: bool, at: &Bootstrap, out: &mut impl Write) -
         ]);
     }
     write!(out, "{table}")?;
+    HeldBack::between(&reports.last_stable, &reports.ends).tell(name, at);
     if !reports.compaction.is_empty() {
         write!(out, "\n{}", compaction::table(reports.compaction.into_iter()))?;
     }
@@ -118,10 +120,12 @@ struct Described {
     away: Vec<i32>,
     /// Brokers that report their own replica as damaged.
     damaged: Vec<i32>,
-    /// The log start offset. This and the next two are null if the leader does not tell them.
+    /// The log start offset. This and the next three are null if the leader does not tell them.
     start: Option<i64>,
     /// The offset after the last record.
     end: Option<i64>,
+    /// The first offset of its oldest open transaction, at which `read_committed` consumers wait, or else its end.
+    last_stable: Option<i64>,
     /// The size of the leader's log. Only a user who may describe the cluster sees it.
     bytes: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -153,6 +157,11 @@ impl Described {
             damaged,
             start: reports.starts.get(&index).copied(),
             end: reports.ends.get(&index).copied(),
+            last_stable: reports
+                .last_stable
+                .get(&index)
+                .zip(reports.ends.get(&index))
+                .map(|(it, end)| *it.min(end)),
             bytes: reports.bytes.get(&(index, partition.leader_id.0)).copied(),
             compaction: reports.compaction.get(&index).copied(),
         }
@@ -169,6 +178,7 @@ struct Reports {
     bytes: BTreeMap<(i32, i32), u64>,
     starts: BTreeMap<i32, i64>,
     ends: BTreeMap<i32, i64>,
+    last_stable: BTreeMap<i32, i64>,
 }
 
 impl Reports {
@@ -211,16 +221,14 @@ impl Reports {
     }
 
     /// Asks the leaders for their offsets. The description is most needed when some do not answer.
-    fn measure(&mut self, name: &str, topic: &MetadataResponseTopic, at: &Bootstrap) {
-        let led = topic.partitions.iter().filter(|partition| partition.leader_id.0 >= 0);
-        let places = led.map(|partition| (name.to_owned(), partition.partition_index)).collect();
+    fn measure(&mut self, name: &str, at: &Bootstrap) {
         let Ok(cluster) = Cluster::connect(at) else { return };
-        for (which, offsets) in [(EARLIEST, &mut self.starts), (LATEST, &mut self.ends)] {
-            let answers = cluster.ask_leaders(&places, which).into_iter().flatten();
-            offsets.extend(
-                answers.filter(|(_, it)| it.error_code == 0).map(|((_, number), it)| (number, it.offset)),
-            );
-        }
+        let ask = |which, isolation| {
+            cluster.known_offsets(name, &ListOffsetsPartition::default().with_timestamp(which), isolation)
+        };
+        self.starts = ask(EARLIEST, ReadUncommitted);
+        self.ends = ask(LATEST, ReadUncommitted);
+        self.last_stable = ask(LATEST, ReadCommitted);
     }
 }
 
@@ -253,7 +261,7 @@ mod tests {
         };
         let expected = json!({"partition": 4, "leader": 1, "epoch": 7, "replicas": [1, 2, 3, 4, 5],
                               "in-sync": [1], "behind": [4], "away": [2, 5], "damaged": [3],
-                              "start": null, "end": null, "bytes": null});
+                              "start": null, "end": null, "last-stable": null, "bytes": null});
         assert_eq!(described(&[(4, 3), (5, 1)]), expected);
         assert_eq!(described(&[])["in-sync"], json!([1, 3]));
     }

@@ -17,6 +17,7 @@ mod dump;
 mod failure;
 mod format;
 mod group;
+mod held_back;
 mod lines;
 mod metadata;
 mod password;
@@ -29,6 +30,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 mod topic;
+mod topic_configs;
 mod transaction;
 mod user;
 mod verify;

@@ -1,6 +1,5 @@
 //! `flotilla topic`: creates, alters, lists, describes and deletes topics, through the same requests as any Kafka client.
 
-use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 
 use flotilla_ops::note;
@@ -11,36 +10,33 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
-    IncrementalAlterConfigsRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 use manager_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use serde_json::json;
 
 use super::args::{Bootstrap, TopicCommand};
-use super::confirm::confirmed;
+use super::confirm::{confirmed, say_in_words};
 use super::connect::{TIMEOUT, connect, reason};
 use super::failure::Failure;
 use super::metadata::{metadata, name_of, topic_name};
+use super::topic_configs::Alteration;
 use super::{consume, describe, produce, replication};
 use crate::client::{Client, ClientError};
 
 /// Kafka's number for settings of a topic, as opposed to those of a broker.
-const TOPIC_RESOURCE: i8 = 2;
-/// Kafka's number for a change that chooses a value.
-const SET: i8 = 0;
-/// Kafka's number for a change that goes back to the default.
-const RESET: i8 = 1;
+pub(super) const TOPIC_RESOURCE: i8 = 2;
+/// Kafka's number for a config that was chosen for a topic.
+pub(super) const CHOSEN_FOR_TOPIC: i8 = 1;
 
 /// Runs one of the commands of `flotilla topic`.
 pub(super) fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), Failure> {
     match command {
         TopicCommand::Create { name, partitions, replicas, config, at } => {
-            let configs = config.into_iter().map(|(name, value)| {
+            let configs = config.iter().cloned().map(|(name, value)| {
                 let (name, value) = (StrBytes::from_string(name), StrBytes::from_string(value));
                 CreatableTopicConfig::default().with_name(name).with_value(Some(value))
             });
@@ -49,7 +45,9 @@ pub(super) fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), Fai
                 .with_num_partitions(partitions.map_or(-1, |n| i32::try_from(n).unwrap_or(i32::MAX)))
                 .with_replication_factor(replicas.map_or(-1, |n| i16::try_from(n).unwrap_or(i16::MAX)))
                 .with_configs(configs.collect());
-            create(&name, topic, &at, out)
+            create(&name, topic, &at, out)?;
+            say_in_words(&config);
+            Ok(())
         }
         TopicCommand::Alter { name, partitions: Some(partitions), at, .. } => {
             grow(&name, partitions, &at, out)
@@ -57,7 +55,9 @@ pub(super) fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), Fai
         TopicCommand::Alter { name, replicas: Some(replicas), at, .. } => {
             replication::set_factor(&name, replicas.into(), &at, out)
         }
-        TopicCommand::Alter { name, config, reset, at, .. } => alter(&name, &config, &reset, &at, out),
+        TopicCommand::Alter { name, config, reset, dry_run, yes, at, .. } => {
+            Alteration { name: &name, config: &config, reset: &reset, dry_run, yes, at: &at }.run(out)
+        }
         TopicCommand::List { internal, at } => list(internal, &at, out),
         TopicCommand::Describe { name, all, at } => describe::run(&name, all, &at, out),
         TopicCommand::Produce(args) => produce::run(args, out),
@@ -174,46 +174,6 @@ fn grow(name: &str, partitions: u32, at: &Bootstrap, out: &mut impl Write) -> Re
     Ok(())
 }
 
-/// Changes settings: all of them or, if the cluster refuses one, none.
-fn alter(
-    name: &str,
-    config: &[(String, String)],
-    reset: &[String],
-    at: &Bootstrap,
-    out: &mut impl Write,
-) -> Result<(), Failure> {
-    let change = |name: &str, operation, value: Option<&String>| {
-        AlterableConfig::default()
-            .with_name(StrBytes::from_string(name.to_owned()))
-            .with_config_operation(operation)
-            .with_value(value.cloned().map(StrBytes::from_string))
-    };
-    let chosen = config.iter().map(|(name, value)| change(name, SET, Some(value)));
-    let changes = chosen.chain(reset.iter().map(|name| change(name, RESET, None)));
-    let topic = AlterConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(StrBytes::from_string(name.to_owned()))
-        .with_configs(changes.collect());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![topic]);
-    let response = connect(at)?.call(&request, 1)?;
-    let Some(result) = response.responses.first() else {
-        return Err(Failure::new("the broker's response does not mention the topic"));
-    };
-    let message = result.error_message.as_deref();
-    if let Some(failure) = refusal(&format!("cannot alter topic '{name}'"), result.error_code, message) {
-        return Err(failure);
-    }
-    if at.json {
-        let chosen: BTreeMap<_, _> = config.iter().cloned().collect();
-        writeln!(out, "{}", json!({"topic": name, "chosen": chosen, "reset": reset}))?;
-    } else {
-        let chosen = config.iter().map(|(name, value)| format!("{name}={value}"));
-        let all: Vec<_> = chosen.chain(reset.iter().map(|name| format!("{name} has its default"))).collect();
-        writeln!(out, "altered topic {name}: {}", all.join(", "))?;
-    }
-    Ok(())
-}
-
 /// All configs of a topic. Empty if the user may not see them.
 pub(super) fn configs(
     name: &str,
@@ -223,7 +183,8 @@ pub(super) fn configs(
         .with_resource_type(TOPIC_RESOURCE)
         .with_resource_name(StrBytes::from_string(name.to_owned()))
         .with_configuration_keys(None);
-    let response = client.call(&DescribeConfigsRequest::default().with_resources(vec![topic]), 4)?;
+    let request = DescribeConfigsRequest::default().with_resources(vec![topic]).with_include_synonyms(true);
+    let response = client.call(&request, 4)?;
     Ok(response.results.into_iter().flat_map(|result| result.configs).collect())
 }
 

@@ -23,6 +23,7 @@ mod compaction;
 mod configs;
 mod disk;
 pub mod group;
+mod kept;
 mod partition;
 mod partitions;
 mod placement;
@@ -39,6 +40,7 @@ pub use catalog::{BrokerAddress, Catalog, ClusterInfo, PartitionInfo, TopicInfo}
 pub use compaction::{COMPACTION_TAG, CompactionStatus};
 pub use configs::{BrokerSettings, ConfigTarget, Configs, Listener, TopicConfigs};
 pub use disk::DataDir;
+pub use kept::{KEEP_BYTES_TAG, start_keeping};
 pub use partition::{CommittedRead, Leadership, PartitionError, PartitionRead, PartitionView, ReadLimit};
 pub use partitions::{
     ActiveProducer, BatchRules, OpenTransaction, Partitions, Pending, Produced, RackBrokers, TopicKey,

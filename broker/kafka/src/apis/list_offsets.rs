@@ -13,6 +13,7 @@ use std::time::Duration;
 use broker_core::record::{Isolation, LeaderEpoch, Located, Offset};
 use broker_core::search::{Search, first_batch};
 use broker_core::service::{Backend, PartitionError, PartitionView, TopicKey};
+use broker_core::service::{KEEP_BYTES_TAG, start_keeping};
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
@@ -72,9 +73,16 @@ enum Wanted {
     Newest,
     /// The first record with this timestamp or a later one, in milliseconds.
     Time(i64),
+    /// Where the log would start with this `retention.bytes`.
+    Keeping(u64),
 }
 
 impl Wanted {
+    fn from_tag(partition: &ListOffsetsPartition) -> Option<Self> {
+        let bytes = partition.unknown_tagged_fields.get(&KEEP_BYTES_TAG)?;
+        Some(Self::Keeping(u64::from_be_bytes(bytes[..].try_into().ok()?)))
+    }
+
     /// Reads the timestamp of a request, whose negative values have special meanings. `None` for a value that this
     /// version does not have.
     fn from_timestamp(timestamp: i64, version: i16) -> Option<Self> {
@@ -110,7 +118,8 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             *count += 1;
             let admission = match allowed {
                 Ok(()) if *count > SEARCHES_MAX => Err(ResponseError::InvalidRequest),
-                Ok(()) => Wanted::from_timestamp(partition.timestamp, version)
+                Ok(()) => Wanted::from_tag(partition)
+                    .or(Wanted::from_timestamp(partition.timestamp, version))
                     .ok_or(ResponseError::UnsupportedVersion),
                 Err(denied) => Err(error_code::of_denied(denied)),
             };
@@ -211,6 +220,10 @@ async fn look_up(
             let first = first_batch(search.partition, view.log_start).await?;
             let leader_epoch = first.map_or(Some(epoch), |batch| batch.leader_epoch());
             Ok(Some(Found { offset: view.log_start, timestamp_ms: None, leader_epoch }))
+        }
+        Wanted::Keeping(bytes) => {
+            let offset = start_keeping(search.partition, view, bytes);
+            Ok(Some(Found { offset, timestamp_ms: None, leader_epoch: None }))
         }
         Wanted::Time(time) => Ok(search.first_at_or_after(time).await?.filter(is_visible).map(Found::from)),
         Wanted::Newest => Ok(search.newest().await?.filter(is_visible).map(Found::from)),

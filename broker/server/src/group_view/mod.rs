@@ -4,6 +4,7 @@
 //! reads their responses. Its callers send them.
 
 pub mod configs;
+pub mod lag;
 mod members;
 pub mod share;
 

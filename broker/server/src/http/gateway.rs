@@ -75,6 +75,8 @@ pub(crate) struct Gateway {
     pub(super) bodies: Pool,
     /// The groups that this broker coordinates, as a scrape has found them.
     pub(super) scraped_groups: tokio::sync::Mutex<Option<(Instant, Arc<Scraped>)>>,
+    /// Those of them that read without committing.
+    pub(crate) uncommitted: super::uncommitted::Uncommitted,
 }
 
 /// Why an attempt failed.
@@ -214,6 +216,7 @@ impl Gateway {
             listed: limits.listed(),
             bodies: limits.bodies(),
             scraped_groups: Default::default(),
+            uncommitted: Default::default(),
         }
     }
 

@@ -29,10 +29,8 @@ use super::gateway::{Failed, Gateway, PATIENCE, persist, repeatable, unavailable
 use super::groups::OFFSET_FETCH;
 use super::offsets::{BROKERS_AT_ONCE, Positions, Seek, WITHIN, consumer, text};
 use super::query::Query;
+use crate::group_view::lag::{self, Committed};
 use crate::group_view::{Describe, GroupView, Place, share};
-
-/// The committed offsets of a group, or the start offsets of a share group, by topic.
-type Committed = BTreeMap<String, Positions>;
 
 fn check(code: i16) -> Result<(), Failed> {
     repeatable(Failed::from_code(code, None).map_or(Ok(()), Err))
@@ -66,7 +64,7 @@ impl Gateway {
         R::groups(&response).pop().unwrap_or(Ok(None)).or_else(|code| check(code).map(|()| None))
     }
 
-    /// The offsets of a group, and for a share group its records.
+    /// The committed offsets of a group. For a share group, its start offsets and its records.
     async fn group_offsets(
         &self,
         name: &str,
@@ -93,11 +91,7 @@ impl Gateway {
             let mut response = repeatable(self.call(coordinator, &request, OFFSET_FETCH, WITHIN).await)?;
             let group = response.groups.pop().unwrap_or_default();
             check(group.error_code)?;
-            committed.extend(group.topics.into_iter().map(|topic| {
-                let offsets = topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset));
-                (topic.name.to_string(), offsets.filter(|(_, offset)| *offset >= 0).collect())
-            }));
-            Ok((committed, share::Progress::new()))
+            Ok((lag::committed(&group), share::Progress::new()))
         })
         .await
     }
@@ -154,7 +148,7 @@ pub(super) async fn describe(
     let is_share = group.group_type == GroupType::Share;
     let (committed, progress) = gateway.group_offsets(&name, is_share).await?;
     let configs = gateway.shown_configs(&principal, &group).await?;
-    // The members of each partition that has a member or an offset.
+    // The members of each partition of the topics that the group reads.
     let mut owners: BTreeMap<&str, BTreeMap<i32, Vec<&str>>> = BTreeMap::new();
     for (topic, offsets) in &committed {
         owners.insert(topic, offsets.keys().map(|number| (*number, Vec::new())).collect());
@@ -170,10 +164,15 @@ pub(super) async fn describe(
         }
     }
     owners.retain(|topic, _| gateway.may(&principal, Operation::Describe, &Resource::Topic(topic)));
-    let topics: Vec<_> = owners
+    let mut topics: Vec<_> = owners
         .into_iter()
         .filter_map(|(name, owners)| Some((gateway.backend.topic(name)?, owners)))
         .collect();
+    for (topic, owners) in topics.iter_mut().filter(|_| !is_share) {
+        for number in 0..topic.partitions.len() as i32 {
+            owners.entry(number).or_default();
+        }
+    }
     let (gateway, committed, progress) = (&gateway, &committed, &progress);
     let partitions = gather::each(&topics, BROKERS_AT_ONCE, |(topic, owners)| async move {
         let numbers: Vec<i32> = owners.keys().copied().collect();
@@ -184,7 +183,7 @@ pub(super) async fn describe(
             let records = progress.get(&(topic.name.to_string(), *number)).copied().flatten();
             let (member, lag) = match is_share {
                 true => (None, records.map(|it| it.lag as i64)),
-                false => (members.last(), bounds.zip(offset).map(|(bounds, offset)| bounds.lag(*offset))),
+                false => (members.last(), bounds.map(|bounds| bounds.lag(offset.copied().unwrap_or(0)))),
             };
             json!({
                 "topic": &*topic.name, "partition": number, "member": member, "members": members, "committed": offset,

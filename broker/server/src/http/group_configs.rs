@@ -17,7 +17,7 @@ use super::error::{HttpError, json};
 use super::gateway::{Failed, Gateway, persist, persist_change, repeatable};
 use super::offsets::{WITHIN, consumer};
 use super::query::Query;
-use super::topics::{CHANGE_WITHIN, Configs};
+use super::topics::{CHANGE_WITHIN, Configs, understood};
 use crate::group_view::{GroupView, configs};
 
 impl Gateway {
@@ -91,6 +91,7 @@ pub(super) async fn alter(
     let wanted: Wanted = gateway.receive_json(&principal, request, EXAMPLE).await?;
     gateway.check(&principal, Operation::AlterConfigs, Resource::Group(&name))?;
     gateway.check_share_groups()?;
-    gateway.alter_group_configs(consumer(Some(&name))?, &wanted.configs.values()?).await?;
-    Ok(json(StatusCode::OK, &json!({"group": name})))
+    let changes = wanted.configs.values()?;
+    gateway.alter_group_configs(consumer(Some(&name))?, &changes).await?;
+    Ok(json(StatusCode::OK, &json!({"group": name, "understood": understood(&changes)})))
 }

@@ -3,7 +3,7 @@
 //! These names are protected by ACLs. So a scrape gets them on the terms of the HTTP API, and all other metrics in any case.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,14 +20,16 @@ use tokio::time::{Instant, timeout};
 use super::auth::Principal;
 use super::gateway::Gateway;
 use super::groups::Group;
+use crate::group_view::lag::TopicLag;
 
-/// The most groups that a broker measures, and the most series of lag. It reports the largest lags.
-const MAX_LAG_SERIES: usize = 2_000;
-/// The most pairs of a share group and a topic that a broker reports, those with the largest lags. Each has several series.
-const MAX_SHARE_SERIES: usize = 500;
-/// How long a scrape waits for other brokers. A leader that hangs takes 2 s for share groups, and then 1.5 s for the ends of its
-/// partitions. That must not cost the series of other groups.
-const WITHIN: Duration = Duration::from_secs(4);
+/// The most pairs of a group and a topic that a broker reports, those with the largest lags. They take about 10 MB.
+const MAX_LAG_SERIES: usize = 100_000;
+/// The same for share groups. Each pair has several series.
+const MAX_SHARE_SERIES: usize = 20_000;
+/// How long a scrape waits for the offsets of the groups. The ends of their partitions take 1.5 s more if a leader hangs, and
+/// Prometheus waits 10 s in all.
+const WITHIN: Duration = Duration::from_secs(5);
+const DISK_WITHIN: Duration = Duration::from_secs(2);
 /// Scrapes within this time share one measurement, so that they cannot keep the other brokers busy.
 const FRESH: Duration = Duration::from_millis(500);
 
@@ -79,13 +81,19 @@ impl<Records> Lag<Records> {
         let Group { group, group_type, members, .. } = group;
         Self { group: group.clone(), group_type, topic: topic.to_owned(), records, members: *members as u64 }
     }
+
+    fn labels(&self) -> [(&str, &str); 2] {
+        [("group", &self.group), ("topic", &self.topic)]
+    }
 }
 
 /// The groups that this broker coordinates.
 #[derive(Default)]
 pub(super) struct Scraped {
-    lags: Vec<Lag<u64>>,
+    lags: Vec<Lag<TopicLag>>,
     shares: Vec<Lag<ShareProgress>>,
+    /// The groups that lack some of their series. At least 1 if the groups could not be listed.
+    omitted: usize,
 }
 
 impl Gateway {
@@ -102,7 +110,7 @@ impl Gateway {
         port.add_topic_metrics(page, |topic| may_see(Resource::Topic(topic)));
 
         let partitions =
-            timeout(WITHIN, self.backend.data_dir()).await.map(|dir| dir.partitions).unwrap_or_default();
+            timeout(DISK_WITHIN, self.backend.data_dir()).await.map(|dir| dir.partitions).unwrap_or_default();
         let sizes =
             partitions.iter().map(|(topic, sizes)| (&**topic, sizes.iter().map(|(_, bytes)| bytes).sum()));
         let mut sizes: Vec<(&str, u64)> =
@@ -118,26 +126,44 @@ impl Gateway {
             sizes,
         );
 
+        let held = partitions.iter().filter(|(topic, _)| may_see(Resource::Topic(topic)));
+        let held = held
+            .map(|(topic, sizes)| (&**topic, self.held_back(topic, sizes.iter().map(|(number, _)| *number))));
+        page.gauges(
+            ("flotilla_topic_held_back_records", "topic"),
+            "Offsets behind open transactions in the partitions of a topic that this broker leads. Absent if there are none.",
+            held.filter(|(_, records)| *records > 0),
+        );
+
         let scraped = self.scrape_groups().await;
         let may_see =
             |group: &str, topic: &str| may_see(Resource::Group(group)) && may_see(Resource::Topic(topic));
         let lags = || scraped.lags.iter().filter(|it| may_see(&it.group, &it.topic));
         page.labelled_gauges(
             "flotilla_consumer_group_lag",
-            "Offsets after those that a group has committed in a topic. Only the group's coordinator reports it.",
-            lags().map(|it| ([("group", &*it.group), ("topic", &*it.topic)], it.records)),
+            "Offsets that a group has not read in a topic: all of a partition without a commit. Only the group's coordinator \
+             reports it.",
+            lags().map(|it| (it.labels(), it.records.records as u64)),
+        );
+        page.labelled_gauges(
+            "flotilla_consumer_group_uncommitted_partitions",
+            "Partitions of a topic that have records, and in which a group that reads the topic has committed nothing.",
+            lags().map(|it| (it.labels(), it.records.uncommitted)),
+        );
+        page.gauge(
+            "flotilla_groups_omitted",
+            "Groups of this coordinator that lack series in this scrape, because a broker did not answer or there are too many.",
+            scraped.omitted as u64,
         );
         page.gauges(
             ("flotilla_consumer_group_members", "group"),
-            "Members of a group that has offsets.",
+            "Members of a group that has offsets or assignments.",
             lags().map(|it| (&*it.group, it.members)).collect::<BTreeMap<_, _>>(),
         );
 
         let shares = || scraped.shares.iter().filter(|it| may_see(&it.group, &it.topic));
         for (name, help, value) in SHARE_GAUGES {
-            let series =
-                shares().map(|it| ([("group", &*it.group), ("topic", &*it.topic)], value(&it.records)));
-            page.labelled_gauges(name, help, series);
+            page.labelled_gauges(name, help, shares().map(|it| (it.labels(), value(&it.records))));
         }
         page.gauges(
             ("flotilla_share_group_members", "group"),
@@ -151,6 +177,15 @@ impl Gateway {
             "1 for each group that has other series, with its type: classic, consumer or share.",
             types.into_iter().map(|(group, group_type)| ([("group", group), ("type", group_type)], 1)),
         );
+    }
+
+    fn held_back(&self, topic: &str, partitions: impl Iterator<Item = i32>) -> u64 {
+        let readers = self.backend.partitions(topic.into(), &partitions.collect::<Vec<_>>());
+        let views = readers.into_iter().flatten().map(|reader| *reader.watch().borrow());
+        views
+            .filter(|view| view.serving().is_ok())
+            .map(|view| view.high_watermark.since(view.last_stable))
+            .sum()
     }
 
     async fn scraper(&self, request: Request) -> Option<Principal> {
@@ -168,26 +203,56 @@ impl Gateway {
         if let Some((_, lags)) = scraped.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
             return lags.clone();
         }
-        let measure = async {
-            let (mut groups, _) =
-                self.coordinated_by(self.backend.broker_settings().id, MAX_LAG_SERIES).await.ok()?;
-            self.measure(&mut groups).await;
-            Some(groups)
+        let (me, deadline) = (self.backend.broker_settings().id, Instant::now() + WITHIN);
+        let found = match self.listed_by(me, deadline).await {
+            Some(listed) => {
+                let all = listed.len();
+                let mut groups = self.described_by(me, listed, deadline).await;
+                self.measure(&mut groups).await;
+                Scraped::of(&groups, all, (MAX_LAG_SERIES, MAX_SHARE_SERIES))
+            }
+            None => Scraped { omitted: 1, ..Scraped::default() },
         };
-        let Scraped { mut lags, mut shares } = Scraped::default();
-        for group in timeout(WITHIN, measure).await.ok().flatten().unwrap_or_default() {
+        scraped.insert((Instant::now(), Arc::new(found))).1.clone()
+    }
+}
+
+impl Scraped {
+    /// The series of those of `all` groups that were measured.
+    fn of(groups: &[Group], all: usize, (most_lags, most_shares): (usize, usize)) -> Self {
+        let (mut lags, mut shares) = (Vec::new(), Vec::new());
+        for group in groups {
             if group.group_type == GroupType::Share.as_str() {
                 let topics = group.shared_topics();
-                shares.extend(topics.iter().filter_map(|(topic, it)| Some(Lag::new(&group, topic, (*it)?))));
-            } else {
-                let topics = group.topics.iter();
-                lags.extend(topics.filter_map(|(topic, it)| Some(Lag::new(&group, topic, (*it)? as u64))));
+                shares.extend(topics.iter().filter_map(|(topic, it)| Some(Lag::new(group, topic, (*it)?))));
+                continue;
+            }
+            for (topic, records) in group.topics.iter().filter_map(|(topic, it)| Some((topic, (*it)?))) {
+                let uncommitted = group.uncommitted.get(topic).copied().unwrap_or(0);
+                lags.push(Lag::new(group, topic, TopicLag { records, uncommitted }));
             }
         }
-        lags.sort_by_key(|lag| Reverse(lag.records));
-        lags.truncate(MAX_LAG_SERIES);
+        let mut incomplete: BTreeSet<String> =
+            groups.iter().filter(|it| it.lag.is_none()).map(|it| it.group.clone()).collect();
+        lags.sort_by_key(|lag| Reverse(lag.records.records));
+        incomplete.extend(lags.drain(most_lags.min(lags.len())..).map(|lag| lag.group));
         shares.sort_by_key(|lag| Reverse(lag.records.lag));
-        shares.truncate(MAX_SHARE_SERIES);
-        scraped.insert((Instant::now(), Arc::new(Scraped { lags, shares }))).1.clone()
+        incomplete.extend(shares.drain(most_shares.min(shares.len())..).map(|lag| lag.group));
+        Self { lags, shares, omitted: all - groups.len() + incomplete.len() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_that_lacks_a_series_is_counted_whatever_the_reason() {
+        let groups = [("late", Some(9)), ("done", Some(0)), ("leaderless", None)]
+            .map(|(name, lag)| Group::with_lag(name, lag));
+        let scraped = Scraped::of(&groups, 5, (1, 1));
+        assert_eq!(scraped.lags.iter().map(|it| &*it.group).collect::<Vec<_>>(), ["late"]);
+        assert_eq!(scraped.omitted, 4, "two were not described, one has no lag, and one is beyond the bound");
+        assert_eq!(Scraped::of(&groups[..2], 2, (2, 1)).omitted, 0);
     }
 }

@@ -45,6 +45,7 @@ mod tests;
 mod topic;
 mod topics;
 mod unsent_lists;
+mod uncommitted;
 mod watching;
 
 use std::io;
@@ -76,7 +77,7 @@ POST   /consumers                    {\"topic\": \"lines\", \"consumer\": \"read
 GET    /topics/TOPIC/messages        ?consumer=  &ack=  &wait_ms=  &partition=  &max=
 GET    /topics/TOPIC/size            ?consumer=
 POST   /producers
-GET    /groups
+GET    /groups                       ?contains=
 
 As a job queue, with any number of workers:
 

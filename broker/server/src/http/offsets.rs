@@ -21,6 +21,8 @@ use raft_core::NodeId;
 use super::error::HttpError;
 use super::gateway::{Failed, Gateway, persist, persist_change, repeatable, unavailable};
 use crate::group_view::Place;
+pub(super) use crate::group_view::lag::Bounds;
+use crate::shorter_retention;
 
 /// How long a broker may take to look up or commit offsets.
 pub(super) const WITHIN: Duration = Duration::from_secs(5);
@@ -41,20 +43,6 @@ pub(super) const END: i64 = -1;
 /// An offset for each partition: that of the next message to read.
 pub(super) type Positions = BTreeMap<i32, i64>;
 
-/// The log start and the high watermark of a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Bounds {
-    pub(super) start: i64,
-    pub(super) end: i64,
-}
-
-impl Bounds {
-    /// The records after an offset. Retention may have deleted some that a group has not read.
-    pub(super) fn lag(&self, offset: i64) -> i64 {
-        (self.end - offset.max(self.start)).max(0)
-    }
-}
-
 /// A place in each partition, as people write it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Seek {
@@ -72,9 +60,9 @@ impl Seek {
             ("latest", _) => Self::Latest,
             (_, Ok(offset @ 0..)) => Self::Offset(offset),
             (_, Ok(count)) => Self::BeforeEnd(count.saturating_neg()),
-            (text, Err(_)) => Self::Time(flotilla_ops::input::time::parse(text).map_err(|_| {
+            (_, Err(_)) => Self::Time(flotilla_ops::input::time::parse(text).map_err(|_| {
                 HttpError::invalid(
-                    "use earliest, latest, an offset, -N, or a time such as 2026-03-01T14:30Z or 1h",
+                    "use earliest, latest, an offset, -N, or a time such as 2026-03-01T14:30Z, 5min or 6mo",
                 )
             })?),
         })
@@ -190,22 +178,33 @@ impl Gateway {
         found.map_err(|why: GroupError| Failed::Again(why.to_string()))
     }
 
-    /// The offset that ListOffsets finds for `timestamp`, in those of the partitions whose leaders answer in time. Each
-    /// leader gets one request, and answers it even if it does not know yet that it is deposed.
-    async fn offsets_at(
+    /// The offset that ListOffsets finds for `timestamp`. See [`Gateway::look_up`].
+    pub(super) async fn offsets_at(
         &self,
         asked: &[(&TopicInfo, Vec<i32>)],
         timestamp: i64,
         isolation: Isolation,
     ) -> BTreeMap<Place, i64> {
+        self.look_up(asked, &ListOffsetsPartition::default().with_timestamp(timestamp), isolation).await
+    }
+
+    /// The offset that ListOffsets finds for `wanted`, in those of the partitions whose leaders answer in time. Each
+    /// leader gets one request, and answers it even if it does not know yet that it is deposed.
+    pub(super) async fn look_up(
+        &self,
+        asked: &[(&TopicInfo, Vec<i32>)],
+        wanted: &ListOffsetsPartition,
+        isolation: Isolation,
+    ) -> BTreeMap<Place, i64> {
+        let version =
+            if wanted.unknown_tagged_fields.is_empty() { LIST_OFFSETS } else { shorter_retention::VERSION };
         let mut leaders: BTreeMap<NodeId, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
         for (topic, numbers) in asked {
             for &number in numbers {
                 let Some((leader, _)) = topic.partitions.get(number as usize).and_then(|it| it.leader) else {
                     continue;
                 };
-                let partition =
-                    ListOffsetsPartition::default().with_partition_index(number).with_timestamp(timestamp);
+                let partition = wanted.clone().with_partition_index(number);
                 leaders.entry(leader).or_default().entry(&topic.name).or_default().push(partition);
             }
         }
@@ -221,7 +220,7 @@ impl Gateway {
         };
         let requests: Vec<(NodeId, ListOffsetsRequest)> = leaders.into_iter().map(request).collect();
         let responses = gather::each(&requests, BROKERS_AT_ONCE, |(leader, request)| async move {
-            self.call(*leader, request, LIST_OFFSETS, GLANCE).await.ok()
+            self.call(*leader, request, version, GLANCE).await.ok()
         });
         let mut found = BTreeMap::new();
         for topic in responses.await.into_iter().flatten().flat_map(|response| response.topics) {

@@ -58,7 +58,13 @@ paths:
                   $ref: '#/components/schemas/Configs'
                   description: 'Topic configs by name, such as `{"retention.ms": "7d"}`'
       responses:
-        '201': {description: Created, content: {application/json: {schema: {$ref: '#/components/schemas/Topic'}}}}
+        '201':
+          description: Created
+          content:
+            application/json:
+              schema:
+                allOf: [{$ref: '#/components/schemas/Topic'}]
+                properties: {understood: {$ref: '#/components/schemas/Understood'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -86,7 +92,7 @@ paths:
                     type: array
                     items:
                       type: object
-                      required: [partition, leader, replicas, in_sync, start, end, bytes]
+                      required: [partition, leader, replicas, in_sync, start, end, last_stable, bytes]
                       properties:
                         partition: {type: integer}
                         leader: {type: [integer, 'null']}
@@ -94,6 +100,9 @@ paths:
                         in_sync: {type: array, items: {type: integer}}
                         start: {type: [integer, 'null'], description: The first offset. Null if no leader responds}
                         end: {type: [integer, 'null'], description: The offset after the last record}
+                        last_stable:
+                          type: [integer, 'null']
+                          description: The first offset of its oldest open transaction, or else `end`
                         bytes:
                           type: [integer, 'null']
                           description: The size on the leader. Null if unknown, or without `describe` on the cluster
@@ -122,10 +131,26 @@ paths:
                 configs:
                   $ref: '#/components/schemas/Configs'
                   description: The configs to change. Null restores a default
+                dry_run: {type: boolean, description: 'Changes nothing, and responds as if it had'}
       responses:
         '200':
           description: OK
-          content: {application/json: {schema: {type: object, required: [name], properties: {name: {type: string}}}}}
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [name]
+                properties:
+                  name: {type: string}
+                  understood: {$ref: '#/components/schemas/Understood'}
+                  deletes:
+                    description: What a shorter retention deletes. Null for other configs, or without `describe`
+                    type: [object, 'null']
+                    required: [records, of, uncounted]
+                    properties:
+                      records: {type: integer, description: An upper bound}
+                      of: {type: integer, description: All records of the partitions that were counted}
+                      uncounted: {type: integer, description: The partitions whose leaders do not respond}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -385,7 +410,7 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [messages, next, scanned, remaining, skipped, unavailable]
+                required: [messages, next, scanned, remaining, skipped, unavailable, held_back]
                 properties:
                   messages:
                     type: array
@@ -406,6 +431,9 @@ paths:
                     type: array
                     items: {type: integer}
                     description: The partitions for which no leader responds
+                  held_back:
+                    type: [integer, 'null']
+                    description: The offsets behind open transactions, which are not read. Null with `next`
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -474,9 +502,14 @@ paths:
     get:
       operationId: listGroups
       summary: >-
-        Lists the groups with type, state, members and lag per topic, at most 200 per broker. `complete` is false if
+        Lists the groups with type, state, members and lag per topic, at most 5000 per broker. `complete` is false if
         some may be missing
       x-access: any user; shows what it may `describe`
+      parameters:
+        - name: contains
+          in: query
+          schema: {type: string}
+          description: Only groups whose names contain this, in any letter case
       responses:
         '200':
           description: OK
@@ -499,12 +532,12 @@ paths:
                         lag:
                           type: [integer, 'null']
                           description: >-
-                            The records after the committed offsets, or those that a share group has not settled. Null
-                            if a partition has no leader that responds
+                            The records after the committed offsets, and all of a partition without one. For a share
+                            group, those that it has not settled. Null if a leader or the coordinator does not respond
                         topics:
                           type: object
                           additionalProperties: {type: [integer, 'null']}
-                          description: The lag in each topic in which the group has offsets
+                          description: The lag in each topic in which the group has offsets or assignments
                         records: {$ref: '#/components/schemas/Records'}
                   complete: {type: boolean, description: False if some groups may be missing}
         '400': {$ref: '#/components/responses/Invalid'}
@@ -554,7 +587,7 @@ paths:
                         end: {type: [integer, 'null']}
                         lag: {type: [integer, 'null']}
                         records: {$ref: '#/components/schemas/Records'}
-                    description: Those that have a member or a committed offset
+                    description: All of the topics in which it has offsets or assignments
                   configs:
                     type: [array, 'null']
                     items: {$ref: '#/components/schemas/Config'}
@@ -584,7 +617,12 @@ paths:
       responses:
         '200':
           description: OK
-          content: {application/json: {schema: {type: object, required: [group], properties: {group: {type: string}}}}}
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [group, understood]
+                properties: {group: {type: string}, understood: {$ref: '#/components/schemas/Understood'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -936,6 +974,10 @@ components:
         partitions: {type: integer}
         replicas: {type: integer}
     Configs: {type: object, additionalProperties: {type: [string, number, boolean, 'null']}}
+    Understood:
+      description: The durations and sizes among the configs of the request, in words, such as `7 days`
+      type: object
+      additionalProperties: {type: string}
     Config:
       type: object
       required: [name, value, is_default, documentation]

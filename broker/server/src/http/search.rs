@@ -68,6 +68,8 @@ struct Found {
     skipped: usize,
     /// The partitions that are left out, or wait in `next`, because no leader answers for them.
     unavailable: Vec<i32>,
+    /// The offsets of the topic, or of the wanted partition, that wait behind open transactions. Only a first request counts them.
+    held_back: Option<i64>,
     #[serde(skip)]
     bytes: usize,
 }
@@ -135,6 +137,9 @@ pub(super) async fn search(
         }
     }
     gateway.check_same(&topic)?;
+    if wanted.next.is_none() {
+        found.held_back = Some(gateway.held_back_in(&topic, wanted.partition).await);
+    }
     found.messages.sort_by_key(|shown| shown.message.content.timestamp_ms);
     found.next.retain(|_, (from, end)| wanted.follow || from < end);
     found.remaining = found.next.values().map(|(from, end)| (*end - *from).max(0)).sum();

@@ -227,6 +227,10 @@ async fn groups_are_listed_with_the_records_that_they_have_not_read() {
         server.get("/groups").await,
         (200, json!({ "groups": [group("quick", 1), group("slow", 3)], "complete": true }))
     );
+    assert_eq!(
+        server.get("/groups?contains=LO").await,
+        (200, json!({ "groups": [group("slow", 3)], "complete": true }))
+    );
 }
 
 #[tokio::test]

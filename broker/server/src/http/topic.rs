@@ -1,13 +1,14 @@
 //! One topic: its partitions and configs, and changes to them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use broker_core::record::Isolation;
-use broker_core::service::{ConfigTarget, Intent, TopicConfigs};
+use broker_core::record::{Isolation, now_ms};
+use broker_core::service::{ConfigTarget, Intent, TopicConfigs, TopicInfo};
 use broker_kafka::check_promise;
 use manager_metadata::TopicName;
 use manager_metadata::access::{Operation, Resource};
@@ -19,8 +20,10 @@ use serde_json::{Value, json};
 use super::auth::Principal;
 use super::error::{HttpError, json};
 use super::gateway::Gateway;
+use super::offsets::{Bounds, END};
 use super::query::Query;
-use super::topics::{CHANGE_WITHIN, Configs};
+use super::topics::{CHANGE_WITHIN, Configs, understood};
+use crate::shorter_retention::{Deletion, Limits};
 
 pub(super) async fn describe(
     State(gateway): State<Arc<Gateway>>,
@@ -37,11 +40,13 @@ pub(super) async fn describe(
         gateway.known_bounds(&topic, &numbers, Isolation::ReadUncommitted),
         gateway.log_dirs(&principal, Some(&topic))
     );
+    let stable = gateway.last_stable(&topic, &bounds).await;
     let partitions = numbers.iter().zip(&topic.partitions).map(|(number, partition)| {
         let (leader, bounds) = (partition.leader.map(|(leader, _)| leader), bounds.get(number));
         json!({
             "partition": number, "leader": leader, "replicas": partition.replicas, "in_sync": partition.in_sync,
             "start": bounds.map(|bounds| bounds.start), "end": bounds.map(|bounds| bounds.end),
+            "last_stable": stable.get(number),
             "bytes": leader.and_then(|leader| dirs.get(&leader)?.bytes.get(&name)?.get(number)),
         })
     });
@@ -52,6 +57,56 @@ pub(super) async fn describe(
         StatusCode::OK,
         &json!({"name": name, "partitions": partitions.collect::<Value>(), "configs": configs}),
     ))
+}
+
+impl Gateway {
+    /// The last stable offsets, within `bounds`. They are asked for afterwards, so that new records do not look held back.
+    async fn last_stable(&self, topic: &TopicInfo, bounds: &BTreeMap<i32, Bounds>) -> BTreeMap<i32, i64> {
+        let asked = [(topic, bounds.keys().copied().collect())];
+        let found = self.offsets_at(&asked, END, Isolation::ReadCommitted).await;
+        found
+            .into_iter()
+            .filter_map(|((_, number), offset)| Some((number, offset.min(bounds.get(&number)?.end))))
+            .collect()
+    }
+
+    /// The offsets that wait behind open transactions, in one partition or in all.
+    pub(super) async fn held_back_in(&self, topic: &TopicInfo, partition: Option<i32>) -> i64 {
+        let numbers: Vec<i32> =
+            partition.map_or_else(|| (0..topic.partitions.len() as i32).collect(), |it| vec![it]);
+        let bounds = self.known_bounds(topic, &numbers, Isolation::ReadUncommitted).await;
+        self.last_stable(topic, &bounds)
+            .await
+            .iter()
+            .map(|(number, offset)| bounds[number].end - offset)
+            .sum()
+    }
+
+    /// What these changes of its configs would delete from a topic. `None` if they shorten no retention.
+    async fn deletion(&self, topic: &TopicInfo, changes: &[(&str, Option<String>)]) -> Option<Deletion> {
+        let configs = self.backend.topic_configs(&topic.name)?;
+        let limits = |changes: &[(&str, Option<String>)]| {
+            Limits::of(|name| {
+                let config = TOPIC_CONFIGS.iter().find(|config| config.name == name)?;
+                let changed =
+                    changes.iter().find(|(changed, _)| *changed == name).map(|(_, value)| value.clone());
+                let set = changed.unwrap_or_else(|| configs.set.get(config).map(str::to_owned));
+                Some(set.unwrap_or_else(|| configs.default_value(config)))
+            })
+        };
+        let questions = limits(changes).questions(limits(&[]), now_ms());
+        if questions.is_empty() {
+            return None;
+        }
+        let numbers: Vec<i32> = (0..topic.partitions.len() as i32).collect();
+        let bounds = self.known_bounds(topic, &numbers, Isolation::ReadUncommitted).await;
+        let (asked, mut answers) = ([(topic, bounds.keys().copied().collect())], Vec::new());
+        for question in &questions {
+            let found = self.look_up(&asked, question, Isolation::ReadUncommitted).await;
+            answers.push(found.into_iter().map(|((_, number), offset)| (number, offset)).collect());
+        }
+        Some(Deletion::count(numbers.len(), &bounds, &answers))
+    }
 }
 
 fn described(configs: &TopicConfigs) -> Value {
@@ -75,32 +130,41 @@ pub(super) async fn alter(
     struct Wanted {
         partitions: Option<u32>,
         configs: Option<Configs>,
+        #[serde(default)]
+        dry_run: bool,
     }
     Query::parse(&uri, &[])?;
     let wanted: Wanted =
         gateway.receive_json(&principal, request, r#"{"configs": {"retention.ms": "7d"}}"#).await?;
     let operation = if wanted.partitions.is_some() { Operation::Alter } else { Operation::AlterConfigs };
     gateway.check(&principal, operation, Resource::Topic(&name))?;
-    gateway.topic(&name).await?;
+    let info = gateway.topic(&name).await?;
     let topic = TopicName::new(name.as_str()).map_err(HttpError::invalid)?;
+    let intent = if wanted.dry_run { Intent::Validate } else { Intent::Do };
     match (wanted.partitions, wanted.configs) {
         (Some(partitions), None) => {
-            gateway.backend.grow_topic(topic, partitions, Intent::Do, CHANGE_WITHIN).await?
+            gateway.backend.grow_topic(topic, partitions, intent, CHANGE_WITHIN).await?;
+            Ok(json(StatusCode::OK, &json!({"name": name})))
         }
         (None, Some(configs)) => {
-            let change = |(name, value): (&str, Option<String>)| match value {
-                Some(value) => ConfigChange::set(name, &value),
+            let change = |(name, value): &(&str, Option<String>)| match value {
+                Some(value) => ConfigChange::set(name, value),
                 None => ConfigChange::delete(name),
             };
-            let changes: Vec<_> = configs.values()?.into_iter().map(change).collect();
+            let values = configs.values()?;
+            let changes: Vec<_> = values.iter().map(change).collect();
             changes.iter().try_for_each(check_promise).map_err(HttpError::invalid)?;
-            gateway
-                .backend
-                .alter_configs(ConfigTarget::Topic(topic), changes, Intent::Do, CHANGE_WITHIN)
-                .await?;
+            let deletes = match gateway.may(&principal, Operation::Describe, &Resource::Topic(&name)) {
+                true => gateway.deletion(&info, &values).await,
+                false => None,
+            };
+            gateway.backend.alter_configs(ConfigTarget::Topic(topic), changes, intent, CHANGE_WITHIN).await?;
+            Ok(json(
+                StatusCode::OK,
+                &json!({"name": name, "understood": understood(&values), "deletes": deletes}),
+            ))
         }
         // They are two changes, and one could fail after the other is made.
-        _ => return Err(HttpError::invalid("name either partitions or configs")),
+        _ => Err(HttpError::invalid("name either partitions or configs")),
     }
-    Ok(json(StatusCode::OK, &json!({"name": name})))
 }

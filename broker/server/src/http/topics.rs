@@ -55,11 +55,27 @@ impl Configs {
     }
 }
 
+/// The durations and sizes among these configs in words, so that a client can check what it has asked for.
+pub(super) fn understood<'a>(configs: &[(&'a str, Option<String>)]) -> BTreeMap<&'a str, String> {
+    let in_words = |(name, value): &(&'a str, Option<String>)| {
+        Some((*name, units::config_in_words(name, value.as_deref()?)?))
+    };
+    configs.iter().filter_map(in_words).collect()
+}
+
 #[derive(Serialize)]
 struct Topic {
     name: String,
     partitions: usize,
     replicas: usize,
+}
+
+#[derive(Serialize)]
+struct Created<'a> {
+    #[serde(flatten)]
+    topic: Topic,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    understood: BTreeMap<&'a str, String>,
 }
 
 impl Topic {
@@ -113,7 +129,7 @@ pub(super) async fn create(
     let created = gateway.backend.create_topic(topic, Intent::Do, CHANGE_WITHIN).await?;
     let created =
         Topic { name, partitions: created.partitions as usize, replicas: usize::from(created.replicas) };
-    Ok(json(StatusCode::CREATED, &created))
+    Ok(json(StatusCode::CREATED, &Created { topic: created, understood: understood(&configs) }))
 }
 
 pub(super) async fn delete(

@@ -19,6 +19,7 @@ mod recovered;
 pub(crate) mod registry;
 pub(crate) mod retention;
 mod segments;
+mod stalls;
 pub(crate) mod throttles;
 pub(crate) mod transaction_metrics;
 mod uncleanable;

@@ -17,6 +17,8 @@ pub struct Registry {
     partitions: RwLock<HashMap<GroupId, Hosted>>,
     /// The producers of these partitions, and of recently removed ones.
     pub(crate) producers: ProducerHistory,
+    /// Those of these partitions in which an open transaction holds records back.
+    pub(crate) stalls: super::stalls::Stalls,
 }
 
 /// A hosted partition.

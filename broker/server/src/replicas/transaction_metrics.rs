@@ -1,9 +1,26 @@
 //! The metrics of transactions.
 
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
 use broker_core::service::{Leadership, PartitionRead};
 use flotilla_ops::metrics::MetricsText;
+use flotilla_ops::rounds;
 
 use super::registry::Registry;
+
+/// How often to look for transactions that stay open.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Measures how long transactions hold records back, as long as it is polled.
+pub(crate) async fn watch(registry: Arc<Registry>) {
+    let mut ticks = rounds::every(INTERVAL);
+    loop {
+        ticks.tick().await;
+        let view = |group| Some((group, *registry.get(group)?.watch().borrow()));
+        registry.stalls.observe(registry.groups().into_iter().filter_map(view), Instant::now());
+    }
+}
 
 /// Adds the metrics of the coordinators and the partitions on this broker.
 pub(crate) fn add(registry: &Registry, page: &mut MetricsText) {
@@ -38,6 +55,11 @@ pub(crate) fn add(registry: &Registry, page: &mut MetricsText) {
         "flotilla_last_stable_offset_lag",
         "The most offsets that open transactions hold back from read_committed consumers in a partition that this broker leads.",
         lag,
+    );
+    page.gauge(
+        "flotilla_last_stable_offset_stall_seconds",
+        "The longest time for which one open transaction has held back records in a partition that this broker leads.",
+        registry.stalls.longest().as_secs(),
     );
     page.gauge(
         "flotilla_aborted_transactions",

@@ -11,6 +11,7 @@ use kafka_protocol::ResponseError;
 use serde_json::json;
 
 use crate::cli::args::Bootstrap;
+use crate::cli::confirm::say_in_words;
 use crate::cli::connect::{check, connect};
 use crate::cli::failure::Failure;
 
@@ -48,6 +49,7 @@ pub(super) fn alter(
     let result = connect(at)?.call(&alter_request(name, &changes), ALTER_VERSION)?.responses.pop();
     let result = result.ok_or_else(|| Failure::new("the broker's response does not mention the group"))?;
     refusal("alter", name, result.error_code, result.error_message.as_deref())?;
+    say_in_words(config);
     if at.json {
         let chosen: BTreeMap<_, _> = config.iter().cloned().collect();
         return Ok(writeln!(out, "{}", json!({"group": name, "chosen": chosen, "reset": reset}))?);

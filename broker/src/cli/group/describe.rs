@@ -12,7 +12,7 @@ use serde::{Serialize, Serializer};
 use serde_json::json;
 
 use super::requests::{Cluster, absent};
-use super::{DESCRIBE_PATIENCE, EARLIEST, LATEST, committed, described, share_progress, start_offsets};
+use super::{DESCRIBE_PATIENCE, committed, described, share_progress, start_offsets};
 use crate::cli::args::Bootstrap;
 use crate::cli::failure::Failure;
 
@@ -27,7 +27,7 @@ struct Progress {
     committed: Option<i64>,
     /// The offset after the last record; null if the partition has no leader.
     end: Option<i64>,
-    /// Records that the group has not read or settled, without those that are deleted.
+    /// Records that the group has not read or settled, without those that are deleted. Without a commit, all records.
     lag: Option<i64>,
     /// The member that reads the partition; null in a share group.
     member: Option<String>,
@@ -60,6 +60,14 @@ pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<()
     let (name, GroupView { state, group_type, .. }) = (printable(name), &group);
     writeln!(out, "{name}: {state}, {members}, lag {lag}{or_more}, type {group_type}")?;
     write!(out, "{}", if is_share { share_table(&partitions) } else { table(&partitions) })?;
+    let uncommitted =
+        partitions.iter().filter(|it| !is_share && it.committed.is_none() && it.lag > Some(0)).count();
+    if uncommitted > 0 {
+        note!(
+            "Hint: the group has committed nothing in {}, so all records there count as lag",
+            count(uncommitted, "partition")
+        );
+    }
     let archiving = share::total(partitions.iter().filter_map(|it| it.records)).archiving;
     if archiving > 0 {
         note!(
@@ -71,7 +79,7 @@ pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<()
     Ok(())
 }
 
-/// The partitions that have an offset or a member.
+/// The partitions that have an offset or a member. For a consumer group, also the others of their topics.
 fn partitions(group: &GroupView, cluster: &mut Cluster) -> Result<Vec<Progress>, Failure> {
     let is_share = group.group_type == GroupType::Share;
     let shared = if is_share { share_progress(&group.name, cluster)? } else { share::Progress::new() };
@@ -82,15 +90,17 @@ fn partitions(group: &GroupView, cluster: &mut Cluster) -> Result<Vec<Progress>,
             readers.entry((topic.to_owned(), *number)).or_default().push(member.to_owned());
         }
     }
-    let places: BTreeSet<Place> = committed.keys().chain(readers.keys()).cloned().collect();
-    let ends = cluster.offsets(&places, LATEST, &DESCRIBE_PATIENCE)?;
-    let starts = cluster.offsets(&ends.keys().cloned().collect(), EARLIEST, &DESCRIBE_PATIENCE)?;
+    let mut places: BTreeSet<Place> = committed.keys().chain(readers.keys()).cloned().collect();
+    if !is_share {
+        let topics: BTreeSet<String> = places.iter().map(|(topic, _)| topic.clone()).collect();
+        places.extend(topics.iter().flat_map(|topic| cluster.partitions_of(topic)).cloned());
+    }
+    let bounds = cluster.bounds(&places, &DESCRIBE_PATIENCE)?;
     let partitions = places.into_iter().map(|place| {
-        let (committed, end) = (committed.get(&place).copied().flatten(), ends.get(&place).copied());
+        let (committed, bounds) = (committed.get(&place).copied().flatten(), bounds.get(&place));
         let (records, members) =
             (shared.get(&place).copied().flatten(), readers.remove(&place).unwrap_or_default());
-        let start = starts.get(&place).copied().unwrap_or(0);
-        let behind = committed.zip(end).map(|(committed, end)| (end - committed.max(start)).max(0));
+        let (end, behind) = bounds.map(|it| (it.end, it.lag(committed.unwrap_or(0)))).unzip();
         let (lag, member) = if is_share {
             (records.map(|it| it.lag as i64), None)
         } else {

@@ -4,18 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
-use broker_core::service::group::GroupType;
+use broker_core::service::group::{GroupState, GroupType};
 use broker_core::service::share::ShareProgress;
-use broker_server::group_view::{Place, listed_type, share};
+use broker_server::group_view::lag::{self, Committed, TopicBounds};
+use broker_server::group_view::{Describe, GroupView, listed_type, share};
 use flotilla_ops::note;
 use flotilla_ops::table::Table;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest, OffsetFetchRequest,
+};
 use serde_json::json;
 
+use super::DESCRIBE_PATIENCE;
 use super::requests::{Cluster, highest_version};
-use super::{DESCRIBE_PATIENCE, EARLIEST, LATEST};
 use crate::cli::args::Bootstrap;
 use crate::cli::failure::Failure;
 use crate::client::Client;
@@ -65,11 +68,13 @@ pub(super) fn run(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     if are_known && Cluster::connect(at)?.coordinators != cluster.coordinators {
         return Err(unknown("some have got another coordinator meanwhile".to_owned()));
     }
-    let places = offsets.values().flat_map(BTreeMap::keys).cloned().collect();
-    let ends = cluster.offsets(&places, LATEST, &DESCRIBE_PATIENCE)?;
-    let starts = cluster.offsets(&ends.keys().cloned().collect(), EARLIEST, &DESCRIBE_PATIENCE)?;
-    let behind =
-        |(place, offset): (&Place, &i64)| Some((ends.get(place)? - offset.max(starts.get(place)?)).max(0));
+    let topics: BTreeSet<&String> = offsets.values().flat_map(Committed::keys).collect();
+    let places = topics.iter().flat_map(|topic| cluster.partitions_of(topic)).cloned().collect();
+    let known = cluster.bounds(&places, &DESCRIBE_PATIENCE)?;
+    let bounds_of =
+        |topic: &str| TopicBounds::new(cluster.partitions_of(topic).map(|it| (it.1, known.get(it).copied())));
+    let bounds: BTreeMap<_, _> = topics.into_iter().map(|topic| (topic, bounds_of(topic))).collect();
+    let behind = |(topic, offsets): (&String, _)| Some(bounds.get(topic)?.as_ref()?.lag(offsets).records);
     let rows = groups.iter().map(|(name, group)| {
         let records = records.get(&group.group_id);
         let lag: Option<i64> = offsets.get(&group.group_id).and_then(|it| it.iter().map(behind).sum());
@@ -108,21 +113,42 @@ fn shared_records(groups: &[ListedGroup], coordinator: &mut Client) -> BTreeMap<
     records.collect()
 }
 
-/// The committed offsets of those groups for which the coordinator has them.
-fn committed(groups: &[ListedGroup], coordinator: &mut Client) -> BTreeMap<GroupId, BTreeMap<Place, i64>> {
+/// What each of those groups reads that the coordinator describes.
+fn committed(groups: &[ListedGroup], coordinator: &mut Client) -> BTreeMap<GroupId, Committed> {
+    let mut views = active::<DescribeGroupsRequest>(groups, GroupType::Classic, coordinator);
+    views.extend(active::<ConsumerGroupDescribeRequest>(groups, GroupType::Consumer, coordinator));
+    let known = groups.iter().filter(|it| is_empty(it) || views.contains_key(it.group_id.as_str()));
     let all_topics = |group: &ListedGroup| {
         OffsetFetchRequestGroup::default().with_group_id(group.group_id.clone()).with_topics(None)
     };
-    let request = OffsetFetchRequest::default().with_groups(groups.iter().map(all_topics).collect());
+    let request = OffsetFetchRequest::default().with_groups(known.map(all_topics).collect());
     let groups = coordinator.call(&request, 8).into_iter().flat_map(|response| response.groups);
     let offsets = groups.filter(|group| group.error_code == 0).map(|group| {
-        let offsets = group.topics.iter().flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|it| ((topic.name.to_string(), it.partition_index), it.committed_offset))
-        });
-        (group.group_id.clone(), offsets.filter(|(_, offset)| *offset >= 0).collect())
+        let mut committed = lag::committed(&group);
+        if let Some(view) = views.get(group.group_id.as_str()) {
+            lag::add_assigned(&mut committed, view);
+        }
+        (group.group_id, committed)
     });
     offsets.collect()
+}
+
+fn is_empty(group: &ListedGroup) -> bool {
+    group.group_state.as_str() == GroupState::Empty.as_str()
+}
+
+/// Describes the groups of one type that have members.
+fn active<R: Describe>(
+    groups: &[ListedGroup],
+    group_type: GroupType,
+    coordinator: &mut Client,
+) -> BTreeMap<String, GroupView> {
+    let wanted = groups.iter().filter(|it| listed_type(it) == group_type && !is_empty(it));
+    let names: Vec<GroupId> = wanted.map(|it| it.group_id.clone()).collect();
+    if names.is_empty() {
+        return BTreeMap::new();
+    }
+    let described =
+        coordinator.call(&R::of(names), R::VERSION).into_iter().flat_map(|response| R::groups(&response));
+    described.flatten().flatten().map(|view| (view.name.clone(), view)).collect()
 }

@@ -24,14 +24,10 @@ use super::failure::Failure;
 use crate::client::retry::RetryPolicy;
 
 pub(super) use self::member::{Member, Standing};
-pub(super) use self::requests::Cluster;
+pub(super) use self::requests::{Cluster, EARLIEST, LATEST};
 
 /// Long enough for a leader to hand over. After that, a description with a gap helps more than none.
 const DESCRIBE_PATIENCE: RetryPolicy = RetryPolicy::For(Duration::from_secs(2));
-
-/// Kafka's numbers for the end and the beginning of a partition.
-pub(super) const LATEST: i64 = -1;
-pub(super) const EARLIEST: i64 = -2;
 
 /// Runs one of the commands of `flotilla group`.
 pub(super) fn run(command: GroupCommand, out: &mut impl Write) -> Result<(), Failure> {

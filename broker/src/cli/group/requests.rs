@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use broker_core::record::Isolation;
 use broker_server::group_view::Place;
+use broker_server::group_view::lag::Bounds;
+use broker_server::shorter_retention;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
@@ -18,6 +21,10 @@ use super::super::failure::Failure;
 use super::super::metadata::{metadata, name_of, topic_name};
 use crate::client::retry::RetryPolicy;
 use crate::client::{Client, ClientError};
+
+/// Kafka's numbers for the end and the beginning of a partition.
+pub(in crate::cli) const LATEST: i64 = -1;
+pub(in crate::cli) const EARLIEST: i64 = -2;
 
 /// The pause before the next attempt, while a group has no coordinator.
 const RETRY: Duration = Duration::from_millis(100);
@@ -153,19 +160,61 @@ impl Cluster {
         }
     }
 
-    /// Asks each leader once. Leaves out the partitions of a broker that does not answer.
+    /// The log starts and the ends of these partitions, as [`offsets`](Self::offsets) finds them.
+    pub(super) fn bounds(
+        &mut self,
+        places: &BTreeSet<Place>,
+        retry: &RetryPolicy,
+    ) -> Result<BTreeMap<Place, Bounds>, Failure> {
+        let ends = self.offsets(places, LATEST, retry)?;
+        let starts = self.offsets(&ends.keys().cloned().collect(), EARLIEST, retry)?;
+        Ok(starts
+            .into_iter()
+            .filter_map(|(place, start)| Some((place.clone(), Bounds { start, end: *ends.get(&place)? })))
+            .collect())
+    }
+
+    /// The partitions of a topic for records.
+    pub(in crate::cli) fn partitions_of(&self, topic: &str) -> impl Iterator<Item = &Place> + use<'_> {
+        self.leaders.range((topic.to_owned(), 0)..=(topic.to_owned(), i32::MAX)).map(|(place, _)| place)
+    }
+
+    /// Like [`look_up`](Self::look_up), for the offset that [`offsets`](Self::offsets) calls `which`.
     pub(in crate::cli) fn ask_leaders(
         &self,
         places: &BTreeSet<Place>,
         which: i64,
     ) -> Result<Vec<(Place, ListOffsetsPartitionResponse)>, Failure> {
+        self.look_up(
+            places,
+            &ListOffsetsPartition::default().with_timestamp(which),
+            Isolation::ReadUncommitted,
+        )
+    }
+
+    /// The offsets that the leaders of a topic find for `wanted`, by partition. It is for display, so it does not fail.
+    pub(in crate::cli) fn known_offsets(
+        &self,
+        topic: &str,
+        wanted: &ListOffsetsPartition,
+        isolation: Isolation,
+    ) -> BTreeMap<i32, i64> {
+        let answers = self.look_up(&self.partitions_of(topic).cloned().collect(), wanted, isolation);
+        let answers = answers.into_iter().flatten().filter(|(_, it)| it.error_code == 0);
+        answers.map(|((_, number), it)| (number, it.offset)).collect()
+    }
+
+    /// Asks each leader once. Leaves out the partitions of a broker that does not answer.
+    fn look_up(
+        &self,
+        places: &BTreeSet<Place>,
+        wanted: &ListOffsetsPartition,
+        isolation: Isolation,
+    ) -> Result<Vec<(Place, ListOffsetsPartitionResponse)>, Failure> {
         let mut by_leader: BTreeMap<BrokerId, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
         for place in places {
             let Some(leader) = self.leaders.get(place) else { continue };
-            let partition = ListOffsetsPartition::default()
-                .with_partition_index(place.1)
-                .with_current_leader_epoch(-1)
-                .with_timestamp(which);
+            let partition = wanted.clone().with_partition_index(place.1).with_current_leader_epoch(-1);
             by_leader.entry(*leader).or_default().entry(place.0.as_str()).or_default().push(partition);
         }
         let mut answers = Vec::new();
@@ -174,10 +223,12 @@ impl Cluster {
             let topics = topics.into_iter().map(|(name, partitions)| {
                 ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
             });
-            let request =
-                ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
+            let request = ListOffsetsRequest::default()
+                .with_replica_id(BrokerId(-1))
+                .with_isolation_level(isolation as i8)
+                .with_topics(topics.collect());
             let response = match Client::connect_as(address, OFFSETS_TIMEOUT, &self.at.security())
-                .and_then(|mut leader| leader.call(&request, 5))
+                .and_then(|mut leader| leader.call(&request, shorter_retention::VERSION))
             {
                 Err(ClientError::Unreachable { .. } | ClientError::Broken { .. }) => continue,
                 answered => answered?,

@@ -1,0 +1,113 @@
+//! Finds the groups whose members have partitions with records, and commit nothing. That is how a consumer looks that has hung
+//! since its start.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use broker_core::service::group::{GroupState, GroupType};
+use flotilla_ops::table::{count, printable};
+use tokio::time::{Instant, sleep};
+
+use super::gateway::Gateway;
+use crate::group_view::listed_type;
+
+/// The shortest pause between two rounds. With many groups, a pause is this many times as long as the round before it.
+const PAUSE: Duration = Duration::from_secs(15);
+const PAUSE_FACTOR: u32 = 100;
+const WITHIN: Duration = Duration::from_secs(5);
+/// Clients commit every 5 seconds by default.
+const LONG: Duration = Duration::from_secs(60);
+/// How much of a group's name a notice has.
+const NAME_CHARS: usize = 100;
+
+/// For each such group of this coordinator, when it was first seen, and the lag in the topics that lack commits.
+#[derive(Debug, Default)]
+pub(crate) struct Uncommitted(Mutex<BTreeMap<String, (Instant, i64)>>);
+
+impl Uncommitted {
+    fn observe(&self, groups: impl Iterator<Item = (String, i64)>) {
+        let (mut known, now) = (self.lock(), Instant::now());
+        let since = |group: &String| known.get(group).map_or(now, |(since, _)| *since);
+        *known = groups.map(|(group, lag)| (group.clone(), (since(&group), lag))).collect();
+    }
+
+    /// Names the group with the largest lag. The text continues "broker 1 ".
+    pub(crate) fn notice(&self) -> Option<String> {
+        let known = self.lock();
+        let long = || known.iter().filter(|(_, (since, _))| since.elapsed() >= LONG);
+        let (group, (since, lag)) = long().max_by_key(|(_, (_, lag))| *lag)?;
+        let others = match long().count() - 1 {
+            0 => String::new(),
+            others => format!(", and {} like it", count(others, "more group")),
+        };
+        Some(format!(
+            "coordinates group '{}', which is {} behind and has partitions without any commit after {} s{others}: check \
+             its consumers with flotilla group describe",
+            printable(&group.chars().take(NAME_CHARS).collect::<String>()),
+            count(lag, "record"),
+            since.elapsed().as_secs(),
+        ))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Instant, i64)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Gateway {
+    /// Looks at the groups of this coordinator that have members, as long as it is polled.
+    pub(crate) async fn watch_uncommitted(self: Arc<Self>) {
+        let mut pause = PAUSE;
+        loop {
+            sleep(pause).await;
+            let begun = Instant::now();
+            self.find_uncommitted(begun + WITHIN).await;
+            pause = (begun.elapsed() * PAUSE_FACTOR).clamp(PAUSE, 20 * PAUSE);
+        }
+    }
+
+    async fn find_uncommitted(&self, deadline: Instant) {
+        let is_active =
+            |group_type, state: &str| group_type != GroupType::Share && state != GroupState::Empty.as_str();
+        // A broker without such groups sends no request.
+        let Ok(own) = self.backend.list_groups().await else { return };
+        let mut groups = Vec::new();
+        if own.iter().any(|it| is_active(it.group_type, it.state.as_str())) {
+            let me = self.backend.broker_settings().id;
+            let Some(mut listed) = self.listed_by(me, deadline).await else { return };
+            listed.retain(|it| is_active(listed_type(it), &it.group_state));
+            groups = self.described_by(me, listed, deadline).await;
+            self.measure(&mut groups).await;
+        }
+        let found = groups.into_iter().filter(|it| !it.uncommitted.is_empty()).map(|it| {
+            let lag = it.uncommitted.keys().filter_map(|topic| *it.topics.get(topic)?).sum();
+            (it.group, lag)
+        });
+        self.uncommitted.observe(found);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_group_is_a_notice_after_a_minute_without_a_commit() {
+        let groups = Uncommitted::default();
+        let observe =
+            |found: &[(&str, i64)]| groups.observe(found.iter().map(|(name, lag)| (name.to_string(), *lag)));
+        observe(&[("hung\n", 5), ("slow", 9)]);
+        advance(LONG / 2).await;
+        observe(&[("hung\n", 7), ("new", 99)]);
+        assert_eq!(groups.notice(), None);
+        advance(LONG / 2).await;
+        let notice = groups.notice().expect("a notice");
+        assert!(notice.starts_with("coordinates group 'hung?', which is 7 records behind"), "{notice}");
+        assert!(notice.contains("after 60 s: check"), "{notice}");
+        observe(&[]);
+        assert_eq!(groups.notice(), None);
+    }
+}

@@ -1,0 +1,136 @@
+//! Tells of records that wait behind open transactions. To a `read_committed` consumer, they look as if they did not exist.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use broker_core::record::now_ms;
+use broker_core::service::transaction::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
+use flotilla_ops::note;
+use flotilla_ops::table::{count, printable};
+use kafka_protocol::messages::describe_transactions_response::TransactionState;
+use kafka_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
+use kafka_protocol::protocol::StrBytes;
+
+use super::args::Bootstrap;
+use super::group::Cluster;
+use crate::client::Client;
+use crate::client::retry::RetryPolicy;
+use crate::client::topic::{OffsetSpec, Topic};
+
+/// How long a coordinator may take to name its transactions.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a consumer that follows a topic looks for a stall.
+const INTERVAL: Duration = Duration::from_secs(3);
+const ONCE: RetryPolicy = RetryPolicy::For(Duration::ZERO);
+
+/// The last stable offset of each partition that holds records back, and their number.
+#[derive(Debug, Default)]
+pub(super) struct HeldBack(BTreeMap<i32, (i64, i64)>);
+
+impl HeldBack {
+    /// Ask for `ends` first, so that new records do not look held back.
+    pub(super) fn between(last_stable: &BTreeMap<i32, i64>, ends: &BTreeMap<i32, i64>) -> Self {
+        let held = last_stable
+            .iter()
+            .filter_map(|(number, from)| Some((*number, (*from, ends.get(number)? - from))));
+        Self(held.filter(|(_, (_, records))| *records > 0).collect())
+    }
+
+    /// Empty if a leader does not answer.
+    pub(super) fn of(topic: &mut Topic) -> Self {
+        let Ok(ends) = topic.offsets(OffsetSpec::End, &ONCE) else { return Self::default() };
+        Self::between(&topic.offsets(OffsetSpec::LastStable, &ONCE).unwrap_or_default(), &ends)
+    }
+
+    /// Says on standard error how many records wait, and for which transaction.
+    pub(super) fn tell(&self, topic: &str, at: &Bootstrap) {
+        let Some(first) = self.0.keys().next() else { return };
+        let records: i64 = self.0.values().map(|(_, records)| records).sum();
+        let place = match self.0.len() {
+            1 => format!("partition {first}"),
+            partitions => count(partitions, "partition"),
+        };
+        let which = self.oldest_transaction(topic, at).map_or(
+            "See `flotilla transaction list --open`".to_owned(),
+            |it| {
+                let seconds = now_ms().saturating_sub(it.transaction_start_time_ms).max(0) / 1000;
+                format!("The oldest is '{}', open for {seconds} s", printable(&it.transactional_id))
+            },
+        );
+        let verb = if records == 1 { "waits" } else { "wait" };
+        note!("Note: {} in {place} {verb} behind an open transaction. {which}.", count(records, "record"));
+    }
+
+    /// Among those that the user may see.
+    fn oldest_transaction(&self, topic: &str, at: &Bootstrap) -> Option<TransactionState> {
+        let holds = |transaction: &TransactionState| {
+            let mut topics = transaction.topics.iter().filter(|it| it.topic.as_str() == topic);
+            topics.any(|it| it.partitions.iter().any(|number| self.0.contains_key(number)))
+        };
+        let brokers = Cluster::connect(at).ok()?.brokers;
+        let open = brokers.values().filter_map(|address| open_transactions(address, at)).flatten();
+        open.filter(holds).min_by_key(|it| it.transaction_start_time_ms)
+    }
+}
+
+fn open_transactions(coordinator: &str, at: &Bootstrap) -> Option<Vec<TransactionState>> {
+    let mut client = Client::connect_as(coordinator, TIMEOUT, &at.security()).ok()?;
+    let states = [Ongoing, PrepareCommit, PrepareAbort].map(|state| StrBytes::from(state.name()));
+    let listed =
+        client.call(&ListTransactionsRequest::default().with_state_filters(states.to_vec()), 0).ok()?;
+    let ids = listed.transaction_states.into_iter().map(|it| it.transactional_id).collect();
+    Some(
+        client
+            .call(&DescribeTransactionsRequest::default().with_transactional_ids(ids), 0)
+            .ok()?
+            .transaction_states,
+    )
+}
+
+/// Tells a consumer that follows a topic once of each transaction that stays open.
+pub(super) struct StallWatch {
+    looked_at: Instant,
+    /// The last stable offsets at the last look, and whether the consumer was told of each.
+    seen: BTreeMap<i32, (i64, bool)>,
+}
+
+impl StallWatch {
+    pub(super) fn new() -> Self {
+        Self { looked_at: Instant::now(), seen: BTreeMap::new() }
+    }
+
+    /// Asks the leaders only every few seconds.
+    pub(super) fn look(&mut self, topic: &mut Topic, at: &Bootstrap) {
+        if self.looked_at.elapsed() >= INTERVAL {
+            self.new_stalls(HeldBack::of(topic)).tell(topic.name(), at);
+            self.looked_at = Instant::now();
+        }
+    }
+
+    /// The partitions that are found at the same offset for the second time.
+    fn new_stalls(&mut self, HeldBack(mut held): HeldBack) -> HeldBack {
+        let before = std::mem::take(&mut self.seen);
+        held.retain(|number, (offset, _)| {
+            let was_told =
+                before.get(number).filter(|(seen, _)| seen == offset).map(|(_, was_told)| *was_told);
+            self.seen.insert(*number, (*offset, was_told.is_some()));
+            was_told == Some(false)
+        });
+        HeldBack(held)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_follower_is_told_once_of_a_stall_and_never_of_transactions_that_end() {
+        let mut watch = StallWatch::new();
+        let told = [0, 3, 3, 3, 9, 5, 5].map(|last_stable| {
+            let held = HeldBack::between(&[(0, last_stable)].into(), &[(0, 9)].into());
+            watch.new_stalls(held).0.get(&0).map(|(_, records)| *records)
+        });
+        assert_eq!(told, [None, None, Some(6), None, None, None, Some(4)]);
+    }
+}

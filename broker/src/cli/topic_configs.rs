@@ -1,0 +1,128 @@
+//! `topic alter --config`: changes the configs of a topic, after saying what that deletes.
+
+use std::collections::BTreeMap;
+use std::io::{IsTerminal, Write};
+
+use broker_core::record::Isolation::ReadUncommitted;
+use broker_core::record::now_ms;
+use broker_server::group_view::lag::Bounds;
+use broker_server::shorter_retention::{Deletion, Limits};
+use flotilla_ops::note;
+use kafka_protocol::messages::IncrementalAlterConfigsRequest;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
+use kafka_protocol::protocol::StrBytes;
+use serde_json::json;
+
+use super::args::Bootstrap;
+use super::confirm::{confirmed, say_in_words};
+use super::connect::connect;
+use super::failure::Failure;
+use super::group::{Cluster, EARLIEST, LATEST};
+use super::topic::{CHOSEN_FOR_TOPIC, TOPIC_RESOURCE, configs, refusal};
+
+/// Kafka's number for a change that chooses a value.
+const SET: i8 = 0;
+/// Kafka's number for a change that goes back to the default.
+const RESET: i8 = 1;
+
+/// Changes of one topic's configs. The cluster makes all of them or, if it refuses one, none.
+pub(super) struct Alteration<'a> {
+    pub(super) name: &'a str,
+    pub(super) config: &'a [(String, String)],
+    pub(super) reset: &'a [String],
+    pub(super) dry_run: bool,
+    pub(super) yes: bool,
+    pub(super) at: &'a Bootstrap,
+}
+
+impl Alteration<'_> {
+    pub(super) fn run(&self, out: &mut impl Write) -> Result<(), Failure> {
+        let Self { name, config, reset, dry_run, yes, at } = *self;
+        let request = self.request();
+        self.send(&request.clone().with_validate_only(true))?;
+        say_in_words(config);
+        let deletion = self.deletion()?;
+        match deletion {
+            Some(deletion) if deletion.is_harmless() => note!("The shorter retention deletes no record now."),
+            Some(deletion) => {
+                note!("Warning: the shorter retention deletes up to {deletion}.");
+                if !dry_run && !yes && std::io::stdin().is_terminal() && !confirmed("them")? {
+                    return Err(Failure::new("nothing was changed"));
+                }
+            }
+            None => {}
+        }
+        if !dry_run {
+            self.send(&request)?;
+        }
+        if at.json {
+            let chosen: BTreeMap<_, _> = config.iter().cloned().collect();
+            let shown = json!({"topic": name, "chosen": chosen, "reset": reset, "dry-run": dry_run, "deletes": deletion});
+            return Ok(writeln!(out, "{shown}")?);
+        }
+        let chosen = config.iter().map(|(name, value)| format!("{name}={value}"));
+        let all: Vec<_> = chosen.chain(reset.iter().map(|name| format!("{name} has its default"))).collect();
+        Ok(writeln!(
+            out,
+            "{} topic {name}: {}",
+            if dry_run { "would alter" } else { "altered" },
+            all.join(", ")
+        )?)
+    }
+
+    fn request(&self) -> IncrementalAlterConfigsRequest {
+        let change = |name: &str, operation, value: Option<&String>| {
+            AlterableConfig::default()
+                .with_name(StrBytes::from_string(name.to_owned()))
+                .with_config_operation(operation)
+                .with_value(value.cloned().map(StrBytes::from_string))
+        };
+        let chosen = self.config.iter().map(|(name, value)| change(name, SET, Some(value)));
+        let changes = chosen.chain(self.reset.iter().map(|name| change(name, RESET, None)));
+        let topic = AlterConfigsResource::default()
+            .with_resource_type(TOPIC_RESOURCE)
+            .with_resource_name(StrBytes::from_string(self.name.to_owned()))
+            .with_configs(changes.collect());
+        IncrementalAlterConfigsRequest::default().with_resources(vec![topic])
+    }
+
+    fn send(&self, request: &IncrementalAlterConfigsRequest) -> Result<(), Failure> {
+        let response = connect(self.at)?.call(request, 1)?;
+        let Some(result) = response.responses.first() else {
+            return Err(Failure::new("the broker's response does not mention the topic"));
+        };
+        let what = format!("cannot alter topic '{}'", self.name);
+        refusal(&what, result.error_code, result.error_message.as_deref()).map_or(Ok(()), Err)
+    }
+
+    /// What the changes delete. `None` if they shorten no retention.
+    fn deletion(&self) -> Result<Option<Deletion>, Failure> {
+        let current = configs(self.name, &mut connect(self.at)?)?;
+        let config = |name: &str| current.iter().find(|it| it.name.as_str() == name);
+        let before = |name: &str| Some(config(name)?.value.as_ref()?.to_string());
+        let after = |name: &str| match self.config.iter().find(|(chosen, _)| chosen == name) {
+            Some((_, value)) => Some(value.clone()),
+            None if self.reset.iter().any(|reset| reset == name) => {
+                let default = config(name)?.synonyms.iter().find(|it| it.source != CHOSEN_FOR_TOPIC)?;
+                Some(default.value.as_ref()?.to_string())
+            }
+            None => before(name),
+        };
+        let questions = Limits::of(after).questions(Limits::of(before), now_ms());
+        if questions.is_empty() {
+            return Ok(None);
+        }
+        let cluster = Cluster::connect(self.at)?;
+        let ask = |wanted: &ListOffsetsPartition| cluster.known_offsets(self.name, wanted, ReadUncommitted);
+        let [starts, ends] =
+            [EARLIEST, LATEST].map(|which| ask(&ListOffsetsPartition::default().with_timestamp(which)));
+        let bounds = starts
+            .into_iter()
+            .filter_map(|(number, start)| Some((number, Bounds { start, end: *ends.get(&number)? })));
+        let answers: Vec<_> = questions.iter().map(ask).collect();
+        // A user who may not describe the topic sees none of its partitions.
+        let partitions = cluster.partitions_of(self.name).count().max(1);
+        Ok(Some(Deletion::count(partitions, &bounds.collect(), &answers)))
+    }
+}
