@@ -2,8 +2,8 @@
 
 import { data, path } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
-import { contains, duration, printable, size } from "./format.js";
-import { make } from "./page.js";
+import { contains, duration, number, printable, size, typedDuration } from "./format.js";
+import { count, make, write } from "./page.js";
 import { Table } from "./table.js";
 import { badge, bar, button, field, finder, input } from "./widgets.js";
 
@@ -19,7 +19,36 @@ export function readable({ name, value }) {
   const [amount, format] = [Number(value), name.endsWith(".ms") ? duration : name.endsWith(".bytes") && size];
   if (!format) return "";
   if (amount > Number.MAX_SAFE_INTEGER || (amount === -1 && name.startsWith("retention."))) return "no limit";
-  return amount >= 1000 ? format(amount) : "";
+  return amount > 0 ? format(amount) : "";
+}
+
+/** Refuses a duration or a size without a unit: 30 would be 30 ms. @param {string} name @param {string} typed */
+export function demandUnit(name, typed) {
+  const example = name.endsWith(".ms") ? ["s", "min", "d"] : name.endsWith(".bytes") && ["B", "MB", "GB"];
+  if (example && Number(typed) > 0 && Number.isSafeInteger(Math.round(Number(typed)))) {
+    throw new Error(`give ${name} a unit, such as ${example.map((unit) => typed + unit).join(", ")}`);
+  }
+}
+
+/** What a broker has understood, as sentences with a space before each. @param {Record<string, string>} [understood] */
+export const meanings = (understood = {}) =>
+  Object.entries(understood)
+    .map(([name, words]) => ` ${name} is ${words}.`)
+    .join("");
+
+/** A value as the field for it wants it. @param {Config} config */
+function typed({ name, value }) {
+  if (!(Number(value) > 0 && Number.isSafeInteger(Number(value)))) return value;
+  return name.endsWith(".ms") ? typedDuration(Number(value)) : name.endsWith(".bytes") ? `${value}B` : value;
+}
+
+/** @param {{records: number, of: number, uncounted: number} | null} deletes */
+function loss(deletes) {
+  if (!deletes) return "This shortens no retention.";
+  const { records, of, uncounted } = deletes;
+  if (!records && !uncounted) return "This deletes no record now.";
+  const unknown = uncounted ? `, and an unknown number in ${count(uncounted, "partition")}` : "";
+  return `This deletes up to ${number(records)} of ${count(of, "record")}${unknown}.`;
 }
 
 /** The documentation marks names with backticks. @param {string} text */
@@ -75,31 +104,49 @@ export function configsTab(kind, owner, reload) {
 }
 
 /** @param {Kind} kind @param {string} owner @param {Config} config @param {() => void} reload */
-function change(kind, owner, { name, value, documentation }, reload) {
-  const wanted = input("value", { value, placeholder: "default" });
+function change(kind, owner, config, reload) {
+  const { name, documentation } = config;
+  const wanted = input("value", { value: typed(config), placeholder: "default" });
   const example = name.endsWith(".ms")
-    ? "Such as 500ms, 12h or 7d. "
+    ? "Such as 500ms, 12h, 7d or 6mo. "
     : name.endsWith(".bytes")
       ? "Such as 1MiB or 2G. "
       : "";
   const destroys = DESTRUCTIVE.includes(name);
-  openDialog({
+  const preview = make("p", { className: "outcome", role: "status" });
+
+  /** A change that can delete records takes two steps. @param {string} text Empty before the first. */
+  function showPreview(text) {
+    write(preview, text);
+    preview.hidden = !text;
+    write(confirm, destroys && !text ? "Preview" : "Change");
+    confirm.classList.toggle("danger", Boolean(text));
+  }
+
+  const confirm = openDialog({
     title: `Change ${name} of ${owner}`,
     content: [
       explanation(documentation),
       field("Value", wanted, `${example}Leave it empty for the default.`),
       ...(destroys ? [warning("Records that the new value does not keep are deleted. That cannot be undone.")] : []),
+      preview,
     ],
     action: "Change",
-    destroys,
     async submit() {
-      await data(path`/${kind}s/${owner}`, {
-        method: "PATCH",
-        json: { configs: { [name]: wanted.value.trim() || null } },
-      });
-      reload();
-      return `${name} was changed.`;
+      const [value, isPreview] = [wanted.value.trim(), destroys && preview.hidden];
+      demandUnit(name, value);
+      const json = { configs: { [name]: value || null }, ...(isPreview && { dry_run: true }) };
+      const { understood, deletes } = await data(path`/${kind}s/${owner}`, { method: "PATCH", json });
+      if (!isPreview) {
+        reload();
+        return `${name} was changed.${meanings(understood)}`;
+      }
+      // The field may have changed while the broker answered.
+      if (value === wanted.value.trim()) showPreview(`${meanings(understood)} ${loss(deletes)}`.trim());
+      return undefined;
     },
   });
+  wanted.addEventListener("input", () => showPreview(""));
+  showPreview("");
   wanted.select();
 }

@@ -28,32 +28,51 @@ let sign = "";
 async function refresh() {
   if (!isOverview()) return showHealth(await ask("/v1/status"));
   const part = encodeURIComponent(find("filter").value.trim());
-  const [status, details, page, balance] = await Promise.all([
-    ask("/v1/status"),
+  const status = await ask("/v1/status");
+  showHealth(status);
+  showManagers(status);
+  try {
+    if (status.leader === null) showNoMap();
+    else await showMap(part);
+  } catch (error) {
+    if (error.status !== 503) throw error;
+    showNoMap();
+  }
+  await showDev();
+}
+
+async function showMap(part) {
+  const [details, page, balance] = await Promise.all([
     ask("/v1/brokers"),
     ask(`/v1/partitions?limit=${room(brokerCount)}&contains=${part}`),
     ask("/v1/rebalance"),
   ]);
   const summary = page.next && (await ask(`/v1/topics?contains=${part}`));
   brokerCount = details.length;
-  showHealth(status);
-  showManagers(status);
   showBoard(details, page.partitions, summary);
   showBalance(balance);
   mark("chosen", location.hash);
-  await Promise.all([showPartition(), showDev()]);
+  await showPartition();
 }
 
-function showHealth({ problems, manager, brokers, partition_count, moving }) {
+function showNoMap() {
+  const old = find("brokers").childElementCount ? " You see them as they were." : "";
+  write(find("note"), `Without a leading manager, the state of brokers and topics is unknown.${old}`);
+  write(find("balance"), "");
+}
+
+function showHealth({ problems, notices = [], manager, brokers, partition_count, moving }) {
   const isHealthy = problems.length === 0;
   document.body.dataset.health = isHealthy ? "good" : "bad";
   interval = partition_count < MANY_PARTITIONS ? INTERVAL_MS : LONG_INTERVAL_MS;
-  showSign(isHealthy ? "" : `(${problems.length}) `, isHealthy ? "Healthy" : count(problems.length, "problem"));
+  const healthy = notices.length ? `Healthy, ${count(notices.length, "notice")}` : "Healthy";
+  showSign(isHealthy ? "" : `(${problems.length}) `, isHealthy ? healthy : count(problems.length, "problem"));
   write(find("verdict"), isHealthy ? "The cluster is healthy." : "The cluster needs attention.");
   const facts = [count(brokers.length, "broker"), count(partition_count, "partition")];
   if (moving) facts.push(`${moving} moving`);
   write(find("source"), `${facts.join(", ")} \u00b7 manager ${manager} answers`);
   showLines(isHealthy ? [whatMayStop(brokers)] : problems);
+  showLines(notices, "notices", "warning");
   find("others").replaceChildren();
 }
 
@@ -73,10 +92,10 @@ function whatMayStop(brokers) {
     : "You may stop any one broker now.";
 }
 
-function showLines(lines) {
-  show(find("problems"), lines.map(parts), {
+function showLines(lines, list = "problems", className = "") {
+  show(find(list), lines.map(parts), {
     key: ([key]) => key,
-    create: () => make("li"),
+    create: () => make("li", { className }),
     update: (item, [, text]) => item.textContent === text || item.replaceChildren(...withCommands(text)),
   });
 }
@@ -148,7 +167,7 @@ async function onChoice() {
   document.title = sign + title();
   if (wasHidden && isOverview()) wake();
   mark("chosen", location.hash);
-  await showPartition().catch(showSilence);
+  await showPartition().catch((error) => (error.status === 503 ? showNoMap() : showSilence(error)));
   if (chosen()) find("partition-name").focus({ preventScroll: true });
 }
 

@@ -2,7 +2,7 @@
 
 import { data, poll } from "./api.js";
 import { contains } from "./format.js";
-import { extendLag } from "./series.js";
+import { extendLag, remembered } from "./series.js";
 import { numeric, Table } from "./table.js";
 import { badge, card, finder, heading, hint, link, links, notice } from "./widgets.js";
 
@@ -29,8 +29,9 @@ const stateBadge = (state) => badge(state, state === "Stable" ? "good" : state =
  * @param {(group: Listed) => boolean} isShown
  * @param {(all: Listed[]) => string} empty
  * @param {import("./table.js").Column<Listed>[]} columns After the name, the type and the state.
+ * @param {() => string} [typed] A part of a name, which finds the groups that an incomplete list lacks.
  */
-function groupList(signal, isShown, empty, columns) {
+function groupList(signal, isShown, empty, columns, typed = () => "") {
   /** @type {Listed[] | undefined} */
   let groups;
   /** @type {Table<Listed>} */
@@ -41,13 +42,19 @@ function groupList(signal, isShown, empty, columns) {
     ...columns,
   ]);
   const problem = notice();
-  const partial = hint("Some groups may be missing: a broker does not answer, or it has more than 200.");
+  const partial = hint("Some groups may be missing: a broker does not answer, or has too many. Search for a name.");
   partial.hidden = true;
   const draw = () => groups && table.update(groups.filter(isShown), empty(groups));
   poll(signal, INTERVAL_MS, problem.report, async () => {
     const found = await data("/groups", { signal });
-    groups = found.groups;
-    groups?.forEach(({ group, lag }) => extendLag(group, lag));
+    /** @type {Listed[]} */
+    let all = found.groups;
+    if (!found.complete && typed()) {
+      const named = await data(`/groups?contains=${encodeURIComponent(typed())}`, { signal });
+      all = [...new Map([...all, ...named.groups].map((it) => [it.group, it])).values()];
+    }
+    groups = all;
+    remembered(groups).forEach(({ group, lag }) => extendLag(group, lag));
     partial.hidden = found.complete;
     draw();
   });
@@ -68,6 +75,7 @@ export function groupsPage(signal) {
       members,
       numeric("Lag", ({ lag }) => lag),
     ],
+    () => box.value.trim(),
   );
   return [heading("Groups", box), list.problem, card(...list.content)];
 }
@@ -77,7 +85,7 @@ export function consumersTab(signal, topic) {
   const list = groupList(
     signal,
     ({ topics }) => Object.hasOwn(topics, topic),
-    () => "No group has offsets in this topic.",
+    () => "No group reads this topic.",
     [members, numeric("Lag in this topic", ({ topics }) => topics[topic])],
   );
   return { content: [list.problem, ...list.content] };

@@ -38,6 +38,12 @@ export function duration(milliseconds) {
   return `${Number((milliseconds / length).toFixed(1))} ${unit}`;
 }
 
+/** Exact, as a person would type it: 36h. @param {number} milliseconds */
+export function typedDuration(milliseconds) {
+  const [length, unit] = UNITS.find(([length]) => milliseconds % length === 0) ?? [1, "ms"];
+  return `${milliseconds / length}${unit}`;
+}
+
 /** Local time, such as 2026-03-01 14:30:00.000. Producers may set any number as a timestamp. @param {number} time */
 export function moment(time) {
   if (time < 0) return UNKNOWN;

@@ -55,7 +55,7 @@ const RECORDS = Object.entries({
 const isShare = (group) => typeOf(group) === "share";
 
 /** @param {Position[]} positions */
-const lagOf = (positions) => total(positions.filter(({ committed }) => committed !== null).map(({ lag }) => lag));
+const lagOf = (positions) => total(positions.map(({ lag }) => lag));
 
 /** @param {Position[]} positions @param {string} state */
 const recordsIn = (positions, state) => total(positions.map(({ records }) => records?.[state]));
@@ -69,6 +69,18 @@ function grouped(positions, keys) {
   const groups = new Map(positions.flatMap(keys).map((key) => [key, []]));
   for (const position of positions) keys(position).forEach((key) => groups.get(key)?.push(position));
   return groups;
+}
+
+/** What the figures do not tell. Empty if there is nothing. @param {Group} group */
+function trouble(group) {
+  if (isShare(group)) {
+    const archiving = recordsIn(group.partitions, "archiving");
+    if (!archiving) return "";
+    return `Not in the dead-letter topic yet: ${count(archiving, "record")}. If that lasts, check the topic.`;
+  }
+  const { length } = group.partitions.filter(({ committed, lag }) => committed === null && lag);
+  if (!length) return "";
+  return `The group has committed nothing in ${count(length, "partition")}, so all records there count as lag.`;
 }
 
 /** @param {AbortSignal} signal @param {string} name */
@@ -96,7 +108,7 @@ export function groupPage(signal, name) {
       group = await data(path`/groups/${name}`, { signal });
       const { state, assignor, members, partitions } = group;
       page.reveal();
-      const lag = isShare(group) ? total(partitions.map(({ lag }) => lag)) : lagOf(partitions);
+      const lag = lagOf(partitions);
       const records = RECORDS.map(([title, state]) => [title, number(recordsIn(partitions, state))]);
       const assigned = {
         Topics: number(new Set(partitions.map(({ topic }) => topic)).size),
@@ -110,9 +122,8 @@ export function groupPage(signal, name) {
         Type: typeOf(group),
         ...(isShare(group) ? Object.fromEntries(records) : assigned),
       });
-      const archiving = recordsIn(partitions, "archiving") ?? 0;
-      write(stuck, `Not in the dead-letter topic yet: ${count(archiving, "record")}. If that lasts, check the topic.`);
-      stuck.hidden = !archiving;
+      write(stuck, trouble(group));
+      stuck.hidden = !stuck.textContent;
       chart.update(extendLag(name, lag));
       views.update(group);
     },

@@ -1,7 +1,7 @@
 // Groups, and how their lag has changed since the page was opened.
 
 import { ask, count, find, make, show, write } from "./page.js";
-import { extendLag } from "./series.js";
+import { extendLag, remembered } from "./series.js";
 import { link } from "./widgets.js";
 
 /** The samples in a curve. */
@@ -28,9 +28,10 @@ export async function showGroups() {
     find("groups").hidden = true;
     return error.status !== 404;
   }
-  past = new Map(groups.map(({ group, lag }) => [group, extendLag(group, lag).slice(-SAMPLES)]));
+  const behind = remembered(groups);
+  past = new Map(behind.map(({ group, lag }) => [group, extendLag(group, lag).slice(-SAMPLES)]));
   find("groups").hidden = groups.length === 0;
-  const worst = new Set([...groups].sort((one, other) => other.lag - one.lag).slice(0, MAX_SHOWN));
+  const worst = new Set(behind.slice(0, MAX_SHOWN));
   write(find("all-groups"), groups.length > MAX_SHOWN ? `All ${count(groups.length, "group")}` : "");
   const shown = groups.filter((group) => worst.has(group));
   show(find("group-list"), shown, { key: ({ group }) => group, create: makeGroup, update: updateGroup });

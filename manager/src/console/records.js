@@ -2,6 +2,7 @@
 
 import { address, remember } from "./address.js";
 import { moment, number, runs, sentence } from "./format.js";
+import { waiting } from "./held.js";
 import { count, make, show, write } from "./page.js";
 import { makeRecord, recordHeads } from "./record.js";
 import { identity, Search } from "./search.js";
@@ -72,20 +73,26 @@ function searchForm(onSubmit) {
   return { element, read };
 }
 
-/** What a search has done so far, in words. @param {Search} search @param {string} state */
-function status({ messages, scanned, remaining, skipped, passed, unavailable, trouble }, state) {
+/**
+ * What a search has done so far, in words.
+ * @param {Search} search @param {string} state @param {Topic["partitions"]} partitions Those that it reads.
+ */
+function status({ messages, scanned, remaining, skipped, passed, unavailable, trouble }, state, partitions) {
+  const held = waiting(partitions);
+  const ending = held ? "" : " The search is complete.";
   const found = count(messages.length, "record");
   const read = `${number(scanned)} of ${number(scanned + remaining)} offsets read`;
   const texts = {
     searching: scanned ? `Searching: ${read}, ${found} found.` : "Searching\u2026",
     cancelled: `Cancelled: ${read}, ${found} found.`,
     failed: `Stopped: ${read}, ${found} found.`,
-    done: remaining ? `${found}.` : `${messages.length ? found : "No record"}. The search is complete.`,
+    done: remaining ? `${found}.` : `${messages.length ? found : held ? "No committed record" : "No record"}.${ending}`,
     live: messages.length ? `Live: the last ${found}.` : "Live: waiting for records.",
     paused: `Paused: ${found}.`,
   };
   const notes = [
     texts[/** @type {keyof texts} */ (state)],
+    held && `${held} an open transaction.`,
     state === "live" && remaining > 0 && `${number(remaining)} behind.`,
     passed > 0 && `${number(passed)} were left out to keep up.`,
     unavailable.size > 0 && `No leader answers for partition ${runs([...unavailable])}.`,
@@ -103,12 +110,13 @@ function download(topic, { messages }) {
 }
 
 /** @param {AbortSignal} signal @param {Topic} topic @param {EventTarget} sent @returns {View<Topic>} */
-export function recordsTab(signal, { name }, sent) {
+export function recordsTab(signal, { name, partitions }, sent) {
   /** @type {Search} */
   let search;
   /** @type {import("./search.js").Wanted} */
   let wanted;
   let state = "";
+  let latest = partitions;
   let running = new AbortController();
   const form = searchForm(begin);
   const problem = notice();
@@ -123,7 +131,8 @@ export function recordsTab(signal, { name }, sent) {
 
   function draw() {
     const isRunning = state === "searching" || state === "live";
-    write(words, status(search, state));
+    const read = partitions.filter(({ partition }) => partition === (wanted.partition ?? partition));
+    write(words, status(search, state, read));
     write(stop, state === "live" ? "Pause" : "Cancel");
     words.dataset.state = state;
     stop.hidden = !isRunning;
@@ -142,6 +151,7 @@ export function recordsTab(signal, { name }, sent) {
   function begin() {
     wanted = form.read();
     search = new Search(name, wanted);
+    partitions = latest;
     list.replaceChildren();
     run();
   }
@@ -176,5 +186,14 @@ export function recordsTab(signal, { name }, sent) {
   sent.addEventListener("sent", () => wanted.from === "newest" && !wanted.filter && begin(), { signal });
   begin();
   const line = make("div", { className: "progress" }, words, progress, stop, resume, save);
-  return { content: [form.element, problem.element, line, heads, list, more] };
+  return {
+    content: [form.element, problem.element, line, heads, list, more],
+    update(topic) {
+      latest = topic.partitions;
+      // A search that has ended must not call itself complete once the records that it could not read are committed.
+      if (state === "done") return;
+      partitions = latest;
+      draw();
+    },
+  };
 }

@@ -2,6 +2,7 @@
 
 /** How far back a series reaches. */
 export const SPAN_MS = 15 * 60_000;
+const MAX_GROUPS = 600;
 
 /** @typedef {{time: number, value: number | null}} Sample The value is null if it was not known. */
 
@@ -36,3 +37,11 @@ export function precede(name, past) {
 
 /** @param {string} group @param {number | null} lag */
 export const extendLag = (group, lag) => extend(`lag ${group}`, lag);
+
+/**
+ * The groups of a list whose lag is worth its memory, the greatest lag first.
+ * @template {{lag: number | null}} Group
+ * @param {Group[]} groups
+ */
+export const remembered = (groups) =>
+  [...groups].sort((one, other) => (other.lag ?? 0) - (one.lag ?? 0)).slice(0, MAX_GROUPS);

@@ -7,6 +7,7 @@ import { configsTab, readable } from "./configs.js";
 import { consumersTab } from "./consumers.js";
 import { openDialog, warning } from "./dialog.js";
 import { number, rate, size, total } from "./format.js";
+import { heldBack, stallWarning } from "./held.js";
 import { count, make } from "./page.js";
 import { recordsTab } from "./records.js";
 import { sendRecord } from "./send.js";
@@ -26,6 +27,7 @@ import { badge, bar, button, field, figures, heading, input, subject, summary } 
  * @property {number[]} in_sync
  * @property {number | null} start
  * @property {number | null} end
+ * @property {number | null} [last_stable] An older broker names none.
  * @property {number | null} bytes
  */
 
@@ -57,6 +59,7 @@ export function topicPage(signal, name) {
     }),
     button("Delete topic", () => deleteTopic(topic), { className: "danger" }),
   ];
+  const stall = stallWarning(signal, name);
   const page = subject(actions, summary(facts.element, chart.element), views.element);
   const reload = poll(
     signal,
@@ -68,9 +71,10 @@ export function topicPage(signal, name) {
       facts.update(figuresOf(topic));
       throughput.add(topic.partitions);
       views.update(topic);
+      await stall.update(topic.partitions);
     },
   );
-  return [heading(name, ...actions), ...page.content];
+  return [heading(name, ...actions), stall.element, ...page.content];
 }
 
 /** @param {Topic} topic */
@@ -107,6 +111,7 @@ function partitionsTab(name, grow) {
     numeric("Next offset", ({ end }) => end),
     numeric("Records", records, number, "minor"),
     numeric("Size", ({ bytes }) => bytes, size),
+    numeric("Behind a transaction", heldBack, number, "minor"),
   ]);
   return {
     content: [bar("", button("Add partitions", grow)), table.element],

@@ -2,6 +2,7 @@
 
 import { href } from "./address.js";
 import { data, poll, request } from "./api.js";
+import { demandUnit, meanings } from "./configs.js";
 import { openDialog } from "./dialog.js";
 import { contains, number, size } from "./format.js";
 import { numeric, Table } from "./table.js";
@@ -34,13 +35,17 @@ export function topicsPage(signal) {
   let disks = [];
   /** The partitions that lack a leader or a replica, by topic. @type {Map<string, number>} */
   let incomplete = new Map();
+  let brokerCount = 0;
 
   const bytes = (/** @type {Listed} */ { name }) =>
     disks.length
       ? disks.reduce((sum, disk) => sum + (Object.hasOwn(disk.topics, name) ? disk.topics[name] : 0), 0)
       : null;
-  const health = (/** @type {Listed} */ { name }) =>
-    incomplete.has(name) ? badge(`${number(incomplete.get(name))} incomplete`, "warn") : "";
+  /** @param {Listed} topic */
+  function health({ name, replicas }) {
+    if (incomplete.has(name)) return badge(`${number(incomplete.get(name))} incomplete`, "warn");
+    return replicas === 1 && brokerCount > 1 ? badge("one replica", "warn") : "";
+  }
   /** @type {Table<Listed>} */
   const table = new Table("Topics", ({ name }) => name, [
     { title: "Topic", cell: ({ name }) => link("topics", name), order: ({ name }) => name },
@@ -65,7 +70,7 @@ export function topicsPage(signal) {
     ({ topics } = await data("/topics", { signal }));
     draw();
     const [{ brokers }, status] = await Promise.all([data("/brokers", { signal }), request("/v1/status", { signal })]);
-    [disks, incomplete] = [brokers, new Map()];
+    [disks, incomplete, brokerCount] = [brokers, new Map(), status.brokers.length];
     for (const { topic } of status.partitions) incomplete.set(topic, (incomplete.get(topic) ?? 0) + 1);
     draw();
   });
@@ -90,7 +95,7 @@ function createTopic() {
     content: [
       field("Name", name),
       row(field("Partitions", partitions), field("Replicas", replicas)),
-      row(field("Retention", retention, "Such as 12h or 7d; -1 for no limit"), field("Cleanup policy", cleanup)),
+      row(field("Retention", retention, "Such as 12h, 7d or 6mo; -1 for no limit"), field("Cleanup policy", cleanup)),
       field("Other configs", others, "NAME=VALUE in each line"),
     ],
     action: "Create",
@@ -102,9 +107,10 @@ function createTopic() {
         replicas: replicas.valueAsNumber || undefined,
         configs: Object.fromEntries([...chosen.filter(([, value]) => value), ...pairs(others.value)]),
       };
-      await data("/topics", { method: "POST", json });
+      for (const [config, value] of Object.entries(json.configs)) demandUnit(config, value);
+      const { understood } = await data("/topics", { method: "POST", json });
       location.hash = href("topics", json.name);
-      return `Topic ${json.name} was created.`;
+      return `Topic ${json.name} was created.${meanings(understood)}`;
     },
   });
 }
