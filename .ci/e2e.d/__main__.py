@@ -71,6 +71,7 @@ POINTS = {
     "secured": "secured",
     "http": "over_http",
     "monitored": "monitored",
+    "unwell": "unwell",
     "console": "console",
     "console-data": "console_data",
     "dashboard": "dashboard",

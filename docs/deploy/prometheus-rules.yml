@@ -54,6 +54,41 @@ groups:
         annotations:
           summary: "{{ $value }} partitions are under-replicated. Run `flotilla cluster status`."
 
+      # Whatever the status knows has an alert, also where no other rule looks.
+      - alert: FlotillaStatusProblem
+        expr: max by (job) (flotilla_cluster_problems) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster has {{ $value }} problems. `flotilla cluster status` says what to do."
+
+      - alert: FlotillaStatusNotice
+        expr: max by (job) (flotilla_cluster_notices) > 0
+        for: 1h
+        labels: { severity: info }
+        annotations:
+          summary: "`flotilla cluster status` has {{ $value }} notices."
+
+      - alert: FlotillaCertificateExpiring
+        expr: flotilla_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Renew it."
+
+      # Prometheus cannot scrape a node whose certificate has expired, so this begins a day before.
+      - alert: FlotillaCertificateAboutToExpire
+        expr: flotilla_certificate_expiry_timestamp_seconds - time() < 86400
+        labels: { severity: critical }
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within a day, or has expired. Renew it now: clients cannot connect afterwards."
+
+      - alert: FlotillaTopicsWithOneReplica
+        expr: max by (job) (flotilla_cluster_topics_with_one_replica) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} topics lose their records with one disk. `flotilla cluster status` names them."
+
       - alert: FlotillaReplicaFenced
         expr: increase(flotilla_replicas_fenced_total[1h]) > 0
         labels: { severity: critical }
@@ -96,19 +131,26 @@ groups:
         annotations:
           summary: "The queue {{ $labels.queue }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} full. Add brokers, unless `flotilla cluster status` names a client that fills it."
 
-      - alert: FlotillaConnectionsNearLimit
-        expr: flotilla_kafka_connections / flotilla_kafka_connections_limit > 0.8
+      - alert: FlotillaLimitNear
+        expr: flotilla_limit_used / flotilla_limit_max > 0.8
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} will soon refuse connections. Look for connection leaks, add brokers, or raise `ulimit -Hn` to at least 8192."
+          summary: "The limit {{ $labels.limit }} on {{ $labels.instance }} is {{ $value | humanizePercentage }} used. `flotilla cluster status` says how to raise it."
+
+      - alert: FlotillaLimitReached
+        expr: flotilla_limit_used >= flotilla_limit_max
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has reached the limit {{ $labels.limit }}, and refuses more. `flotilla cluster status` says how to raise it."
 
       - alert: FlotillaPartitionUncleanable
         expr: flotilla_cleaner_uncleanable_partitions > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "A compacted partition on {{ $labels.instance }} keeps growing. Search its log for `the cleaner stops in this partition`."
+          summary: "A compacted partition on {{ $labels.instance }} is not cleaned, and keeps growing. `flotilla cluster status` says why."
 
   - name: flotilla-clients
     rules:
@@ -121,6 +163,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The group {{ $labels.group }} is {{ $value | humanize }} offsets behind in {{ $labels.topic }}, and keeps falling back. Start or add consumers, or delete the group if it is unused."
+
+      - alert: FlotillaConsumerNotCommitting
+        expr: |
+          max by (job, group, topic) (flotilla_consumer_group_uncommitted_partitions) > 0
+            and on (job, group) max by (job, group) (flotilla_consumer_group_members) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The group {{ $labels.group }} has members, but has never committed in {{ $value }} partitions of {{ $labels.topic }} that have records. Check whether its consumers hang."
 
       - alert: FlotillaJobBacklogGrowing
         expr: |
@@ -145,13 +196,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} hides the series of topics and groups. Give Prometheus a login, or add this host name to `allow-host`."
 
-      # Set `for` to the longest transaction.timeout.ms of your producers.
-      - alert: FlotillaTransactionStuck
-        expr: flotilla_last_stable_offset_lag > 0 and resets(flotilla_last_stable_offset_lag[2m]) == 0
-        for: 15m
+      - alert: FlotillaGroupsOmitted
+        expr: flotilla_groups_omitted > 0
+        for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "An open transaction on {{ $labels.instance }} holds back read_committed consumers. Find it with `flotilla transaction list`."
+          summary: "{{ $labels.instance }} reports no lag for {{ $value }} groups. Look for partitions without a leader and for overload; `flotilla group list` has the others."
+
+      # Set the threshold to the longest transaction.timeout.ms of your producers, in seconds.
+      - alert: FlotillaTransactionStuck
+        expr: flotilla_last_stable_offset_stall_seconds > 900
+        labels: { severity: warning }
+        annotations:
+          summary: "An open transaction on {{ $labels.instance }} holds back read_committed consumers. `flotilla cluster status` names the topic, and `flotilla topic describe` the transaction."
 
       - alert: FlotillaClientShareExhausted
         expr: flotilla_kafka_client_share_exhausted == 1

@@ -22,12 +22,21 @@ def play(visitor, api, bootstrap):
     try:
         consumer.subscribe([TOPIC])
         until("the consumer has its partitions", lambda: [consumer.poll(0.1), consumer.assignment()][1], WITHIN)
+        _uncommitted(visitor)
         consumer.commit(offsets=[TopicPartition(TOPIC, 0, 4), TopicPartition(TOPIC, 1, 9)], asynchronous=False)
         _running(visitor, api)
     finally:
         consumer.close()
     _stopped(visitor, api)
     _transaction(visitor, bootstrap)
+
+
+def _uncommitted(visitor):
+    visitor.visit("#/groups")
+    visitor.sees("the lag before the first commit", lambda: visitor.rows(3, 5), [[TOPIC, "20"]])
+    visitor.click(GROUP, "#page a")
+    visitor.sees("it in each partition", lambda: [visitor.figure("Lag"), visitor.column(5)], ["20", ["10", "10"]])
+    visitor.reads("why all records count", "#page > .warning", "committed nothing in 2 partitions")
 
 
 def _running(visitor, api):
@@ -93,7 +102,13 @@ def _transaction(visitor, bootstrap):
     producer.begin_transaction()
     producer.produce(TOPIC, "undecided", partition=0)
     producer.flush(WITHIN)
-    visitor.click("Transactions")
+    visitor.visit(f"#/topics/{TOPIC}/records?filter=undecided")
+    visitor.reads("that a search misses records", ".progress", "No committed record. 1 record waits behind an open")
+    visitor.reads("for which transaction", "#page > .warning", f"1 record waits behind transaction {MARKUP}, open for")
+    visitor.check_no_markup("that warning")
+    visitor.click("Partitions")
+    visitor.sees("in which partition", lambda: visitor.column(6), ["1", "0"])
+    visitor.click(MARKUP, ".warning a")
     wanted = [[MARKUP, "Ongoing", TOPIC, "1", "10 min"]]
     visitor.sees("an open transaction", lambda: visitor.rows(0, 1, 2, 3, 6), wanted)
     visitor.check_no_markup("transactional ids")

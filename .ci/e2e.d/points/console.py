@@ -57,6 +57,17 @@ def play(stage, report):
     browser.run("let day = 0; Date.prototype.toDateString = () => String(day++)")
     console.sees("the day of older events", lambda: any(map(str.isalpha, browser.text("#events time"))))
 
+    cluster.broker("topic", "create", "single", "--partitions", 1, "--replicas", 1)
+    console.sees("a notice", lambda: "one replica" in browser.text("#notices"))
+    console.sees("that it is no problem", lambda: browser.text("#pulse") == "Healthy, 1 notice")
+    others = [process for node, process in cluster.managers.items() if node != manager]
+    for process in others:
+        process.kill()
+    console.sees("the problem without most managers", lambda: "most managers are away" in browser.text("#problems"))
+    console.sees("that the map is old", lambda: "as they were" in browser.text("#note"))
+    for process in others:
+        process.start()
+
     cluster.managers[manager].kill()
     console.sees("that the manager does not answer", lambda: "does not answer" in browser.text("#verdict"))
     cluster.managers[manager].start()

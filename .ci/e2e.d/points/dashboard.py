@@ -8,6 +8,7 @@ import itertools
 import json
 import re
 import urllib.parse
+from pathlib import Path
 
 import yaml
 
@@ -27,8 +28,10 @@ PROGRAMS = target_directory() / "e2e/prometheus/usr/bin"
 LAG, BACKLOG = "FlotillaConsumerLagGrowing", "FlotillaJobBacklogGrowing"
 # These depend on the disk and the load of the test machine, so they may rightly fire.
 OF_THE_MACHINE = {"FlotillaDiskFillingUp", "FlotillaDiskSlow", "FlotillaCommitsSlow"}
-# Its metric has a series only while a client is at its limit.
-WITHOUT_SERIES = "FlotillaClientShareExhausted"
+# These have series only while a client is at its limit, with TLS, or behind an open transaction.
+WITHOUT_SERIES = re.compile("client_share_exhausted|certificate_expiry|held_back_records")
+# The rules for states that take hours or years to come about get their series from this file.
+RULE_TESTS = Path(__file__).with_name("dashboard_rules.yml")
 # `flotilla dev --base-port` puts the HTTP ports of the managers, then of the brokers, at these distances.
 DISTANCES = {"8101": 9, "8102": 10, "8103": 11, "8001": 12, "8002": 13, "8003": 14}
 
@@ -84,6 +87,8 @@ class Prometheus:
 def play(stage, report):
     checked = run([PROGRAMS / "promtool", "check", "config", DEPLOY / "prometheus.yml"])
     report.require("promtool accepts the configuration and the rules", checked.returncode == 0, checked.stderr)
+    tested = run([PROGRAMS / "promtool", "test", "rules", RULE_TESTS])
+    report.check("the rules fire for made-up series", tested.returncode == 0, tested.stdout + tested.stderr)
 
     dev = Dev(stage, report, "dev")
     dev.process.argv[0] = binary("flotilla")
@@ -107,9 +112,7 @@ def play(stage, report):
     stage.process("steady", client("consume", "orders", "--group", "steady", "--follow")).start()
 
     prometheus = Prometheus(stage, dev.base)
-    until(
-        "Prometheus scrapes six nodes", lambda: len(prometheus.query("up == 1")) == 6, WITHIN, 0.5, ignoring=NOT_YET
-    )
+    until("Prometheus scrapes six nodes", lambda: len(prometheus.query("up == 1")) == 6, WITHIN, 0.5, ignoring=NOT_YET)
     _dashboard(report, prometheus)
     _healthy(report, prometheus)
 
@@ -174,6 +177,7 @@ def _dashboard(report, prometheus):
         for panel in dashboard["panels"]
         if panel["type"] != "row"
         for target in panel["targets"]
+        if not WITHOUT_SERIES.search(target["expr"])
     }
     queries = {}
     for name, target in targets.items():
@@ -186,15 +190,16 @@ def _dashboard(report, prometheus):
 
 def _healthy(report, prometheus):
     exported = prometheus.get("metadata")
-    used = {name for rule in prometheus.rules.values() for name in re.findall(r"flotilla_\w+", rule["expr"])}
+    texts = [rule["expr"] for rule in prometheus.rules.values()] + [(DEPLOY / "grafana-dashboard.json").read_text()]
+    used = {name for written in texts for name in re.findall(r"flotilla_\w+", written)}
     unknown = [name for name in used if name.removesuffix("_bucket") not in exported]
-    report.check_none(f"the {len(used)} metrics of the rules exist", unknown)
+    report.check_none(f"the {len(used)} metrics of the rules and the dashboard exist", unknown)
 
     # Operands with different labels never match, so their rule cannot fire. With `bool`, a false comparison has data.
     queries = {
-        name: re.sub(r" (==|<|>) ", r" \1 bool ", rule["expr"]).replace(" unless ", " and ")
+        name: re.sub(r" (==|<|>=?) ", r" \1 bool ", rule["expr"]).replace(" unless ", " and ")
         for name, rule in prometheus.rules.items()
-        if name != WITHOUT_SERIES
+        if not WITHOUT_SERIES.search(rule["expr"])
     }
     _check_data(report, prometheus, "every rule has series to compare", queries)
     until("no alert is pending on a healthy cluster", lambda: not prometheus.active(), WITHIN, every=0.5)
@@ -220,6 +225,7 @@ def _faults(report, prometheus, control):
     down = [alert["labels"]["instance"] for alert in prometheus.wait_for("FlotillaNodeDown", "firing")]
     report.check("the dead broker fires an alert", down == [dead], str(down))
     report.check("so does the managers' view of it", prometheus.wait_for("FlotillaNodeAway", "firing"))
+    report.check("the problems of the status are pending", prometheus.wait_for("FlotillaStatusProblem"))
     report.check("under-replication is pending", prometheus.wait_for("FlotillaPartitionsUnderReplicated"))
     fired = sorted((labels["alertname"], labels.get("group", "")) for labels in prometheus.ever_fired())
     report.check(

@@ -2,6 +2,7 @@
 
 import json
 import os
+import pty
 import random
 import subprocess
 
@@ -47,7 +48,7 @@ def play(stage, report):
         report.check(law, got == wanted, "" if got == wanted else f"{got!r}, not {wanted!r}")
 
     queue = Queue(stage)
-    for part in (producing, consuming, resetting, settings):
+    for part in (producing, consuming, resetting, shortening, settings):
         part(queue, same)
 
 
@@ -113,6 +114,23 @@ def resetting(queue, same):
     same("a shift ends at the first record", lag("--shift-by", -100, "--execute"), 10)
 
 
+def shortening(queue, same):
+    def answer(typed, *flags):
+        """Runs the command in a terminal."""
+        ours, theirs = pty.openpty()
+        os.write(ours, typed)
+        argv = [binary("flotilla"), "topic", "alter", "hours", "-c", "retention.ms=6mo", "-b", queue.host, *flags]
+        done = subprocess.run(argv, stdin=theirs, capture_output=True, text=True, timeout=90, check=False)
+        os.close(ours)
+        os.close(theirs)
+        told = "means 180 days" in done.stderr and "deletes up to 10 of 10 records" in done.stderr
+        return done.returncode, told, queue.json("topic", "describe", "hours")["settings"]["retention.ms"]
+
+    same("a shorter retention asks in a terminal", answer(b"n\n"), (1, True, "-1"))
+    same("a dry run does not", answer(b"", "--dry-run"), (0, True, "-1"))
+    same("after a yes it takes effect", answer(b"y\n"), (0, True, "15552000000"))
+
+
 def settings(queue, same):
     file = queue.dir / "flotilla.toml"
     file.write_bytes(BOM + b'id = 2\r\ndefault-partitions = 3\r\nrestore-after = "5m"\r\nrack = "a"')
@@ -132,5 +150,7 @@ def settings(queue, same):
         [word in refused for word in ("exit 2", "flotilla.toml, line 3", "default-replicas")],
         [True] * 3,
     )
-    for flags in (("--data", "d1,d2"), ("--advertise", "0.0.0.0:9092")):
+    file.write_text('restore-after = "6M"')
+    same("6M in a file is refused", "write min or mo" in queue.out("config", "check", "--config", file), True)
+    for flags in (("--restore-after", "6M"), ("--data", "d1,d2"), ("--advertise", "0.0.0.0:9092")):
         same(f"{' '.join(flags)} is refused", queue.run("config", "check", *flags).returncode, 2)

@@ -1,7 +1,7 @@
 """An operator's Prometheus scrapes all nodes while records are sent and read, and a broker and two managers die.
 
 An independent parser reads the pages. They must say what has happened, and must not grow with the number of partitions.
-A single node then has more topics and groups than get a series, and requires a login. All nodes log JSON.
+A single node then has more topics than get a series, and requires a login. All nodes log JSON.
 """
 
 import base64
@@ -30,7 +30,7 @@ TOPIC = "monitored"
 PARTITIONS = 6
 LINES = 100
 MARKUP = '<img src=x onerror="alert(1)"> \'{{.}}\' \\n ü\\"} 1\nflotilla_forged 1'
-MOST_TOPICS, MOST_LAGS, MOST_SHARED = 1_000, 2_000, 500
+MOST_TOPICS, SHARED_TOPICS = 1_000, 510
 
 
 class Metrics:
@@ -265,8 +265,10 @@ def _topics_and_groups(report, cluster, admin):
 
     _commit(admin, "both", {("small", 0): 2, ("small", 1): 5, ("small", 2): 0, ("large", 0): 1})
     _commit(admin, MARKUP, {("small", 0): 1, ("small", 1): 99})
-    expected = {("readers", TOPIC): 0, ("both", "small"): 8, ("both", "large"): 1, (MARKUP, "small"): 6}
+    expected = {("readers", TOPIC): 0, ("both", "small"): 8, ("both", "large"): 3, (MARKUP, "small"): 9}
     _check_soon(report, "one broker reports each lag, exactly, also for a name with markup", lags, expected)
+    uncommitted = page().by("consumer_group_uncommitted_partitions", "group")
+    report.check("partitions without a commit are counted", uncommitted == {"readers": 0, "both": 2, MARKUP: 1})
     report.check("that name forges no series", page().sum("forged") is None)
 
     consume = [binary("broker"), "consume", "small", "--group", "both", "--follow", "--bootstrap", cluster.bootstrap]
@@ -351,8 +353,9 @@ def _bounds(report, node):
         page = node.page()
         return len(page.by("consumer_group_lag", "group", "topic")), page.by("consumer_group_lag", "group")
 
-    expected = MOST_LAGS, {"done": 0, "late": len(topics)}
-    _check_soon(report, "of 2,020 lags, the largest 2,000 are reported", lags, expected)
+    expected = 2 * len(topics), {"done": 0, "late": len(topics)}
+    _check_soon(report, "all 2,020 lags are reported", lags, expected)
+    report.check("and no group counts as omitted", page.sum("groups_omitted") == 0)
     for name in ("produced_records_total", "produced_bytes_total", "log_bytes"):
         series = page.by(f"topic_{name}", "topic")
         report.check(
@@ -363,13 +366,13 @@ def _bounds(report, node):
     report.check("the page has fewer than 8,000 series", len(page.samples) < 8_000, str(len(page.samples)))
 
     with closing(ShareConsumer({**config, "group.id": "workers"})) as consumer:
-        consumer.subscribe(topics[-MOST_SHARED - 10 :])
+        consumer.subscribe(topics[-SHARED_TOPICS:])
 
         def shared():
             consumer.poll(0.1)
             return len(node.page().by("share_group_waiting_records", "group", "topic"))
 
-        _check_soon(report, "of 510 topics of a share group, 500 are reported", shared, MOST_SHARED)
+        _check_soon(report, "all 510 topics of a share group are reported", shared, SHARED_TOPICS)
 
 
 def _login(report, node):

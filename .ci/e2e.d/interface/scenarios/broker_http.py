@@ -46,6 +46,7 @@ def _search(request: Request) -> None:
 
 def _groups(request: Request) -> None:
     request("GET /groups", filled=".groups[].topics.")
+    request("GET /groups?contains=READ", filled=".groups[]")
     request = partial(request, group="brief")
     request("POST /groups/{group}/offsets", b'{"to": "earliest", "topic": "lines"}', filled=".partitions[]")
     request("POST /groups/{group}/offsets", b'{"shift_by": 1, "topic": "lines", "partition": 0, "dry_run": true}')
@@ -71,6 +72,7 @@ def _topic(request: Request) -> None:
     request("POST /topics", b'{"name": "brief", "partitions": 1, "configs": {"retention.ms": "7d"}}', status=201)
     request("PATCH /topics/{topic}", b'{"partitions": 2}')
     request("PATCH /topics/{topic}", b'{"configs": {"retention.ms": null, "max.message.bytes": 1000}}')
+    request("PATCH /topics/{topic}", b'{"configs": {"retention.ms": "1h"}, "dry_run": true}')
     request("POST /topics/{topic}/messages", bytes(2000), case="too large", status=413)
     request("GET /topics/{topic}", filled=".partitions[] .configs[]")
     request("DELETE /topics/{topic}")

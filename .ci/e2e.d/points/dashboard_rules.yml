@@ -1,0 +1,62 @@
+# Input of `promtool test rules`. Each query lists the alerts that fire at that time.
+rule_files: [../../../docs/deploy/prometheus-rules.yml]
+evaluation_interval: 1m
+tests:
+  - name: certificates that expire in 31 days, in 29 days and in two hours
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_certificate_expiry_timestamp_seconds{instance="a"}', values: 2678400x10 }
+      - { series: 'flotilla_certificate_expiry_timestamp_seconds{instance="b"}', values: 2505600x10 }
+      - { series: 'flotilla_certificate_expiry_timestamp_seconds{instance="c"}', values: 7200x10 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="FlotillaCertificateExpiring", instance="b"}', value: 1 }
+          - { labels: '{alertname="FlotillaCertificateExpiring", instance="c"}', value: 1 }
+          - { labels: '{alertname="FlotillaCertificateAboutToExpire", instance="c"}', value: 1 }
+
+  - name: limits that are half used, nearly reached and reached
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_limit_used{limit="half"}', values: 50x10 }
+      - { series: 'flotilla_limit_used{limit="near"}', values: 81x10 }
+      - { series: 'flotilla_limit_used{limit="full"}', values: 100x10 }
+      - { series: 'flotilla_limit_max{limit="half"}', values: 100x10 }
+      - { series: 'flotilla_limit_max{limit="near"}', values: 100x10 }
+      - { series: 'flotilla_limit_max{limit="full"}', values: 100x10 }
+    promql_expr_test:
+      - expr: count by (alertname, limit) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="FlotillaLimitNear", limit="near"}', value: 1 }
+          - { labels: '{alertname="FlotillaLimitNear", limit="full"}', value: 1 }
+          - { labels: '{alertname="FlotillaLimitReached", limit="full"}', value: 1 }
+
+  - name: a hung consumer, a group without members, and states of the cluster that last
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_consumer_group_uncommitted_partitions{group="hung", topic="t"}', values: 3x70 }
+      - { series: 'flotilla_consumer_group_members{group="hung"}', values: 1x70 }
+      - { series: 'flotilla_consumer_group_uncommitted_partitions{group="gone", topic="t"}', values: 3x70 }
+      - { series: 'flotilla_consumer_group_members{group="gone"}', values: 0x70 }
+      - { series: flotilla_last_stable_offset_stall_seconds, values: 0+60x70 }
+      - { series: flotilla_cleaner_uncleanable_partitions, values: 1x70 }
+      - { series: flotilla_cluster_topics_with_one_replica, values: 1x70 }
+      - { series: flotilla_cluster_problems, values: 1x70 }
+      - { series: flotilla_cluster_notices, values: 1x70 }
+      - { series: flotilla_groups_omitted, values: 1x70 }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples:
+          - { labels: '{alertname="FlotillaConsumerNotCommitting", group="hung"}', value: 1 }
+          - { labels: '{alertname="FlotillaTransactionStuck"}', value: 1 }
+          - { labels: '{alertname="FlotillaPartitionUncleanable"}', value: 1 }
+          - { labels: '{alertname="FlotillaTopicsWithOneReplica"}', value: 1 }
+          - { labels: '{alertname="FlotillaStatusProblem"}', value: 1 }
+          - { labels: '{alertname="FlotillaStatusNotice"}', value: 1 }
+          - { labels: '{alertname="FlotillaGroupsOmitted"}', value: 1 }
