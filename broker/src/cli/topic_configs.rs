@@ -7,8 +7,10 @@ use broker_core::record::Isolation::ReadUncommitted;
 use broker_core::record::now_ms;
 use broker_server::group_view::lag::Bounds;
 use broker_server::shorter_retention::{Deletion, Limits};
+use flotilla_ops::input::units::config_value;
 use flotilla_ops::note;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use kafka_protocol::protocol::StrBytes;
@@ -103,10 +105,7 @@ impl Alteration<'_> {
         let before = |name: &str| Some(config(name)?.value.as_ref()?.to_string());
         let after = |name: &str| match self.config.iter().find(|(chosen, _)| chosen == name) {
             Some((_, value)) => Some(value.clone()),
-            None if self.reset.iter().any(|reset| reset == name) => {
-                let default = config(name)?.synonyms.iter().find(|it| it.source != CHOSEN_FOR_TOPIC)?;
-                Some(default.value.as_ref()?.to_string())
-            }
+            None if self.reset.iter().any(|reset| reset == name) => default_of(config(name)?),
             None => before(name),
         };
         let questions = Limits::of(after).questions(Limits::of(before), now_ms());
@@ -124,5 +123,36 @@ impl Alteration<'_> {
         // A user who may not describe the topic sees none of its partitions.
         let partitions = cluster.partitions_of(self.name).count().max(1);
         Ok(Some(Deletion::count(partitions, &bounds.collect(), &answers)))
+    }
+}
+
+/// The value that a config has after a reset. The cluster may give it in another unit, as in `log.retention.hours`.
+fn default_of(config: &DescribeConfigsResourceResult) -> Option<String> {
+    let default = config.synonyms.iter().find(|it| it.source != CHOSEN_FOR_TOPIC)?;
+    let value = default.value.as_deref()?;
+    match default.name.rsplit('.').next() {
+        Some(unit @ ("minutes" | "hours")) => config_value(&config.name, &format!("{value} {unit}")).ok(),
+        _ => Some(value.to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::describe_configs_response::DescribeConfigsSynonym;
+
+    use super::*;
+
+    #[test]
+    fn a_default_in_hours_becomes_milliseconds() {
+        let synonym = |(source, name, value): (i8, &'static str, &'static str)| {
+            DescribeConfigsSynonym::default()
+                .with_source(source)
+                .with_name(name.into())
+                .with_value(Some(value.into()))
+        };
+        let synonyms =
+            [(CHOSEN_FOR_TOPIC, "retention.ms", "5"), (3, "log.retention.hours", "2")].map(synonym);
+        let config = DescribeConfigsResourceResult::default().with_name("retention.ms".into());
+        assert_eq!(default_of(&config.with_synonyms(synonyms.into())).as_deref(), Some("7200000"));
     }
 }

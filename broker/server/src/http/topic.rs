@@ -85,13 +85,17 @@ impl Gateway {
     /// What these changes of its configs would delete from a topic. `None` if they shorten no retention.
     async fn deletion(&self, topic: &TopicInfo, changes: &[(&str, Option<String>)]) -> Option<Deletion> {
         let configs = self.backend.topic_configs(&topic.name)?;
+        let cluster = self.backend.cluster_configs();
         let limits = |changes: &[(&str, Option<String>)]| {
             Limits::of(|name| {
                 let config = TOPIC_CONFIGS.iter().find(|config| config.name == name)?;
                 let changed =
                     changes.iter().find(|(changed, _)| *changed == name).map(|(_, value)| value.clone());
-                let set = changed.unwrap_or_else(|| configs.set.get(config).map(str::to_owned));
-                Some(set.unwrap_or_else(|| configs.default_value(config)))
+                let set = changed.unwrap_or_else(|| configs.set.own(config).map(str::to_owned));
+                Some(
+                    set.or_else(|| cluster.default_of(config))
+                        .unwrap_or_else(|| configs.default_value(config)),
+                )
             })
         };
         let questions = limits(changes).questions(limits(&[]), now_ms());
