@@ -44,8 +44,8 @@ mod shares;
 mod tests;
 mod topic;
 mod topics;
-mod unsent_lists;
 mod uncommitted;
+mod unsent_lists;
 mod watching;
 
 use std::io;

@@ -178,7 +178,6 @@ fn the_cluster_configs_of_level_10_are_read_and_written_alike() {
         written += &format!("{} {}\n", hex(&command.encode()), hex(&response.encode()));
     }
     written += &format!("{}\n", hex(&metadata.encode()));
-    std::fs::write("/tmp/version-10-configs.txt", &written).unwrap();
     assert_eq!(written, VERSION_10);
     assert_eq!(Metadata::decode(&metadata.encode()), Ok(metadata));
 }
