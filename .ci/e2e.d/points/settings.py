@@ -80,13 +80,15 @@ def at_run_time(cluster, report):
 
     cluster.run("topic", "create", "kept", "-p", 1, "-c", "retention.ms=-1")
     cluster.run("produce", "kept", "stays")
-    cluster.run("cluster", "config", "set", "log.retention.ms=1s")
+    said = cluster.run("cluster", "config", "set", "log.retention.ms=1ms").stderr
+    is_told = "means 1 millisecond" in said and "deletes up to 2 records in 1 topic." in said
+    report.check("the command says what it has understood, and what that deletes", is_told, said)
     until("retention empties the topic", lambda: not cluster.run("consume", "orders", "-o", "start").stdout, WITHIN)
     kept = cluster.run("consume", "kept", "-o", "start").stdout
     report.check("a shorter default deletes records, but not those of a topic with its own", kept == "stays\n", kept)
     listed = {it["name"]: (it["value"], it["source"]) for it in cluster.json("cluster", "config")["configs"]}
     found = listed["log.retention.ms"], listed["num.partitions"]
-    report.check("the list names each source", found == (("1000", "dynamic"), ("4", "file")), listed)
+    report.check("the list names each source", found == (("1", "dynamic"), ("4", "file")), listed)
     cluster.run("cluster", "config", "reset", "log.retention.ms")
 
 

@@ -8,7 +8,6 @@ mod acl_names;
 mod args;
 mod bench;
 mod compaction;
-mod confirm;
 mod connect;
 mod consume;
 mod describe;

@@ -2,6 +2,7 @@
 
 use std::io::{IsTerminal, Write};
 
+use flotilla_ops::confirm::{confirmed, say_in_words};
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
 use kafka_protocol::ResponseError;
@@ -19,7 +20,6 @@ use manager_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use serde_json::json;
 
 use super::args::{Bootstrap, TopicCommand};
-use super::confirm::{confirmed, say_in_words};
 use super::connect::{TIMEOUT, connect, reason};
 use super::failure::Failure;
 use super::metadata::{metadata, name_of, topic_name};

@@ -7,6 +7,7 @@ use broker_core::record::Isolation::ReadUncommitted;
 use broker_core::record::now_ms;
 use broker_server::group_view::lag::Bounds;
 use broker_server::shorter_retention::{Deletion, Limits};
+use flotilla_ops::confirm::{confirmed, say_in_words};
 use flotilla_ops::input::units::config_value;
 use flotilla_ops::note;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
@@ -17,7 +18,6 @@ use kafka_protocol::protocol::StrBytes;
 use serde_json::json;
 
 use super::args::Bootstrap;
-use super::confirm::{confirmed, say_in_words};
 use super::connect::connect;
 use super::failure::Failure;
 use super::group::{Cluster, EARLIEST, LATEST};

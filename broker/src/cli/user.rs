@@ -3,6 +3,7 @@
 use std::io::{IsTerminal, Write};
 
 use broker_kafka::sasl::client::Credentials;
+use flotilla_ops::confirm::confirmed;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
@@ -15,7 +16,6 @@ use manager_metadata::auth::scram::mechanism_in_kafka;
 use serde_json::json;
 
 use super::args::{Bootstrap, UserCommand};
-use super::confirm::confirmed;
 use super::connect::{check, connect};
 use super::failure::Failure;
 use super::password::{self, Password};

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use axum::body::Bytes;
 use axum::http::StatusCode;
 use flotilla_ops::http::client::{HttpClient, Response, SendError, Tls};
 use raft_net::{CertificateError, HostPort, client_config};
@@ -80,9 +81,17 @@ impl Managers {
     /// # Errors
     /// See [`AskError`]. If all managers fail, the error is that of the last one.
     pub fn ask(&self, request: &str) -> Result<String, AskError> {
+        self.ask_with_body(request, Bytes::new())
+    }
+
+    /// Like [`Self::ask`], for a request with a body.
+    ///
+    /// # Errors
+    /// See [`AskError`].
+    pub fn ask_with_body(&self, request: &str, body: Bytes) -> Result<String, AskError> {
         let mut last = AskError::Refused("name a manager: --http HOST:PORT".to_owned());
         for manager in &self.addresses {
-            last = match self.send(manager, request) {
+            last = match self.send(manager, request, body.clone()) {
                 Ok(response) => match (response.status.as_u16(), response.body.trim_end()) {
                     (200, body) => return Ok(body.to_owned()),
                     (_, "") => AskError::Stranger(manager.clone()),
@@ -99,15 +108,15 @@ impl Managers {
     }
 
     /// Sends a request to one manager.
-    fn send(&self, manager: &HostPort, request: &str) -> Result<Response, SendError> {
+    fn send(&self, manager: &HostPort, request: &str, body: Bytes) -> Result<Response, SendError> {
         let (method, target) = request.split_once(' ').unwrap_or((request, ""));
         // The token travels only to a manager that asks for it. One that wants encryption would not understand this
         // request.
-        let response = self.client.send_blocking(manager, method, target, None)?;
+        let response = self.client.send_blocking(manager, method, target, None, body.clone())?;
         if response.status == StatusCode::UNAUTHORIZED
             && let Some(token) = self.token.as_deref().map(str::to_owned).or_else(|| token_near(&response))
         {
-            return self.client.send_blocking(manager, method, target, Some(&token));
+            return self.client.send_blocking(manager, method, target, Some(&token), body);
         }
         Ok(response)
     }

@@ -1,13 +1,16 @@
 //! `flotilla cluster config`: shows and changes the cluster configs.
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, bail};
 use clap::{Args, Subcommand};
+use flotilla_ops::confirm::{confirmed, say_in_words};
 use flotilla_ops::table::{self, Table};
 use flotilla_ops::{note, output};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
+use super::retention::Deletions;
 use crate::admin::client::Managers;
 use crate::admin::configs::{self, Configs};
 
@@ -52,6 +55,9 @@ pub struct How {
     /// Only say what would change.
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask in the terminal, although a shorter retention deletes records.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 fn assignment(text: &str) -> Result<String, &'static str> {
@@ -98,15 +104,23 @@ fn alter(
         .map(|value| format!("{parameter}={}", utf8_percent_encode(value, NON_ALPHANUMERIC)))
         .collect();
     let request = format!("PATCH /v1/configs?{}", query.join("&"));
-    let altered = ask(managers, &if how.dry_run { request + "&dry_run" } else { request })?;
-    print(&altered, json)?;
+    let altered = ask(managers, &format!("{request}&dry_run"))?;
+    say_in_words(&altered.configs.iter().map(|it| (it.name.clone(), it.value.clone())).collect::<Vec<_>>());
     for (name, affected) in altered.affected.iter().filter(|(_, affected)| !affected.topics.is_empty()) {
         note!("This is the {name} of {}.", table::count(affected.topics.len(), "topic"));
     }
+    let deletions = Deletions::count(managers, &altered.affected);
+    if !deletions.is_harmless() {
+        note!("Warning: the shorter retention deletes up to {deletions}.");
+        if !how.dry_run && !how.yes && std::io::stdin().is_terminal() && !confirmed("them")? {
+            bail!("nothing was changed");
+        }
+    }
     if how.dry_run {
         note!("Nothing was changed, because of --dry-run.");
+        return print(&altered, json);
     }
-    Ok(())
+    print(&ask(managers, &request)?, json)
 }
 
 fn ask(managers: &Managers, request: &str) -> anyhow::Result<Configs> {

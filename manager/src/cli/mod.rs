@@ -7,6 +7,7 @@ mod cluster;
 mod config;
 mod log;
 mod operator;
+mod retention;
 mod serve;
 
 use std::process::ExitCode;

@@ -3,6 +3,7 @@
 //! The feature `http` adds the HTTP server and client.
 #![forbid(unsafe_code)]
 
+pub mod confirm;
 pub mod expiry;
 pub mod flags;
 #[cfg(feature = "http")]

@@ -6,12 +6,12 @@ use std::io::Write;
 use broker_server::group_view::configs::{
     ALTER_VERSION, DESCRIBE_VERSION, alter_request, describe_request, is_default,
 };
+use flotilla_ops::confirm::say_in_words;
 use flotilla_ops::table::{Table, printable};
 use kafka_protocol::ResponseError;
 use serde_json::json;
 
 use crate::cli::args::Bootstrap;
-use crate::cli::confirm::say_in_words;
 use crate::cli::connect::{check, connect};
 use crate::cli::failure::Failure;
 

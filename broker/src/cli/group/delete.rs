@@ -4,6 +4,7 @@ use std::io::{IsTerminal, Write};
 
 use broker_core::service::group::GroupType;
 use broker_server::group_view::share;
+use flotilla_ops::confirm::confirmed;
 use flotilla_ops::table::printable;
 use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use kafka_protocol::messages::offset_delete_request::{
@@ -15,7 +16,6 @@ use serde_json::json;
 use super::requests::{Cluster, absent};
 use super::{committed, described, group_id, share_progress};
 use crate::cli::args::Bootstrap;
-use crate::cli::confirm::confirmed;
 use crate::cli::failure::Failure;
 use crate::cli::metadata::topic_name;
 

@@ -123,7 +123,7 @@ impl HttpClient {
         self.exchange(encrypted, from, request).await
     }
 
-    /// Like [`HttpClient::send`], but blocks. It works on a thread of its own, so the caller may be inside a runtime.
+    /// Like [`HttpClient::send_body`], but blocks. It works on a thread of its own, so the caller may be inside a runtime.
     ///
     /// # Errors
     /// See [`SendError`].
@@ -133,10 +133,11 @@ impl HttpClient {
         method: &str,
         target: &str,
         token: Option<&str>,
+        body: Bytes,
     ) -> Result<Response, SendError> {
         let send = || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(self.send(server, method, target, token))
+            runtime.block_on(self.send_body(server, method, target, token, body))
         };
         std::thread::scope(|scope| {
             let sending = std::thread::Builder::new().spawn_scoped(scope, send)?;
@@ -209,7 +210,8 @@ mod tests {
             stream.write_all(reply).unwrap();
             request
         });
-        let response = HttpClient::new(Tls::Off, 8).send_blocking(&address, "PUT", "/a?b", Some("secret"));
+        let response =
+            HttpClient::new(Tls::Off, 8).send_blocking(&address, "PUT", "/a?b", Some("secret"), Bytes::new());
         (response, server.join().unwrap())
     }
 

@@ -1,15 +1,13 @@
 //! Lets a person check a command: confirmations in a terminal, and what it has understood.
 
-use std::io::{BufRead, Write};
+use std::io::{self, BufRead, Write};
 
-use flotilla_ops::input::units::config_in_words;
-use flotilla_ops::note;
-use flotilla_ops::table::printable;
-
-use super::failure::Failure;
+use crate::input::units::config_in_words;
+use crate::note;
+use crate::table::printable;
 
 /// Says on standard error what the durations and sizes among these configs mean.
-pub(super) fn say_in_words(configs: &[(String, String)]) {
+pub fn say_in_words(configs: &[(String, String)]) {
     for (name, value) in configs {
         if let Some(words) = config_in_words(name, value) {
             note!("{}={value} means {words}.", printable(name));
@@ -18,9 +16,12 @@ pub(super) fn say_in_words(configs: &[(String, String)]) {
 }
 
 /// Asks in the terminal whether to delete something.
-pub(super) fn confirmed(what: &str) -> Result<bool, Failure> {
-    let _ = write!(std::io::stderr(), "Delete {what} for good? [y/N] ");
+///
+/// # Errors
+/// If standard input cannot be read.
+pub fn confirmed(what: &str) -> io::Result<bool> {
+    let _ = write!(io::stderr(), "Delete {what} for good? [y/N] ");
     let mut answer = String::new();
-    std::io::stdin().lock().read_line(&mut answer)?;
+    io::stdin().lock().read_line(&mut answer)?;
     Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }
