@@ -46,9 +46,14 @@ pub(super) fn syncfs(_dir: &File) -> io::Result<()> {
 /// Turns copy-on-write off for an empty file, as `chattr +C` does. Only btrfs has that flag, so a failure is normal.
 #[cfg(target_os = "linux")]
 pub(super) fn overwrite_in_place(file: &File) {
-    use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
+    use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setflags};
 
-    let _ = ioctl_getflags(file).and_then(|flags| ioctl_setflags(file, flags | IFlags::NOCOW));
+    let has_flag = |flags: IFlags| flags.contains(IFlags::NOCOW);
+    let set = ioctl_getflags(file).and_then(|flags| ioctl_setflags(file, flags | IFlags::NOCOW));
+    if set.and_then(|()| ioctl_getflags(file)).is_ok_and(has_flag) {
+        // btrfs keeps a file of less than a block in its metadata, which it always copies.
+        let _ = fallocate(file, FallocateFlags::empty(), 0, 4096);
+    }
 }
 
 #[cfg(not(target_os = "linux"))]
