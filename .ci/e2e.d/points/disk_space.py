@@ -5,7 +5,7 @@ import os
 import random
 import shutil
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import compacted
@@ -14,7 +14,7 @@ from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from report import Report
 from stage import Stage, http_get, run
-from until import until
+from until import TimedOut, until
 
 TITLE = "disk space follows the live records"
 SECONDS = 600
@@ -162,7 +162,9 @@ def _check_largest_replica(cluster: Cluster, report: Report, when: str, most: in
         replicas = [replica for broker in cluster.brokers for replica in (cluster.data(broker) / "groups").iterdir()]
         return max(sum(file.stat().st_blocks * 512 for file in replica.iterdir()) for replica in replicas)
 
-    found = until(f"no replica exceeds {most} bytes {when}", lambda: (it := largest()) <= most and it, WITHIN, 0.5, OSError)
+    with suppress(TimedOut):
+        until("the replicas shrink", lambda: largest() <= most, WITHIN, 0.5, OSError)
+    found = until("no file goes while they are measured", largest, WITHIN, ignoring=OSError)
     report.check(f"{when}, a replica takes at most {most // MIB} MiB", found <= most, f"{found / MIB:.1f} MiB")
 
 

@@ -374,8 +374,13 @@ impl NodeHandle {
 
     /// Keeps so many free bytes, besides the disk's reserve, for batches that [make room](crate::LogMachine::makes_room). Leaders
     /// on this node refuse other batches that would need them. Replaces the amount of an earlier call.
-    pub async fn set_aside(&self, bytes: u64) {
-        self.look(move |node, _| node.set_aside(bytes)).await;
+    /// Returns the same as [`space_left`](Self::space_left).
+    pub async fn set_aside(&self, bytes: u64) -> Option<crate::Space> {
+        let set = move |node: &mut Node, _| {
+            node.set_aside(bytes);
+            node.space_left()
+        };
+        self.look(set).await?
     }
 
     /// The space on the disk once all that this node has taken is written. `None` if it is unknown, or the node has stopped.

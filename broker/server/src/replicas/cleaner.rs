@@ -34,6 +34,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// How often and how long to offer a step to full disks. The steps before it may be about to free them.
 const FULL_ATTEMPTS: u32 = 50;
 const FULL_PAUSE: Duration = Duration::from_millis(100);
+/// How often a pass gives back the disk space that it no longer needs.
+const ASIDE_INTERVAL: Duration = Duration::from_millis(100);
 const READ_BYTES: usize = 1 << 20;
 /// Reading so many bytes counts as copying one, because it needs no other replica and no sync.
 const READS_PER_COPY: u64 = 4;
@@ -204,13 +206,18 @@ impl Cleaner {
         let secret = uuid::Uuid::new_v4().into_bytes();
         let mut pass = Box::new(Pass::new(job, reader.state(), self.tuning, free, secret));
         let mut throttle = Throttle { counted: Work::default(), free_at: Instant::now() };
+        let (mut aside, mut aside_at, mut is_crowding) = (0, Instant::now(), false);
         loop {
             let shared = reader.clone();
             let advance = move || (pass.advance(shared.state(), now_ms()), pass);
             // The thread fails only if the runtime stops.
             let Ok((action, advanced)) = tokio::task::spawn_blocking(advance).await else { break };
             pass = advanced;
-            let is_crowding = self.set_aside(*group, pass.space_needed()).await;
+            let needed = pass.space_needed(reader.state());
+            if needed > aside || aside > 0 && aside_at.elapsed() >= ASIDE_INTERVAL {
+                is_crowding = self.set_aside(*group, needed).await;
+                (aside, aside_at) = (needed, Instant::now());
+            }
             self.account(&mut throttle, pass.work(), is_crowding).await;
             let current = self.compacted(&self.client.view().current(), *group);
             let outcome = match action? {
@@ -255,10 +262,8 @@ impl Cleaner {
 
     /// Keeps free space for the pass of a partition. Returns whether producers are refused until that has freed more.
     async fn set_aside(&self, group: GroupId, bytes: u64) -> bool {
-        let handle = self.client.handle();
-        handle.set_aside(bytes).await;
-        let is_crowding =
-            bytes > 0 && handle.space_left().await.is_some_and(|it| it.room_after(bytes) != DiskRoom::Enough);
+        let space = self.client.handle().set_aside(bytes).await;
+        let is_crowding = bytes > 0 && space.is_some_and(|it| it.room_after(bytes) != DiskRoom::Enough);
         self.report().crowding = is_crowding.then_some(group);
         is_crowding
     }

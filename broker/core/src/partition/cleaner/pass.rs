@@ -126,6 +126,8 @@ pub struct Pass {
     /// The estimated size of the whole copy, and of the part that the disk must hold beside all old records.
     copy_bytes: u64,
     needed_bytes: u64,
+    /// The size of the batches behind the limit when the pass was prepared.
+    later_bytes: u64,
     stage: Stage,
     /// All transactions with records before the limit have ended, so this does not change.
     aborted: AbortedRanges,
@@ -147,11 +149,11 @@ impl Pass {
             )
         });
         let limit = job.pass.limit;
-        // Dirty records that have arrived before the last step keep all chunks behind them in the log.
+        // Dirty records that have arrived before the last step keep the chunks in the log, until those are all copied.
         let (stepped_at, clean_bytes) = state.with(|inner| {
             inner.base.as_ref().map_or((from, 0), |base| (base.stepped_at, base.bytes_from(Offset::ZERO)))
         });
-        let pinned_until = if stepped_at > dirty_from { stepped_at } else { from };
+        let pinned_until = if stepped_at > dirty_from { dirty_from } else { from };
         let lag = u32::try_from(limit.since(from.min(limit)) / LAG_PARTS).unwrap_or(u32::MAX);
         let (horizon, frees_from) = (job.pass.horizon, pinned_until.plus(lag));
         let span = Span { from, dirty_from: dirty_from.min(limit), limit, horizon, frees_from };
@@ -161,7 +163,8 @@ impl Pass {
             span,
             tuning,
             free_bytes,
-            copy_bytes: clean_bytes,
+            copy_bytes: 0,
+            later_bytes: state.bytes_from(limit),
             needed_bytes: if stepped_at > dirty_from { clean_bytes } else { 0 },
             stage,
             aborted: aborted.map(|list| list.ranges(limit)).unwrap_or_default(),
@@ -176,15 +179,24 @@ impl Pass {
         self.work
     }
 
-    /// The free disk space that producers must leave to this pass now, in bytes. If they took it, the pass could never free any.
-    /// Until its plan is complete, that is a guess.
-    pub fn space_needed(&self) -> u64 {
-        if self.needed_bytes > self.free_bytes {
+    /// The free disk space that producers must leave now, in bytes. If they took it, this pass or the next one could never free
+    /// any. Nothing is kept for a copy that cannot fit.
+    pub fn space_needed(&self, state: &PartitionState) -> u64 {
+        let (free, needed, copy) = (self.free_bytes, self.needed_bytes, self.copy_bytes);
+        if !matches!(self.stage, Stage::Copying(_)) {
+            // The plan may find that fewer clean records survive.
+            let of_clean = if needed <= free.saturating_add(free / 4) { needed } else { 0 };
+            return of_clean.max(free.min(self.job.bytes) / 2);
+        }
+        if needed > free {
             return 0;
         }
-        let lag = self.needed_bytes.min(self.job.bytes / LAG_PARTS);
         let left = |bytes: u64| bytes.saturating_sub(self.work.written);
-        left(self.needed_bytes).max(lag).min(left(self.copy_bytes))
+        let for_this = left(needed).max(needed.min(self.job.bytes / LAG_PARTS)).min(left(copy));
+        let for_next = copy + copy / 8;
+        let spare = free.saturating_add(self.job.bytes).checked_sub(copy + for_next);
+        let arrived = state.bytes_from(self.span.limit).saturating_sub(self.later_bytes);
+        if spare.is_some_and(|spare| arrived >= spare) { for_next } else { for_this }
     }
 
     /// Takes the result of [`Action::Read`].

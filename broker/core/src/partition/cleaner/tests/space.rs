@@ -35,31 +35,48 @@ fn table() -> Replica {
     replica
 }
 
-#[test]
-fn a_table_of_a_third_of_the_disk_never_fills_it_although_no_record_settles() {
+/// Writes a table of a third of the disk, and then updates without end. None of them settles. Before each step of a pass,
+/// producers write `burst` records, unless that takes the space that the pass needs.
+fn update_a_large_table(burst: usize, updates: impl Iterator<Item = usize>) {
     const DISK: u64 = 300_000;
+    const RESERVE: u64 = 10_000;
     let mut replica = replica();
     replica.tuning.settle_ms = u64::MAX;
-    let mut keys = (0..100).chain((0..).map(|nth| nth * 37 % 100));
-    while replica.view().high_watermark < Offset::new(2_000) {
-        write_keys(&mut replica, keys.by_ref().take(5));
+    let mut keys = (0..100).chain(updates);
+    let mut produce = |replica: &mut Replica, records: usize, aside: u64| {
+        for _ in 0..records {
+            if log_bytes(replica) + aside + RESERVE < DISK {
+                write_keys(replica, keys.by_ref().take(1));
+            }
+        }
+    };
+    while replica.view().high_watermark < Offset::new(800) {
+        let before = replica.last;
+        produce(&mut replica, 5, 0);
         replica.free_bytes = DISK - log_bytes(&replica);
-        let Some((job, mut pass)) = replica.begin() else { continue };
+        let Some((job, mut pass)) = replica.begin() else {
+            assert_ne!(replica.last, before, "the disk is full, and no pass is due");
+            continue;
+        };
         let ending = loop {
+            let aside = pass.space_needed(&replica.state);
+            produce(&mut replica, burst, aside);
             match replica.next_step(&mut pass) {
                 Ok(step) => drop(replica.propose(step)),
                 Err(result) => break result,
             }
-            assert!(log_bytes(&replica) + pass.space_needed() <= DISK);
-            // Producers take what the pass leaves to them.
-            if replica.last.index.as_u64().is_multiple_of(4)
-                && log_bytes(&replica) + pass.space_needed() + 15_000 < DISK
-            {
-                write_keys(&mut replica, keys.by_ref().take(1));
-            }
+            assert!(log_bytes(&replica) <= DISK);
         };
-        assert_eq!(ending, Ok(Ending::Finished));
+        assert!(matches!(ending, Ok(Ending::Finished | Ending::Skipped { .. })), "{ending:?}");
         replica.schedule.ended(&job, ending, &replica.tuning, replica.now);
+    }
+}
+
+#[test]
+fn a_table_of_a_third_of_the_disk_stays_compacted_however_fast_it_is_updated() {
+    for burst in [0, 1, 300] {
+        update_a_large_table(burst, (0..).map(|nth| nth * 37 % 100));
+        update_a_large_table(burst, (0..3).cycle());
     }
 }
 
