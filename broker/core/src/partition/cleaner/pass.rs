@@ -312,7 +312,7 @@ impl Pass {
             |plain: u64| (u128::from(job.bytes) * u128::from(plain) / u128::from(plan.bytes.max(1))) as u64;
         let copy = stored(plan.bytes.saturating_sub(plan.removed_bytes));
         let early = stored(plan.early_bytes.saturating_sub(plan.early_removed_bytes));
-        let needed = copy.min(early + self.tuning.cheap_bytes);
+        let needed = copy.min(early.saturating_add(self.tuning.cheap_bytes));
         (self.copy_bytes, self.needed_bytes) = (copy, needed);
         // New tombstones count as saved. Otherwise those of keys that never existed would never expire.
         let saved = plan.removed_bytes + plan.tombstone_bytes;
