@@ -29,6 +29,7 @@ def settled(look) -> list[str]:
 
 class ManyGroups:
     COUNT, RECORDS, TOPIC = 5_000, 100, "lagging"
+    THREADS = 25
     title = f"{COUNT:,} groups, each with its lag in the metrics"
 
     def __init__(self, cluster: Cluster) -> None:
@@ -39,8 +40,14 @@ class ManyGroups:
         with closing(Client(self._cluster)) as client:
             client.create_topics([self.TOPIC], 1)
             client.produce(self.TOPIC, 0, batch([(None, b"unread")] * self.RECORDS))
-            for group, lag in self._lags.items():
-                client.commit(group, {self.TOPIC: self.RECORDS - lag})
+        groups = list(self._lags)
+        with ThreadPoolExecutor(self.THREADS) as pool:
+            list(pool.map(self._commit, (groups[first :: self.THREADS] for first in range(self.THREADS))))
+
+    def _commit(self, groups: list[str]) -> None:
+        with closing(Client(self._cluster)) as client:
+            for group in groups:
+                client.commit(group, {self.TOPIC: self.RECORDS - self._lags[group]})
 
     def problems(self) -> list[str]:
         return settled(self._missing)
