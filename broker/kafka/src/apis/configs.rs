@@ -137,6 +137,13 @@ impl Alteration<'_> {
             });
         }
         changes.iter().try_for_each(check_promise)?;
+        for change in changes.iter().filter(|_| self.kind == GROUP) {
+            if let ConfigOperation::Set(value) = &change.operation
+                && let Some(topic) = group_table::dead_letter_topic(&change.name, value)
+            {
+                authorizer.topic(Operation::Write, topic)?;
+            }
+        }
         let intent = if validate_only { Intent::Validate } else { Intent::Do };
         backend.alter_configs(target, changes, intent, ADMIN_TIMEOUT).await
     }

@@ -510,3 +510,35 @@ async fn a_broker_catches_up_before_it_removes_rules() {
     broker.catch_up(std::time::Duration::ZERO).await.expect("it is in memory");
     assert_eq!(broker.access().rules().count(), 0);
 }
+
+#[tokio::test]
+async fn setting_a_dead_letter_topic_needs_the_right_to_write_to_it() {
+    use kafka_protocol::messages::{
+        alter_configs_request as whole, incremental_alter_configs_request as some,
+    };
+
+    let broker = FakeBroker::with_lines(Commits::AtOnce);
+    let failed = Resource::Topic(Pattern::exactly("failed").expect("a name"));
+    restrict(
+        &broker,
+        &[(Operation::AlterConfigs, Resource::Group(Pattern::Any)), (Operation::Write, failed)],
+    )
+    .await;
+    for (topic, code) in [("failed", 0), (" failed ", 0), ("", 0), ("lines", TOPIC), (" lines", TOPIC)] {
+        let (name, value) = (text("errors.deadletterqueue.topic.name"), Some(text(topic)));
+        let config = whole::AlterableConfig::default().with_name(name.clone()).with_value(value.clone());
+        let group =
+            AlterConfigsResource::default().with_resource_type(32).with_resource_name(text("workers"));
+        let request = AlterConfigsRequest::default().with_resources(vec![group.with_configs(vec![config])]);
+        let found = ask_as_ann(&broker, ApiKey::AlterConfigs, 2, request).await;
+        assert!(has_code(&found, code), "{topic:?}: {found}");
+
+        let config = some::AlterableConfig::default().with_name(name).with_value(value);
+        let group =
+            some::AlterConfigsResource::default().with_resource_type(32).with_resource_name(text("workers"));
+        let request = some::IncrementalAlterConfigsRequest::default()
+            .with_resources(vec![group.with_configs(vec![config])]);
+        let found = ask_as_ann(&broker, ApiKey::IncrementalAlterConfigs, 1, request).await;
+        assert!(has_code(&found, code), "{topic:?}: {found}");
+    }
+}

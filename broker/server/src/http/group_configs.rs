@@ -9,6 +9,7 @@ use axum::response::Response;
 use broker_core::service::group::GroupType;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use manager_metadata::access::{Operation, Resource};
+use manager_metadata::configs::group_table::dead_letter_topic;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -61,9 +62,15 @@ impl Gateway {
     /// Makes all changes or none.
     pub(super) async fn alter_group_configs(
         &self,
+        principal: &Principal,
         name: &str,
         changes: &[(&str, Option<String>)],
     ) -> Result<(), HttpError> {
+        let targets =
+            changes.iter().filter_map(|(config, value)| dead_letter_topic(config, value.as_deref()?));
+        for topic in targets {
+            self.check(principal, Operation::Write, Resource::Topic(topic))?;
+        }
         let (me, request) = (self.backend.broker_settings().id, configs::alter_request(name, changes));
         persist_change(|| async {
             let mut response = self.call(me, &request, configs::ALTER_VERSION, CHANGE_WITHIN).await?;
@@ -92,6 +99,6 @@ pub(super) async fn alter(
     gateway.check(&principal, Operation::AlterConfigs, Resource::Group(&name))?;
     gateway.check_share_groups()?;
     let changes = wanted.configs.values()?;
-    gateway.alter_group_configs(consumer(Some(&name))?, &changes).await?;
+    gateway.alter_group_configs(&principal, consumer(Some(&name))?, &changes).await?;
     Ok(json(StatusCode::OK, &json!({"group": name, "understood": understood(&changes)})))
 }

@@ -83,7 +83,7 @@ impl Gateway {
                 .iter()
                 .any(|it| it.name.as_str() == START && is_default(it));
         if !changes.is_empty() {
-            self.alter_group_configs(consumer, &changes).await?;
+            self.alter_group_configs(principal, consumer, &changes).await?;
         }
         persist_change(|| self.subscribe(Queue { topic, consumer }, from_earliest)).await.map_err(|error| {
             match error.status {
@@ -126,7 +126,7 @@ impl Gateway {
         jobs: &TopicInfo,
         name: &str,
     ) -> Result<(), HttpError> {
-        self.check(principal, Operation::Describe, Resource::Topic(name))?;
+        self.check(principal, Operation::Write, Resource::Topic(name))?;
         if self.topic(name).await?.id == jobs.id {
             return Err(HttpError::invalid("dead letters need a topic of their own"));
         }
