@@ -13,7 +13,7 @@ from jars import classpath
 from report import Report
 from stage import Stage
 from transactions import libraries, operators, partitions, programs, proxy, readers
-from transactions.programs import V2, Program
+from transactions.programs import Program
 from until import TimedOut
 
 TITLE = "transactions with five clients, beside compaction and retention, and as operators see them"
@@ -32,7 +32,7 @@ def play(stage: Stage, report: Report) -> None:
         _at_once(report, [partial(libraries.play, report, cluster, program) for program in direct])
         for program in direct:
             program.process.kill()
-        for name in (name for name in V2 if name in commands):
+        for name in commands:
             program = Program(stage, name, commands[name], network.bootstrap, "delayed-")
             _at_once(report, [partial(proxy.play, report, cluster, network, program)])
             program.process.kill()

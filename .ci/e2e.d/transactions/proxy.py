@@ -4,33 +4,32 @@ import socket
 import socketserver
 import struct
 import threading
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 
 from cluster import Cluster
-from differential.codec import Message, decode_response
-from differential.connection import Connection
 from report import Report
 
 from . import raw, views
-from .programs import Program
+from .programs import V2, Program
 
 END_TXN = 26
 
 
 @dataclass(frozen=True)
 class Held:
-    port: int
     frame: bytes
+    is_released: threading.Event
+    is_handled: threading.Event
 
     @property
     def version(self) -> int:
         return struct.unpack_from(">h", self.frame, 2)[0]
 
-    def deliver(self) -> Message:
-        with closing(Connection(self.port)) as connection:
-            connection.send_frame(self.frame)
-            return decode_response("EndTxn", self.version, connection.receive_frame())[1]
+    def deliver(self) -> None:
+        """Returns when the broker has answered, or has closed the connection."""
+        self.is_released.set()
+        assert self.is_handled.wait(raw.WITHIN), "the broker does not react to the delayed EndTxn"
 
 
 class Proxy:
@@ -60,18 +59,27 @@ class Proxy:
             server.server_close()
 
     def _serve(self, client: socket.socket, port: int) -> None:
-        """When armed, it keeps the next EndTxn and closes that connection, so the client sends another."""
+        """When armed, it keeps the next EndTxn and disconnects the client, which sends another.
+
+        The broker notices nothing until the request is released, on the connection that it was meant for.
+        """
         with (
             suppress(OSError),
             socket.create_connection(("127.0.0.1", port)) as broker,
             client.makefile("rb") as frames,
         ):
-            threading.Thread(target=_pump, args=(broker, client), daemon=True).start()
+            responses = threading.Thread(target=_pump, args=(broker, client), daemon=True)
+            responses.start()
             while length := frames.read(4):
                 frame = frames.read(int.from_bytes(length))
                 if self.is_armed and int.from_bytes(frame[:2]) == END_TXN:
                     self.is_armed = False
-                    self.held.append(Held(port, frame))
+                    self.held.append(held := Held(frame, threading.Event(), threading.Event()))
+                    client.shutdown(socket.SHUT_RDWR)
+                    held.is_released.wait()
+                    broker.sendall(length + frame)
+                    responses.join()
+                    held.is_handled.set()
                     break
                 broker.sendall(length + frame)
             broker.shutdown(socket.SHUT_RDWR)
@@ -96,11 +104,12 @@ def play(report: Report, cluster: Cluster, proxy: Proxy, program: Program) -> No
         program.do("begin", "it")
         program.do("send", "it", topic, 1, f"{next_one}-1")
         held = proxy.held.pop()
-        answer, state = held.deliver(), raw.describe(cluster, topic)["TransactionState"]
+        held.deliver()
+        state = raw.describe(cluster, topic)["TransactionState"]
         report.check(
             f"{program.name}: a delayed {late} leaves the next transaction open",
-            (held.version, state) == (5, "Ongoing"),
-            f"EndTxn {held.version} got error {answer['ErrorCode']}, and the state is {state}",
+            (held.version == 5, state) == (program.name in V2, "Ongoing"),
+            f"EndTxn {held.version} has arrived, and the state is {state}",
         )
         program.do("send", "it", topic, 1, f"{next_one}-2")
         program.do(next_one, "it")

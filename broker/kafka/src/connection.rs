@@ -149,6 +149,9 @@ where
         written = &mut writer => return written.err().unwrap_or(Closed::Frame(FrameError::Closed)),
     };
     session.share_sessions.end();
+    if matches!(closed, Closed::Frame(_)) {
+        session.standing.close();
+    }
     if matches!(closed, Closed::Frame(FrameError::Closed) | Closed::Stopping) {
         // The client may have closed only its sending half, and still read.
         drop(reader);

@@ -8,6 +8,7 @@ use raft_net::Queue;
 use tokio::sync::Semaphore;
 
 use crate::clients::Shares;
+use crate::late::Newest;
 use crate::limits::Limits;
 use crate::network_configs::RequestConfigs;
 use crate::pool::{Pool, Share};
@@ -43,6 +44,8 @@ pub(crate) struct ServerContext {
     pub(crate) audit: Arc<Audit>,
     /// Slows down clients that write or read too much.
     pub(crate) throttle: Arc<Throttle>,
+    /// Finds the late requests of transactional producers.
+    pub(crate) newest: Arc<Newest>,
     /// The share sessions of all connections.
     pub(crate) share_sessions: Arc<ShareSessions>,
 }
@@ -62,6 +65,7 @@ impl ServerContext {
             request_metrics: Arc::new(RequestMetrics::new(served)),
             audit: Arc::default(),
             throttle: Arc::default(),
+            newest: Arc::default(),
             share_sessions: Arc::default(),
             limits,
         }
@@ -86,6 +90,7 @@ impl ServerContext {
             request_metrics: self.request_metrics.clone(),
             audit: self.audit.clone(),
             throttle: self.throttle.clone(),
+            newest: self.newest.clone(),
             share_sessions: self.share_sessions.clone(),
         }
     }

@@ -25,6 +25,7 @@ mod connection;
 mod context;
 mod error_code;
 pub mod gather;
+mod late;
 mod limits;
 mod need;
 mod network_configs;

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::apis::{FetchSession, Routes};
 use crate::clients::Slot;
+use crate::late::Standing;
 use crate::outside::OutsideAddresses;
 use crate::principal::Principal;
 use crate::sasl::{LoginError, SaslState};
@@ -43,6 +44,7 @@ pub struct Session {
     /// The share sessions that end with this connection.
     pub(crate) share_sessions: OpenedSessions,
     fetch_routes: Mutex<Option<Box<Routes>>>,
+    pub(crate) standing: Standing,
     /// `None` if the client did not come through the Kafka port.
     slot: Option<Slot>,
 }
@@ -81,6 +83,7 @@ impl Session {
             fetch_session: Mutex::default(),
             share_sessions: OpenedSessions::default(),
             fetch_routes: Mutex::default(),
+            standing: Standing::new(),
             slot: None,
         }
     }

@@ -5,8 +5,9 @@ use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
 use super::group_names::group;
-use super::transaction_names::producer;
+use super::transaction_names::{producer, unless_late};
 use crate::error_code;
+use crate::late::Step;
 use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
@@ -28,16 +29,17 @@ const FENCED_FROM: i16 = 2;
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: AddOffsetsToTxnRequest = call.decode().await?;
-    let adding = async {
-        let identity = (request.producer_id.0, request.producer_epoch);
-        let sender = producer(call.authorizer(), &request.transactional_id, identity, false)?;
-        call.authorizer().group(Operation::Read, &request.group_id)?;
-        call.backend().add_offsets_to_txn(sender, group(&request.group_id)).await
+    let identity = (request.producer_id.0, request.producer_epoch);
+    let sender = producer(call.authorizer(), &request.transactional_id, identity, false).and_then(|sender| {
+        Ok(call.authorizer().group(Operation::Read, &request.group_id).map(|()| sender)?)
+    });
+    let add = |sender| call.backend().add_offsets_to_txn(sender, group(&request.group_id));
+    let added = match sender {
+        Ok(sender) => unless_late(&call, sender, Step::Add, add).await?,
+        Err(error) => Err(error),
     };
-    let error = adding
-        .await
-        .err()
-        .map(|error| error_code::of_transaction(error, call.request.version >= FENCED_FROM));
+    let error =
+        added.err().map(|error| error_code::of_transaction(error, call.request.version >= FENCED_FROM));
     call.answer(&AddOffsetsToTxnResponse::default().with_error_code(error.map_or(0, |error| error.code())))
 }
 

@@ -13,8 +13,9 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
-use super::transaction_names::producer;
+use super::transaction_names::{producer, unless_late};
 use crate::error_code;
+use crate::late::Step;
 use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
@@ -53,7 +54,8 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         Ok(_) if errors.iter().any(Option::is_some) => Some(ResponseError::OperationNotAttempted),
         Ok(_) if partitions.is_empty() => None,
         Ok(sender) => {
-            let added = call.backend().add_partitions_to_txn(sender, &partitions).await;
+            let add = |sender| call.backend().add_partitions_to_txn(sender, &partitions);
+            let added = unless_late(&call, sender, Step::Add, add).await?;
             added.err().map(|error| error_code::of_transaction(error, knows_fenced))
         }
     };

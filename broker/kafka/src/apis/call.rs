@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::authorizer::Authorizer;
 use crate::context::ServerContext;
+use crate::late::Late;
 use crate::response_budget::{Reserved, Response};
 use crate::session::Session;
 use crate::throttle::ClientQuota;
@@ -46,6 +47,9 @@ pub(crate) enum CallError {
     /// The response could not be encoded.
     #[error(transparent)]
     Encode(#[from] EncodeError),
+    /// The client has given the request up.
+    #[error(transparent)]
+    Late(#[from] Late),
     /// The response is large, and cannot even wait for memory.
     #[error("too many large responses wait for clients that do not read theirs")]
     NoMemory,

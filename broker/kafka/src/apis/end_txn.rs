@@ -4,8 +4,9 @@ use kafka_protocol::messages::{ApiKey, EndTxnRequest, EndTxnResponse};
 use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
-use super::transaction_names::producer;
+use super::transaction_names::{producer, unless_late};
 use crate::error_code;
+use crate::late::Step;
 use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
@@ -31,7 +32,9 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: EndTxnRequest = call.decode().await?;
     let (version, identity) = (call.request.version, (request.producer_id.0, request.producer_epoch));
     let ended = match producer(call.authorizer(), &request.transactional_id, identity, version >= V2_FROM) {
-        Ok(sender) => call.backend().end_txn(sender, request.committed).await,
+        Ok(sender) => {
+            unless_late(&call, sender, Step::End, |it| call.backend().end_txn(it, request.committed)).await?
+        }
         Err(error) => Err(error),
     };
     let response = EndTxnResponse::default();

@@ -13,8 +13,9 @@ use manager_metadata::access::Operation;
 use super::call::{Call, CallError};
 use super::group_names::{group, instance, member};
 use super::sent_offsets::{self, SentOffset};
-use super::transaction_names::producer;
+use super::transaction_names::{producer, unless_late};
 use crate::error_code;
+use crate::late::Step;
 use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape};
@@ -82,8 +83,9 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             retention: None,
             topics,
         };
-        of_others =
-            call.backend().commit_txn_offsets(sender, commit).await.err().map(|error| code(&error, version));
+        let write = |sender| call.backend().commit_txn_offsets(sender, commit);
+        let written = unless_late(&call, sender, Step::CommitOffsets, write).await?;
+        of_others = written.err().map(|error| code(&error, version));
     }
     let mut errors = errors.into_iter();
     let responses = request.topics.iter().map(|topic| {

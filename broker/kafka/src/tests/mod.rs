@@ -12,6 +12,7 @@ mod fetch_sessions;
 mod fetching;
 mod followers;
 mod groups;
+mod late;
 mod outside;
 mod producing;
 mod quorum;
