@@ -9,8 +9,12 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Request, StrBytes};
+use raft_core::NodeId;
+use raft_net::Cut;
 
-use crate::support::{Cluster, Producer, client, create_with, delete_topic, leader, metadata, until};
+use crate::support::{
+    Cluster, Producer, client, create_assigned, create_with, delete_topic, leader, metadata, until,
+};
 
 const ID: StrBytes = StrBytes::from_static_str("payments");
 /// The errors after which clients try again.
@@ -150,4 +154,54 @@ fn a_transaction_whose_coordinator_has_lost_it_is_found_and_aborted_beside_a_use
         assert_eq!(response.markers[0].topics[0].partitions[0].error_code, code);
     }
     assert_eq!(aborted_before(&cluster, &address, topic, 2), [0]);
+}
+
+/// The coordinator has no replica of the partition, so the cut changes nothing for the partition's Raft group.
+#[test]
+fn a_transaction_begins_and_ends_across_a_link_that_is_down_or_silent() {
+    let cluster = Cluster::start();
+    let mut producer = init(&cluster.kafka(1), 600_000);
+    let find = FindCoordinatorRequest::default().with_key(ID).with_key_type(1);
+    let coordinator = until("a coordinator", || {
+        Some(client(&cluster.kafka(1)).call(&find, 3).ok()?.node_id.0).filter(|id| *id > 0)
+    });
+    let (leader, third) = (coordinator % 3 + 1, (coordinator + 1) % 3 + 1);
+    let bootstrap = cluster.kafka(third);
+    assert_eq!(create_assigned(&bootstrap, &[&[leader]]), 0);
+    for (cut, first) in [(Cut::Both, 0), (Cut::Outgoing, 2)] {
+        cluster
+            .on_broker(coordinator, async |it| it.handle().cut(NodeId::new(leader as u64), Some(cut)).await);
+        assert_eq!(write(&cluster, &bootstrap, "lines", producer), Ok(first));
+        producer = end(&bootstrap, producer, true).expect("it is open");
+        assert_eq!(aborted_before(&cluster, &bootstrap, "lines", first + 2), [0; 0]);
+    }
+}
+
+#[test]
+fn the_cluster_configs_bound_the_timeout_and_let_an_idle_id_expire() {
+    use kafka_protocol::messages::incremental_alter_configs_request::{
+        AlterConfigsResource, AlterableConfig,
+    };
+
+    let cluster = Cluster::start_with_one_broker();
+    let address = cluster.kafka(1);
+    let set = |name: &'static str, value: &'static str| {
+        let config = AlterableConfig::default().with_name(name.into()).with_value(Some(value.into()));
+        let all = AlterConfigsResource::default().with_resource_type(4).with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![all]);
+        assert_eq!(client(&address).call(&request, 1).expect("an answer").responses[0].error_code, 0);
+    };
+    let two_hours = InitProducerIdRequest::default()
+        .with_transactional_id(Some(ID.into()))
+        .with_transaction_timeout_ms(7_200_000);
+    let init = || ask(&address, &two_hours, 5, |it| it.error_code).error_code;
+    assert_eq!(init(), 50);
+    set("transaction.max.timeout.ms", "7200000");
+    until("the longer timeout is taken", || (init() == 0).then_some(()));
+
+    let listed =
+        || ask(&address, &ListTransactionsRequest::default(), 0, |it| it.error_code).transaction_states.len();
+    assert_eq!(listed(), 1);
+    set("transactional.id.expiration.ms", "1");
+    until("the id is forgotten", || (listed() == 0).then_some(()));
 }

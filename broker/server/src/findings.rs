@@ -7,6 +7,7 @@ use manager_metadata::usage::Usage;
 use crate::backend::ClusterBackend;
 use crate::http::Gateway;
 use crate::replicas::cleaner::Cleaner;
+use crate::replicas::{retention, transaction_metrics};
 
 /// Each text continues "broker 1 ", and ends with what to do.
 #[derive(Debug, Default)]
@@ -26,19 +27,19 @@ impl Findings {
         cleaner: &Cleaner,
         gateway: &Gateway,
     ) -> Self {
-        let mut findings = Self::default();
-        findings
-            .usage
-            .push(crate::replicas::retention::producer_usage(&backend.metadata(), backend.registry()));
-        findings.usage.extend(port.usage().into_iter().chain(gateway.usage()));
-        port.add_refusals(&mut findings.problems, &mut findings.notices);
-        findings.problems.extend(cleaner.problems());
+        let (metadata, registry, mut findings) = (backend.metadata(), backend.registry(), Self::default());
+        findings.usage.push(retention::producer_usage(&metadata, registry));
+        findings.usage.extend(transaction_metrics::usage(registry));
         findings.usage.extend(backend.group_usage());
+        findings.usage.extend(port.usage().into_iter().chain(gateway.usage()));
         let certificates = CertificateFindings::of(backend.handle());
         findings.problems.extend(certificates.problems);
+        findings.problems.extend(registry.overdue.problems());
+        findings.problems.extend(cleaner.problems());
         findings.notices.extend(certificates.notices);
-        findings.notices.extend(backend.registry().stalls.notice(&backend.metadata()));
+        findings.notices.extend(registry.stalls.notice(&metadata));
         findings.notices.extend(gateway.uncommitted.notice());
+        port.add_refusals(&mut findings.problems, &mut findings.notices);
         findings.problems.extend(findings.usage.iter().filter_map(Usage::problem));
         findings.notices.extend(findings.usage.iter().filter_map(Usage::notice));
         findings

@@ -30,7 +30,7 @@ pub(crate) fn leader(
 }
 
 /// `is_member` is whether this node should hold a replica.
-fn leader_of(
+pub(crate) fn leader_of(
     handle: &NodeHandle,
     group: GroupId,
     is_member: bool,

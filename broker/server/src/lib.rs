@@ -20,6 +20,8 @@ mod health;
 mod http;
 mod join;
 mod leaders;
+mod links;
+mod overdue;
 mod replicas;
 pub mod shorter_retention;
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 use broker_core::service::share::ShareProgress;
 use broker_core::service::transaction::{Marker, TransactionError, Txn, TxnProducer};
+use broker_core::share::SharePolicy;
 use bytes::Bytes;
 use raft_core::{GroupId, LogIndex};
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,20 @@ pub enum Call {
     },
     /// From the coordinator of a share group to a leader. From feature level 9 on.
     ShareProgress(ProgressQuestion),
+    /// From the leader of a share-partition that cannot reach the managers, to any broker: the current configs of the share
+    /// groups with these numbers. From feature level 10 on.
+    ShareConfigs(Vec<u64>),
+}
+
+/// The configs of a share group, as the managers have confirmed them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfirmedConfigs {
+    /// What the leader of a share-partition works by.
+    pub policy: SharePolicy,
+    /// `errors.deadletterqueue.topic.name`
+    pub dead_letter_topic: Option<String>,
+    /// `errors.deadletterqueue.copy.record.enable`
+    pub copies_dead_letters: bool,
 }
 
 /// Asks how far a share group has come in some partitions.
@@ -80,6 +95,8 @@ pub enum Response {
     Marked(Vec<GroupId>),
     /// To [`Call::ShareProgress`], in its order: `None` for a partition that the broker does not lead.
     ShareProgress(Vec<Option<ShareProgress>>),
+    /// To [`Call::ShareConfigs`], in its order: `None` if the managers have not answered.
+    ShareConfigs(Option<Vec<ConfirmedConfigs>>),
 }
 
 impl Call {

@@ -31,11 +31,6 @@ pub struct Settings {
     pub timeout_max: Duration,
 }
 
-impl Settings {
-    /// How long an idle id is kept: Kafka's default for `transactional.id.expiration.ms`.
-    pub const EXPIRATION: Duration = Duration::from_secs(7 * 24 * 3600);
-}
-
 impl Default for Settings {
     /// An hour, which is the default timeout of Flink's sink.
     fn default() -> Self {
@@ -252,11 +247,26 @@ impl Coordinator for TransactionCoordinator {
 }
 
 impl TransactionCoordinator {
+    /// The limits that it works by.
+    pub fn settings(&self) -> Settings {
+        self.settings
+    }
+
     /// Takes the result of a [`Delivery`]: the participants that have committed the marker, or were deleted.
     pub fn marked(&mut self, now: Time, id: TransactionalId, txn: Txn, confirmed: &[GroupId]) {
         if self.tracker.marked(now, &id, txn, confirmed) {
             self.complete(now, id, txn);
         }
+    }
+
+    /// Takes other limits for the requests from now on.
+    pub fn configure(&mut self, settings: Settings) {
+        self.settings = settings;
+    }
+
+    /// Gives the store another size on all replicas. Call it only from feature level 10 on.
+    pub fn resize(&mut self, bytes_max: u64) {
+        self.propose(Command::Resize(bytes_max), None);
     }
 
     /// Forgets ids that have been idle for this long: see [`TransactionStore::has_expired`].

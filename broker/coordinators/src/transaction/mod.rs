@@ -21,12 +21,14 @@ mod coordinator;
 pub(crate) mod fuzz;
 mod progress;
 mod requests;
+mod routes;
 pub mod store;
 #[cfg(test)]
 mod tests;
 
-pub use calls::{Call, Join, Joined, PARTICIPANTS_PER_CALL, ProgressQuestion, Response};
+pub use calls::{Call, ConfirmedConfigs, Join, Joined, PARTICIPANTS_PER_CALL, ProgressQuestion, Response};
 pub use coordinator::{Delivery, Reply, Request, Settings, TransactionCoordinator};
+pub use routes::Routes;
 pub use store::TransactionStore;
 
 use crate::coordinator::{CoordinatorPartition, Runtime, StoreMachine, StoreReader};

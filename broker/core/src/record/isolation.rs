@@ -8,7 +8,7 @@ use super::position::Offset;
 use super::run::Batch;
 
 /// A consumer's `isolation.level`, with its number in Kafka's protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Isolation {
     /// It reads all records below the high watermark.
     ReadUncommitted = 0,

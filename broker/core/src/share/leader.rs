@@ -2,7 +2,7 @@
 //!
 //! The host creates it once the replica has applied an entry of its own term. It replicates one [`Settle`] at a time, and repeats
 //! that until it is applied or the leadership ends. Changes are numbered in their order, and an answer waits until
-//! [`ShareLeader::committed`] has reached its number.
+//! [`ShareLeader::committed`] has reached its number. Beside that, the host asks the managers one [`Question`] at a time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -13,7 +13,7 @@ use super::ledger::{GroupLedger, Ledger, count};
 use super::letter::Archiving;
 use super::offer::Offer;
 use super::queue::{Queue, SharePolicy};
-use super::settle::{Change, Outcome, Settle, Subscription, Transition};
+use super::settle::{Cause, Change, Outcome, Settle, Subscription, Transition};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::PartitionView;
 use crate::service::share::{Acknowledgements, AcquireLimit, Acquired, LockOwner, ShareError};
@@ -31,6 +31,24 @@ pub struct ShareLeader {
     /// The changes that are not committed, oldest first.
     changes: VecDeque<Change>,
     committed: u64,
+    /// The positions of the changes that wait for the managers, among all of this epoch. Later changes wait behind them.
+    undecided: VecDeque<u64>,
+    /// The groups of the next question.
+    asking: BTreeSet<u64>,
+    /// How many questions have begun.
+    questions: u64,
+    /// Whether the last question got no answer.
+    is_in_doubt: bool,
+}
+
+/// Asks the managers for the current configs of groups. One question covers all decisions that were due when it began.
+#[derive(Debug)]
+pub struct Question {
+    /// Counts from 1.
+    pub number: u64,
+    /// The numbers of the groups.
+    pub groups: Vec<u64>,
+    issued: u64,
 }
 
 #[derive(Debug)]
@@ -48,9 +66,17 @@ impl ShareLeader {
             (of.group, Group { reset: of.reset, begun: 0, queue: Queue::load(ledger, policy_of(of.group)) })
         };
         let groups: BTreeMap<_, _> = ledger.groups().map(load).collect();
-        let busy =
-            groups.iter().filter(|(_, group)| group.queue.is_busy()).map(|(number, _)| *number).collect();
-        Self { epoch, groups, busy, changes: VecDeque::new(), committed: 0 }
+        Self {
+            epoch,
+            busy: groups.iter().filter(|(_, it)| it.queue.is_busy()).map(|(it, _)| *it).collect(),
+            asking: groups.iter().filter(|(_, it)| it.queue.has_exhausted()).map(|(it, _)| *it).collect(),
+            groups,
+            changes: VecDeque::new(),
+            committed: 0,
+            undecided: VecDeque::new(),
+            questions: 0,
+            is_in_doubt: false,
+        }
     }
 
     /// The number of the change with which a group has begun this reset or a later one. `None` if it has to [begin](Self::begin).
@@ -77,15 +103,67 @@ impl ShareLeader {
         }
     }
 
-    /// Gives a group its current configs.
+    /// Gives a group the configs that this broker knows, unless it has newer ones.
     pub fn configure(&mut self, group: u64, policy: SharePolicy) {
-        self.change(group, |queue| queue.policy = policy);
+        self.change(group, |queue| queue.configure(policy));
+    }
+
+    /// The configs by which a group works.
+    pub fn policy(&self, group: u64) -> Option<SharePolicy> {
+        self.groups.get(&group).map(|group| group.queue.policy)
+    }
+
+    /// Has the configs of a group confirmed. Returns the number of the question that does so.
+    pub fn ask(&mut self, group: u64) -> u64 {
+        self.asking.insert(group);
+        self.questions + 1
+    }
+
+    /// Whether [`next_question`](Self::next_question) has one.
+    pub fn has_question(&self) -> bool {
+        !self.asking.is_empty()
+    }
+
+    /// Begins a question. Report its end to [`answered`](Self::answered), after a bounded time.
+    pub fn next_question(&mut self) -> Option<Question> {
+        self.has_question().then(|| {
+            self.questions += 1;
+            let groups = std::mem::take(&mut self.asking).into_iter().collect();
+            Question { number: self.questions, groups, issued: self.issued() }
+        })
+    }
+
+    /// Takes the configs that were current at some moment after the question began, and decides by them. Without an answer,
+    /// the leader is in doubt: it commits outcomes that are not final, and asks again.
+    pub fn answered(&mut self, question: Question, policies: Option<Vec<(u64, SharePolicy)>>) {
+        self.is_in_doubt = policies.is_none();
+        let Some(policies) = policies else {
+            self.asking.extend(question.groups);
+            return self.decide(self.issued());
+        };
+        policies.into_iter().for_each(|(group, policy)| self.configure(group, policy));
+        self.decide(question.issued);
+        // Their outcomes wait for the next question, because some may have failed after this one began.
+        for group in question.groups {
+            self.change(group, Queue::reconsider);
+        }
+    }
+
+    /// Whether the last question got no answer.
+    pub fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt
+    }
+
+    /// While the leader is in doubt, a group acquires no record from this aborted one on.
+    pub fn dispute(&mut self, group: u64, aborted: Offset) {
+        self.change(group, |queue| queue.disputed_from = aborted);
+        self.ask(group);
     }
 
     /// The offsets among which a group's next records are, and how many it may lock. `None` if it can acquire nothing now.
     pub fn wanted(&self, group: u64, view: &PartitionView) -> Option<(Range<Offset>, u64)> {
         let queue = &self.groups.get(&group).filter(|group| group.begun <= self.committed)?.queue;
-        let offsets = queue.first_available().max(view.log_start)..view.end(queue.policy.isolation);
+        let offsets = queue.first_available().max(view.log_start)..queue.end(view, self.is_in_doubt);
         (!offsets.is_empty() && queue.room() > 0).then(|| (offsets, queue.room()))
     }
 
@@ -178,12 +256,12 @@ impl ShareLeader {
 
     /// Whether there is something to replicate.
     pub fn has_changes(&self) -> bool {
-        !self.changes.is_empty()
+        self.decided() > 0
     }
 
     /// The command with the oldest changes that are not committed.
     pub fn next_settle(&self) -> Option<Settle> {
-        let changes: Vec<_> = self.changes.iter().take(CHANGES_MAX).cloned().collect();
+        let changes: Vec<_> = self.changes.iter().take(self.decided().min(CHANGES_MAX)).cloned().collect();
         (!changes.is_empty()).then_some(Settle { epoch: self.epoch, changes })
     }
 
@@ -196,6 +274,7 @@ impl ShareLeader {
             if let (Some(group), Transition::Records(offsets, outcome)) = (group, transition) {
                 group.queue.committed(offsets, outcome);
                 self.busy.extend(group.queue.is_busy().then_some(of.group));
+                self.asking.extend(group.queue.has_exhausted().then_some(of.group));
             }
         }
     }
@@ -209,25 +288,69 @@ impl ShareLeader {
         self.committed + self.changes.len() as u64
     }
 
+    /// How many of the changes can be replicated.
+    fn decided(&self) -> usize {
+        self.undecided.front().map_or(self.changes.len(), |first| (first - self.committed) as usize)
+    }
+
+    /// Gives the undecided changes among the first `issued` their outcomes.
+    fn decide(&mut self, issued: u64) {
+        let due = self.undecided.partition_point(|position| *position < issued);
+        for position in self.undecided.drain(..due) {
+            let Change { of, transition } = &mut self.changes[(position - self.committed) as usize];
+            if let (Some(group), Transition::Records(_, outcome)) = (self.groups.get(&of.group), transition)
+                && let Outcome::Archiving(cause) = *outcome
+            {
+                *outcome = match cause {
+                    _ if !self.is_in_doubt => group.queue.policy.verdict(cause),
+                    // Whoever writes its letter, or gives that up, asks the managers.
+                    Cause::Rejected(_) => Outcome::Archiving(cause),
+                    Cause::Exhausted(count) => Outcome::Failed(count),
+                };
+            }
+        }
+    }
+
     fn change<T>(&mut self, number: u64, change: impl FnOnce(&mut Queue) -> T) -> Option<T> {
+        let known = self.issued();
         let group = self.groups.get_mut(&number)?;
         let result = change(&mut group.queue);
         self.changes.extend(group.take_changes(number));
         self.busy.extend(group.queue.is_busy().then_some(number));
+        self.hold_back(known);
         Some(result)
     }
 
     fn change_all(&mut self, change: impl Fn(&mut Queue)) {
+        let known = self.issued();
         self.busy.retain(|number| {
             let Some(group) = self.groups.get_mut(number) else { return false };
             change(&mut group.queue);
             self.changes.extend(group.take_changes(*number));
             group.queue.is_busy()
         });
+        self.hold_back(known);
     }
 
     fn busy(&self) -> impl Iterator<Item = (&u64, &Group)> {
         self.busy.iter().filter_map(|number| self.groups.get_key_value(number))
+    }
+
+    /// Lets the changes after the first `known` wait for the managers, if their outcome would be final.
+    fn hold_back(&mut self, known: u64) {
+        for (position, Change { of, transition }) in
+            (known..).zip(self.changes.range((known - self.committed) as usize..))
+        {
+            let Transition::Records(_, Outcome::Archiving(cause)) = transition else { continue };
+            let gets_letter = self.policy(of.group).is_some_and(|policy| policy.has_dead_letters);
+            if matches!(cause, Cause::Exhausted(_)) || !gets_letter {
+                self.undecided.push_back(position);
+                self.asking.insert(of.group);
+            }
+        }
+        if self.is_in_doubt {
+            self.decide(self.issued());
+        }
     }
 }
 

@@ -79,16 +79,20 @@ impl DeadLetters<'_> {
         Ok(originals)
     }
 
-    /// One batch with the letters of the first records. Drops the others from `archiving`. A letter has the key and the value of its
-    /// original if that is given, and is not too large for the topic.
-    pub fn encode(&self, archiving: &mut Archiving, mut originals: BTreeMap<Offset, Content>) -> Bytes {
+    /// One batch with the letters of the first records. Drops the others from `archiving`. With `originals`, a letter has the key
+    /// and the value of its record, or a header that says why not.
+    pub fn encode(
+        &self,
+        archiving: &mut Archiving,
+        mut originals: Option<BTreeMap<Offset, Content>>,
+    ) -> Bytes {
         let most = self.max_bytes.saturating_sub(HEADER_BYTES);
         let (mut letters, mut bytes) = (Vec::new(), 0);
         for (offset, cause) in &archiving.records {
-            let bare = self.letter(*offset, *cause);
-            let copy =
-                originals.remove(offset).map(|it| NewRecord { key: it.key, value: it.value, ..bare.clone() });
-            let letter = copy.filter(|copy| copy.size() <= most).unwrap_or(bare);
+            let mut letter = self.letter(*offset, *cause);
+            if let Some(originals) = &mut originals {
+                letter = with_copy(letter, originals.remove(offset), most);
+            }
             bytes += letter.size();
             if bytes > most && !letters.is_empty() {
                 break;
@@ -115,4 +119,21 @@ impl DeadLetters<'_> {
         let headers = headers.map(|(name, value)| (format!("__dlq.errors.{name}"), Some(value.into_bytes())));
         NewRecord { headers: headers.into(), ..NewRecord::default() }
     }
+}
+
+/// Adds the key and the value of the original if the letter then has at most `most` bytes, and otherwise the reason.
+fn with_copy(mut letter: NewRecord, original: Option<Content>, most: usize) -> NewRecord {
+    let why = match original {
+        Some(Content { key, value, .. }) => {
+            let bytes: usize = [&key, &value].into_iter().flatten().map(Bytes::len).sum();
+            let copy = NewRecord { key, value, ..letter.clone() };
+            if copy.size() <= most {
+                return copy;
+            }
+            format!("Key and value have {bytes} bytes, too many for max.message.bytes of this topic.")
+        }
+        None => "The record is deleted, or its batch is too large to decompress.".to_owned(),
+    };
+    letter.headers.push(("__dlq.errors.copy.omitted".to_owned(), Some(why.into_bytes())));
+    letter
 }

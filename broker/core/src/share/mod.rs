@@ -14,6 +14,10 @@
 //! Acquiring and renewing write nothing. Every other end of a lock is a [`Change`], and no member can acquire the record until
 //! that is committed. A new leader has no locks, so it delivers all unsettled records again.
 //!
+//! A broker's copy of the group configs may be old. So the leader asks the managers a [`Question`] before it takes a decision that
+//! a newer config would change, and that cannot be undone: it archives a record without a letter or for its delivery count, or
+//! delivers one that `read_committed` would hide. While it gets no answer, only such records wait.
+//!
 //! [`ShareRuntime`] runs a [`ShareLeader`] with a clock and a log; all else does no I/O. Decision 47 explains the design.
 
 mod handle;
@@ -27,7 +31,7 @@ mod settle;
 #[cfg(test)]
 mod tests;
 
-pub use leader::ShareLeader;
+pub use leader::{Question, ShareLeader};
 pub use ledger::{GroupLedger, Ledger, RecordState};
 pub use letter::{Archiving, DeadLetters};
 pub use offer::Offer;

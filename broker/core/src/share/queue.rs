@@ -5,27 +5,29 @@ use std::ops::Range;
 use std::time::Duration;
 
 use manager_metadata::groups::GroupConfigs;
-use raft_core::Time;
+use raft_core::{LogIndex, Time};
 use rangemap::{RangeMap, RangeSet};
+use serde::{Deserialize, Serialize};
 
 use super::ledger::{GroupLedger, RecordState, count, overlap};
 use super::offer::Offer;
 use super::settle::{Cause, Outcome};
 use crate::record::{Isolation, Offset};
+use crate::service::PartitionView;
 use crate::service::share::{
     AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, LockOwner, ShareError,
 };
 
-/// While this many ranges of records wait for the dead-letter topic, the group acquires nothing. With the limit of locks, that
-/// bounds the replicated state.
+/// While this many ranges of records wait for the dead-letter topic or the managers, the group acquires nothing. With the limit of
+/// locks, that bounds the replicated state.
 pub const ARCHIVING_RANGES_MAX: usize = 4_096;
 /// For how many of the last ranges of settled records the leader remembers who has accepted them, and may repeat that.
 const REMEMBERED_RANGES_MAX: usize = 4_096;
 /// The end of all offsets.
 const END: Offset = Offset::new(i64::MAX);
 
-/// The configs of a group that a leader needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The configs of a group that a leader needs. Brokers exchange the postcard encoding, so never reorder the fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharePolicy {
     /// `share.record.lock.duration.ms`
     pub lock_duration: Duration,
@@ -39,6 +41,19 @@ pub struct SharePolicy {
     pub isolation: Isolation,
     /// Whether it has `errors.deadletterqueue.topic.name`.
     pub has_dead_letters: bool,
+    /// The version of the metadata that it is from.
+    pub as_of: LogIndex,
+}
+
+impl SharePolicy {
+    /// What becomes of a record that was rejected or seemed to have run out of deliveries, if this policy is current.
+    pub(super) fn verdict(&self, cause: Cause) -> Outcome {
+        match cause {
+            Cause::Exhausted(count) if count < self.delivery_count_limit => Outcome::Failed(count),
+            _ if self.has_dead_letters => Outcome::Archiving(cause),
+            _ => Outcome::Archived,
+        }
+    }
 }
 
 impl From<&GroupConfigs> for SharePolicy {
@@ -50,6 +65,7 @@ impl From<&GroupConfigs> for SharePolicy {
             is_renew_enabled: configs.is_renew_enabled,
             isolation: Isolation::from_wire(configs.reads_committed.into()),
             has_dead_letters: configs.dead_letter_topic.is_some(),
+            as_of: LogIndex::ZERO,
         }
     }
 }
@@ -61,7 +77,7 @@ struct Lock {
     delivery_count: u16,
 }
 
-/// An offset is in at most one of `available`, `locks`, `settling` and `archiving`. If it is in none, it is settled.
+/// An offset is in at most one of `available`, `locks`, `settling`, `exhausted` and `archiving`. If it is in none, it is settled.
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) policy: SharePolicy,
@@ -70,7 +86,11 @@ pub(super) struct Queue {
     locks: RangeMap<Offset, Lock>,
     /// Their locks have ended, and the outcome is not committed yet.
     settling: RangeSet<Offset>,
+    /// They have failed this often, which is the limit unless the managers know a higher one.
+    exhausted: RangeMap<Offset, u16>,
     archiving: RangeMap<Offset, Cause>,
+    /// From here on, the isolation level may decide what is delivered.
+    pub(super) disputed_from: Offset,
     /// Who has accepted the newest records that this leader has settled. `None` if they are archived.
     remembered: RangeMap<Offset, Option<LockOwner>>,
     /// The ranges of `remembered` as they were added, oldest first.
@@ -81,7 +101,7 @@ pub(super) struct Queue {
     held: u64,
     /// No lock ends earlier.
     pub(super) next_deadline: Option<Time>,
-    /// The outcomes to replicate, in their order.
+    /// The outcomes to replicate, in their order. [`Outcome::Archiving`] is only a proposal: see [`SharePolicy::verdict`].
     pub(super) outcomes: Vec<(Range<Offset>, Outcome)>,
 }
 
@@ -92,7 +112,9 @@ impl Queue {
             available: [(ledger.start()..END, 0)].into_iter().filter(|(all, _)| !all.is_empty()).collect(),
             locks: RangeMap::new(),
             settling: RangeSet::new(),
+            exhausted: RangeMap::new(),
             archiving: RangeMap::new(),
+            disputed_from: END,
             remembered: RangeMap::new(),
             remembered_order: VecDeque::new(),
             has_remembered: false,
@@ -103,7 +125,7 @@ impl Queue {
         for (offsets, state) in ledger.states() {
             queue.available.remove(offsets.clone());
             match state {
-                RecordState::Available(failures) => queue.available.insert(offsets.clone(), *failures),
+                RecordState::Available(failures) => queue.failed(offsets.clone(), *failures),
                 RecordState::Archiving(cause) => queue.archiving.insert(offsets.clone(), *cause),
                 RecordState::Settled => {}
             }
@@ -113,7 +135,7 @@ impl Queue {
 
     /// How many more records can be locked.
     pub(super) fn room(&self) -> u64 {
-        let is_blocked = self.archiving.len() >= ARCHIVING_RANGES_MAX;
+        let is_blocked = self.archiving.len() + self.exhausted.len() >= ARCHIVING_RANGES_MAX;
         if is_blocked { 0 } else { u64::from(self.policy.max_record_locks).saturating_sub(self.held) }
     }
 
@@ -131,6 +153,36 @@ impl Queue {
 
     pub(super) fn first_available(&self) -> Offset {
         self.available.first_range_value().map_or(END, |(first, _)| first.start)
+    }
+
+    /// The offset at which deliveries end. In doubt, that is where the isolation levels begin to differ.
+    pub(super) fn end(&self, view: &PartitionView, is_in_doubt: bool) -> Offset {
+        if is_in_doubt && self.policy.isolation == Isolation::ReadUncommitted {
+            view.last_stable.min(self.disputed_from)
+        } else {
+            view.end(self.policy.isolation)
+        }
+    }
+
+    /// Takes a policy, unless it has a newer one.
+    pub(super) fn configure(&mut self, policy: SharePolicy) {
+        if policy.as_of >= self.policy.as_of {
+            self.policy = policy;
+        }
+    }
+
+    /// Whether records wait for the managers to confirm the delivery count limit.
+    pub(super) fn has_exhausted(&self) -> bool {
+        !self.exhausted.is_empty()
+    }
+
+    /// The managers have answered. Proposes to archive those records.
+    pub(super) fn reconsider(&mut self) {
+        self.disputed_from = END;
+        for (offsets, failures) in std::mem::take(&mut self.exhausted) {
+            self.held += count(&offsets);
+            self.unlock(offsets, Outcome::Archiving(Cause::Exhausted(failures)));
+        }
     }
 
     pub(super) fn locked(&self) -> u64 {
@@ -242,7 +294,7 @@ impl Queue {
                 AcknowledgeType::Release => self.unlock(offsets, self.failure(lock)),
                 AcknowledgeType::Return => self.unlock(offsets, Outcome::Failed(lock.delivery_count - 1)),
                 AcknowledgeType::Reject => {
-                    self.unlock(offsets, self.archive(Cause::Rejected(lock.delivery_count)))
+                    self.unlock(offsets, Outcome::Archiving(Cause::Rejected(lock.delivery_count)))
                 }
                 AcknowledgeType::Renew => {
                     self.lock(offsets, Lock { deadline: now.after(self.policy.lock_duration), ..lock });
@@ -287,10 +339,17 @@ impl Queue {
             self.settling.remove(offsets.clone());
         }
         match outcome {
-            Outcome::Failed(failures) => self.available.insert(offsets, failures),
+            Outcome::Failed(failures) => self.failed(offsets, failures),
             Outcome::Archiving(cause) => self.archiving.insert(offsets, cause),
             Outcome::Archived => self.remember(offsets, None),
             Outcome::Settled | Outcome::DeadLettered => {}
+        }
+    }
+
+    fn failed(&mut self, offsets: Range<Offset>, failures: u16) {
+        match failures >= self.policy.delivery_count_limit {
+            true => self.exhausted.insert(offsets, failures),
+            false => self.available.insert(offsets, failures),
         }
     }
 
@@ -314,13 +373,9 @@ impl Queue {
 
     fn failure(&self, Lock { delivery_count, .. }: Lock) -> Outcome {
         match delivery_count >= self.policy.delivery_count_limit {
-            true => self.archive(Cause::Exhausted(delivery_count)),
+            true => Outcome::Archiving(Cause::Exhausted(delivery_count)),
             false => Outcome::Failed(delivery_count),
         }
-    }
-
-    fn archive(&self, cause: Cause) -> Outcome {
-        if self.policy.has_dead_letters { Outcome::Archiving(cause) } else { Outcome::Archived }
     }
 
     fn remember(&mut self, offsets: Range<Offset>, accepted_by: Option<LockOwner>) {
@@ -343,6 +398,7 @@ impl Queue {
     fn is_settled(&self, offsets: &Range<Offset>) -> bool {
         !(self.available.overlaps(offsets)
             || self.settling.overlaps(offsets)
+            || self.exhausted.overlaps(offsets)
             || self.archiving.overlaps(offsets)
             || self.remembered.overlaps(offsets))
     }

@@ -1,4 +1,4 @@
-//! Runs a [`ShareLeader`] for one epoch: gives it the time, replicates its changes, and wakes the requests that wait.
+//! Runs a [`ShareLeader`] for one epoch: gives it the time, replicates its changes, asks its questions, and wakes the requests that wait.
 
 use std::future::pending;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::leader::ShareLeader;
 use super::letter::Archiving;
+use super::queue::SharePolicy;
 use super::settle::{Outcome, Settle, Transition};
 use crate::record::LeaderEpoch;
 use crate::service::{Leadership, PartitionError, PartitionRead, PartitionView};
@@ -18,11 +19,17 @@ use crate::service::{Leadership, PartitionError, PartitionRead, PartitionView};
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before a command is repeated.
 const PAUSE: Duration = Duration::from_millis(50);
+/// The pause before a question is repeated.
+const ASK_AGAIN: Duration = Duration::from_millis(500);
 
-/// The log of the partition.
+/// The log of the partition, and the way to the managers.
 pub trait ShareLog: Send + Sync + 'static {
     /// Replicates a command. Returns whether it is known to be applied in its epoch, after a bounded time.
     fn settle(&self, settle: &Settle) -> impl Future<Output = bool> + Send;
+
+    /// The configs of these groups at some moment after the call. `None` if the managers do not confirm any within a bounded
+    /// time.
+    fn confirm(&self, groups: &[u64]) -> impl Future<Output = Option<Vec<(u64, SharePolicy)>>> + Send;
 }
 
 /// A running [`ShareLeader`].
@@ -41,6 +48,9 @@ pub struct ShareRuntime {
     /// A commit has made records available.
     pub(super) has_records: Notify,
     has_letters: Notify,
+    has_question: Notify,
+    /// The number of the last question that has ended.
+    answered: watch::Sender<u64>,
 }
 
 impl ShareRuntime {
@@ -63,6 +73,8 @@ impl ShareRuntime {
             has_work: Notify::new(),
             has_records: Notify::new(),
             has_letters: Notify::new(),
+            has_question: Notify::new(),
+            answered: watch::Sender::new(0),
         });
         tokio::spawn(runtime.clone().run(log));
         runtime
@@ -84,6 +96,7 @@ impl ShareRuntime {
         let (had_changes, deadline) = (leader.has_changes(), leader.next_deadline());
         let result = call(&mut leader, self.now());
         let has_work = leader.has_changes() != had_changes || leader.next_deadline() != deadline;
+        self.wake_for_question(&leader);
         drop(leader);
         if has_work {
             self.has_work.notify_one();
@@ -127,6 +140,19 @@ impl ShareRuntime {
         if self.lock().committed() >= number { Ok(()) } else { Err(PartitionError::Unknown) }
     }
 
+    /// Has the managers confirm the configs of a group. Returns whether they have, and does not wait while the leader is in doubt.
+    pub(super) async fn confirm(&self, group: u64) -> bool {
+        let Some(number) = self.with(|leader, _| (!leader.is_in_doubt()).then(|| leader.ask(group))) else {
+            return false;
+        };
+        let mut answered = self.answered.subscribe();
+        tokio::select! {
+            _ = answered.wait_for(|answered| *answered >= number) => {}
+            () = self.ended() => return false,
+        }
+        !self.lock().is_in_doubt()
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, ShareLeader> {
         self.leader.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -140,6 +166,7 @@ impl ShareRuntime {
         tokio::select! {
             biased;
             () = self.replicate(&log) => {}
+            () = self.ask(&log) => {}
             _ = view.wait_for(|view| view.leadership != Leadership::Serving(self.epoch)) => {}
         }
         self.committed.send_replace(None);
@@ -154,6 +181,7 @@ impl ShareRuntime {
             let (settle, deadline) = {
                 let mut leader = self.lock();
                 leader.tick(self.now());
+                self.wake_for_question(&leader);
                 (leader.next_settle(), leader.next_deadline())
             };
             match settle {
@@ -165,6 +193,35 @@ impl ShareRuntime {
                     () = self.until(deadline) => {}
                 },
             }
+        }
+    }
+
+    async fn ask(&self, log: &impl ShareLog) {
+        loop {
+            let question = self.lock().next_question();
+            let Some(question) = question else {
+                self.has_question.notified().await;
+                continue;
+            };
+            let (number, policies) = (question.number, log.confirm(&question.groups).await);
+            let (is_answered, view) = (policies.is_some(), *self.view.borrow());
+            let has_records = self.with(|leader, _| {
+                leader.answered(question, policies);
+                leader.has_wanted(&view)
+            });
+            self.answered.send_replace(number);
+            if has_records {
+                self.has_records.notify_waiters();
+            }
+            if !is_answered {
+                sleep(ASK_AGAIN).await;
+            }
+        }
+    }
+
+    fn wake_for_question(&self, leader: &ShareLeader) {
+        if leader.has_question() {
+            self.has_question.notify_one();
         }
     }
 

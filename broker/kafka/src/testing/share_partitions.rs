@@ -23,6 +23,10 @@ impl ShareLog for AtOnce {
     async fn settle(&self, _: &Settle) -> bool {
         true
     }
+
+    async fn confirm(&self, _: &[u64]) -> Option<Vec<(u64, SharePolicy)>> {
+        Some(Vec::new())
+    }
 }
 
 #[async_trait]
@@ -43,7 +47,12 @@ impl SharePartitions for FakeBroker {
             let leader = ShareLeader::load(epoch, &Ledger::default(), |_| SharePolicy::from(&configs));
             ShareRuntime::start(leader, epoch, Box::new(partition), Arc::new(Semaphore::new(1)), AtOnce)
         });
-        Ok(runtime.open(1, ShareStart { reset: 1, at: StartAt::Earliest }, &configs))
+        Ok(runtime.open(
+            1,
+            ShareStart { reset: 1, at: StartAt::Earliest },
+            &configs,
+            raft_core::LogIndex::ZERO,
+        ))
     }
 
     fn lock_duration(&self, group: &str) -> Duration {

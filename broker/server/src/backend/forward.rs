@@ -3,18 +3,18 @@
 //! It goes over the peer port, which needs no login, in parts that fit into a call. `docs/formats/frame.md` has the format.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use broker_core::record::{CheckedBatch, MAX_BATCH_BYTES, Validated, now_ms};
 use broker_core::service::{PartitionError, Partitions, TopicKey};
 use bytes::Bytes;
-use manager_metadata::{Partition, TimestampType};
+use manager_metadata::TimestampType;
 use raft_core::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::ClusterBackend;
-use crate::leaders;
+use crate::links::{Caller, Receiver, Way};
 
 /// The first byte of a call with a [`Part`]. No call of a transaction begins with it.
 pub(super) const PART: u8 = 64;
@@ -33,14 +33,19 @@ struct Part {
     bytes: Bytes,
 }
 
-/// The batches of several parts that are under way: one from this broker, and one from each other.
+/// The batches of several parts that are under way: one to each other broker, and one from each.
 #[derive(Default)]
 pub(super) struct Transfers {
-    sending: tokio::sync::Mutex<()>,
+    sending: Mutex<HashMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
     receiving: Mutex<HashMap<NodeId, Vec<u8>>>,
 }
 
 impl Transfers {
+    async fn turn(&self, to: NodeId) -> tokio::sync::OwnedMutexGuard<()> {
+        let turn = self.sending.lock().unwrap_or_else(PoisonError::into_inner).entry(to).or_default().clone();
+        turn.lock_owned().await
+    }
+
     /// Returns the whole batch after its last part. Its CRC shows whether the parts belong together.
     fn take(&self, from: NodeId, part: Part) -> Result<Option<Bytes>, String> {
         if part.at == 0 && part.is_last {
@@ -62,31 +67,50 @@ impl Transfers {
 
 impl ClusterBackend {
     /// Returns once the batch is committed. After an error it may be, too.
-    pub(super) async fn append_anywhere(&self, partition: &Partition, batch: Bytes) -> Result<(), String> {
-        let (handle, group) = (self.handle(), partition.group);
-        let (leader, _) =
-            leaders::leader(handle, partition, &leaders::live(handle)).ok_or("it has no leader")?;
-        if leader == handle.id() {
-            return self.append_here(group, batch).await;
+    pub(super) async fn append_anywhere(&self, group: GroupId, batch: Bytes, way: Way) -> Result<(), String> {
+        let caller = self.courier.caller(way);
+        let direct = match caller.leader(group) {
+            Some(leader) if leader == self.handle().id() => return self.append_here(group, batch).await,
+            Some(leader) => self.transfer(&caller, (leader, Receiver::Leader), group, &batch).await,
+            None => Err("its leader cannot be reached".to_owned()),
+        };
+        match direct.is_err().then(|| caller.relay()).flatten() {
+            Some(relay) => self.transfer(&caller, (relay, Receiver::Relay), group, &batch).await,
+            None => direct,
         }
-        let _turn = if batch.len() > PART_BYTES { Some(self.transfers.sending.lock().await) } else { None };
+    }
+
+    async fn transfer(
+        &self,
+        caller: &Caller<'_>,
+        (to, receiver): (NodeId, Receiver),
+        group: GroupId,
+        batch: &Bytes,
+    ) -> Result<(), String> {
+        let _turn = if batch.len() > PART_BYTES { Some(self.transfers.turn(to).await) } else { None };
         for at in (0..batch.len()).step_by(PART_BYTES) {
             let end = batch.len().min(at + PART_BYTES);
             let part = Part { group, at, is_last: end == batch.len(), bytes: batch.slice(at..end) };
             let call = postcard::to_allocvec(&(PART, part)).map_err(|why| why.to_string())?;
-            let response =
-                handle.call(leader, call.into(), CALL_TIME).await.map_err(|why| why.to_string())?;
+            let response = match receiver {
+                Receiver::Leader => caller.send(to, call.into(), CALL_TIME).await,
+                Receiver::Relay => caller.send_through(to, &call, CALL_TIME).await,
+            };
+            let response = response.map_err(|why| format!("call to broker {to}: {why}"))?;
             postcard::from_bytes::<Result<(), String>>(&response).map_err(|why| why.to_string())??;
         }
         Ok(())
     }
 
     /// Answers a call that begins with [`PART`].
-    pub(super) async fn take_part(&self, from: NodeId, call: &[u8]) -> Bytes {
+    pub(super) async fn take_part(&self, from: NodeId, call: &[u8], receiver: Receiver) -> Bytes {
         let taking = async {
             let (_, part): (u8, Part) = postcard::from_bytes(call).map_err(|why| why.to_string())?;
             let group = part.group;
             match self.transfers.take(from, part)? {
+                Some(batch) if receiver == Receiver::Relay => {
+                    self.append_anywhere(group, batch, Way::Direct).await
+                }
                 Some(batch) => self.append_here(group, batch).await,
                 None => Ok(()),
             }

@@ -20,6 +20,7 @@ mod producer_ids;
 mod quorum;
 pub(crate) mod reassignments;
 pub(crate) mod remote_leaders;
+mod share_configs;
 mod share_expiry;
 mod share_groups;
 mod share_lag;

@@ -13,12 +13,13 @@ use broker_core::service::{Leadership, PartitionError, PartitionRead, ProducerId
 use flotilla_ops::task;
 use futures_util::future::join_all;
 use manager_metadata::InternalTopic;
-use raft_core::GroupId;
 use raft_net::IncomingCall;
 use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
 
 use super::partitions::Usage;
-use super::{ClusterBackend, forward, placement};
+use super::{ClusterBackend, forward, placement, share_configs, share_expiry};
+use crate::links::{Receiver, Way};
 
 /// How long a participant waits for the coordinator, which may wait a second for the last markers.
 const JOIN_TIME: Duration = Duration::from_secs(3);
@@ -39,29 +40,43 @@ impl ClusterBackend {
     }
 
     async fn serve_call(self: Arc<Self>, call: IncomingCall) {
-        if call.request().first() == Some(&forward::PART) {
-            let response = Box::pin(self.take_part(call.caller(), call.request())).await;
-            return self.handle().respond(call, response).await;
-        }
-        if call.request().first() == Some(&placement::HAND_OVER) {
-            let response = Box::pin(placement::hand_over_here(&self.client, call.request())).await;
-            return self.handle().respond(call, response).await;
-        }
-        if call.request().first() == Some(&super::share_expiry::USES) {
-            let response = self.answer_uses(call.request());
-            return self.handle().respond(call, response).await;
-        }
-        let response = match Call::from_bytes(call.request()) {
-            Some(Call::Join(join)) => Response::Joined(self.join_here(join).await),
-            Some(Call::Mark { marker, participants }) => {
-                Response::Marked(self.courier.mark_here(marker, &participants).await)
+        let (receiver, request) = Receiver::of(call.request());
+        let response = match Call::from_bytes(request) {
+            Some(known) => self.answer(known, receiver).await.to_bytes(),
+            None if request.first() == Some(&forward::PART) => {
+                Box::pin(self.take_part(call.caller(), request, receiver)).await
             }
-            Some(Call::ShareProgress(question)) => {
-                Response::ShareProgress(self.progress_here(question).await)
+            None if request.first() == Some(&placement::HAND_OVER) => {
+                Box::pin(placement::hand_over_here(&self.client, request)).await
             }
+            None if request.first() == Some(&share_expiry::USES) => self.answer_uses(request),
             None => return,
         };
-        self.handle().respond(call, response.to_bytes()).await;
+        self.handle().respond(call, response).await;
+    }
+
+    async fn answer(&self, call: Call, receiver: Receiver) -> Response {
+        match (call, receiver) {
+            (Call::Join(join), Receiver::Leader) => Response::Joined(self.join_here(join).await),
+            (Call::Join(join), Receiver::Relay) => {
+                Response::Joined(Box::pin(self.join(join, JOIN_TIME, Way::Direct)).await)
+            }
+            (Call::Mark { marker, participants }, Receiver::Leader) => {
+                Response::Marked(self.courier.mark_here(marker, &participants).await)
+            }
+            (Call::Mark { marker, participants }, Receiver::Relay) => Response::Marked(
+                Box::pin(self.courier.mark_anywhere(marker, &participants, Way::Direct)).await,
+            ),
+            (Call::ShareProgress(question), Receiver::Leader) => {
+                Response::ShareProgress(self.progress_here(question).await)
+            }
+            (Call::ShareProgress(question), Receiver::Relay) => {
+                Response::ShareProgress(Box::pin(self.progress_anywhere(question, Way::Direct)).await)
+            }
+            (Call::ShareConfigs(groups), _) => Response::ShareConfigs(
+                Box::pin(share_configs::confirm(&self.courier, &groups, Way::Direct)).await,
+            ),
+        }
     }
 
     async fn join_here(&self, join: Join) -> Result<Joined, TransactionError> {
@@ -69,26 +84,31 @@ impl ClusterBackend {
     }
 
     /// Asks the coordinator of a transaction, wherever it is.
-    async fn join(
-        &self,
-        producer: TxnProducer,
-        participants: Vec<GroupId>,
-        timeout: Duration,
-    ) -> Result<Joined, TransactionError> {
-        if !producer.id.is_valid() {
+    async fn join(&self, join: Join, timeout: Duration, way: Way) -> Result<Joined, TransactionError> {
+        if !join.producer.id.is_valid() {
             return Err(TransactionError::InvalidId);
         }
-        let coordinator = self.find_transaction_coordinator(&producer.id)?;
-        let (join, timeout) = (Join { producer, participants }, timeout.min(JOIN_TIME));
-        if coordinator == self.handle().id() {
-            return tokio::time::timeout(timeout, self.join_here(join))
-                .await
-                .unwrap_or(Err(TransactionError::Unavailable));
+        let (caller, timeout) = (self.courier.caller(way), timeout.min(JOIN_TIME));
+        let deadline = Instant::now() + timeout;
+        let coordinator = match self.find_transaction_coordinator(&join.producer.id) {
+            Ok(coordinator) if coordinator == self.handle().id() => {
+                let joined = timeout_at(deadline, self.join_here(join)).await;
+                return joined.unwrap_or(Err(TransactionError::Unavailable));
+            }
+            Err(TransactionError::NotEnabled) => return Err(TransactionError::NotEnabled),
+            found => found.ok().filter(|coordinator| caller.reaches(*coordinator)),
+        };
+        let (call, mut response) = (Call::Join(join), None);
+        if let Some(coordinator) = coordinator {
+            response = caller.ask(coordinator, &call, timeout).await;
         }
-        let response = self.handle().call(coordinator, Call::Join(join).to_bytes(), timeout).await;
-        match response.ok().and_then(|bytes| Response::from_bytes(&bytes)) {
-            Some(Response::Joined(joined)) => joined,
-            _ => Err(TransactionError::Unavailable),
+        if matches!(response, None | Some(Response::Joined(Err(TransactionError::NotCoordinator)))) {
+            response = timeout_at(deadline, caller.ask_relay(&call, JOIN_TIME)).await.ok().flatten();
+        }
+        if let Some(Response::Joined(joined)) = response {
+            joined
+        } else {
+            Err(TransactionError::Unavailable)
         }
     }
 
@@ -115,7 +135,8 @@ impl ClusterBackend {
         if closed.is_empty() {
             return results;
         }
-        let joined = self.join(producer, closed.iter().map(|(_, group, ..)| *group).collect(), timeout).await;
+        let participants = closed.iter().map(|(_, group, ..)| *group).collect();
+        let joined = self.join(Join { producer, participants }, timeout, Way::Any).await;
         let mut begins = Vec::new();
         for (position, group, asked_at, reader) in &closed {
             match joined.as_ref().map_err(|error| *error).and_then(|joined| joined.txn_of(*group)) {
@@ -145,7 +166,7 @@ impl ClusterBackend {
             .ok_or(GroupError::NotCoordinator)?;
         let runtime = partition.runtime()?;
         let asked_at = partition.read_local(|store| store.markers());
-        let joined = self.join(producer, vec![group], JOIN_TIME).await;
+        let joined = self.join(Join { producer, participants: vec![group] }, JOIN_TIME, Way::Any).await;
         let txn = joined.and_then(|joined| joined.txn_of(group)).map_err(GroupError::Transaction)?;
         runtime.commit_txn_offsets(request, Begin { txn, asked_at }).await
     }

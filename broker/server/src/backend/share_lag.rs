@@ -12,7 +12,7 @@ use raft_core::{GroupId, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::ClusterBackend;
-use crate::leaders;
+use crate::links::{Caller, Way};
 
 /// The most partitions in one question, so that the answer fits into a frame.
 const PARTITIONS_PER_CALL: usize = 1_024;
@@ -54,34 +54,50 @@ impl ClusterBackend {
 
     /// Makes one attempt for each partition that lacks an answer.
     async fn ask_leaders(&self, group: &str, found: &mut BTreeMap<GroupId, Option<ShareProgress>>) {
-        let (metadata, live) = (self.metadata(), leaders::live(self.handle()));
-        let mut by_leader = BTreeMap::<NodeId, Vec<GroupId>>::new();
-        for (id, _) in found.iter().filter(|(_, progress)| progress.is_none()) {
-            let leader = metadata.partition(*id).and_then(|it| leaders::leader(self.handle(), it, &live));
-            if let Some((leader, _)) = leader {
-                by_leader.entry(leader).or_default().push(*id);
-            }
-        }
-        let mut calls = Vec::new();
-        for (leader, all) in &by_leader {
-            for part in all.chunks(PARTITIONS_PER_CALL) {
-                let (group, changed_at) = (group.to_owned(), metadata.changed_at());
-                let question = ProgressQuestion { group, changed_at, partitions: part.to_vec() };
-                calls.push(async move { part.iter().copied().zip(self.ask(*leader, question).await) });
-            }
-        }
-        found.extend(join_all(calls).await.into_iter().flatten());
+        let changed_at = self.metadata().changed_at();
+        let missing: Vec<_> = found.iter().filter(|(_, it)| it.is_none()).map(|(id, _)| *id).collect();
+        let calls: Vec<_> = (missing.chunks(PARTITIONS_PER_CALL))
+            .map(|part| ProgressQuestion { group: group.to_owned(), changed_at, partitions: part.to_vec() })
+            .map(|question| self.progress_anywhere(question, Way::Any))
+            .collect();
+        found.extend(missing.into_iter().zip(join_all(calls).await.into_iter().flatten()));
     }
 
-    async fn ask(&self, leader: NodeId, question: ProgressQuestion) -> Vec<Option<ShareProgress>> {
+    /// Makes one call for each leader, and passes what is left to a relay. Answers in the order of the question.
+    pub(super) async fn progress_anywhere(
+        &self,
+        question: ProgressQuestion,
+        way: Way,
+    ) -> Vec<Option<ShareProgress>> {
+        let caller = &self.courier.caller(way);
+        let about =
+            |partitions: &[GroupId]| ProgressQuestion { partitions: partitions.to_vec(), ..question.clone() };
+        let by_leader = caller.by_leader(&question.partitions);
+        let calls: Vec<_> =
+            by_leader.iter().map(|(leader, part)| self.ask(caller, *leader, about(part))).collect();
+        let mut found = BTreeMap::new();
+        for (part, answers) in by_leader.values().zip(join_all(calls).await) {
+            found.extend(known(part, answers));
+        }
+        let left: Vec<_> =
+            question.partitions.iter().filter(|it| !found.contains_key(*it)).copied().collect();
+        if !left.is_empty() {
+            let response = caller.ask_relay(&Call::ShareProgress(about(&left)), CALL_TIME).await;
+            found.extend(known(&left, progress_in(response)));
+        }
+        question.partitions.iter().map(|partition| found.get(partition).copied()).collect()
+    }
+
+    async fn ask(
+        &self,
+        caller: &Caller<'_>,
+        leader: NodeId,
+        question: ProgressQuestion,
+    ) -> Vec<Option<ShareProgress>> {
         if leader == self.handle().id() {
             return self.progress_here(question).await;
         }
-        let response = self.handle().call(leader, Call::ShareProgress(question).to_bytes(), CALL_TIME).await;
-        match response.ok().and_then(|bytes| Response::from_bytes(&bytes)) {
-            Some(Response::ShareProgress(progress)) => progress,
-            _ => Vec::new(),
-        }
+        progress_in(caller.ask(leader, &Call::ShareProgress(question), CALL_TIME).await)
     }
 
     /// Answers for the partitions that this broker leads, once it knows every reset that the asking broker knows.
@@ -95,4 +111,15 @@ impl ClusterBackend {
         };
         question.partitions.iter().take(PARTITIONS_PER_CALL).map(progress).collect()
     }
+}
+
+fn progress_in(response: Option<Response>) -> Vec<Option<ShareProgress>> {
+    if let Some(Response::ShareProgress(progress)) = response { progress } else { Vec::new() }
+}
+
+fn known(
+    partitions: &[GroupId],
+    answers: Vec<Option<ShareProgress>>,
+) -> impl Iterator<Item = (GroupId, ShareProgress)> {
+    partitions.iter().zip(answers).filter_map(|(partition, answer)| Some((*partition, answer?)))
 }

@@ -11,14 +11,18 @@ use broker_core::record::Offset;
 use broker_core::service::share::{LockOwner, ShareError, SharePartition, SharePartitions, ShareProgress};
 use broker_core::service::{Leadership, PartitionError, PartitionRead, TopicKey};
 use broker_core::share::{GroupLedger, Settle, ShareLeader, ShareLog, SharePolicy, ShareRuntime};
-use manager_metadata::groups::{GroupConfigs, ShareStart, StartAt};
+use manager_metadata::groups::{ShareStart, StartAt};
 use manager_metadata::{Metadata, PartitionId, TopicId};
 use raft_core::GroupId;
-use raft_net::{NodeHandle, Outcome};
+use raft_net::Outcome;
 use tokio::sync::{Notify, Semaphore};
 
 use super::ClusterBackend;
 use super::partitions::Usage;
+use super::share_configs::{configs_in, confirm};
+use crate::links::Way;
+use crate::overdue::place;
+use crate::replicas::markers::Courier;
 
 /// How long one attempt to commit a command may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,14 +58,29 @@ impl ShareRuntimes {
 }
 
 struct RaftLog {
-    handle: NodeHandle,
+    courier: Courier,
     group: GroupId,
 }
 
 impl ShareLog for RaftLog {
     async fn settle(&self, settle: &Settle) -> bool {
-        let outcome = self.handle.submit(self.group, settle.to_bytes(), TIMEOUT).await;
+        let outcome = self.courier.client.handle().submit(self.group, settle.to_bytes(), TIMEOUT).await;
         matches!(outcome, Outcome::Done(answer) if answer == Settle::APPLIED)
+    }
+
+    async fn confirm(&self, groups: &[u64]) -> Option<Vec<(u64, SharePolicy)>> {
+        let Courier { client, registry } = &self.courier;
+        let Some(confirmed) = confirm(&self.courier, groups, Way::Any).await else {
+            registry.overdue.questions.failed(self.group, || {
+                let place = place(&client.view().current(), client.handle(), self.group);
+                format!(
+                    "the managers do not confirm the group configs for {place}. Check them, and the network"
+                )
+            });
+            return None;
+        };
+        registry.overdue.questions.done(&self.group);
+        Some(groups.iter().copied().zip(confirmed.into_iter().map(|it| it.policy)).collect())
     }
 }
 
@@ -83,7 +102,7 @@ impl ClusterBackend {
             .state()
             .ledger(|ledger| ShareLeader::load(epoch, ledger, |number| policy(&metadata, number)));
         let (turns, log) =
-            (self.share_runtimes.turns.clone(), RaftLog { handle: self.handle().clone(), group });
+            (self.share_runtimes.turns.clone(), RaftLog { courier: self.courier.clone(), group });
         let runtime = ShareRuntime::start(leader, epoch, Box::new(reader.clone()), turns, log);
         running.insert(group, runtime.clone());
         lock(&self.share_runtimes.new).push((group, runtime.clone()));
@@ -144,7 +163,8 @@ impl SharePartitions for ClusterBackend {
         let (number, start) =
             start_of(&metadata, group, topic, partition).ok_or(ShareError::NotSubscribed)?;
         self.note_share_use(group);
-        Ok(self.share_runtime(raft_group, &reader)?.open(number, start, &metadata.group_configs(group)))
+        let runtime = self.share_runtime(raft_group, &reader)?;
+        Ok(runtime.open(number, start, &metadata.group_configs(group), metadata.changed_at()))
     }
 
     fn lock_duration(&self, group: &str) -> Duration {
@@ -170,8 +190,7 @@ fn start_of(
 
 /// The configs of the group with this number. The defaults if the metadata does not have it.
 pub(super) fn policy(metadata: &Metadata, number: u64) -> SharePolicy {
-    let group = metadata.share_group_by_number(number);
-    SharePolicy::from(&group.map_or_else(GroupConfigs::default, |group| metadata.group_configs(&group.name)))
+    configs_in(metadata, number).policy
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

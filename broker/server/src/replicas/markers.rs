@@ -2,13 +2,13 @@
 
 use core::convert::Infallible;
 use core::future::pending;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_coordinators::coordinator::{CoordinatorError, LogTime};
+use broker_coordinators::coordinator::CoordinatorError;
 use broker_coordinators::transaction::{
-    Call, Delivery, PARTICIPANTS_PER_CALL, Response, Settings, TransactionReader, TransactionRuntime,
+    Call, Delivery, PARTICIPANTS_PER_CALL, Response, TransactionReader, TransactionRuntime,
 };
 use broker_core::participant::CLOSED_MAX;
 use broker_core::partition::{Answer, PartitionReader, Step, UseTransactions};
@@ -24,17 +24,16 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::registry::Registry;
-use crate::leaders;
+use super::transaction_limits;
+use crate::links::{Caller, Way};
+use crate::overdue::place;
 
 /// How long a participant may take to commit a marker. The coordinator then sends it again.
 const MARK_TIME: Duration = Duration::from_secs(2);
 /// A little longer, so that one slow participant does not hide the confirmations of the others.
 const CALL_TIME: Duration = Duration::from_millis(2_500);
-/// The pause while the coordinator is overloaded, and between two parts of a large cleanup.
+/// The pause while the coordinator is overloaded.
 const PAUSE: Duration = Duration::from_millis(10);
-const NEXT_PART: Duration = Duration::from_secs(1);
-/// The pause between two searches for expired transactional ids, and before the first one. Kafka's default.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Delivers markers. Cheap to clone.
 #[derive(Clone)]
@@ -48,8 +47,13 @@ impl Courier {
     pub(super) async fn run(self, runtime: TransactionRuntime, reader: TransactionReader) -> Infallible {
         tokio::select! {
             never = self.deliver_all(&runtime) => never,
-            never = expire_ids(&runtime, &reader) => never,
+            never = transaction_limits::keep(&runtime, &reader, self.client.view().clone()) => never,
         }
+    }
+
+    /// Begins one attempt to call other leaders.
+    pub(crate) fn caller(&self, way: Way) -> Caller<'_> {
+        self.registry.links.caller(&self.client, way)
     }
 
     async fn deliver_all(&self, runtime: &TransactionRuntime) -> Infallible {
@@ -69,41 +73,62 @@ impl Courier {
         }
     }
 
-    /// Makes one attempt, with one call for each leader.
+    /// Makes one attempt, and reports it.
     async fn deliver(self, runtime: TransactionRuntime, Delivery { id, marker, participants }: Delivery) {
-        let (metadata, handle) = (self.client.view().current(), self.client.handle());
-        let live = leaders::live(handle);
-        let (mut confirmed, mut by_leader) = (Vec::new(), BTreeMap::<NodeId, Vec<GroupId>>::new());
-        for group in participants {
-            match metadata.partition(group).and_then(|partition| leaders::leader(handle, partition, &live)) {
-                Some((leader, _)) => by_leader.entry(leader).or_default().push(group),
-                // A partition that this broker has not heard of yet does not count as deleted.
-                None => confirmed.extend(metadata.is_deleted(group).then_some(group)),
-            }
+        let confirmed = self.mark_anywhere(marker, &participants, Way::Any).await;
+        let waiting = &self.registry.overdue.markers;
+        match without(&participants, &confirmed).first() {
+            Some(missing) => waiting.failed(id.clone(), || {
+                let place = place(&self.client.view().current(), self.client.handle(), *missing);
+                format!("one is for {place}. Check the network, and the disks of its replicas")
+            }),
+            None => waiting.done(&id),
         }
-        let parts = by_leader
-            .iter()
-            .flat_map(|(leader, all)| all.chunks(PARTICIPANTS_PER_CALL).map(|part| (*leader, part)));
-        let calls: Vec<_> = parts.map(|(leader, part)| self.mark_on(leader, marker, part)).collect();
-        confirmed.extend(join_all(calls).await.into_iter().flatten());
         let _ = runtime.with(|coordinator, now| coordinator.marked(now, id, marker.txn, &confirmed));
     }
 
-    async fn mark_on(&self, leader: NodeId, marker: Marker, participants: &[GroupId]) -> Vec<GroupId> {
-        let handle = self.client.handle();
-        if leader == handle.id() {
+    /// Makes one call for each leader, and passes what is left to a relay. Returns the participants that have committed the
+    /// marker, or are deleted.
+    pub(crate) async fn mark_anywhere(
+        &self,
+        marker: Marker,
+        participants: &[GroupId],
+        way: Way,
+    ) -> Vec<GroupId> {
+        let caller = &self.caller(way);
+        // A partition that this broker has not heard of yet does not count as deleted.
+        let (mut confirmed, existing): (Vec<_>, Vec<_>) =
+            participants.iter().partition(|group| caller.metadata.is_deleted(**group));
+        let by_leader = caller.by_leader(&existing);
+        let parts = by_leader
+            .iter()
+            .flat_map(|(leader, all)| all.chunks(PARTICIPANTS_PER_CALL).map(|part| (*leader, part)));
+        let calls: Vec<_> = parts.map(|(leader, part)| self.mark_on(caller, leader, marker, part)).collect();
+        confirmed.extend(join_all(calls).await.into_iter().flatten());
+
+        let mut left = without(&existing, &confirmed);
+        left.truncate(PARTICIPANTS_PER_CALL);
+        if !left.is_empty() {
+            confirmed.extend(marked(
+                caller.ask_relay(&Call::Mark { marker, participants: left }, CALL_TIME).await,
+            ));
+        }
+        confirmed
+    }
+
+    async fn mark_on(
+        &self,
+        caller: &Caller<'_>,
+        leader: NodeId,
+        marker: Marker,
+        participants: &[GroupId],
+    ) -> Vec<GroupId> {
+        if leader == self.client.handle().id() {
             return self.mark_here(marker, participants).await;
         }
-        let call = Call::Mark { marker, participants: participants.to_vec() };
-        match handle
-            .call(leader, call.to_bytes(), CALL_TIME)
-            .await
-            .ok()
-            .and_then(|bytes| Response::from_bytes(&bytes))
-        {
-            Some(Response::Marked(confirmed)) => confirmed,
-            _ => Vec::new(),
-        }
+        marked(
+            caller.ask(leader, &Call::Mark { marker, participants: participants.to_vec() }, CALL_TIME).await,
+        )
     }
 
     /// Writes a marker to participants that this broker leads. Returns those that have committed it.
@@ -145,12 +170,11 @@ impl Courier {
     }
 }
 
-async fn expire_ids(runtime: &TransactionRuntime, reader: &TransactionReader) -> Infallible {
-    loop {
-        sleep(EXPIRY_INTERVAL).await;
-        while reader.read(|store| store.has_expired(LogTime::now(), Settings::EXPIRATION)) {
-            let _ = runtime.with(|coordinator, _| coordinator.expire(Settings::EXPIRATION));
-            sleep(NEXT_PART).await;
-        }
-    }
+fn marked(response: Option<Response>) -> Vec<GroupId> {
+    if let Some(Response::Marked(confirmed)) = response { confirmed } else { Vec::new() }
+}
+
+fn without(all: &[GroupId], some: &[GroupId]) -> Vec<GroupId> {
+    let some: BTreeSet<_> = some.iter().collect();
+    all.iter().filter(|group| !some.contains(group)).copied().collect()
 }

@@ -21,5 +21,6 @@ pub(crate) mod retention;
 mod segments;
 mod stalls;
 pub(crate) mod throttles;
+mod transaction_limits;
 pub(crate) mod transaction_metrics;
 mod uncleanable;

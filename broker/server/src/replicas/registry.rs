@@ -11,6 +11,9 @@ use broker_core::partition::{PartitionReader, ProducerHistory};
 use broker_core::service::PartitionRead;
 use raft_core::GroupId;
 
+use crate::links::Links;
+use crate::overdue::Overdue;
+
 /// All hosted partitions, by Raft group.
 #[derive(Default)]
 pub struct Registry {
@@ -19,6 +22,10 @@ pub struct Registry {
     pub(crate) producers: ProducerHistory,
     /// Those of these partitions in which an open transaction holds records back.
     pub(crate) stalls: super::stalls::Stalls,
+    /// The ways on which their leaders call other leaders.
+    pub(crate) links: Links,
+    /// What those leaders cannot get done.
+    pub(crate) overdue: Overdue,
 }
 
 /// A hosted partition.

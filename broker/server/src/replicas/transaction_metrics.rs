@@ -1,4 +1,4 @@
-//! The metrics of transactions.
+//! The metrics of transactions, and the use of their limit.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use broker_core::service::{Leadership, PartitionRead};
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::rounds;
+use manager_metadata::usage::Usage;
 
 use super::registry::Registry;
 
@@ -20,6 +21,20 @@ pub(crate) async fn watch(registry: Arc<Registry>) {
         let view = |group| Some((group, *registry.get(group)?.watch().borrow()));
         registry.stalls.observe(registry.groups().into_iter().filter_map(view), Instant::now());
     }
+}
+
+/// How full the fullest coordinator on this broker is.
+pub(crate) fn usage(registry: &Registry) -> Option<Usage> {
+    let led = registry.transaction_partitions().into_iter().filter(|partition| partition.runtime().is_ok());
+    let (used, max) = led.map(|it| it.read_local(|store| (store.bytes(), store.bytes_when_full()))).max()?;
+    Some(Usage {
+        name: "transactional_id_bytes",
+        what: "bytes of transactional ids in one coordinator",
+        remedy: "raise transaction.coordinator.max.bytes, or lower transactional.id.expiration.ms. A full coordinator \
+                 forgets idle ids early, which ends their producers",
+        used,
+        max,
+    })
 }
 
 /// Adds the metrics of the coordinators and the partitions on this broker.
@@ -66,4 +81,5 @@ pub(crate) fn add(registry: &Registry, page: &mut MetricsText) {
         "Aborted transactions that the partitions on this broker remember. Each takes 32 bytes.",
         aborted as u64,
     );
+    registry.overdue.add_metrics(page);
 }

@@ -72,7 +72,8 @@ pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<()
     if archiving > 0 {
         note!(
             "Hint: {} not in the dead-letter topic yet. If that lasts, check that the topic exists and has \
-             errors.deadletterqueue.group.enable=true",
+             errors.deadletterqueue.group.enable=true. A compacted topic refuses letters without a key. \
+             `flotilla cluster status` names the cause",
             count(archiving, "record") + if archiving == 1 { " is" } else { " are" }
         );
     }

@@ -52,6 +52,8 @@ pub enum Command {
     Inspect(Vec<TransactionalId>),
     /// Forgets some of the ids that have been idle for this long, the oldest first.
     Expire(Duration),
+    /// Sets the size at which the store refuses to grow, in bytes. From feature level 10 on.
+    Resize(u64),
 }
 
 impl Command {
@@ -62,7 +64,7 @@ impl Command {
             Self::Add { producer, .. } | Self::End { producer, .. } => vec![producer.id.clone()],
             Self::Completed(txns) => txns.iter().map(|(id, _)| id.clone()).collect(),
             Self::Inspect(ids) => ids.clone(),
-            Self::Expire(_) => Vec::new(),
+            Self::Expire(_) | Self::Resize(_) => Vec::new(),
         }
     }
 }

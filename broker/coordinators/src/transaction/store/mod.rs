@@ -12,6 +12,7 @@ use std::io;
 
 use broker_core::record::LeaderEpoch;
 use broker_core::service::ProducerIdentity;
+use broker_core::service::group::NAME_BYTES_MAX;
 use broker_core::service::transaction::{
     ListedTransaction, TransactionDescription, TransactionError, TransactionFilter, TransactionalId,
 };
@@ -24,7 +25,7 @@ use crate::coordinator::{LogTime, Store, newer_version};
 
 pub use command::{Applied, Command, Entry, Granted, Progress, Refusal};
 
-/// The size at which a store refuses to grow, in bytes: room for about 110,000 ids.
+/// The size at which a store refuses to grow until a [`Command::Resize`], in bytes: room for about 110,000 ids.
 pub const STORE_BYTES_MAX: u64 = 64 << 20;
 
 /// The most participants of one transaction.
@@ -118,6 +119,16 @@ impl TransactionStore {
         self.bytes
     }
 
+    /// The size at which it refuses to grow, in bytes.
+    pub fn bytes_max(&self) -> u64 {
+        self.bytes_max
+    }
+
+    /// The size from which a new id may replace an idle one, or be refused.
+    pub fn bytes_when_full(&self) -> u64 {
+        self.bytes_for_ids().saturating_sub(ID_BYTES + NAME_BYTES_MAX as u64)
+    }
+
     /// Whether a command for this id may be refused with [`Refusal::NeedsProducerId`].
     pub fn needs_producer_id(&self, id: &TransactionalId) -> bool {
         self.producers.get(id).is_none_or(Producer::is_exhausted)
@@ -194,11 +205,16 @@ impl TransactionStore {
             }
             Command::Inspect(_) => {}
             Command::Expire(idle) => self.forget_idle(at, idle, 0),
+            Command::Resize(bytes_max) => self.bytes_max = bytes_max,
         }
         Ok(Granted::Nothing)
     }
 
     /// The last quarter of the store is for the transactions of the ids that it has.
+    fn bytes_for_ids(&self) -> u64 {
+        self.bytes_max / 4 * 3
+    }
+
     fn create(
         &mut self,
         id: TransactionalId,
@@ -206,7 +222,7 @@ impl TransactionStore {
         evict_after: Duration,
     ) -> Result<ProducerIdentity, Refusal> {
         let (most, identity) =
-            ((self.bytes_max / 4 * 3).saturating_sub(bytes_of(&id, &producer)), producer.identity);
+            (self.bytes_for_ids().saturating_sub(bytes_of(&id, &producer)), producer.identity);
         self.forget_idle(producer.used_at, evict_after, most);
         if self.bytes > most {
             return Err(TransactionError::Unavailable.into());

@@ -3,6 +3,7 @@
 use super::*;
 
 const HOUR: Duration = Duration::from_secs(3600);
+const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 
 fn init(broker: &mut Broker, number: u32) -> Result<ProducerIdentity, TransactionError> {
     let (id, spare) = (TransactionalId::new(&format!("flink-0-{number}")), broker.spare());
@@ -42,9 +43,29 @@ fn an_idle_id_expires_after_a_week() {
     let producer = broker.init(None).unwrap();
     broker.pass(HOUR);
     init(&mut broker, 0).unwrap();
-    broker.pass(Settings::EXPIRATION - HOUR);
-    assert!(broker.store.has_expired(broker.wall, Settings::EXPIRATION));
-    broker.coordinator.expire(Settings::EXPIRATION);
+    broker.pass(WEEK - HOUR);
+    assert!(broker.store.has_expired(broker.wall, WEEK));
+    broker.coordinator.expire(WEEK);
     assert_eq!(broker.add(producer, &[A]), Err(UnknownProducer));
     assert_eq!(broker.store.id_count(), 1);
+}
+
+#[test]
+fn a_store_says_that_it_is_full_before_it_forgets_an_id_and_its_size_is_replicated() {
+    let mut broker = Broker::new();
+    broker.coordinator.resize(10_000);
+    let mut count = 0;
+    while broker.store.bytes() < broker.store.bytes_when_full() {
+        broker.wall = broker.wall.after(HOUR);
+        init(&mut broker, count).unwrap();
+        count += 1;
+    }
+    assert_eq!(broker.store.id_count(), count as usize);
+
+    broker.coordinator.resize(100_000);
+    assert!((count..100).all(|number| init(&mut broker, number).is_ok()));
+    let mut snapshot = Vec::new();
+    broker.store.snapshot(&mut snapshot).unwrap();
+    let replica = TransactionStore::restore(&snapshot).unwrap();
+    assert_eq!((replica.id_count(), replica.bytes_max()), (100, 100_000));
 }

@@ -38,7 +38,9 @@ pub enum TransactionError {
     #[error("a transactional.id needs 1 to {NAME_BYTES_MAX} bytes")]
     InvalidId,
     /// The timeout is zero, or longer than the broker allows.
-    #[error("transaction.timeout.ms must be positive, and at most the broker's --transaction-max-timeout")]
+    #[error(
+        "transaction.timeout.ms must be positive, and at most the cluster's transaction.max.timeout.ms or, without that, the broker's --transaction-max-timeout"
+    )]
     InvalidTimeout,
     /// The cluster's feature level is too low.
     #[error("transactions need feature level 7: upgrade all managers and brokers")]

@@ -70,13 +70,22 @@ fn letters_have_kafkas_headers_and_a_copy_if_that_fits() {
     let records = [5, 6, 7, 8].map(|at| (Offset::new(at), Cause::Exhausted(3))).to_vec();
     let mut archiving = Archiving { of: Subscription { group: 7, reset: 1 }, records };
     let letters = DeadLetters { group: "workers", topic: "jobs", partition: 2, max_bytes: 2_500 };
-    let bytes = letters.encode(&mut archiving, originals);
+    let bytes = letters.encode(&mut archiving, Some(originals));
     CheckedBatch::parse(bytes.clone(), 2_500).expect("the topic takes it");
     let batch = Batches::new(bytes).next().expect("one").expect("whole");
     let read: Vec<_> = contents(&batch, 0).expect("plain").map(|it| it.expect("a record")).collect();
     let sizes: Vec<_> = read.iter().map(|it| it.value.as_ref().map(Bytes::len)).collect();
     assert_eq!((sizes, archiving.records.len()), (vec![Some(10), None, None], 3));
     let text = |bytes| String::from_utf8_lossy(bytes);
+    let omitted = read.iter().map(|it| it.headers().find(|(name, _)| *name == b"__dlq.errors.copy.omitted"));
+    assert_eq!(
+        omitted.map(|it| it.and_then(|(_, why)| why).map(text)).collect::<Vec<_>>(),
+        [
+            None,
+            Some("Key and value have 5003 bytes, too many for max.message.bytes of this topic.".into()),
+            Some("The record is deleted, or its batch is too large to decompress.".into()),
+        ]
+    );
     let headers =
         read[0].headers().map(|(name, value)| format!("{}={}", text(name), text(value.unwrap_or_default())));
     assert_eq!(

@@ -1,5 +1,6 @@
 //! A leader and its ledger over a log in memory, in virtual time.
 
+mod confirming;
 mod letters;
 mod locks;
 mod model;
@@ -10,7 +11,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::Time;
+use raft_core::{LogIndex, Time};
 
 use super::*;
 use crate::record::{Isolation, LeaderEpoch, Offset};
@@ -29,6 +30,7 @@ const POLICY: SharePolicy = SharePolicy {
     is_renew_enabled: true,
     isolation: Isolation::ReadUncommitted,
     has_dead_letters: false,
+    as_of: LogIndex::ZERO,
 };
 
 fn offsets(range: Range<i64>) -> Range<Offset> {
@@ -64,6 +66,8 @@ struct Bench {
     leader: ShareLeader,
     epoch: i32,
     policy: SharePolicy,
+    /// What the managers answer, if they do.
+    confirmed: Option<SharePolicy>,
     of: Subscription,
     now: Time,
 }
@@ -81,8 +85,8 @@ impl Bench {
         let empty = PartitionView::empty(Leadership::Serving(epoch(1)));
         let view = PartitionView { high_watermark: end, last_stable: end, ..empty };
         let leader = ShareLeader::load(epoch(1), &Ledger::default(), |_| policy);
-        let mut bench =
-            Self { log, view, ledger: Ledger::default(), leader, epoch: 1, policy, of, now: Time::ZERO };
+        let (ledger, confirmed) = (Ledger::default(), Some(policy));
+        let mut bench = Self { log, view, ledger, leader, epoch: 1, policy, confirmed, of, now: Time::ZERO };
         bench.leader.begin(of, Offset::ZERO, policy);
         bench.commit();
         bench
@@ -133,9 +137,17 @@ impl Bench {
     }
 
     fn commit(&mut self) {
-        while let Some(settle) = self.leader.next_settle() {
-            self.apply(&settle);
-            self.leader.settled(&settle);
+        loop {
+            if let Some(question) = self.leader.next_question() {
+                self.leader.answered(question, self.confirmed.map(|policy| vec![(self.of.group, policy)]));
+            }
+            while let Some(settle) = self.leader.next_settle() {
+                self.apply(&settle);
+                self.leader.settled(&settle);
+            }
+            if !self.leader.has_question() || self.leader.is_in_doubt() {
+                return;
+            }
         }
     }
 

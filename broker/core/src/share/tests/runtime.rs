@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::*;
 use crate::record::now_ms;
 use crate::service::share::SharePartition;
+use crate::service::transaction::AbortedTxn;
 use crate::service::{PartitionError, PartitionRead, ReadLimit};
 
 /// One batch of three records, which are three hours, two hours and one minute old.
@@ -50,6 +51,10 @@ impl ShareLog for mpsc::UnboundedSender<Proposal> {
         let (answer, outcome) = oneshot::channel();
         self.send((settle.clone(), answer)).is_ok() && outcome.await == Ok(true)
     }
+
+    async fn confirm(&self, _: &[u64]) -> Option<Vec<(u64, SharePolicy)>> {
+        Some(Vec::new())
+    }
 }
 
 struct Running {
@@ -66,7 +71,7 @@ async fn begun(at: StartAt, auto_offset_reset: AutoOffsetReset) -> (Running, i64
     let runtime =
         ShareRuntime::start(leader, epoch(1), Box::new(OneBatch(watch)), Arc::new(Semaphore::new(1)), sender);
     let configs = GroupConfigs { auto_offset_reset, ..GroupConfigs::default() };
-    let partition = runtime.open(7, ShareStart { reset: 1, at }, &configs);
+    let partition = runtime.open(7, ShareStart { reset: 1, at }, &configs, LogIndex::ZERO);
     let (result, start) = tokio::join!(partition.begin(), answer(&mut log, true));
     assert_eq!(result, Ok(()));
     let [Transition::Begin(start)] = start[..] else { panic!("{start:?}") };
@@ -126,4 +131,76 @@ async fn an_acknowledgement_without_a_commit_has_an_unknown_outcome() {
     let (result, _in_flight, ()) = tokio::join!(partition.acknowledge(&second), deposing, partition.ready());
     assert_eq!(result, Err(PartitionError::Unknown.into()));
     assert_eq!(partition.acknowledge(&second).await, Err(PartitionError::NotLeader { leader: None }.into()));
+}
+
+/// A plain record, an aborted one, a plain one, and one of an open transaction.
+struct Mixed(watch::Receiver<PartitionView>);
+
+#[async_trait]
+impl PartitionRead for Mixed {
+    fn watch(&self) -> watch::Receiver<PartitionView> {
+        self.0.clone()
+    }
+
+    async fn read(&self, from: Offset, _: ReadLimit) -> Result<Vec<Bytes>, PartitionError> {
+        let batch = |at: i64| {
+            let attributes = if at % 2 == 1 { 1 << 4 } else { 0 };
+            let sample = Sample { base_offset: at, attributes, producer: (at, 0, 0), ..Sample::default() };
+            sample::batch(&Sample { timestamps: vec![0], ..sample })
+        };
+        Ok((from.as_i64()..4).map(batch).collect())
+    }
+
+    async fn read_committed(&self, from: Offset, limit: ReadLimit) -> Result<CommittedRead, PartitionError> {
+        let (mut batches, first_offset) = (self.read(from, limit).await?, Offset::new(1));
+        batches.pop();
+        let aborted = (from <= first_offset).then_some(AbortedTxn { producer: 1, first_offset });
+        Ok(CommittedRead { batches, aborted: aborted.into_iter().collect() })
+    }
+
+    fn bytes_from(&self, _: Offset) -> u64 {
+        100
+    }
+
+    fn latest(&self) -> Option<Offset> {
+        None
+    }
+
+    fn end_of_epoch(&self, _: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        None
+    }
+}
+
+/// Commits at once. The managers know this isolation level, or do not answer.
+impl ShareLog for watch::Receiver<Option<Isolation>> {
+    async fn settle(&self, _: &Settle) -> bool {
+        true
+    }
+
+    async fn confirm(&self, _: &[u64]) -> Option<Vec<(u64, SharePolicy)>> {
+        let isolation = (*self.borrow())?;
+        Some(vec![(7, SharePolicy { isolation, as_of: LogIndex::new(9), ..POLICY })])
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_aborted_or_open_record_is_delivered_only_if_the_managers_confirm_read_uncommitted() {
+    for (isolation, rest) in [(Isolation::ReadCommitted, (2, 2, 1)), (Isolation::ReadUncommitted, (1, 3, 1))]
+    {
+        let view = PartitionView { last_stable: Offset::new(3), ..Bench::new(&[4], POLICY).view };
+        let ((_view, watch), (managers, log)) = (watch::channel(view), watch::channel(None));
+        let leader = ShareLeader::load(epoch(1), &Ledger::default(), |_| POLICY);
+        let runtime =
+            ShareRuntime::start(leader, epoch(1), Box::new(Mixed(watch)), Arc::new(Semaphore::new(1)), log);
+        let start = ShareStart { reset: 1, at: StartAt::Earliest };
+        let open = || runtime.open(7, start, &GroupConfigs::default(), LogIndex::ZERO);
+        let acquire = async || listed(&open().acquire(ANN, strictly(9)).await.expect("it leads"));
+        assert_eq!(acquire().await, [(0, 0, 1)]);
+        assert!(!open().is_ready(), "a member waits, and does not read again and again");
+
+        managers.send_replace(Some(isolation));
+        open().ready().await;
+        assert_eq!(acquire().await, [rest]);
+        assert!(!open().is_ready());
+    }
 }
