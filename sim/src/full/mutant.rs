@@ -193,13 +193,19 @@ pub enum Mutant {
     M171,
     /// A coordinator answers its members before the last part of their command is in the log.
     M172,
+    /// A broker calls other leaders only over the direct link, which is cut for good.
+    M175,
+    /// A leader archives records by the group configs of its own broker, which is cut off from the managers.
+    M176,
+    /// A leader does so only when the managers do not answer.
+    M177,
     /// A partition believes the timestamps of a batch, and forgets a producer that has just written old records.
     M180,
 }
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 88] = [
+    pub const ALL: [Mutant; 91] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -287,6 +293,9 @@ impl Mutant {
         Self::M170,
         Self::M171,
         Self::M172,
+        Self::M175,
+        Self::M176,
+        Self::M177,
         Self::M180,
     ];
 
@@ -308,7 +317,7 @@ impl Mutant {
 
     /// Whether the bug is one of transactions.
     pub(crate) fn needs_transactions(self) -> bool {
-        (Self::M119 as u8..=Self::M142 as u8).contains(&(self as u8))
+        (Self::M119 as u8..=Self::M142 as u8).contains(&(self as u8)) || self == Self::M175
     }
 
     /// Whether the bug is one of the consumer protocol, or needs its coordinator.
@@ -320,6 +329,7 @@ impl Mutant {
     /// Whether the bug is one of share groups.
     pub(crate) fn needs_shares(self) -> bool {
         (Self::M150 as u8..=Self::M159 as u8).contains(&(self as u8))
+            || matches!(self, Self::M176 | Self::M177)
     }
 
     /// Whether the bug is one of a machine on disk.

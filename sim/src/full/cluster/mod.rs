@@ -15,6 +15,7 @@ mod faults;
 mod fetchers;
 mod healing;
 mod instances;
+mod links;
 mod managers;
 mod members;
 mod participants;

@@ -89,15 +89,11 @@ impl Cluster {
         producer: TxnProducer,
         then: impl FnOnce(&mut Self, Result<Txn, TransactionError>) -> Checked + 'static,
     ) {
-        let coordinator = self.route(COORDINATOR);
-        let serve = move |it: &mut Self, respond| it.join_here(coordinator, producer, group, respond);
-        self.remote(
-            Call::Join,
-            (self.place(host), coordinator),
-            self.transactions.habits.call_time,
-            serve,
-            |it, joined| then(it, joined.unwrap_or(Err(TransactionError::Unavailable))),
-        );
+        let serve =
+            move |it: &mut Self, coordinator, respond| it.join_here(coordinator, producer, group, respond);
+        self.call_leader(Call::Join, (host, COORDINATOR), serve, |it, joined| {
+            then(it, joined.unwrap_or(Err(TransactionError::Unavailable)))
+        });
     }
 
     /// Prepares a partition for its first transaction. If that fails, the partition refuses the next step.

@@ -22,7 +22,7 @@ use crate::invariant::Checked;
 const LOOK: Micros = 60_000;
 /// The pause before a command is repeated.
 const PAUSE: Micros = 50_000;
-/// The longest way to the dead-letter topic, or back.
+/// The longest way to the dead-letter topic or the managers, or back.
 const LETTER: Micros = 30_000;
 
 /// Requests keep it beyond its epoch, as in the product.
@@ -39,6 +39,7 @@ pub(super) struct Leader {
     /// Each with the number of the change that it waits for.
     waiters: Vec<(u64, Waiter)>,
     is_replicating: bool,
+    is_asking: bool,
 }
 
 impl Leader {
@@ -61,13 +62,21 @@ impl Cluster {
             }
             _ => replica.shared.state.ledger(|ledger| {
                 let resets = ledger.groups().map(|(of, _)| (of.group, of.reset)).collect();
-                (ShareLeader::load(epoch, ledger, |group| self.shares.policy(group)), resets)
+                (ShareLeader::load(epoch, ledger, |group| self.shares.known_policy(host, group)), resets)
             }),
         };
         self.note(host, "share+", self.shares.partition, 0, || format!("epoch {epoch}"));
         let sleeps = self.mutant == Some(Mutant::M159) && !real.archiving(1).is_empty();
-        let leader =
-            Leader { real, epoch, host, replica, resets, waiters: Vec::new(), is_replicating: false };
+        let leader = Leader {
+            real,
+            epoch,
+            host,
+            replica,
+            resets,
+            waiters: Vec::new(),
+            is_replicating: false,
+            is_asking: false,
+        };
         let running = Rc::new(RefCell::new(leader));
         self.shares.leaders.insert(host, running.clone());
         self.while_leading(&running, LOOK, Self::watch_locks);
@@ -113,6 +122,7 @@ impl Cluster {
 
     /// Ends the locks that have expired, and submits the next command unless one is in flight.
     pub(super) fn submit_changes(&mut self, running: &Running) -> Checked {
+        self.ask_managers(running);
         let mut leader = running.borrow_mut();
         if leader.is_replicating || leader.serving().is_none() {
             return Ok(());
@@ -145,6 +155,31 @@ impl Cluster {
         })
     }
 
+    /// Asks the next question, unless one is in flight. Some get no answer, not even through another broker.
+    fn ask_managers(&mut self, running: &Running) {
+        let mut leader = running.borrow_mut();
+        let Some(question) = (!leader.is_asking).then(|| leader.real.next_question()).flatten() else {
+            return;
+        };
+        leader.is_asking = true;
+        let (shares, is_lost) = (&self.shares, self.healing.is_none() && self.transactions.rng.chance(300));
+        let of_broker =
+            question.groups.iter().map(|it| (*it, shares.known_policy(leader.host, *it))).collect();
+        let policies = match (self.mutant, is_lost) {
+            (Some(Mutant::M176), _) | (Some(Mutant::M177), true) => Some(of_broker),
+            (_, true) => None,
+            (_, false) => Some(question.groups.iter().map(|it| (*it, shares.policy(*it))).collect()),
+        };
+        drop(leader);
+        self.while_leading(running, LETTER, |it, running| {
+            let mut leader = running.borrow_mut();
+            leader.real.answered(question, policies);
+            leader.is_asking = false;
+            drop(leader);
+            it.submit_changes(running)
+        });
+    }
+
     fn go_on_replicating(&mut self, running: &Running) -> Checked {
         let mut leader = running.borrow_mut();
         let committed = leader.real.committed();
@@ -167,7 +202,8 @@ impl Cluster {
         self.ask_node((host, self.shares.group()), What::Submit, &old, |_, _| Ok(()))
     }
 
-    /// Writes some letters of one group. The topic may refuse them, or its answer may be lost.
+    /// Writes some letters of one group. The topic may refuse them, or its answer may be lost. If the managers know no
+    /// dead-letter topic, the letters are given up.
     fn send_letters(&mut self, running: &Running) -> Checked {
         let (is_healed, rng) = (self.healing.is_some(), &mut self.shares.rng);
         let waiting = running.borrow().real.archiving(rng.between(1, 20) as usize);
@@ -178,17 +214,18 @@ impl Cluster {
         let is_written = is_healed || !rng.chance(self.shares.refusals);
         let is_answered = is_written && (is_healed || rng.chance(900));
         let (delay, running) = (rng.below(LETTER), running.clone());
+        let has_letters = self.shares.policy(letters.of.group).has_dead_letters;
         if self.mutant == Some(Mutant::M155) {
             running.borrow_mut().real.archived(&letters, true);
         }
         // The letters arrive even if their sender has died.
         self.after(Place::Client, delay, move |it| {
-            if is_written {
+            if is_written && has_letters {
                 it.shares.book.borrow_mut().written(&letters);
             }
             it.while_leading(&running, LETTER, move |it, running| {
                 if is_answered {
-                    running.borrow_mut().real.archived(&letters, true);
+                    running.borrow_mut().real.archived(&letters, has_letters);
                 }
                 it.while_leading(running, LOOK, Self::send_letters);
                 it.submit_changes(running)

@@ -32,7 +32,9 @@ impl Cluster {
         let Some(running) = self.share_leader(host) else { return respond(self, None) };
         let (of, mut leader) = (self.as_broker_knows(group), running.borrow_mut());
         let start = self.shares.starts[group as usize][of.reset as usize];
-        let number = leader.real.begin(of, start, self.shares.policy(group));
+        let policy = self.shares.known_policy(host, group);
+        leader.real.configure(group, policy);
+        let number = leader.real.begin(of, start, policy);
         let reset = leader.resets.entry(group).or_default();
         *reset = of.reset.max(*reset);
         drop(leader);

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use broker_core::record::{Isolation, Offset};
 use broker_core::share::{Settle, SharePolicy, Subscription};
-use raft_core::GroupId;
+use raft_core::{GroupId, LogIndex};
 
 use super::Cluster;
 use super::share_leaders::Running;
@@ -24,7 +24,7 @@ use crate::full::plan::{Micros, PARTITIONS, Plan};
 use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream};
 
-/// The longest time between two resets.
+/// The longest time between two resets, or two changes of configs.
 const RESETS: Micros = 3_000_000;
 
 pub(super) struct Shares {
@@ -34,6 +34,8 @@ pub(super) struct Shares {
     pub(super) book: Rc<RefCell<Book>>,
     /// The cluster metadata: where each group starts, by the number of its reset.
     pub(super) starts: Vec<Vec<Offset>>,
+    /// The host that is cut off from the managers for good, and the configs that it has last heard of.
+    cut_off: (usize, Vec<SharePolicy>),
     pub(super) leaders: BTreeMap<usize, Running>,
     /// The commands of all leaders.
     pub(super) settles: Vec<Settle>,
@@ -62,12 +64,14 @@ impl Shares {
                 } else {
                     Isolation::ReadUncommitted
                 },
-                has_dead_letters: rng.chance(750),
+                has_dead_letters: rng.chance(600),
+                as_of: LogIndex::ZERO,
             })
             .collect();
         Self {
             partition: has_shares.then_some(partition),
             starts: vec![vec![Offset::ZERO]; policies.len()],
+            cut_off: (rng.below(plan.nodes as u64) as usize, policies.clone()),
             book: Rc::new(RefCell::new(Book::new(policies))),
             leaders: BTreeMap::new(),
             settles: Vec::new(),
@@ -92,6 +96,12 @@ impl Shares {
         self.partition.expect("the history has share groups")
     }
 
+    /// The configs of a group in the metadata of a host.
+    pub(super) fn known_policy(&self, host: usize, group: u64) -> SharePolicy {
+        if host == self.cut_off.0 { self.cut_off.1[group as usize] } else { self.policy(group) }
+    }
+
+    /// The configs of a group, as the managers have them.
     pub(super) fn policy(&self, group: u64) -> SharePolicy {
         self.book.borrow().policies[group as usize]
     }
@@ -107,7 +117,26 @@ impl Cluster {
         if self.shares.partition.is_some() {
             (0..self.shares.starts.len()).for_each(|group| self.start_workers(group as u64));
             self.plan_reset();
+            self.plan_config_change();
         }
+    }
+
+    /// The operator gives a group a dead-letter topic, or another delivery.
+    fn plan_config_change(&mut self) {
+        let pause = self.shares.rng.below(RESETS);
+        self.after(Place::Client, pause, |it| {
+            if it.healing.is_none() {
+                let (rng, mut book) = (&mut it.shares.rng, it.shares.book.borrow_mut());
+                let group = rng.below(book.policies.len() as u64) as usize;
+                let policy = &mut book.policies[group];
+                policy.as_of = policy.as_of.next();
+                policy.has_dead_letters |= rng.chance(300);
+                policy.delivery_count_limit += u16::from(rng.chance(300));
+                drop(book);
+                it.plan_config_change();
+            }
+            Ok(())
+        });
     }
 
     /// The operator lets a group start anew, although it has workers. The offset may be deleted.

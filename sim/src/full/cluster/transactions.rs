@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `producers`, `fetchers` | the clients |
 //! | `txn_requests`, `txn_coordinator`, `participants` | what a broker does around the real coordinators and partitions |
-//! | `runtimes`, `tasks` | what that runs on |
+//! | `runtimes`, `tasks`, `links` | what that runs on |
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,7 @@ use raft_net::sans_io::Ticket;
 use raft_wal::LogReader;
 
 use super::Cluster;
+use super::links::Links;
 use super::runtimes::Runtime;
 use super::tasks::{Place, SLOWEST, Then};
 use crate::full::app::Readers;
@@ -61,6 +62,7 @@ pub(super) struct Replica {
 pub(super) struct Transactions {
     pub(super) rng: Rng,
     pub(super) habits: Habits,
+    pub(super) links: Links,
     pub(super) register: SharedRegister,
     pub(super) coordinators: BTreeMap<usize, Runtime<TransactionCoordinator>>,
     pub(super) group_coordinators: BTreeMap<usize, Runtime<GroupCoordinator>>,
@@ -96,6 +98,7 @@ impl Transactions {
         Self {
             rng,
             habits,
+            links: Links::new(seed),
             register,
             coordinators,
             group_coordinators,

@@ -224,25 +224,19 @@ impl Cluster {
     ) {
         let attempt = Rc::new(RefCell::new((participants.len(), Vec::new())));
         for group in participants {
-            let (leader, id, attempt) = (self.route(group), id.clone(), attempt.clone());
-            let serve = move |it: &mut Self, respond| it.mark(leader, group, marker, respond);
-            self.remote(
-                Call::Mark,
-                (self.place(host), leader),
-                self.transactions.habits.call_time,
-                serve,
-                move |it, is_marked| {
-                    let (calls, confirmed) = &mut *attempt.borrow_mut();
-                    *calls -= 1;
-                    confirmed.extend((is_marked == Some(true)).then_some(group));
-                    if *calls > 0 || it.serving::<Coordinator>(host) != Ok(epoch) {
-                        return Ok(());
-                    }
-                    it.use_driver::<Coordinator>(host, |driver, now| {
-                        driver.coordinator().marked(now, id, marker.txn, confirmed)
-                    })
-                },
-            );
+            let (id, attempt) = (id.clone(), attempt.clone());
+            let serve = move |it: &mut Self, leader, respond| it.mark(leader, group, marker, respond);
+            self.call_leader(Call::Mark, (host, group), serve, move |it, is_marked| {
+                let (calls, confirmed) = &mut *attempt.borrow_mut();
+                *calls -= 1;
+                confirmed.extend((is_marked == Some(true)).then_some(group));
+                if *calls > 0 || it.serving::<Coordinator>(host) != Ok(epoch) {
+                    return Ok(());
+                }
+                it.use_driver::<Coordinator>(host, |driver, now| {
+                    driver.coordinator().marked(now, id, marker.txn, confirmed)
+                })
+            });
         }
     }
 }

@@ -600,6 +600,27 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "X16",
     ),
     info(
+        175,
+        "no call through a third broker",
+        "The link between a coordinator and a participant is cut for good, and the marker never arrives.",
+        "decision 10, on one broken link",
+        "X15",
+    ),
+    info(
+        176,
+        "old group configs trusted",
+        "A leader that is cut off from the managers archives a record without a letter, or before a raised limit.",
+        "KIP-1191, on the archiving state",
+        "X19",
+    ),
+    info(
+        177,
+        "silence taken for a confirmation",
+        "The managers do not answer, and the leader archives by the configs that it has.",
+        "KIP-1191, on the archiving state",
+        "X19",
+    ),
+    info(
         180,
         "producer aged by its timestamps",
         "A partition believes the timestamps of a batch, and forgets a producer that has just written old records.",

@@ -37,6 +37,8 @@ struct Delivery {
     deadline: Micros,
     /// How its owner has ended it.
     end: Option<AcknowledgeType>,
+    /// What the managers had when the owner was last heard of. No older configs may decide about the record.
+    policy: SharePolicy,
 }
 
 impl Delivery {
@@ -44,25 +46,32 @@ impl Delivery {
         self.end.is_none() && now < self.deadline
     }
 
-    /// What becomes of the record when the lock is over.
-    fn outcome(&self, policy: &SharePolicy) -> Outcome {
+    fn is_failure(&self) -> bool {
+        !matches!(self.end, Some(AcknowledgeType::Accept | AcknowledgeType::Reject))
+    }
+
+    /// Whether this may become of the record when the lock is over. Limits only rise, and dead-letter topics stay.
+    fn allows(&self, outcome: Outcome) -> bool {
         let cause = match self.end {
-            Some(AcknowledgeType::Accept) => return Outcome::Settled,
+            Some(AcknowledgeType::Accept) => return outcome == Outcome::Settled,
             Some(AcknowledgeType::Reject) => Cause::Rejected(self.count),
-            _ if self.count < policy.delivery_count_limit => return Outcome::Failed(self.count),
+            _ if outcome == Outcome::Failed(self.count) => return true,
+            _ if self.count < self.policy.delivery_count_limit => return false,
             _ => Cause::Exhausted(self.count),
         };
-        if policy.has_dead_letters { Outcome::Archiving(cause) } else { Outcome::Archived }
+        outcome == Outcome::Archiving(cause) || outcome == Outcome::Archived && !self.policy.has_dead_letters
     }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Book {
-    /// By the number of the group.
+    /// What the managers have, by the number of the group.
     pub(crate) policies: Vec<SharePolicy>,
     /// The groups after the last entry of each epoch, because a deposed leader goes on with what it had.
     tallies: BTreeMap<LeaderEpoch, BTreeMap<u64, Tally>>,
     deliveries: BTreeMap<(LeaderEpoch, Subscription, Offset), Delivery>,
+    /// The delivery whose end has last moved each record.
+    ended: BTreeMap<(Subscription, Offset), Delivery>,
     /// The lowest epoch in which an accept of each record was answered.
     accepted: BTreeMap<(Subscription, Offset), LeaderEpoch>,
     /// The dead-letter topic.
@@ -93,8 +102,9 @@ impl Book {
             demand!(accepted.is_none_or(|it| it > epoch), X17, "{}, after an accept in {accepted:?}", what());
             self.hit_if(accepted.is_some(), Mark::DeposedLeaderDelivered);
             let deadline = now + policy.lock_duration.as_micros() as Micros;
-            let last =
-                self.deliveries.insert((epoch, of, offset), Delivery { owner, count, deadline, end: None });
+            let last = self
+                .deliveries
+                .insert((epoch, of, offset), Delivery { owner, count, deadline, end: None, policy });
             demand!(last.is_none_or(|last| !last.is_locked(now)), X18, "{}, during {last:?}", what());
             let state = self.tally(epoch, of).map(|tally| tally.state(offset));
             let is_next = count.checked_sub(1).is_some_and(|it| state == Some(RecordState::Available(it)));
@@ -139,7 +149,7 @@ impl Book {
                     AcknowledgeType::Renew => {
                         last.deadline = now + policy.lock_duration.as_micros() as Micros
                     }
-                    _ => last.end = Some(kind),
+                    _ => (last.end, last.policy) = (Some(kind), policy),
                 },
                 last => {
                     let last = last.map(|last| *last);
@@ -148,7 +158,7 @@ impl Book {
                     // Only the earlier leader knew who has settled the record, unless this one has delivered it again and
                     // retention has then deleted it. X17 holds this one to its answer.
                     let has_failed = |it: Delivery| {
-                        !it.is_locked(now) && matches!(it.outcome(&policy), Outcome::Failed(_))
+                        !it.is_locked(now) && it.is_failure() && it.count < policy.delivery_count_limit
                     };
                     let is_inherited =
                         acks.leased_in.is_some_and(|leased| leased < epoch) && last.is_none_or(has_failed);
@@ -242,13 +252,20 @@ impl Book {
         outcome: Outcome,
         records: &Records,
     ) -> Result<(), BrokenInvariant> {
+        let earlier = self.ended.get(&(of, offset)).copied();
         if let RecordState::Archiving(cause) = former {
-            let is_written = outcome == Outcome::DeadLettered && self.letters.contains(&(of, offset, cause));
-            demand!(is_written, X19, "has {outcome:?} for offset {offset} of {of:?}, which has no letter");
+            let is_done = match outcome {
+                Outcome::DeadLettered => self.letters.contains(&(of, offset, cause)),
+                _ => outcome == Outcome::Archived && earlier.is_some_and(|it| it.allows(outcome)),
+            };
+            demand!(is_done, X19, "has {outcome:?} for offset {offset} of {of:?}, which has no letter");
             return Ok(());
         }
-        let (policy, last) = (self.policies[of.group as usize], self.deliveries.get(&key).copied());
-        let is_ended = last.is_some_and(|last| last.outcome(&policy) == outcome);
+        // A record that has waited for the managers may be archived by a later leader.
+        let (policy, last) =
+            (self.policies[of.group as usize], self.deliveries.get(&key).copied().or(earlier));
+        let is_ended = last.is_some_and(|last| last.allows(outcome));
+        self.ended.extend(last.map(|last| ((of, offset), last)));
         let is_gone = records.is_gone(offset, policy.isolation == Isolation::ReadCommitted);
         demand!(
             is_ended || is_gone && outcome == Outcome::Settled,
