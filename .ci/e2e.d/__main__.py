@@ -31,6 +31,7 @@ POINTS = {
     "disk-space": "disk_space",
     "file-systems": "file_systems",
     "links": "links_broken",
+    "lasting-cuts": "lasting_cuts",
     "lost-logs": "lost_logs",
     "wiped": "wiped",
     "lost-majority": "lost_majority",
@@ -88,7 +89,7 @@ POINTS = {
 ONLY_BY_NAME = ["frameworks", "restored", "exactly-once", "flink", "connect-source", "scarce-cpu", "mirror", "upgrade"]
 ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-faults", "follower-fetch"]
 ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry"]
-ONLY_BY_NAME += ["aging", "large", "power-cuts"]
+ONLY_BY_NAME += ["aging", "large", "power-cuts", "lasting-cuts"]
 
 
 class OutOfTime(Exception):

@@ -6,7 +6,7 @@ Broker 1 leads the partitions, broker 3 coordinates the transactions, and broker
 import json
 from collections.abc import Callable
 from contextlib import closing
-from itertools import count, cycle
+from itertools import count, cycle, product
 
 import compacted
 from job_queue.queue import Queue, same, soon, values
@@ -20,6 +20,7 @@ from until import until
 TITLE = "transactions and dead letters across lasting cuts between brokers, and from the managers"
 SECONDS = 900
 LEADER, THIRD, COORDINATOR = 1, 2, 3
+MANAGERS = (101, 102, 103)
 TAKES_LETTERS = {"errors.deadletterqueue.group.enable": True}
 # More than one call takes.
 LARGE = "x" * 300_000
@@ -58,7 +59,11 @@ def between_brokers(report: Report, cluster: Switchboard) -> None:
     jobs.add(["small", LARGE])
     for _ in range(2):
         jobs.ack(reject=jobs.lease(wait_ms=10_000))
-    soon(report, "dead letters cross it", lambda: {*values(failed.messages())} == {"small", LARGE}, True)
+
+    def arrived() -> list[bool]:
+        return [job.encode() in raw.fetch(cluster, failed.topic)["Records"] for job in ("small", LARGE)]
+
+    soon(report, "dead letters cross it", arrived, [True, True])
     leaders = [raw.leader(cluster, topic) for topic in (*topics, jobs.topic, failed.topic)]
     leaders += [raw.coordinator(cluster, producer.name) for producer in producers]
     same(report, "no leader has moved for that", leaders, 3 * [LEADER] + 3 * [COORDINATOR])
@@ -66,11 +71,9 @@ def between_brokers(report: Report, cluster: Switchboard) -> None:
 
 def coordinator_without_managers(report: Report, cluster: Switchboard) -> None:
     producer = raw.Producer(cluster, _name(cluster, "new"), "new")
-    _cut(cluster, *_to_managers(COORDINATOR))
+    _cut(cluster, *product([COORDINATOR], MANAGERS))
     for topic in ("new", "deleted"):
-        assigned = [{"PartitionIndex": 0, "BrokerIds": [LEADER, THIRD]}]
-        wanted = {"Name": topic, "NumPartitions": -1, "ReplicationFactor": -1, "Assignments": assigned}
-        raw.checked(compacted.call(cluster, LEADER, "CreateTopics", 5, Topics=[wanted], TimeoutMs=30_000)["Topics"][0])
+        _create(cluster, topic, [LEADER, THIRD])
     producer.write(raw.unkeyed("committed"))
     producer.finish(True)
     law = "a coordinator without the managers ends a transaction in a topic that it does not know"
@@ -80,7 +83,8 @@ def coordinator_without_managers(report: Report, cluster: Switchboard) -> None:
     producer.write(raw.unkeyed("gone"))
     compacted.call(cluster, LEADER, "DeleteTopics", 4, TopicNames=["deleted"], TimeoutMs=30_000)
     producer.finish(True)
-    same(report, "and in one that is deleted", raw.describe(cluster, producer.name)["TransactionState"], "CompleteCommit")
+    state = raw.describe(cluster, producer.name)["TransactionState"]
+    same(report, "and in one that is deleted", state, "CompleteCommit")
 
 
 def leader_without_managers(report: Report, cluster: Switchboard) -> None:
@@ -88,7 +92,8 @@ def leader_without_managers(report: Report, cluster: Switchboard) -> None:
     jobs, failed = _queue(cluster, "stale", LEADER), _queue(cluster, "letters", THIRD, **TAKES_LETTERS)
     assert jobs.register(max_deliveries=2)[0] == 201
     producer = raw.Producer(cluster, _name(cluster, jobs.topic), jobs.topic)
-    _cut(cluster, *_to_managers(LEADER))
+    # It stays connected to the manager of its own node.
+    _cut(cluster, *product([LEADER, 101], [102, 103]), (101, THIRD), (101, COORDINATOR))
     configs = {"share.delivery.count.limit": 3, "share.isolation.level": "read_committed"}
     configs |= {"errors.deadletterqueue.topic.name": failed.topic, "errors.deadletterqueue.copy.record.enable": True}
     assert jobs.send("PATCH", f"/groups/{jobs.consumer}", configs=configs)[0] == 200
@@ -111,16 +116,14 @@ def leader_without_managers(report: Report, cluster: Switchboard) -> None:
 
 def nothing_gets_through(report: Report, cluster: Switchboard) -> None:
     """The only replica of two partitions is on a broker that no other one reaches."""
-    for topic, configs in (("alone", []), ("unreachable", [{"Name": name, "Value": "true"} for name in TAKES_LETTERS])):
-        wanted = {"Name": topic, "NumPartitions": -1, "ReplicationFactor": -1, "Configs": configs}
-        wanted["Assignments"] = [{"PartitionIndex": 0, "BrokerIds": [LEADER]}]
-        raw.checked(compacted.call(cluster, LEADER, "CreateTopics", 5, Topics=[wanted], TimeoutMs=30_000)["Topics"][0])
+    _create(cluster, "alone", [LEADER])
+    _create(cluster, "unreachable", [LEADER], *TAKES_LETTERS)
     jobs = _queue(cluster, "waiting", THIRD)
     assert jobs.register(dead_letter_topic="unreachable")[0] == 201
     producer = raw.Producer(cluster, _name(cluster, "alone"), "alone")
     producer.write(raw.unkeyed("late"))
     _cut(cluster, (LEADER, THIRD), (LEADER, COORDINATOR))
-    producer.end(True)
+    raw.checked(compacted.call(cluster, COORDINATOR, "EndTxn", 5, Committed=True, **_identity(producer)))
     jobs.add(["late"])
     jobs.ack(reject=jobs.lease(wait_ms=10_000))
 
@@ -138,8 +141,11 @@ def nothing_gets_through(report: Report, cluster: Switchboard) -> None:
     soon(report, "and so does the letter", lambda: raw.fetch(cluster, "unreachable")["HighWatermark"] > 0, True)
 
 
-def _to_managers(broker: int) -> list[tuple[int, int]]:
-    return [(broker, manager) for manager in (101, 102, 103)]
+def _create(cluster: Switchboard, topic: str, brokers: list[int], *enabled: str) -> None:
+    wanted = {"Name": topic, "NumPartitions": -1, "ReplicationFactor": -1}
+    wanted["Configs"] = [{"Name": name, "Value": "true"} for name in enabled]
+    wanted["Assignments"] = [{"PartitionIndex": 0, "BrokerIds": brokers}]
+    raw.checked(compacted.call(cluster, LEADER, "CreateTopics", 5, Topics=[wanted], timeoutMs=30_000)["Topics"][0])
 
 
 def _cut(cluster: Switchboard, *links: tuple[int, int]) -> None:
@@ -149,9 +155,9 @@ def _cut(cluster: Switchboard, *links: tuple[int, int]) -> None:
     def peers() -> float:
         return Metrics([cluster.queue_port[links[0][0]]]).sum("peers")
 
-    before = peers()
+    left = peers() - sum(links[0][0] in link for link in links)
     cluster.cut(*links)
-    until("the connections are given up", lambda: peers() <= before - len(links), raw.WITHIN, every=0.2)
+    until("the connections are given up", lambda: peers() <= left, raw.WITHIN, every=0.2)
 
 
 def _queue(cluster: Switchboard, topic: str, leader: int, **configs: object) -> Queue:
@@ -177,8 +183,12 @@ def _group(cluster: Switchboard, prefix: str) -> str:
     return _first(prefix, lambda it: compacted.call(cluster, THIRD, "FindCoordinator", 3, Key=it)["NodeId"] == LEADER)
 
 
+def _identity(producer: raw.Producer) -> dict[str, object]:
+    return {"TransactionalId": producer.name, "ProducerId": producer.id, "ProducerEpoch": producer.epoch}
+
+
 def _commit_offset(cluster: Switchboard, producer: raw.Producer, group: str, offset: int) -> None:
-    fields = {"TransactionalId": producer.name, "ProducerId": producer.id, "ProducerEpoch": producer.epoch}
+    fields = _identity(producer)
     topics = [{"Name": producer.topic, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": offset}]}]
 
     def is_taken() -> bool:

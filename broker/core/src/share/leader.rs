@@ -303,7 +303,7 @@ impl ShareLeader {
             {
                 *outcome = match cause {
                     _ if !self.is_in_doubt => group.queue.policy.verdict(cause),
-                    // Whoever writes its letter, or gives that up, asks the managers.
+                    // The host asks the managers again before it gives the letter up.
                     Cause::Rejected(_) => Outcome::Archiving(cause),
                     Cause::Exhausted(count) => Outcome::Failed(count),
                 };

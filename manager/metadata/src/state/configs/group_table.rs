@@ -76,7 +76,7 @@ pub const DEAD_LETTER_TOPIC: ConfigDef = config(
     "The topic for the records that a share group has rejected, or that have run out of deliveries. That topic needs `errors.deadletterqueue.group.enable=true`.",
 );
 
-/// The topic that a group writes to once this config has this value. Whoever sets it needs Write on that topic.
+/// The topic that a group writes to once this config has this value. To set it, a user needs Write on that topic.
 pub fn dead_letter_topic<'a>(config: &str, value: &'a str) -> Option<&'a str> {
     Some(value.trim()).filter(|topic| config == DEAD_LETTER_TOPIC.name && !topic.is_empty())
 }
