@@ -28,7 +28,8 @@ def play(stage, report):
         node.run("user", "create", user, "--new-password-file", secret)
     for user, rights in RIGHTS.items():
         node.run("acl", "allow", user, *rights)
-    node.run("acl", "allow", "owner", "read", "--topic", "failed")
+    node.run("acl", "allow", "owner", "read", "--topic", "other")
+    node.run("acl", "allow", "owner", "write", "--topic", "failed")
     node.run("quota", "set", "worker", "--read", BYTES_PER_SECOND)
     node.run("topic", "create", "jobs", "--partitions", 1)
     node.run("cluster", "superuser", "root")
@@ -58,12 +59,11 @@ def play(stage, report):
     same(report, "settings need AlterConfigs", allowed("/consumers", shared | {"lock_ms": 60_000}), ["owner"])
     configs = {"configs": {"share.delivery.count.limit": 3}}
     same(report, "also through PATCH", allowed("/groups/workers", configs, "PATCH"), ["owner"])
-    letters = {"configs": {"errors.deadletterqueue.topic.name": "failed"}}
-    routes = [("/groups/workers", letters, "PATCH"), ("/consumers", shared | {"dead_letter_topic": "failed"})]
-    same(report, "a dead-letter topic needs more than Read", [allowed(*route) for route in routes], [[], []])
     send("root", "/topics", {"name": "failed", "configs": {"errors.deadletterqueue.group.enable": True}})
-    node.run("acl", "allow", "owner", "write", "--topic", "failed")
-    soon(report, "Write on it is enough", lambda: [allowed(*route) for route in routes], [["owner"], ["owner"]])
+    for topic, right, users in (("other", "more than Read", []), ("failed", "Write", ["owner"])):
+        patched = allowed("/groups/workers", {"configs": {"errors.deadletterqueue.topic.name": topic}}, "PATCH")
+        registered = allowed("/consumers", shared | {"dead_letter_topic": topic})
+        same(report, f"a dead-letter topic needs {right}", [patched, registered], [users, users])
     seen = {user: send(user, "/groups/workers", method="GET")[1] for user in ("worker", "owner", "group-only")}
     same(report, "configs need DescribeConfigs", [user for user in seen if seen[user]["configs"]], ["owner"])
     same(report, "partitions need a right to their topic", [user for user in seen if seen[user]["partitions"]], both)
