@@ -204,13 +204,14 @@ impl ShareRuntime {
                 continue;
             };
             let (number, policies) = (question.number, log.confirm(&question.groups).await);
-            let (is_answered, view) = (policies.is_some(), *self.view.borrow());
-            let has_records = self.with(|leader, _| {
+            let is_answered = policies.is_some();
+            let was_in_doubt = self.with(|leader, _| {
+                let was_in_doubt = leader.is_in_doubt();
                 leader.answered(question, policies);
-                leader.has_wanted(&view)
+                was_in_doubt
             });
             self.answered.send_replace(number);
-            if has_records {
+            if was_in_doubt && is_answered {
                 self.has_records.notify_waiters();
             }
             if !is_answered {
