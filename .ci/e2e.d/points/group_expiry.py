@@ -1,4 +1,4 @@
-"""Lets groups expire on three nodes, which are all killed once. Only those that nobody uses may go."""
+"""Lets groups expire on three nodes, which are all killed once. Only those that no client uses may go."""
 
 import json
 import struct
@@ -31,7 +31,10 @@ def set_cluster_configs(cluster, configs):
 
 def keep_working(cluster, stop):
     """One worker over HTTP, and one member. Neither finds a job."""
-    http, member = Http(cluster), ShareConsumer({"bootstrap.servers": cluster.bootstrap, "group.id": "member"})
+    http, member = (
+        Http(cluster),
+        ShareConsumer({"bootstrap.servers": cluster.bootstrap, "group.id": "member", "log_level": 0}),
+    )
     member.subscribe(["empty"])
     while not stop.is_set():
         http.send("POST", "/topics/empty/leases?consumer=over-http&wait_ms=2000")

@@ -187,7 +187,7 @@ pub enum Mutant {
     M158,
     /// A new leader finds records that wait for the dead-letter topic, and does not start to write letters.
     M159,
-    /// A coordinator takes the silence of a broker to mean that nobody uses a share group there.
+    /// A coordinator takes the silence of a broker to mean that no client uses a share group there.
     M170,
     /// A coordinator expires a share group whose workers only other brokers see.
     M171,

@@ -1,4 +1,4 @@
-//! Finds the share groups that nobody has used for `group.share.expiration.ms`. No I/O, no clock.
+//! Finds the share groups that no client has used for `group.share.expiration.ms`. No I/O, no clock.
 //!
 //! A worker over HTTP is no member, so only the leaders of its partitions know of it. In each *round*, the coordinator therefore
 //! asks all brokers for their [`RecentUses`](super::RecentUses), and keeps the last use of each group in its own log. So the idle

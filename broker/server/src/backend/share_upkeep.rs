@@ -16,7 +16,7 @@ use super::ClusterBackend;
 use super::share_partitions::policy;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The rounds after which a leader frees the memory of groups that nobody has used in all of them.
+/// The rounds after which a leader frees the memory of groups that no client has used in all of them.
 const ROUNDS_TO_REST: u32 = 300;
 
 /// The state of a share group in a partition.

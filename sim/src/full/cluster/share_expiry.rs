@@ -180,7 +180,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Once nobody uses them, all groups expire, and the log forgets them.
+    /// Once no worker uses them, all groups expire, and the log forgets them.
     pub(super) fn check_idle_shares(&mut self) -> Checked {
         if self.idle_shares.expiration.is_none() {
             return Ok(());

@@ -581,7 +581,7 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
     info(
         170,
         "silent broker taken for idle",
-        "A coordinator takes the silence of a broker to mean that nobody uses a share group there.",
+        "A coordinator takes the silence of a broker to mean that no client uses a share group there.",
         "the design of expiry",
         "X21",
     ),

@@ -66,7 +66,7 @@ pub const GROUP_SHARE_EXPIRATION_MS: ConfigDef = config(
     "group.share.expiration.ms",
     None,
     long(-1, -1),
-    "A share group that nobody has used for this long is deleted, with its delivery state and its configs. With -1, none is.",
+    "A share group that no client has used for this long is deleted, with its delivery state and its configs. With -1, none is.",
 );
 
 /// `group.share.max.size`
