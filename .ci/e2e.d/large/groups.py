@@ -73,7 +73,7 @@ class WideGroup:
     title = f"{MEMBERS} members that subscribe to {len(TOPICS):,} topics"
 
     def __init__(self, cluster: Cluster) -> None:
-        self._cluster, self._client = cluster, Client(cluster)
+        self._cluster, self._beats = cluster, Client(cluster)
         self._members: list[ConsumerMember] = []
         self._errors: list[str] = []
         self._closed = threading.Event()
@@ -81,11 +81,15 @@ class WideGroup:
 
     def build(self) -> None:
         for first in range(0, len(self.TOPICS), 100):
-            self._client.create_topics(self.TOPICS[first : first + 100], 1)
-        for _ in range(self.MEMBERS):
-            self._members.append(ConsumerMember(self._client, self.GROUP, self.TOPICS))
-            self._members[-1].heartbeat()
+            self._beats.create_topics(self.TOPICS[first : first + 100], 1)
+        # Sessions must not run out while the others join.
         self._beating.start()
+        with closing(Client(self._cluster)) as joining:
+            for _ in range(self.MEMBERS):
+                member = ConsumerMember(joining, self.GROUP, self.TOPICS)
+                member.heartbeat()
+                member.client = self._beats
+                self._members.append(member)
 
     def _beat(self) -> None:
         try:
