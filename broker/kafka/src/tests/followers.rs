@@ -181,7 +181,7 @@ async fn a_consumer_that_comes_back_without_records_stays_with_the_leader_for_a_
 #[tokio::test(start_paused = true)]
 async fn without_memory_for_its_routes_a_consumer_stays_with_the_leader() {
     let mut scene = Scene::leader();
-    let _all: Vec<_> = (0..32).rev().map(|bit| scene.context.responses.fetch_session(1 << bit)).collect();
+    let _all: Vec<_> = (0..32).rev().map(|bit| scene.context.responses.redirect(1 << bit)).collect();
     assert_eq!(scene.fetch("there", 0).await, Got::Records(2));
 }
 
