@@ -141,14 +141,19 @@ def stall(site, report):
     for consumer in consumers:
         consumer.subscribe(["orders"])
         until("it has its partitions", lambda it=consumer: [it.poll(0.1), len(it.assignment()) == 3][1], WITHIN)
-    for group in ("classic", "consumer"):
-        lags = [
+
+    def lags(group):
+        return [
             site.json("group", "describe", group)["lag"],
             *[it["lag"] for it in site.json("group", "list") if it["group"] == group],
             *[it["lag"] for it in json.loads(site.get(2, BROKER, f"/groups?contains={group}")[1])["groups"]],
             *site.series("consumer_group_lag", BROKER, group=group),
         ]
-        report.check(f"a {group} group lags before its first commit, wherever one looks", lags == [6] * 4, lags)
+
+    for group in ("classic", "consumer"):
+        # Coordinators still move to the new brokers.
+        law = f"a {group} group lags before its first commit, wherever one looks"
+        report.check(law, until(law, lambda it=group: lags(it) == [6] * 4, WITHIN, every=1, ignoring=NOT_YET))
 
     producer = Producer({**config, "transactional.id": "billing", "transaction.timeout.ms": 600_000})
     producer.init_transactions(WITHIN)
