@@ -12,6 +12,8 @@ from until import until
 ACCEPT, REJECT = 1, 3
 LEAVE = -1
 UNKNOWN_MEMBER = 25
+# That, an old generation or epoch, and a rebalance.
+MEMBERSHIP_LOST = {UNKNOWN_MEMBER, 22, 110, 113, 27}
 # A new leader knows neither the session nor its locks.
 SESSION_LOST = {121, 122, 123}
 

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from raw_client import Client, Refused, batch
 from raw_members import (
     ACCEPT,
+    MEMBERSHIP_LOST,
     REJECT,
     ClassicMember,
     ConsumerMember,
@@ -24,8 +25,6 @@ TOPIC_DAYS = 3
 BRIEF = {"retention.ms": 10_000, "segment.ms": 10_000}
 # It lives through the year, and has offsets in each passing topic.
 FOLLOWER = "follows-all"
-# An old generation or epoch, an unknown member, and a rebalance.
-MEMBERSHIP_LOST = {22, 110, 113, 25, 27}
 RECORD = [(None, b"an event")]
 
 

@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from cluster import Cluster
 from raw_client import WITHIN, Client, Refused, batch
-from raw_members import ClassicMember, ConsumerMember, subscription
+from raw_members import MEMBERSHIP_LOST, UNKNOWN_MEMBER, ClassicMember, ConsumerMember, subscription
 from stage import http_get
 from until import TimedOut, until
 
@@ -122,23 +122,33 @@ class HeavyGroup:
         self._client = Client(cluster)
         self._metadata = [subscription("any", random.Random(it).randbytes(self.BYTES)) for it in range(self.MEMBERS)]
         self._members = [ClassicMember(Client(cluster), self.GROUP, it, self.SESSION_MS) for it in self._metadata]
+        self._whole_generation: int | None = None
 
     def build(self) -> None:
-        leader, *others = self._members
-        leader.join()
-        leader.sync()
-        with ThreadPoolExecutor(len(others)) as pool:
-            joins = [pool.submit(member.join) for member in others]
+        with ThreadPoolExecutor(self.MEMBERS) as pool:
+            list(pool.map(self._take_part, self._members))
 
-            def have_asked() -> bool:
-                return len(self._describe()["Members"]) == self.MEMBERS or any(join.done() for join in joins)
+    def _take_part(self, member: ClassicMember) -> None:
+        """Follows each rebalance, until the leader has assigned all members."""
+        has_joined = False
 
-            until("the other members ask to join", have_asked, WITHIN, every=0.2)
-            leader.join()
-            for join in joins:
-                join.result()
-        for member in self._members:
-            member.sync()
+        def is_settled() -> bool:
+            nonlocal has_joined
+            try:
+                if not has_joined:
+                    member.join()
+                    member.sync()
+                    has_joined = True
+                    if len(member.members) == self.MEMBERS:
+                        self._whole_generation = member.generation
+                member.heartbeat()
+            except Refused as error:
+                if not error.codes <= MEMBERSHIP_LOST:
+                    raise
+                has_joined, member.id = False, "" if UNKNOWN_MEMBER in error.codes else member.id
+            return has_joined and member.generation == self._whole_generation
+
+        until("the group has all its members", is_settled, WITHIN, every=0.2)
 
     def problems(self) -> list[str]:
         """A heartbeat fails if the group has rebalanced, or has forgotten the member."""

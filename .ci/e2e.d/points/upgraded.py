@@ -17,7 +17,7 @@ import group_apis
 import replicas
 from aging import churn
 from aging.lasting import Lasting
-from cluster import Cluster
+from cluster import NOT_YET, Cluster
 from compacted import feature_level
 from held import COMPACTION_LEVEL, HeldTopics
 from raw_client import BROKER_RESOURCE, Client, Refused
@@ -81,7 +81,7 @@ def play(stage, report):
         return all(cluster.dump(node, TRIMMED.topic, 0).startswith("starts after") for node in cluster.brokers)
 
     with SteadyLoad(cluster.bootstrap) as load:
-        until("the old version has dropped the beginning of a log", has_snapshots, 400, every=5)
+        until("the old version has dropped the beginning of a log", has_snapshots, 400, every=5, ignoring=NOT_YET)
         old_level, client, days = feature_level(cluster), Client(cluster), itertools.count()
         held = HeldTopics(cluster) if old_level < COMPACTION_LEVEL else None
         reserved = ReservedName(cluster) if old_level < TRANSACTION_LEVEL else None
