@@ -29,6 +29,7 @@ default_ca = ours
 certificate = ca.pem
 private_key = ca.key
 database = index
+serial = serial
 new_certs_dir = .
 default_md = sha256
 copy_extensions = copy

@@ -14,29 +14,41 @@ use crate::group_view::listed_type;
 
 /// The shortest pause between two rounds. With many groups, a pause is this many times as long as the round before it.
 const PAUSE: Duration = Duration::from_secs(15);
-const PAUSE_FACTOR: u32 = 100;
+const PAUSE_FACTOR: u32 = 20;
 const WITHIN: Duration = Duration::from_secs(5);
 /// Clients commit every 5 seconds by default.
 const LONG: Duration = Duration::from_secs(60);
 /// How much of a group's name a notice has.
 const NAME_CHARS: usize = 100;
 
-/// For each such group of this coordinator, when it was first seen, and the lag in the topics that lack commits.
+/// Such groups of this coordinator.
 #[derive(Debug, Default)]
-pub(crate) struct Uncommitted(Mutex<BTreeMap<String, (Instant, i64)>>);
+pub(crate) struct Uncommitted(Mutex<BTreeMap<String, Seen>>);
+
+#[derive(Debug)]
+struct Seen {
+    since: Instant,
+    /// Until the last round. The group may have committed since.
+    lasted: Duration,
+    /// In the topics that lack commits.
+    lag: i64,
+}
 
 impl Uncommitted {
     fn observe(&self, groups: impl Iterator<Item = (String, i64)>) {
         let (mut known, now) = (self.lock(), Instant::now());
-        let since = |group: &String| known.get(group).map_or(now, |(since, _)| *since);
-        *known = groups.map(|(group, lag)| (group.clone(), (since(&group), lag))).collect();
+        let seen = |(group, lag): (String, i64)| {
+            let since = known.get(&group).map_or(now, |seen| seen.since);
+            (group, Seen { since, lasted: now - since, lag })
+        };
+        *known = groups.map(seen).collect();
     }
 
     /// Names the group with the largest lag. The text continues "broker 1 ".
     pub(crate) fn notice(&self) -> Option<String> {
         let known = self.lock();
-        let long = || known.iter().filter(|(_, (since, _))| since.elapsed() >= LONG);
-        let (group, (since, lag)) = long().max_by_key(|(_, (_, lag))| *lag)?;
+        let long = || known.iter().filter(|(_, seen)| seen.lasted >= LONG);
+        let (group, Seen { lasted, lag, .. }) = long().max_by_key(|(_, seen)| seen.lag)?;
         let others = match long().count() - 1 {
             0 => String::new(),
             others => format!(", and {} like it", count(others, "more group")),
@@ -46,11 +58,11 @@ impl Uncommitted {
              its consumers with flotilla group describe",
             printable(&group.chars().take(NAME_CHARS).collect::<String>()),
             count(lag, "record"),
-            since.elapsed().as_secs(),
+            lasted.as_secs(),
         ))
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Instant, i64)>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Seen>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -63,7 +75,7 @@ impl Gateway {
             sleep(pause).await;
             let begun = Instant::now();
             self.find_uncommitted(begun + WITHIN).await;
-            pause = (begun.elapsed() * PAUSE_FACTOR).clamp(PAUSE, 20 * PAUSE);
+            pause = (begun.elapsed() * PAUSE_FACTOR).clamp(PAUSE, LONG);
         }
     }
 
@@ -102,8 +114,9 @@ mod tests {
         observe(&[("hung\n", 5), ("slow", 9)]);
         advance(LONG / 2).await;
         observe(&[("hung\n", 7), ("new", 99)]);
-        assert_eq!(groups.notice(), None);
         advance(LONG / 2).await;
+        assert_eq!(groups.notice(), None, "it may have committed since");
+        observe(&[("hung\n", 7), ("new", 99)]);
         let notice = groups.notice().expect("a notice");
         assert!(notice.starts_with("coordinates group 'hung?', which is 7 records behind"), "{notice}");
         assert!(notice.contains("after 60 s: check"), "{notice}");
