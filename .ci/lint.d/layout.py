@@ -11,8 +11,8 @@ RustPath = tuple[str, ...]
 
 CRATES = [Path(member) for member in tomllib.loads(Path("Cargo.toml").read_text())["workspace"]["members"]]
 MAX_SOURCE_LINES = 18_000
-# Its test kit must be in the crate, and cargo-semver-checks reports an item that moves to another crate as removed.
-MAX_LINES_OF = {"raft-net": 21_100}
+# Both hold a test kit. raft-net's cannot move, since cargo-semver-checks reports a moved item as removed.
+MAX_LINES_OF = {"raft-net": 21_700, "kafka": 18_600}
 FORBIDDEN = {
     "sim": {"axum", "kafka-protocol"},
     "broker-core": {"axum", "clap", "kafka-protocol"},

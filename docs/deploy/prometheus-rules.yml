@@ -145,6 +145,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has reached the limit {{ $labels.limit }}, and refuses more. `flotilla cluster status` says how to raise it."
 
+      - alert: FlotillaMemoryNearLimit
+        expr: process_resident_memory_bytes / flotilla_memory_limit_bytes > 0.8
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory. Raise its limit, or add a broker."
+
+      - alert: FlotillaPoolRefuses
+        expr: increase(flotilla_queue_refusals_total{queue=~"kafka_share_sessions|kafka_requests"}[5m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The pool {{ $labels.queue }} of {{ $labels.instance }} refuses clients. Give the broker more memory."
+
       - alert: FlotillaPartitionUncleanable
         expr: flotilla_cleaner_uncleanable_partitions > 0
         for: 5m

@@ -14,7 +14,7 @@ use crate::replicas::{retention, transaction_metrics};
 pub(crate) struct Findings {
     /// Work that is stopped or dropped.
     pub(crate) problems: Vec<String>,
-    /// What will stop work if nobody acts.
+    /// What will stop work unless an operator acts.
     pub(crate) notices: Vec<String>,
     pub(crate) usage: Vec<Usage>,
 }

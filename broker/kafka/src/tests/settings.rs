@@ -203,6 +203,7 @@ async fn a_topic_describes_the_default_that_it_inherits_from_the_cluster() {
     let retention = resource(TOPIC, "lines").with_configuration_keys(Some(vec![text("retention.ms")]));
     let describe = DescribeConfigsRequest::default().with_resources(vec![retention]);
     let steps = [
+        (TOPIC, "lines", change("retention.ms", DELETE, None), ("604800000", 5)),
         (BROKER, "", change("log.retention.hours", SET, Some("1")), ("3600000", 3)),
         (BROKER, "1", change("log.retention.ms", SET, Some("9")), ("9", 2)),
         (TOPIC, "lines", change("retention.ms", SET, Some("5")), ("5", 1)),

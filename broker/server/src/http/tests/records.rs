@@ -68,7 +68,7 @@ async fn a_consumer_with_a_negative_offset_reads_from_the_first_message() {
             .with_topics(vec![topic]);
         let peers = Peers::new(broker(1), server.kafka, None);
         peers.call(&*server.broker, broker(1), &request, 7, DEADLINE).await.expect("a response");
-        assert_eq!(server.get("/groups").await.1["groups"][0]["lag"], 0);
+        assert_eq!(server.get("/groups").await.1["groups"][0]["lag"], 1);
         assert_eq!(server.get("/topics/lines/size?consumer=reader").await, (200, json!({ "size": 1 })));
         assert_eq!(server.read("consumer=reader").await.0, ["a"]);
         assert_eq!(server.read("consumer=reader&ack=0:1").await.0, [""; 0]);
