@@ -149,7 +149,7 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "snapshot without its producers",
         "A partition that starts from a snapshot does not know which batches its producers have sent, and appends a repeated one again.",
         "KIP-360, on lost producer state",
-        "X7",
+        "R5",
     ),
     info(
         96,
