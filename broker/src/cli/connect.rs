@@ -112,6 +112,7 @@ impl From<TopicError> for Failure {
             TopicError::Absent { topic } => {
                 Failure::new(text).hint(format!("create it with `flotilla topic create {topic}`"))
             }
+            TopicError::LeaderUnreachable { .. } => Failure::new(text),
             TopicError::Leaderless { .. } => {
                 Failure::new(text).hint("start the missing brokers: a majority of its replicas must run")
             }

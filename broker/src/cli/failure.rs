@@ -50,7 +50,7 @@ impl Failure {
     }
 }
 
-fn printable(text: &str) -> String {
+pub(super) fn printable(text: &str) -> String {
     text.replace(|c| c != '\n' && is_hidden(c), "?")
 }
 

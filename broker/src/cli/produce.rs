@@ -128,9 +128,11 @@ impl Sender<'_> {
                 }
                 Outcome::Unknown => {
                     let records = count(delivery.records, "record");
-                    failure = Some(Failure::new(format!(
+                    let unknown = Failure::new(format!(
                         "no leader has acknowledged the last {records}, from line {first} on: they may be stored or not"
-                    )));
+                    ));
+                    let cause = self.producer.topic().leader_failure(delivery.partition);
+                    failure = Some(cause.into_iter().fold(unknown, Failure::hint));
                 }
             }
         }

@@ -59,7 +59,10 @@ fn list(only_open: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fai
             Err(error) if cluster.transaction_coordinators.contains(id) => {
                 return Err(unknown(error.to_string()));
             }
-            Err(_) => note!("Hint: broker {} does not answer, so transactions may be missing", id.0),
+            Err(why) => {
+                let why = super::failure::printable(&why.to_string());
+                note!("Hint: broker {} does not answer, so transactions may be missing: {why}", id.0);
+            }
         }
     }
     if at.json {

@@ -136,8 +136,8 @@ impl Consumer {
     /// Asks all leaders for the next records, and waits a moment if there are none.
     ///
     /// # Errors
-    /// [`TopicError::Leaderless`] if it is time to give up a partition, [`TopicError::Refused`] if the user may not read,
-    /// [`ConsumeError::Damaged`].
+    /// [`TopicError::Leaderless`] or [`TopicError::LeaderUnreachable`] if it is time to give up a partition,
+    /// [`TopicError::Refused`] if the user may not read, [`ConsumeError::Damaged`].
     pub fn poll(&mut self) -> Result<Vec<Fetched>, ConsumeError> {
         if self.positions.is_empty() {
             sleep(Duration::from_millis(WAIT_MS as u64));
@@ -190,7 +190,7 @@ impl Consumer {
     fn find_leader(&mut self, partition: i32, is_idle: bool) -> Result<(), TopicError> {
         let attempts = self.failing.get_or_insert_with(|| self.retry.begin());
         // The records that were read must not wait.
-        if is_idle && !attempts.again() {
+        if is_idle && !attempts.again_after(self.topic.leader_failure(partition)) {
             return Err(self.topic.leaderless(partition));
         }
         let _ = self.topic.refresh(IfAbsent::Fail); // The next round asks another broker.

@@ -83,6 +83,16 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// The message, for an error at an address that the cluster has named and the user has not.
+    pub fn at_advertised_address(&self) -> String {
+        match self {
+            Self::Unreachable { .. } | Self::InvalidResponse { .. } => format!(
+                "{self}. The cluster advertises this address: if that broker is running, correct its --advertise or --outside"
+            ),
+            _ => self.to_string(),
+        }
+    }
+
     /// Whether the broker has closed the connection, and is not just silent.
     fn is_closed(&self) -> bool {
         use io::ErrorKind::{ConnectionReset, UnexpectedEof};

@@ -78,7 +78,8 @@ impl Producer {
         &self.topic
     }
 
-    /// What the broker said when it refused a batch of the last [`Producer::send`], if it said anything.
+    /// What the broker said when it refused a batch of the last [`Producer::send`], if it said anything, or why no
+    /// broker could be asked.
     pub fn refusal(&self) -> Option<&str> {
         self.refusal.as_deref()
     }
@@ -116,7 +117,9 @@ impl Producer {
             if waiting.is_empty() {
                 break;
             }
-            if !attempts.again() {
+            if !attempts
+                .again_after(waiting.keys().find_map(|partition| self.topic.leader_failure(*partition)))
+            {
                 let unknown = |(partition, batch): (i32, InFlight)| Delivery {
                     partition,
                     records: batch.records,
@@ -196,7 +199,8 @@ impl Producer {
                 },
                 None => ResponseError::CoordinatorNotAvailable,
             };
-            if !error.is_retriable() || !attempts.again() {
+            if !error.is_retriable() || !attempts.again_after(self.topic.total_failure()) {
+                self.refusal = self.topic.total_failure().map(str::to_owned);
                 return Err(error);
             }
         }

@@ -5,6 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use flotilla_ops::note;
+use flotilla_ops::table::is_hidden;
 
 /// The first pause between two attempts. Each further one is twice as long.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -13,11 +14,14 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// After this time, a person should know why nothing happens.
 const TOLD_AFTER: Duration = Duration::from_secs(3);
+/// What to say if all brokers answer.
+const NO_CAUSE: &str =
+    "a majority of brokers or managers may be down, or disks may be full. See: flotilla cluster status";
 
 /// When to give up an operation that fails for a reason that may pass.
 #[derive(Clone, Debug)]
 pub enum RetryPolicy {
-    /// This long after its first attempt. After a few seconds, it tells the person at the terminal once what it waits for.
+    /// This long after its first attempt. After a few seconds, it tells the person at the terminal what it waits for.
     For(Duration),
     /// At the moment that another thread sets. Until then, never.
     Until(Arc<OnceLock<Instant>>),
@@ -29,28 +33,41 @@ pub struct Attempts {
     retry: RetryPolicy,
     began: Instant,
     pause: Duration,
-    has_told: bool,
+    told: Told,
+}
+
+/// What the person at the terminal knows about a wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Told {
+    Nothing,
+    Guess,
+    Cause,
 }
 
 impl RetryPolicy {
     /// Begins an operation.
     pub fn begin(&self) -> Attempts {
-        Attempts { retry: self.clone(), began: Instant::now(), pause: FIRST_PAUSE, has_told: false }
+        Attempts { retry: self.clone(), began: Instant::now(), pause: FIRST_PAUSE, told: Told::Nothing }
     }
 }
 
 impl Attempts {
     /// Pauses before the next attempt. `false` if it is time to give up.
     pub fn again(&mut self) -> bool {
+        self.again_after(None)
+    }
+
+    /// The same, with the reason for which the last attempt has failed, if it is known.
+    pub fn again_after(&mut self, cause: Option<&str>) -> bool {
         if self.is_over(Instant::now()) {
             return false;
         }
         let has_end = matches!(self.retry, RetryPolicy::For(_));
-        if has_end && !self.has_told && self.began.elapsed() >= TOLD_AFTER {
-            note!(
-                "waiting: a majority of brokers or managers may be down, or disks may be full. See: flotilla cluster status"
-            );
-            self.has_told = true;
+        let known = if cause.is_some() { Told::Cause } else { Told::Guess };
+        if has_end && known > self.told && self.began.elapsed() >= TOLD_AFTER {
+            // A broker has chosen the address in it.
+            note!("waiting: {}", cause.unwrap_or(NO_CAUSE).replace(is_hidden, "?"));
+            self.told = known;
         }
         sleep(self.pause);
         self.pause = (self.pause * 2).min(LONGEST_PAUSE);

@@ -49,6 +49,16 @@ pub enum TopicError {
         /// The partition.
         partition: i32,
     },
+    /// The leader of a partition did not answer until it was time to give up.
+    #[error("partition {partition} of topic '{topic}': {why}")]
+    LeaderUnreachable {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: i32,
+        /// The leader's address, and the error.
+        why: String,
+    },
 }
 
 /// What to do with a topic that does not exist.
@@ -87,6 +97,10 @@ pub struct Topic {
     connections: BTreeMap<BrokerId, Client>,
     /// How often a broker was asked for the leaders. Each time it is another one, since one may be cut off.
     asked: usize,
+    /// The same for the requests that any broker can answer.
+    turn: usize,
+    /// Why the last request to each broker has had no response.
+    failures: BTreeMap<BrokerId, String>,
 }
 
 impl Topic {
@@ -110,6 +124,8 @@ impl Topic {
             selected: Vec::new(),
             connections: BTreeMap::new(),
             asked: 0,
+            turn: 0,
+            failures: BTreeMap::new(),
         };
         let mut attempts = retry.begin();
         let mut absent = 0;
@@ -141,6 +157,8 @@ impl Topic {
             selected: self.selected.clone(),
             connections: BTreeMap::new(),
             asked: 0,
+            turn: 0,
+            failures: BTreeMap::new(),
         }
     }
 
@@ -232,37 +250,42 @@ impl Topic {
         requests: impl IntoIterator<Item = (BrokerId, R)>,
         version: i16,
     ) -> Vec<R::Response> {
-        let mut asked = Vec::new();
-        for (broker, request) in requests {
-            let sent = self.connection(broker).and_then(|client| client.send(&request, version).ok());
-            match sent {
-                Some(()) => asked.push(broker),
-                None => drop(self.connections.remove(&broker)),
-            }
-        }
-        let mut responses = Vec::new();
-        for broker in asked {
-            match self.connections.get_mut(&broker).map(|client| client.receive::<R>(version)) {
-                Some(Ok(response)) => responses.push(response),
-                _ => drop(self.connections.remove(&broker)),
-            }
-        }
-        responses
+        let send =
+            |(broker, request)| self.with(broker, |client| client.send(&request, version)).map(|()| broker);
+        let asked: Vec<BrokerId> = requests.into_iter().filter_map(send).collect();
+        asked
+            .into_iter()
+            .filter_map(|broker| self.with(broker, |client| client.receive::<R>(version)))
+            .collect()
     }
 
-    fn connection(&mut self, broker: BrokerId) -> Option<&mut Client> {
-        if !self.connections.contains_key(&broker) {
-            let address = self.brokers.get(&broker)?;
-            let client = Client::connect_as(address, TIMEOUT, &self.security).ok()?;
-            self.connections.insert(broker, client);
+    /// Uses the connection to a broker. After an error, it closes the connection and remembers why.
+    fn with<T>(
+        &mut self,
+        broker: BrokerId,
+        work: impl FnOnce(&mut Client) -> Result<T, ClientError>,
+    ) -> Option<T> {
+        let connected = match self.connections.remove(&broker) {
+            Some(client) => Ok(client),
+            None => Client::connect_as(self.brokers.get(&broker)?, TIMEOUT, &self.security),
+        };
+        match connected.and_then(|mut client| Ok((work(&mut client)?, client))) {
+            Ok((done, client)) => {
+                self.connections.insert(broker, client);
+                self.failures.remove(&broker);
+                Some(done)
+            }
+            Err(error) => {
+                self.failures.insert(broker, error.at_advertised_address());
+                None
+            }
         }
-        self.connections.get_mut(&broker)
     }
 
     /// Finds the first or the next offset of each partition.
     ///
     /// # Errors
-    /// [`TopicError::Leaderless`] if it is time to give up.
+    /// [`TopicError::Leaderless`] or [`TopicError::LeaderUnreachable`] if it is time to give up.
     pub fn offsets(
         &mut self,
         spec: OffsetSpec,
@@ -305,7 +328,7 @@ impl Topic {
             let Some(partition) = self.partitions().find(|partition| !offsets.contains_key(partition)) else {
                 return Ok(offsets);
             };
-            if !attempts.again() {
+            if !attempts.again_after(self.leader_failure(partition)) {
                 return Err(self.leaderless(partition));
             }
             let _ = self.refresh(IfAbsent::Fail); // The next attempt asks another broker.
@@ -313,22 +336,36 @@ impl Topic {
     }
 
     pub(super) fn leaderless(&self, partition: i32) -> TopicError {
-        TopicError::Leaderless { topic: self.name.clone(), partition }
+        let topic = self.name.clone();
+        match self.leader_failure(partition) {
+            Some(why) => TopicError::LeaderUnreachable { topic, partition, why: why.to_owned() },
+            None => TopicError::Leaderless { topic, partition },
+        }
+    }
+
+    /// Why the leader of a partition has not answered the last request, with its address. `None` if it has, or there is none.
+    pub fn leader_failure(&self, partition: i32) -> Option<&str> {
+        self.failures.get(self.leaders.get(&partition)?.as_ref()?).map(String::as_str)
+    }
+
+    /// The same for any broker, if none has answered.
+    pub fn total_failure(&self) -> Option<&str> {
+        let has_all_failed = self.brokers.keys().all(|broker| self.failures.contains_key(broker));
+        self.failures.values().next().filter(|_| has_all_failed).map(String::as_str)
     }
 
     pub(super) fn refused(&self, why: ResponseError) -> TopicError {
         TopicError::Refused { topic: self.name.clone(), why }
     }
 
-    /// Sends a request that any broker can answer, to one after another until one answers.
+    /// Sends a request that any broker can answer, to one after another until one answers. The next call begins with the
+    /// broker after that one, whose answer may have been an error that only it has.
     pub(super) fn any<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
         let brokers: Vec<BrokerId> = self.brokers.keys().copied().collect();
-        brokers.into_iter().find_map(|broker| {
-            let response = self.connection(broker)?.call(request, version);
-            if response.is_err() {
-                self.connections.remove(&broker);
-            }
-            response.ok()
+        (0..brokers.len()).find_map(|_| {
+            let broker = brokers[self.turn % brokers.len()];
+            self.turn += 1;
+            self.with(broker, |client| client.call(request, version))
         })
     }
 }

@@ -20,7 +20,7 @@ use serde_json::json;
 
 use self::latencies::Latencies;
 use super::args::{BenchArgs, Bootstrap};
-use super::connect::{PATIENCE, find_topic};
+use super::connect::{PATIENCE, find_topic, reason};
 use super::failure::Failure;
 use super::topic::{create_new, delete_quietly, new_name};
 use crate::client::producer::{Outcome, Producer};
@@ -151,11 +151,19 @@ impl Sender {
         let began = Instant::now();
         match self.producer.send(batch).first().map(|delivery| delivery.outcome) {
             Some(Outcome::Acknowledged { .. }) => Ok((self.batch.len() as u64, began.elapsed())),
-            Some(Outcome::Refused(why)) => {
-                Err(Failure::new(format!("the brokers refuse the records: {why}")))
-            }
+            Some(Outcome::Refused(why)) => Err(Failure::new(format!(
+                "the brokers refuse the records: {}",
+                reason(why, self.producer.refusal())
+            ))),
             Some(Outcome::Unknown) | None => {
-                Err(Failure::new(format!("partition {} has no leader that answers", self.partition)))
+                let failure =
+                    Failure::new(format!("partition {} has no leader that answers", self.partition));
+                Err(self
+                    .producer
+                    .topic()
+                    .leader_failure(self.partition)
+                    .into_iter()
+                    .fold(failure, Failure::hint))
             }
         }
     }

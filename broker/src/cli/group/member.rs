@@ -254,7 +254,7 @@ impl Member {
                 Err(failure) => failure,
             };
             self.cluster = None;
-            if failure.is_lasting || !attempts.again() {
+            if failure.is_lasting || !attempts.again_after(Some(&failure.to_string())) {
                 return Err(failure);
             }
         }

@@ -1,8 +1,8 @@
 //! Requests about groups, each to the broker that can answer it.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker_core::record::Isolation;
 use broker_server::group_view::Place;
@@ -17,7 +17,7 @@ use manager_metadata::CONSUMER_OFFSETS;
 
 use super::super::args::Bootstrap;
 use super::super::connect::{TIMEOUT, connect, connect_to, reason};
-use super::super::failure::Failure;
+use super::super::failure::{Failure, printable};
 use super::super::metadata::{metadata, name_of, topic_name};
 use crate::client::retry::RetryPolicy;
 use crate::client::{Client, ClientError};
@@ -26,9 +26,6 @@ use crate::client::{Client, ClientError};
 pub(in crate::cli) const LATEST: i64 = -1;
 pub(in crate::cli) const EARLIEST: i64 = -2;
 
-/// The pause before the next attempt, while a group has no coordinator.
-const RETRY: Duration = Duration::from_millis(100);
-
 /// How long a leader may take to look up offsets.
 const OFFSETS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -36,6 +33,8 @@ const OFFSETS_TIMEOUT: Duration = Duration::from_secs(5);
 pub(in crate::cli) struct Cluster {
     at: Bootstrap,
     client: Client,
+    /// Why a leader has not answered, with its address.
+    failure: Cell<Option<String>>,
     pub(in crate::cli) brokers: BTreeMap<BrokerId, String>,
     /// All partitions of the topics for records, with their leaders.
     pub(super) leaders: BTreeMap<Place, BrokerId>,
@@ -66,6 +65,7 @@ impl Cluster {
         Ok(Self {
             at: at.clone(),
             client,
+            failure: Cell::default(),
             brokers,
             leaders: leaders.collect(),
             coordinators,
@@ -102,10 +102,10 @@ impl Cluster {
         let find = FindCoordinatorRequest::default()
             .with_key_type(key_type)
             .with_key(StrBytes::from_string(key.to_owned()));
-        let deadline = Instant::now() + TIMEOUT;
+        let mut attempts = RetryPolicy::For(TIMEOUT).begin();
         loop {
             let found = self.client.call(&find, 3)?;
-            let mut error = found.error_code;
+            let (mut error, mut cause) = (found.error_code, None);
             if error == 0 {
                 match connect_to(&format!("{}:{}", found.host, found.port), &self.at) {
                     Ok(mut coordinator) => {
@@ -115,17 +115,17 @@ impl Cluster {
                             return Ok(Ok(response));
                         }
                     }
-                    // It has just died, and another broker will take over.
-                    Err(ClientError::Unreachable { .. }) => {
+                    // It may just have died, and another broker will take over.
+                    Err(why @ ClientError::Unreachable { .. }) => {
+                        cause = Some(why.at_advertised_address());
                         error = ResponseError::CoordinatorNotAvailable.code();
                     }
                     Err(other) => return Err(other.into()),
                 }
             }
-            if !is_moving(error) || Instant::now() >= deadline {
-                return Ok(Err(error));
+            if !is_moving(error) || !attempts.again_after(cause.as_deref()) {
+                return cause.map_or(Ok(Err(error)), |cause| Err(Failure::new(cause)));
             }
-            sleep(RETRY);
         }
     }
 
@@ -150,7 +150,11 @@ impl Cluster {
                 }
             }
             missing.retain(|place| self.leaders.contains_key(place));
-            if missing.is_empty() || !attempts.again() {
+            let cause = self.failure.take().filter(|_| !missing.is_empty());
+            if missing.is_empty() || !attempts.again_after(cause.as_deref()) {
+                if let Some(cause) = cause {
+                    flotilla_ops::note!("Hint: {}", printable(&cause));
+                }
                 return Ok(offsets);
             }
             // The broker that names the leaders may be the one that restarts.
@@ -230,7 +234,10 @@ impl Cluster {
             let response = match Client::connect_as(address, OFFSETS_TIMEOUT, &self.at.security())
                 .and_then(|mut leader| leader.call(&request, shorter_retention::VERSION))
             {
-                Err(ClientError::Unreachable { .. } | ClientError::Broken { .. }) => continue,
+                Err(why @ (ClientError::Unreachable { .. } | ClientError::Broken { .. })) => {
+                    self.failure.set(Some(why.at_advertised_address()));
+                    continue;
+                }
                 answered => answered?,
             };
             for topic in response.topics {
