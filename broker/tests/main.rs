@@ -3,6 +3,7 @@
 mod support;
 
 mod administration;
+mod clients;
 mod cluster;
 mod commands;
 mod compaction;
