@@ -142,6 +142,8 @@ class _Codec:
             return struct.pack(">" + _FORMATS[kind], value)
         if kind == "uuid":
             return value.bytes
+        if self._is_nullable_struct(field, kind):
+            return b"\xff" if value is None else b"\x01" + self.write_struct(self._members(field, kind), value)
         if value is None:
             return self._write_length(kind, -1)
         if kind.startswith("[]"):
@@ -158,9 +160,8 @@ class _Codec:
         if kind == "uuid":
             return UUID(bytes=_read_exactly(source, 16))
         if not kind.startswith("[]") and kind not in ("string", "bytes", "records"):
-            if self._covers(field.get("nullableVersions", "none")) and kind == field["type"]:
-                if _read_number(source, "b") < 0:
-                    return None
+            if self._is_nullable_struct(field, kind) and _read_number(source, "b") < 0:
+                return None
             return self.read_struct(self._members(field, kind), source)
         length = (
             _read_varint(source) - 1
@@ -177,6 +178,10 @@ class _Codec:
             return [self._read(field, kind[2:], source) for _ in range(length)]
         data = _read_exactly(source, length)
         return data.decode() if kind == "string" else data
+
+    def _is_nullable_struct(self, field: Message, kind: str) -> bool:
+        is_struct = not kind.startswith("[]") and kind not in ("string", "bytes", "records")
+        return is_struct and kind == field["type"] and self._covers(field.get("nullableVersions", "none"))
 
     def _write_length(self, kind: str, length: int) -> bytes:
         return (

@@ -14,6 +14,7 @@ from .connection import Connection
 from .servers import Server
 
 # The lowest and the highest version that Flotilla serves. The comparison fails if its ApiVersions says otherwise.
+# Four APIs have one more, with topic ids. Those have cases of their own, in cases/topic_ids.py.
 VERSIONS = {
     "Produce": (3, 12),
     "Fetch": (4, 16),
@@ -71,6 +72,7 @@ VERSIONS = {
     "ConsumerGroupHeartbeat": (0, 1),
     "ConsumerGroupDescribe": (0, 1),
     "ListConfigResources": (0, 1),
+    "DescribeTopicPartitions": (0, 0),
     "ShareGroupHeartbeat": (1, 1),
     "ShareGroupDescribe": (1, 1),
     "ShareFetch": (1, 2),

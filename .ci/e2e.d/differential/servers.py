@@ -40,7 +40,7 @@ sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512
 listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config={scram}
 listener.name.sasl_plaintext.scram-sha-512.sasl.jaas.config={scram}
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
-super.users=User:ANONYMOUS
+super.users=User:ANONYMOUS;User:root
 """
 MARKER = "consumer.session.timeout.ms"
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"

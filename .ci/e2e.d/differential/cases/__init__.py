@@ -16,6 +16,7 @@ from . import (
     share_groups,
     share_records,
     share_sessions,
+    topic_ids,
     topics,
     transactions,
 )
@@ -40,4 +41,5 @@ SCENARIOS = [
     # After these, clients must authenticate.
     *authentication.SCENARIOS,
     group_access.forbidden,
+    *topic_ids.SCENARIOS,
 ]

@@ -12,7 +12,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use broker_core::record::LeaderEpoch;
-use broker_core::service::{Backend, COMPACTION_TAG, PartitionInfo, TopicError, TopicInfo};
+use broker_core::service::{Backend, COMPACTION_TAG, TopicError, TopicInfo};
 use bytes::Buf;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
@@ -188,11 +188,7 @@ fn by_name(
 }
 
 fn found(backend: &dyn Backend, topic: &TopicInfo) -> MetadataResponseTopic {
-    let partitions = (0..).zip(&topic.partitions).map(|(index, info)| {
-        let epoch =
-            info.leader.map(|(_, epoch)| epoch).or_else(|| backend.last_leader_epoch(topic.id, index));
-        partition(index, info).with_leader_epoch(epoch.map_or(0, LeaderEpoch::as_i32))
-    });
+    let partitions = (0..topic.partitions.len()).map(|index| partition(backend, topic, index));
     MetadataResponseTopic::default()
         .with_name(Some(WireTopicName(text(&topic.name))))
         .with_topic_id(topic.id.as_uuid())
@@ -227,13 +223,16 @@ fn failed(requested: Requested<'_>, error: &TopicError, version: i16) -> Metadat
     }
 }
 
-fn partition(index: i32, info: &PartitionInfo) -> MetadataResponsePartition {
+pub(super) fn partition(backend: &dyn Backend, topic: &TopicInfo, index: usize) -> MetadataResponsePartition {
+    let (info, index) = (&topic.partitions[index], index as i32);
+    let epoch = info.leader.map(|(_, epoch)| epoch).or_else(|| backend.last_leader_epoch(topic.id, index));
     let ids = |brokers: &[NodeId]| brokers.iter().copied().map(broker_id).collect::<Vec<BrokerId>>();
     let error = info.leader.is_none().then_some(ResponseError::LeaderNotAvailable);
     MetadataResponsePartition::default()
         .with_error_code(error.map_or(0, |error| error.code()))
         .with_partition_index(index)
         .with_leader_id(info.leader.map_or(NO_BROKER, |(leader, _)| broker_id(leader)))
+        .with_leader_epoch(epoch.map_or(0, LeaderEpoch::as_i32))
         .with_replica_nodes(ids(&info.replicas))
         .with_isr_nodes(ids(&info.in_sync))
         .with_offline_replicas(ids(&info.offline))

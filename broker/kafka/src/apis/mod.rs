@@ -52,6 +52,7 @@ mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
 mod describe_share_group_offsets;
+mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
@@ -203,6 +204,7 @@ served! {
     consumer_group_heartbeat,
     consumer_group_describe,
     list_config_resources,
+    describe_topic_partitions,
     share_group_heartbeat,
     share_group_describe,
     share_fetch,
@@ -242,7 +244,12 @@ mod tests {
             // These have code of their own for one more version.
             let own = i16::from(matches!(
                 api.key,
-                ApiKey::ShareFetch | ApiKey::ShareAcknowledge | ApiKey::DescribeShareGroupOffsets
+                ApiKey::ShareFetch
+                    | ApiKey::ShareAcknowledge
+                    | ApiKey::DescribeShareGroupOffsets
+                    | ApiKey::OffsetCommit
+                    | ApiKey::OffsetFetch
+                    | ApiKey::TxnOffsetCommit
             ));
             assert!(*api.versions.end() <= api.key.valid_versions().max + own, "{:?}", api.key);
         }

@@ -15,11 +15,11 @@ use super::sent_offsets::{self, SentOffset};
 use crate::error_code;
 use crate::need::Need;
 use crate::response_budget::Response;
-use crate::wire::{Api, Field, Shape};
+use crate::wire::{Api, Field, Shape, TopicIds, TopicIdsRequest, WithTopicIds};
 
 pub(super) const API: Api = Api {
     key: ApiKey::OffsetCommit,
-    versions: 2..=9,
+    versions: 2..=IDS_SINCE,
     needs: &[Need::group(Operation::Read), Need::topic(Operation::Read)],
     fields: &[
         Field::new("group id", Shape::Text),
@@ -31,7 +31,7 @@ pub(super) const API: Api = Api {
     ],
 };
 const TOPIC: &[Field] =
-    &[Field::new("name", Shape::Text), Field::new("partitions", Shape::Structs(PARTITION))];
+    &[Field::new("topic", Shape::Topic(IDS_SINCE)), Field::new("partitions", Shape::Structs(PARTITION))];
 const PARTITION: &[Field] = &[
     Field::new("partition index", Shape::Fixed(4)),
     Field::new("committed offset", Shape::Fixed(8)),
@@ -41,20 +41,31 @@ const PARTITION: &[Field] = &[
 
 /// From this version on, clients know the member epochs of the consumer protocol.
 const EPOCHS_SINCE: i16 = 9;
+/// The first version with the ids of topics instead of their names.
+const IDS_SINCE: i16 = 10;
+
+impl TopicIds for OffsetCommitRequest {
+    const SINCE: i16 = IDS_SINCE;
+    const FIELDS: &[Field] = API.fields;
+}
+
+impl TopicIdsRequest for OffsetCommitRequest {
+    type AnyResponse = OffsetCommitResponse;
+}
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
-    let request: OffsetCommitRequest = call.decode().await?;
+    let WithTopicIds::<OffsetCommitRequest> { base: request, ids } = call.decode().await?;
     let refused =
         call.authorizer().group(Operation::Read, &request.group_id).err().map(error_code::of_denied);
     let (mut topics, mut errors) = (Vec::with_capacity(request.topics.len()), Vec::new());
-    for topic in &request.topics {
+    for (at, topic) in request.topics.iter().enumerate() {
         let sent = topic.partitions.iter().map(|it| SentOffset {
             partition: it.partition_index,
             offset: it.committed_offset,
             leader_epoch: it.committed_leader_epoch,
             metadata: it.committed_metadata.as_deref(),
         });
-        topics.extend(sent_offsets::check(&call, refused, &topic.name, sent, &mut errors));
+        topics.extend(sent_offsets::check(&call, refused, (&topic.name, ids.get(at)), sent, &mut errors));
     }
     let mut of_others = None;
     if refused.is_none() {
@@ -75,7 +86,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         });
     }
     let mut errors = errors.into_iter();
-    let responses = request.topics.iter().map(|topic| {
+    let responses = request.topics.iter().enumerate().map(|(at, topic)| {
         let partitions = topic.partitions.iter().zip(&mut errors).map(|(partition, error)| {
             let code = error.or(of_others).map_or(0, |error| error.code());
             OffsetCommitResponsePartition::default()
@@ -84,6 +95,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         });
         OffsetCommitResponseTopic::default()
             .with_name(topic.name.clone())
+            .with_topic_id(ids.get(at).copied().unwrap_or_default())
             .with_partitions(partitions.collect())
     });
     let response = OffsetCommitResponse::default().with_topics(responses.collect());
@@ -91,7 +103,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
 }
 
 #[cfg(any(test, feature = "testing"))]
-pub(super) fn full_request(version: i16) -> OffsetCommitRequest {
+pub(super) fn full_request(version: i16) -> WithTopicIds<OffsetCommitRequest> {
     use kafka_protocol::messages::offset_commit_request::{
         OffsetCommitRequestPartition, OffsetCommitRequestTopic,
     };
@@ -101,9 +113,10 @@ pub(super) fn full_request(version: i16) -> OffsetCommitRequest {
     let topic = OffsetCommitRequestTopic::default()
         .with_name(text("lines").into())
         .with_partitions(vec![partition, Default::default()]);
-    OffsetCommitRequest::default()
+    let base = OffsetCommitRequest::default()
         .with_group_id(text("group").into())
         .with_member_id(text("member"))
         .with_group_instance_id((version >= 7).then(|| text("instance")))
-        .with_topics(vec![topic; 2])
+        .with_topics(vec![topic; 2]);
+    WithTopicIds { base, ids: vec![uuid::Uuid::from_u128(7); 2] }
 }

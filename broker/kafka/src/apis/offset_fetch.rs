@@ -8,11 +8,11 @@
 use std::collections::{HashMap, HashSet};
 
 use broker_core::record::LeaderEpoch;
+use broker_core::service::Backend;
 use broker_core::service::group::{
     CommittedOffset, Generation, GroupError, GroupOffsets, GroupTopic, MemberId, TopicOffsets,
     TopicPartitions,
 };
-use broker_core::service::{Backend, Denied};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
@@ -27,12 +27,12 @@ use super::group_names::{GROUPS_AT_ONCE, group, member};
 use crate::authorizer::Authorizer;
 use crate::need::Need;
 use crate::response_budget::Response;
-use crate::wire::{Api, Field, Shape, text};
+use crate::wire::{Api, Field, Shape, TopicIds, TopicIdsRequest, WithTopicIds, text};
 use crate::{error_code, gather};
 
 pub(super) const API: Api = Api {
     key: ApiKey::OffsetFetch,
-    versions: 1..=9,
+    versions: 1..=IDS_SINCE,
     needs: &[Need::group(Operation::Describe), Need::topic(Operation::Describe)],
     fields: &[
         Field::new("group id", Shape::Text).until(7),
@@ -48,16 +48,33 @@ const GROUP: &[Field] = &[
     Field::new("topics", Shape::Structs(TOPIC)),
 ];
 const TOPIC: &[Field] =
-    &[Field::new("name", Shape::Text), Field::new("partition indexes", Shape::Numbers(4))];
+    &[Field::new("topic", Shape::Topic(IDS_SINCE)), Field::new("partition indexes", Shape::Numbers(4))];
 
 /// From this version on, a request can ask for several groups.
 const GROUPS_SINCE: i16 = 8;
+/// The first version with the ids of topics instead of their names.
+const IDS_SINCE: i16 = 10;
+
+impl TopicIds for OffsetFetchRequest {
+    const SINCE: i16 = IDS_SINCE;
+    const FIELDS: &[Field] = API.fields;
+}
+
+impl TopicIdsRequest for OffsetFetchRequest {
+    type AnyResponse = OffsetFetchResponse;
+}
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
-    let mut request: OffsetFetchRequest = call.decode().await?;
+    let WithTopicIds::<OffsetFetchRequest> { base: mut request, ids } = call.decode().await?;
     let (backend, authorizer) = (call.backend(), call.authorizer());
-    let stable = request.require_stable;
+    let (stable, has_ids) = (request.require_stable, call.request.version >= IDS_SINCE);
     if call.request.version >= GROUPS_SINCE {
+        let topics = request.groups.iter_mut().flat_map(|wanted| wanted.topics.iter_mut().flatten());
+        for (topic, id) in topics.zip(ids) {
+            // The name of an unknown id stays empty.
+            topic.name = backend.topic_name(TopicId::new(id)).map(text).unwrap_or_default().into();
+            topic.topic_id = id;
+        }
         let mut seen = HashSet::new();
         request.groups.retain(|wanted| seen.insert(wanted.group_id.clone()));
         request.groups.iter_mut().filter_map(|wanted| wanted.topics.as_mut()).for_each(ask_once);
@@ -65,7 +82,8 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         let groups = gather::each(&request.groups, GROUPS_AT_ONCE, |wanted| async move {
             let found = match check_member(backend, authorizer, wanted).await {
                 Ok(()) => {
-                    fetch(backend, authorizer, &wanted.group_id, wanted.topics.as_deref(), stable).await
+                    fetch(backend, authorizer, &wanted.group_id, wanted.topics.as_deref(), has_ids, stable)
+                        .await
                 }
                 Err(error) => Err(error),
             };
@@ -96,16 +114,17 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     });
     wanted.iter_mut().for_each(ask_once);
     let response = OffsetFetchResponse::default();
-    let response = match fetch(backend, authorizer, &request.group_id, wanted.as_deref(), stable).await {
-        Ok(topics) => response.with_topics(topics.into_iter().map(flat).collect()),
-        Err(error) => {
-            // Version 1 has no place for the error but the partitions.
-            let code = error_code::of_group(&error).code();
-            let topics = wanted.unwrap_or_default().into_iter();
-            let failed = topics.map(|topic| flat(missing(&topic, code)));
-            response.with_error_code(code).with_topics(failed.collect())
-        }
-    };
+    let response =
+        match fetch(backend, authorizer, &request.group_id, wanted.as_deref(), has_ids, stable).await {
+            Ok(topics) => response.with_topics(topics.into_iter().map(flat).collect()),
+            Err(error) => {
+                // Version 1 has no place for the error but the partitions.
+                let code = error_code::of_group(&error).code();
+                let topics = wanted.unwrap_or_default().into_iter();
+                let failed = topics.map(|topic| flat(missing(&topic, code)));
+                response.with_error_code(code).with_topics(failed.collect())
+            }
+        };
     call.answer_of_any_size(&response).await
 }
 
@@ -134,9 +153,9 @@ fn memory(topics: &[OffsetFetchResponseTopics]) -> usize {
 
 /// Removes partitions that a client names again.
 fn ask_once(topics: &mut Vec<OffsetFetchRequestTopics>) {
-    let mut seen: HashMap<WireTopicName, HashSet<i32>> = HashMap::new();
+    let mut seen: HashMap<_, HashSet<i32>> = HashMap::new();
     for topic in topics {
-        let seen = seen.entry(topic.name.clone()).or_default();
+        let seen = seen.entry((topic.name.clone(), topic.topic_id)).or_default();
         topic.partition_indexes.retain(|number| seen.insert(*number));
     }
 }
@@ -147,12 +166,13 @@ async fn fetch(
     authorizer: &Authorizer<'_>,
     name: &GroupId,
     wanted: Option<&[OffsetFetchRequestTopics]>,
+    has_ids: bool,
     require_stable: bool,
 ) -> Result<Vec<OffsetFetchResponseTopics>, GroupError> {
     authorizer.group(Operation::Describe, name)?;
     let (mut topics, unstable) = match wanted {
         None => fetch_all(backend, authorizer, name).await?,
-        Some(wanted) => fetch_named(backend, authorizer, name, wanted).await?,
+        Some(wanted) => fetch_named(backend, authorizer, name, wanted, has_ids).await?,
     };
     if require_stable && !unstable.is_empty() {
         topics.iter_mut().for_each(|topic| withhold(backend, topic, &unstable));
@@ -199,12 +219,16 @@ async fn fetch_named(
     authorizer: &Authorizer<'_>,
     name: &GroupId,
     wanted: &[OffsetFetchRequestTopics],
+    has_ids: bool,
 ) -> Result<Fetched, GroupError> {
     let known = wanted.iter().map(|topic| {
-        authorizer.topic(Operation::Describe, &topic.name)?;
-        Ok(backend.topic_id(topic.name.as_str()).map(|(id, _)| id))
+        let id = backend.topic_id(topic.name.as_str()).map(|(id, _)| id);
+        if has_ids && id != Some(TopicId::new(topic.topic_id)) {
+            return Err(ResponseError::UnknownTopicId);
+        }
+        authorizer.topic(Operation::Describe, &topic.name).map(|()| id).map_err(error_code::of_denied)
     });
-    let known: Vec<Result<Option<TopicId>, Denied>> = known.collect();
+    let known: Vec<Result<Option<TopicId>, ResponseError>> = known.collect();
     let unknown: HashSet<&str> = wanted
         .iter()
         .zip(&known)
@@ -232,8 +256,7 @@ async fn fetch_named(
             .extend(partitions.into_iter().map(|(number, offset)| ((topic.id, number.to_kafka()), offset)));
     }
     let answered = wanted.iter().zip(known).map(|(topic, id)| {
-        let mut response =
-            missing(topic, id.map_or_else(|denied| error_code::of_denied(denied).code(), |_| 0));
+        let mut response = missing(topic, id.map_or_else(|error| error.code(), |_| 0));
         for partition in &mut response.partitions {
             if let Some(offset) =
                 id.ok().flatten().and_then(|id| offsets.get(&(id, partition.partition_index)))
@@ -250,6 +273,7 @@ fn all_of(offsets: TopicOffsets) -> OffsetFetchResponseTopics {
     let partitions = offsets.partitions.iter().map(|(number, offset)| found_at(number.to_kafka(), offset));
     OffsetFetchResponseTopics::default()
         .with_name(WireTopicName(text(offsets.topic.name)))
+        .with_topic_id(offsets.topic.id.as_uuid())
         .with_partitions(partitions.collect())
 }
 
@@ -264,7 +288,10 @@ fn found_at(number: i32, found: &CommittedOffset) -> OffsetFetchResponsePartitio
 /// The response for a topic without committed offsets. That is not an error, so `code` is 0 unless there is another one.
 fn missing(topic: &OffsetFetchRequestTopics, code: i16) -> OffsetFetchResponseTopics {
     let partitions = topic.partition_indexes.iter().map(|number| without_offset(*number, code));
-    OffsetFetchResponseTopics::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
+    OffsetFetchResponseTopics::default()
+        .with_name(topic.name.clone())
+        .with_topic_id(topic.topic_id)
+        .with_partitions(partitions.collect())
 }
 
 fn without_offset(number: i32, code: i16) -> OffsetFetchResponsePartitions {
@@ -290,7 +317,7 @@ fn flat(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
 }
 
 #[cfg(any(test, feature = "testing"))]
-pub(super) fn full_request(version: i16) -> OffsetFetchRequest {
+pub(super) fn full_request(version: i16) -> WithTopicIds<OffsetFetchRequest> {
     use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
     let (name, numbers) = (WireTopicName(text("lines")), vec![0, 1, 2]);
     if version >= GROUPS_SINCE {
@@ -298,8 +325,11 @@ pub(super) fn full_request(version: i16) -> OffsetFetchRequest {
         let group = OffsetFetchRequestGroup::default()
             .with_group_id(text("group").into())
             .with_topics(Some(vec![topic; 2]));
-        return OffsetFetchRequest::default().with_groups(vec![group; 2]);
+        let base = OffsetFetchRequest::default().with_groups(vec![group; 2]);
+        return WithTopicIds { base, ids: vec![uuid::Uuid::from_u128(7); 4] };
     }
     let topic = OffsetFetchRequestTopic::default().with_name(name).with_partition_indexes(numbers);
-    OffsetFetchRequest::default().with_group_id(text("group").into()).with_topics(Some(vec![topic; 2]))
+    let base =
+        OffsetFetchRequest::default().with_group_id(text("group").into()).with_topics(Some(vec![topic; 2]));
+    WithTopicIds { base, ids: Vec::new() }
 }

@@ -4,7 +4,8 @@ use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::group::{CommittedOffset, GroupTopic, TopicOffsets};
 use kafka_protocol::ResponseError;
 use manager_metadata::access::Operation;
-use manager_metadata::{PartitionId, TopicName};
+use manager_metadata::{PartitionId, TopicId, TopicName};
+use uuid::Uuid;
 
 use super::call::Call;
 use crate::error_code;
@@ -18,20 +19,24 @@ pub(super) struct SentOffset<'a> {
 }
 
 /// Returns the offsets of a topic that can be committed, and appends each partition's error to `errors`. If the whole request is
-/// `refused`, all get that error.
+/// `refused`, all get that error. `id` is there if the request has ids instead of names.
 pub(super) fn check<'a>(
     call: &Call<'_>,
     refused: Option<ResponseError>,
-    topic: &str,
+    (topic, id): (&str, Option<&Uuid>),
     sent: impl Iterator<Item = SentOffset<'a>>,
     errors: &mut Vec<Option<ResponseError>>,
 ) -> Option<TopicOffsets> {
+    let id = id.copied().map(TopicId::new);
+    let name_of_id = id.and_then(|id| call.backend().topic_name(id));
+    let topic = name_of_id.as_deref().unwrap_or(topic);
+    let known = TopicName::new(topic).ok().zip(call.backend().topic_id(topic));
+    let is_unknown_id = id.is_some() && id != known.as_ref().map(|(_, (id, _))| *id);
     let denied = || call.authorizer().topic(Operation::Read, topic).err().map(error_code::of_denied);
-    if let Some(error) = refused.or_else(denied) {
+    if let Some(error) = refused.or(is_unknown_id.then_some(ResponseError::UnknownTopicId)).or_else(denied) {
         errors.extend(sent.map(|_| Some(error)));
         return None;
     }
-    let known = TopicName::new(topic).ok().zip(call.backend().topic_id(topic));
     let count = known.as_ref().map_or(0, |(_, (_, count))| *count);
     let (mut partitions, metadata_max) = (Vec::new(), call.backend().offset_metadata_max());
     errors.extend(

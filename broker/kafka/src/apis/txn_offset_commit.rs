@@ -18,11 +18,11 @@ use crate::error_code;
 use crate::late::Step;
 use crate::need::Need;
 use crate::response_budget::Response;
-use crate::wire::{Api, Field, Shape};
+use crate::wire::{Api, Field, Shape, TopicIds, TopicIdsRequest, WithTopicIds};
 
 pub(super) const API: Api = Api {
     key: ApiKey::TxnOffsetCommit,
-    versions: 0..=5,
+    versions: 0..=IDS_SINCE,
     needs: &[
         Need::transactional_id(Operation::Write),
         Need::group(Operation::Read),
@@ -40,7 +40,7 @@ pub(super) const API: Api = Api {
     ],
 };
 const TOPIC: &[Field] =
-    &[Field::new("name", Shape::Text), Field::new("partitions", Shape::Structs(PARTITION))];
+    &[Field::new("topic", Shape::Topic(IDS_SINCE)), Field::new("partitions", Shape::Structs(PARTITION))];
 const PARTITION: &[Field] = &[
     Field::new("partition index", Shape::Fixed(4)),
     Field::new("committed offset", Shape::Fixed(8)),
@@ -54,9 +54,37 @@ const LOADING_FROM: i16 = 2;
 const ABORTABLE_FROM: i16 = 4;
 /// The first version that adds the group to the transaction itself (KIP-890).
 const V2_FROM: i16 = 5;
+/// The first version with the ids of topics instead of their names. Its clients also know STALE_MEMBER_EPOCH (KIP-1319).
+const IDS_SINCE: i16 = 6;
+
+impl TopicIds for TxnOffsetCommitRequest {
+    const SINCE: i16 = IDS_SINCE;
+    const FIELDS: &[Field] = API.fields;
+}
+
+impl TopicIds for TxnOffsetCommitResponse {
+    const SINCE: i16 = IDS_SINCE;
+    const FIELDS: &[Field] = &[
+        Field::new("throttle time", Shape::Fixed(4)),
+        Field::new(
+            "topics",
+            Shape::Structs(&[
+                Field::new("topic", Shape::Topic(IDS_SINCE)),
+                Field::new(
+                    "partitions",
+                    Shape::Structs(&[Field::new("partition index and error code", Shape::Fixed(6))]),
+                ),
+            ]),
+        ),
+    ];
+}
+
+impl TopicIdsRequest for TxnOffsetCommitRequest {
+    type AnyResponse = WithTopicIds<TxnOffsetCommitResponse>;
+}
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
-    let request: TxnOffsetCommitRequest = call.decode().await?;
+    let WithTopicIds::<TxnOffsetCommitRequest> { base: request, ids } = call.decode().await?;
     let (version, identity) = (call.request.version, (request.producer_id.0, request.producer_epoch));
     let sender = producer(call.authorizer(), &request.transactional_id, identity, version >= V2_FROM)
         .and_then(|sender| {
@@ -64,14 +92,14 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         });
     let refused = sender.as_ref().err().map(|error| error_code::of_joining(*error, false));
     let (mut topics, mut errors) = (Vec::new(), Vec::new());
-    for topic in &request.topics {
+    for (at, topic) in request.topics.iter().enumerate() {
         let sent = topic.partitions.iter().map(|it| SentOffset {
             partition: it.partition_index,
             offset: it.committed_offset,
             leader_epoch: it.committed_leader_epoch,
             metadata: it.committed_metadata.as_deref(),
         });
-        topics.extend(sent_offsets::check(&call, refused, &topic.name, sent, &mut errors));
+        topics.extend(sent_offsets::check(&call, refused, (&topic.name, ids.get(at)), sent, &mut errors));
     }
     let mut of_others = None;
     if let (Ok(sender), true) = (sender, errors.contains(&None)) {
@@ -100,7 +128,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             .with_partitions(partitions.collect())
     });
     let response = TxnOffsetCommitResponse::default().with_topics(responses.collect());
-    call.answer(&response)
+    call.answer(&WithTopicIds { base: response, ids })
 }
 
 fn code(error: &GroupError, version: i16) -> ResponseError {
@@ -112,12 +140,13 @@ fn code(error: &GroupError, version: i16) -> ResponseError {
         (_, ResponseError::CoordinatorLoadInProgress) if version < LOADING_FROM => {
             ResponseError::CoordinatorNotAvailable
         }
+        (GroupError::StaleMemberEpoch, _) if version < IDS_SINCE => ResponseError::IllegalGeneration,
         (_, code) => code,
     }
 }
 
 #[cfg(any(test, feature = "testing"))]
-pub(super) fn full_request(version: i16) -> TxnOffsetCommitRequest {
+pub(super) fn full_request(version: i16) -> WithTopicIds<TxnOffsetCommitRequest> {
     use kafka_protocol::messages::txn_offset_commit_request::{
         TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
     };
@@ -127,9 +156,10 @@ pub(super) fn full_request(version: i16) -> TxnOffsetCommitRequest {
     let topic = TxnOffsetCommitRequestTopic::default()
         .with_name(text("lines").into())
         .with_partitions(vec![partition, Default::default()]);
-    TxnOffsetCommitRequest::default()
+    let base = TxnOffsetCommitRequest::default()
         .with_transactional_id(text("tx").into())
         .with_group_id(text("group").into())
         .with_group_instance_id((version >= 3).then(|| text("instance")))
-        .with_topics(vec![topic; 2])
+        .with_topics(vec![topic; 2]);
+    WithTopicIds { base, ids: vec![uuid::Uuid::from_u128(7); 2] }
 }

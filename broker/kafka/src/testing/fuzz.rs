@@ -78,7 +78,8 @@ fn check_produce(request: &Request) {
     let Ok(theirs) = ProduceRequest::decode(&mut body, request.version) else { return };
     let theirs = theirs.topic_data.iter().map(|topic| {
         let partitions = topic.partition_data.iter().map(|data| (data.index, data.records.clone()));
-        request::ProduceTopic { name: (&**topic.name).into(), partitions: partitions.collect() }
+        let id = (request.version >= 13).then(|| manager_metadata::TopicId::new(topic.topic_id));
+        request::ProduceTopic { name: (&**topic.name).into(), id, partitions: partitions.collect() }
     });
     assert_eq!(ours.topics, theirs.collect::<Vec<_>>());
 }

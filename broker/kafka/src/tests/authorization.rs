@@ -96,6 +96,7 @@ const DENIED: &[(ApiKey, RangeInclusive<i16>, i16)] = &[
     (ApiKey::ConsumerGroupHeartbeat, 0..=1, GROUP),
     (ApiKey::ConsumerGroupDescribe, 0..=1, GROUP),
     (ApiKey::ListConfigResources, 0..=1, CLUSTER),
+    (ApiKey::DescribeTopicPartitions, 0..=0, TOPIC),
     (ApiKey::ShareGroupHeartbeat, 1..=1, GROUP),
     (ApiKey::ShareGroupDescribe, 1..=1, GROUP),
     (ApiKey::ShareFetch, 1..=2, GROUP),

@@ -86,7 +86,7 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    fn fixed<const N: usize>(&mut self, field: &'static str) -> Result<[u8; N], Malformed> {
+    pub(crate) fn fixed<const N: usize>(&mut self, field: &'static str) -> Result<[u8; N], Malformed> {
         let from = self.at;
         self.skip(N, field)?;
         let bytes = self.frame.get(from..self.at).and_then(|bytes| bytes.try_into().ok());

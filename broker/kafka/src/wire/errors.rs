@@ -80,6 +80,7 @@ responses! {
     AlterClientQuotasResponse: entries;
     DescribeClusterResponse: itself;
     DescribeProducersResponse: topics.partitions;
+    DescribeTopicPartitionsResponse: topics;
     AddOffsetsToTxnResponse: itself;
     EndTxnResponse: itself;
     AlterReplicaLogDirsResponse: results.partitions;

@@ -5,6 +5,10 @@
 //! elements do not fit into the rest of the request, and more than [`ELEMENTS_MAX`] elements in all. It allocates
 //! nothing. Like Kafka, it ignores bytes after the body.
 
+use std::ops::Range;
+
+use bytes::Bytes;
+
 use super::cursor::{Cursor, Layout, Malformed};
 use super::header::Request;
 use super::shape::{Field, Shape, struct_min, text_min};
@@ -22,9 +26,24 @@ const NAME_BYTES_MAX: usize = 64 << 20;
 /// See [`Malformed`].
 pub(super) fn check(request: &Request) -> Result<(usize, usize), Malformed> {
     let (version, layout) = (request.version, request.layout());
-    let mut walk = Walk { cursor: request.body(), version, layout, elements: 0, name_bytes: 0 };
+    let mut walk = Walk { cursor: request.body(), version, layout, elements: 0, name_bytes: 0, topics: None };
     walk.structure(request.api.fields)?;
     Ok((walk.elements, walk.cursor.position()))
+}
+
+/// Where a body in the flexible layout has its [`Shape::Topic`] fields.
+///
+/// # Errors
+/// See [`Malformed`].
+pub(super) fn topic_ranges(
+    body: &Bytes,
+    fields: &'static [Field],
+    version: i16,
+) -> Result<Vec<Range<usize>>, Malformed> {
+    let (cursor, layout) = (Cursor::new(body, 0), Layout::Flexible);
+    let mut walk = Walk { cursor, version, layout, elements: 0, name_bytes: 0, topics: Some(Vec::new()) };
+    walk.structure(fields)?;
+    Ok(walk.topics.unwrap_or_default())
 }
 
 struct Walk<'a> {
@@ -33,6 +52,8 @@ struct Walk<'a> {
     layout: Layout,
     elements: usize,
     name_bytes: usize,
+    /// Where the topics are, if the caller wants to know.
+    topics: Option<Vec<Range<usize>>>,
 }
 
 impl Walk<'_> {
@@ -41,8 +62,11 @@ impl Walk<'_> {
         for field in fields.iter().filter(|field| field.is_in(version)) {
             let before = self.cursor.position();
             self.field(field)?;
-            if matches!(field.shape, Shape::Text) {
+            if matches!(field.shape, Shape::Text | Shape::Topic(_)) {
                 names += self.cursor.position() - before;
+            }
+            if let (Shape::Topic(_), Some(topics)) = (&field.shape, &mut self.topics) {
+                topics.push(before..self.cursor.position());
             }
         }
         self.name_bytes = self.name_bytes.saturating_add(names.saturating_mul(self.elements - elements));
@@ -59,7 +83,8 @@ impl Walk<'_> {
         let name = field.name;
         match field.shape {
             Shape::Fixed(size) => self.cursor.skip(size, name),
-            Shape::Text => self.cursor.skip_text(self.layout, name),
+            Shape::Topic(ids_since) if self.version >= ids_since => self.cursor.skip(16, name),
+            Shape::Text | Shape::Topic(_) => self.cursor.skip_text(self.layout, name),
             Shape::Bytes => self.cursor.bytes(self.layout, name).map(drop),
             Shape::Numbers(size) => {
                 let count = self.array(size, name)?;
@@ -69,6 +94,10 @@ impl Walk<'_> {
                 let count = self.array(text_min(self.layout), name)?;
                 (0..count).try_for_each(|_| self.cursor.skip_text(self.layout, name))
             }
+            Shape::Optional(fields) => match self.cursor.fixed::<1>(name)? {
+                [1] => self.structure(fields),
+                _ => Ok(()),
+            },
             Shape::Structs(fields) => {
                 let count = self.array(struct_min(fields, self.version, self.layout), name)?;
                 (0..count).try_for_each(|_| self.structure(fields))

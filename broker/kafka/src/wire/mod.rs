@@ -6,7 +6,7 @@
 //! - `header` reads which `Api` a request is for, and in which version.
 //! - `guard` walks over the body and checks its counts; `shape` describes the body to it.
 //! - `codec` decodes the body, and later encodes the response. `errors` tells whether that reports an error.
-//! - `extended` adds the versions that the generated codecs lack.
+//! - `extended` and `topic_ids` add the versions that the generated codecs lack.
 //! - `reply` holds the encoded response until it is sent.
 //!
 //! `cursor` reads single numbers and strings for all of them.
@@ -22,6 +22,7 @@ mod guard;
 mod header;
 mod reply;
 mod shape;
+mod topic_ids;
 
 pub(crate) use api::Api;
 pub(crate) use codec::{CheckedBody, EncodeError, encode, encode_as, text};
@@ -33,3 +34,4 @@ pub(crate) use guard::ELEMENTS_MAX;
 pub(crate) use header::{HeaderError, Request, RequestMemory};
 pub(crate) use reply::{ClosedAfter, Reply, ReplyWriter};
 pub(crate) use shape::{Field, Shape};
+pub(crate) use topic_ids::{TopicIds, TopicIdsRequest, WithTopicIds};

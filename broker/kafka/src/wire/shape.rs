@@ -33,6 +33,10 @@ pub(crate) enum Shape {
     Texts,
     /// An array of structs, or null.
     Structs(&'static [Field]),
+    /// A struct, or null.
+    Optional(&'static [Field]),
+    /// The name of a topic or, from this version on, its id.
+    Topic(i16),
 }
 
 impl Field {
@@ -75,7 +79,9 @@ pub(super) fn struct_min(fields: &[Field], version: i16, layout: Layout) -> usiz
     let present = fields.iter().filter(|field| field.is_in(version));
     let sizes = present.map(|field| match field.shape {
         Shape::Fixed(size) => size,
-        Shape::Text => text_min(layout),
+        Shape::Topic(ids_since) if version >= ids_since => 16,
+        Shape::Text | Shape::Topic(_) => text_min(layout),
+        Shape::Optional(_) => 1,
         // Bytes have a length like an array.
         Shape::Bytes | Shape::Numbers(_) | Shape::Texts | Shape::Structs(_) => array,
     });

@@ -110,7 +110,9 @@ fn of_offsets(_: &mut Cluster, result: Result<(), GroupError>) -> Answer {
     match result {
         Ok(()) => Answer::Done,
         Err(GroupError::Transaction(error)) => error.into(),
-        Err(GroupError::UnknownMember | GroupError::IllegalGeneration) => Answer::NoMember,
+        Err(GroupError::UnknownMember | GroupError::IllegalGeneration | GroupError::StaleMemberEpoch) => {
+            Answer::NoMember
+        }
         Err(_) => Answer::Again,
     }
 }

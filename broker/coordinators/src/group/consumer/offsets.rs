@@ -70,8 +70,8 @@ impl Group {
         match request.generation.filter(|_| !member.is_away) {
             Some(epoch) if epoch == member.epoch => Ok(()),
             Some(epoch) if epoch < member.epoch && partitions.all(|it| has_since(epoch, it)) => Ok(()),
-            // Producers and classic consumers do not know the other error.
-            _ if is_transactional || member.classic.is_some() => Err(GroupError::IllegalGeneration),
+            // Classic consumers do not know the other error.
+            _ if member.classic.is_some() => Err(GroupError::IllegalGeneration),
             _ => Err(GroupError::StaleMemberEpoch),
         }
     }

@@ -35,7 +35,7 @@ use crate::wire::{Api, Request};
 /// listed version were above 0, librdkafka before 2.11 would not compress its batches (KAFKA-18659).
 pub(super) const API: Api = Api {
     key: ApiKey::Produce,
-    versions: 0..=12,
+    versions: 0..=13,
     needs: &[Need::topic(Operation::Write), Need::transactional_id(Operation::Write)],
     fields: &[],
 };
@@ -102,7 +102,7 @@ impl Finished {
         session: &Session,
     ) -> Response {
         let mut has_hints = false;
-        for ProduceTopic { name, partitions } in &mut self.response {
+        for ProduceTopic { name, partitions, .. } in &mut self.response {
             for (partition, outcome) in partitions {
                 if let (Err(refused), HINTS_FROM..) = (outcome, request.version) {
                     refused.leader = LeaderHint::find(backend, (&**name).into(), *partition, refused.code);
@@ -124,8 +124,13 @@ impl Finished {
 /// [`CallError::Malformed`]. An error of a single batch becomes a part of the response.
 pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
     let (context, request) = (call.context, &*call.request);
-    let ProduceRequest { transactional_id, acks, timeout_ms, topics } =
+    let ProduceRequest { transactional_id, acks, timeout_ms, mut topics } =
         ProduceRequest::parse(request).map_err(|why| CallError::malformed(request, why))?;
+    for topic in &mut topics {
+        if let Some(name) = topic.id.and_then(|id| context.backend.topic_name(id)) {
+            topic.name = name;
+        }
+    }
     let throttled =
         call.quota(QuotaKind::Produce).map_or(Duration::ZERO, |quota| quota.take(request.frame.len() as u64));
     let elements =
@@ -144,22 +149,32 @@ pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
     let is_alone = matches!(&topics[..], [topic] if topic.partitions.len() == 1);
     let mut positions = 0..;
     let mut started = Vec::with_capacity(topics.len());
-    for ProduceTopic { name, partitions } in topics {
+    for ProduceTopic { name, id, partitions } in topics {
+        // Each batch looks again, because the topic may be replaced by one of the same name while earlier ones wait.
+        let unknown_id = || {
+            id.filter(|id| context.backend.topic_id(&name).is_none_or(|(current, _)| current != *id))?;
+            Some(Refused::new(ResponseError::UnknownTopicId, &PartitionError::AbsentId))
+        };
         let denied = || authorizer.topic(Operation::Write, &name).err();
-        let refused =
-            refused.clone().or_else(|| denied().map(|it| Refused::new(error_code::of_denied(it), &it)));
+        let refused = refused
+            .clone()
+            .or_else(unknown_id)
+            .or_else(|| denied().map(|it| Refused::new(error_code::of_denied(it), &it)));
         let mut outcomes = Vec::with_capacity(partitions.len());
         for ((index, records), position) in partitions.into_iter().zip(&mut positions) {
             let outcome = match refused.clone().or_else(|| outside.remove(&position)) {
                 Some(refused) => Err(refused),
                 None => match check(context, version, &name, detached(records, frame_bytes)).await {
-                    Ok(batch) => append(context, &name, index, batch, deadline, is_alone).await,
+                    Ok(batch) => match unknown_id() {
+                        Some(refused) => Err(refused),
+                        None => append(context, &name, index, batch, deadline, is_alone).await,
+                    },
                     Err(error) => Err(invalid(&*context.backend, &name, index, error)),
                 },
             };
             outcomes.push((index, outcome));
         }
-        started.push(ProduceTopic { name, partitions: outcomes });
+        started.push(ProduceTopic { name, id, partitions: outcomes });
     }
     Ok(Started { acks, topics: started, throttled, elements })
 }
@@ -167,7 +182,7 @@ pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
 /// Waits until every batch is committed or refused.
 pub(crate) async fn finish(started: Started, traffic: &Traffic) -> Finished {
     let mut response = Vec::with_capacity(started.topics.len());
-    for ProduceTopic { name, partitions } in started.topics {
+    for ProduceTopic { name, id, partitions } in started.topics {
         let mut committed = Volume::default();
         let mut outcomes = Vec::with_capacity(partitions.len());
         for (index, started) in partitions {
@@ -184,7 +199,7 @@ pub(crate) async fn finish(started: Started, traffic: &Traffic) -> Finished {
             outcomes.push((index, outcome));
         }
         traffic.add(&name, Direction::Produced, committed);
-        response.push(ProduceTopic { name, partitions: outcomes });
+        response.push(ProduceTopic { name, id, partitions: outcomes });
     }
     let Started { acks, throttled, elements, .. } = started;
     Finished { acks, response, throttled, elements }

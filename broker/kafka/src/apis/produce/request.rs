@@ -1,12 +1,14 @@
 //! Decodes a Produce request without copying its record batches.
 //!
-//! It reads versions 0 to 12. The first three are then refused, but the response must name their partitions. The decoded
+//! It reads versions 0 to 13. The first three are then refused, but the response must name their partitions. The decoded
 //! request takes no more memory than the frame, and only the batches keep the frame in memory.
 
 use std::sync::Arc;
 
 use broker_core::record::HEADER_BYTES;
 use bytes::Bytes;
+use manager_metadata::TopicId;
+use uuid::Uuid;
 
 use crate::wire::{Cursor, ELEMENTS_MAX, Layout, Malformed, Request};
 
@@ -44,12 +46,16 @@ pub(crate) struct ProduceRequest {
 /// A topic of a request or a response, with a value for each partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ProduceTopic<T> {
-    /// Name of the topic.
+    /// Name of the topic. With an id, it is empty until the topic is found.
     pub(crate) name: Arc<str>,
+    /// Its id, from version 13 on.
+    pub(crate) id: Option<TopicId>,
     /// Partition numbers and their values, in the order of the request.
     pub(crate) partitions: Vec<(i32, T)>,
 }
 
+/// The first version with the ids of topics instead of their names (KIP-516).
+const IDS_FROM: i16 = 13;
 /// The smallest size of a topic: the length of its name, and the number of its partitions.
 const TOPIC_MIN: usize = 2;
 /// This many topics and partitions are always accepted.
@@ -66,7 +72,8 @@ impl ProduceRequest {
         let layout = request.layout();
         // Limits the memory for partitions without a batch, which no client sends.
         let most = FEW.saturating_add(request.frame.len() / HEADER_BYTES * 2).min(ELEMENTS_MAX);
-        let mut walk = Walk { cursor: request.body(), layout, elements: 0, most };
+        let mut walk =
+            Walk { cursor: request.body(), layout, has_ids: request.version >= IDS_FROM, elements: 0, most };
         let transactional_id = match request.version {
             3.. => walk.cursor.text(layout, "transactional id")?.map(Into::into),
             _ => None,
@@ -82,6 +89,7 @@ impl ProduceRequest {
 struct Walk<'a> {
     cursor: Cursor<'a>,
     layout: Layout,
+    has_ids: bool,
     elements: usize,
     /// The largest number of elements.
     most: usize,
@@ -107,10 +115,13 @@ impl Walk<'_> {
     }
 
     fn topic(&mut self) -> Result<ProduceTopic<Option<Bytes>>, Malformed> {
-        let name = self.cursor.text(self.layout, "topic name")?.unwrap_or_default().into();
+        let (name, id) = match self.has_ids {
+            true => (Arc::default(), Some(TopicId::new(Uuid::from_bytes(self.cursor.fixed("topic id")?)))),
+            false => (self.cursor.text(self.layout, "topic name")?.unwrap_or_default().into(), None),
+        };
         let partitions = self.array(PARTITION_MIN, "partitions", Self::partition)?;
         self.cursor.skip_tags(self.layout)?;
-        Ok(ProduceTopic { name, partitions })
+        Ok(ProduceTopic { name, id, partitions })
     }
 
     fn partition(&mut self) -> Result<(i32, Option<Bytes>), Malformed> {
@@ -227,7 +238,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_bytes_cause_a_panic(
-            version in 0..=10i16,
+            version in 0..=13i16,
             body in proptest::collection::vec(any::<u8>(), 0..200),
         ) {
             let _ = ProduceRequest::parse(&request(version, &body));
@@ -235,7 +246,7 @@ mod tests {
 
         #[test]
         fn no_change_of_a_good_request_causes_a_panic(
-            version in 3..=10i16,
+            version in 3..=13i16,
             at in any::<proptest::sample::Index>(),
             byte in any::<u8>(),
         ) {

@@ -57,7 +57,10 @@ pub(crate) fn write(
     let mut out = ReplyWriter::new(request.correlation_id, layout, layout);
     out.count(Some(response.len()));
     for topic in response {
-        out.text(Some(&topic.name));
+        match topic.id {
+            Some(id) => out.uuid(id.as_uuid()),
+            None => out.text(Some(&topic.name)),
+        }
         out.count(Some(topic.partitions.len()));
         for (index, outcome) in &topic.partitions {
             write_partition(&mut out, version, *index, outcome);
@@ -127,7 +130,11 @@ mod tests {
         let epoch = LeaderEpoch::from_wire(5).expect("not negative");
         let leader = (version >= 10).then_some(LeaderHint { leader: NodeId::new(2), epoch });
         let refused = Refused { leader, ..Refused::new(ResponseError::NotLeaderOrFollower, &"not here") };
-        vec![ProduceTopic { name: "t".into(), partitions: vec![(0, Ok(acknowledged)), (5, Err(refused))] }]
+        vec![ProduceTopic {
+            name: "t".into(),
+            id: None,
+            partitions: vec![(0, Ok(acknowledged)), (5, Err(refused))],
+        }]
     }
 
     #[test]

@@ -42,7 +42,8 @@ pub(super) async fn begin(
         if of != identity {
             return Err(refused(TransactionError::UnknownProducer));
         }
-        if call.authorizer().may(Operation::Write, Resource::Topic(partition.0)) {
+        // An unknown topic id has no name.
+        if !partition.0.is_empty() && call.authorizer().may(Operation::Write, Resource::Topic(partition.0)) {
             positions.push(position);
             partitions.push(partition);
         }

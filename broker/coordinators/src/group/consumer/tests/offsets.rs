@@ -80,7 +80,7 @@ fn a_commit_counts_from_the_epoch_in_which_the_member_got_the_partition() {
     ] {
         let expected = |error| if is_accepted { Ok(()) } else { Err(error) };
         assert_eq!(cluster.commit(request.clone()), expected(GroupError::StaleMemberEpoch), "{request:?}");
-        assert_eq!(cluster.commit_in_transaction(request), expected(GroupError::IllegalGeneration));
+        assert_eq!(cluster.commit_in_transaction(request), expected(GroupError::StaleMemberEpoch));
     }
 }
 
