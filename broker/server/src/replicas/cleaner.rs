@@ -34,7 +34,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// How often and how long to offer a step to full disks. The steps before it may be about to free them.
 const FULL_ATTEMPTS: u32 = 50;
 const FULL_PAUSE: Duration = Duration::from_millis(100);
-/// How often a pass gives back the disk space that it no longer needs.
+/// How often a pass says how much disk space it needs.
 const ASIDE_INTERVAL: Duration = Duration::from_millis(100);
 const READ_BYTES: usize = 1 << 20;
 /// Reading so many bytes counts as copying one, because it needs no other replica and no sync.
@@ -206,17 +206,17 @@ impl Cleaner {
         let secret = uuid::Uuid::new_v4().into_bytes();
         let mut pass = Box::new(Pass::new(job, reader.state(), self.tuning, free, secret));
         let mut throttle = Throttle { counted: Work::default(), free_at: Instant::now() };
-        let (mut aside, mut aside_at, mut is_crowding) = (0, Instant::now(), false);
+        let (mut aside_at, mut is_crowding) = (Instant::now(), false);
         loop {
             let shared = reader.clone();
             let advance = move || (pass.advance(shared.state(), now_ms()), pass);
             // The thread fails only if the runtime stops.
             let Ok((action, advanced)) = tokio::task::spawn_blocking(advance).await else { break };
             pass = advanced;
-            let needed = pass.space_needed(reader.state());
-            if needed > aside || aside > 0 && aside_at.elapsed() >= ASIDE_INTERVAL {
+            if Instant::now() >= aside_at || matches!(action, Ok(Action::Submit(_))) {
+                let needed = pass.space_needed(reader.state(), self.free_bytes().await);
                 is_crowding = self.set_aside(*group, needed).await;
-                (aside, aside_at) = (needed, Instant::now());
+                aside_at = Instant::now() + ASIDE_INTERVAL;
             }
             self.account(&mut throttle, pass.work(), is_crowding).await;
             let current = self.compacted(&self.client.view().current(), *group);

@@ -180,8 +180,8 @@ impl Pass {
     }
 
     /// The free disk space that producers must leave now, in bytes. If they took it, this pass or the next one could never free
-    /// any. Nothing is kept for a copy that cannot fit.
-    pub fn space_needed(&self, state: &PartitionState) -> u64 {
+    /// any. Nothing is kept for a copy that cannot fit. `free_now` is what the pass may use of the disk at present.
+    pub fn space_needed(&self, state: &PartitionState, free_now: u64) -> u64 {
         let (free, needed, copy) = (self.free_bytes, self.needed_bytes, self.copy_bytes);
         if !matches!(self.stage, Stage::Copying(_)) {
             // The plan may find that fewer clean records survive.
@@ -194,9 +194,12 @@ impl Pass {
         let left = |bytes: u64| bytes.saturating_sub(self.work.written);
         let for_this = left(needed).max(needed.min(self.job.bytes / LAG_PARTS)).min(left(copy));
         let for_next = copy + copy / 8;
-        let spare = free.saturating_add(self.job.bytes).checked_sub(copy + for_next);
+        // So many bytes may arrive during this pass, and still leave room for the next one.
+        let Some(spare) = free.saturating_add(self.job.bytes).checked_sub(copy + for_next) else {
+            return for_this;
+        };
         let arrived = state.bytes_from(self.span.limit).saturating_sub(self.later_bytes);
-        if spare.is_some_and(|spare| arrived >= spare) { for_next } else { for_this }
+        for_this.max(for_next.min(free_now.saturating_sub(spare.saturating_sub(arrived))))
     }
 
     /// Takes the result of [`Action::Read`].

@@ -59,7 +59,7 @@ fn update_a_large_table(burst: usize, updates: impl Iterator<Item = usize>) {
             continue;
         };
         let ending = loop {
-            let aside = pass.space_needed(&replica.state);
+            let aside = pass.space_needed(&replica.state, DISK - log_bytes(&replica));
             produce(&mut replica, burst, aside);
             match replica.next_step(&mut pass) {
                 Ok(step) => drop(replica.propose(step)),
