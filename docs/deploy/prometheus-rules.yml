@@ -152,6 +152,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory. Raise its limit, or add a broker."
 
+      - alert: FlotillaWorkOverdue
+        expr: flotilla_overdue > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has overdue {{ $labels.work }}. `flotilla cluster status` names the broker that they wait for."
+
       - alert: FlotillaPoolRefuses
         expr: increase(flotilla_queue_refusals_total{queue=~"kafka_share_sessions|kafka_requests"}[5m]) > 0
         for: 5m

@@ -15,7 +15,6 @@ use crate::output;
 #[allow(missing_docs, reason = "the help lists the names alone")]
 pub enum LogLevel {
     Error,
-    #[value(alias = "warning")]
     Warn,
     Info,
     Debug,

@@ -7,7 +7,9 @@ from typing import Any
 from cluster import Cluster
 from stage import binary
 from transactions.raw import Producer, unkeyed
+from until import until
 
+from .. import metrics
 from ..observer import WITHIN, Observer
 from ..routes import Server
 
@@ -22,7 +24,7 @@ def play(observer: Observer, cluster: Cluster) -> None:
     request = partial(observer.request, Server("broker", cluster.queue_port[1]))
     _topics(broker)
     _groups(broker, request, cluster)
-    _transactions(broker, request, cluster)
+    _transactions(broker, request, observer, cluster)
     _security(broker, cluster)
     broker("produce", "lines", "text")
     broker("consume", "lines", "--from-beginning", "--count", 2, filled=".all_headers[]")
@@ -59,9 +61,17 @@ def _groups(broker: Broker, request: Request, cluster: Cluster) -> None:
     broker("group describe", "absent", case="unknown", status=1)
 
 
-def _transactions(broker: Broker, request: Request, cluster: Cluster) -> None:
+def _transactions(broker: Broker, request: Request, observer: Observer, cluster: Cluster) -> None:
     broker("topic create", "transfers", "--partitions", 1)
     Producer(cluster, "teller", "transfers").write(unkeyed("open"))
+    leader = Server("broker", cluster.queue_port[cluster.wait_led("transfers", 1)[0]])
+
+    def reports_held_records() -> bool:
+        scraped = observer.request(leader, "GET /metrics")
+        metrics.collect(observer.metrics, "broker", scraped)
+        return "flotilla_topic_held_back_records{" in scraped
+
+    until("the leader reports the records behind the transaction", reports_held_records, WITHIN, every=0.2)
     broker("transaction list", filled=".[]")
     request("GET /transactions", filled=".transactions[].topics.")
     broker("transaction describe", "teller", filled=".partitions[]")

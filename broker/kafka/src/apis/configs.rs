@@ -140,6 +140,7 @@ impl Alteration<'_> {
         for change in changes.iter().filter(|_| self.kind == GROUP) {
             if let ConfigOperation::Set(value) = &change.operation
                 && let Some(topic) = group_table::dead_letter_topic(&change.name, value)
+                && backend.group_settings(self.name).get(&group_table::DEAD_LETTER_TOPIC) != Some(topic)
             {
                 authorizer.topic(Operation::Write, topic)?;
             }

@@ -159,8 +159,27 @@ fn session(user: Option<UserName>) -> Session {
 
 /// The response to a request, as text.
 async fn response(broker: &Arc<FakeBroker>, session: &Session, sample: &Sample, version: i16) -> String {
+    response_to(broker, session, sample, version, &sample.body(version)).await
+}
+
+/// A sample's body with the id of the topic `lines` in place of the unknown id 7.
+fn about_lines(broker: &FakeBroker, body: &[u8]) -> Vec<u8> {
+    let (mut body, id) = (body.to_vec(), broker.topic("lines").expect("it is there").id);
+    while let Some(at) = body.windows(16).position(|bytes| bytes == 7u128.to_be_bytes()) {
+        body[at..at + 16].copy_from_slice(id.as_uuid().as_bytes());
+    }
+    body
+}
+
+async fn response_to(
+    broker: &Arc<FakeBroker>,
+    session: &Session,
+    sample: &Sample,
+    version: i16,
+    body: &[u8],
+) -> String {
     let context = ServerContext::new(broker.clone(), SERVED, Limits::default());
-    let mut request = sample.request(version, &sample.body(version));
+    let mut request = sample.request(version, body);
     let call = Call::new(&context, session, &mut request);
     let answer = match call.request.api.key {
         ApiKey::Produce => {
@@ -214,7 +233,10 @@ async fn with_the_rights_that_an_api_names_a_user_gets_the_same_response_as_with
                     restrict(&broker, &needs).await;
                 }
                 let response = response(&broker, &session(Some(ann())), &sample, version).await;
-                responses.push(response.replace(&id, "ID"));
+                // DescribeTopicPartitions always says what the user may do: everything, or only describe.
+                let operations =
+                    format!("topic_authorized_operations: {}", if is_limited { 256 } else { 3576 });
+                responses.push(response.replace(&id, "ID").replace(&operations, "OPERATIONS"));
             }
             assert_eq!(responses[0], responses[1], "{:?} {version}", sample.api.key);
         }
@@ -294,7 +316,8 @@ async fn a_group_does_not_open_its_topics() {
     for key in [ApiKey::OffsetCommit, ApiKey::OffsetFetch, ApiKey::OffsetDelete] {
         let sample = requests.iter().find(|sample| sample.api.key == key).expect("a request");
         for version in sample.api.versions.clone() {
-            let found = response(&broker, &session(Some(ann())), sample, version).await;
+            let body = about_lines(&broker, &sample.body(version));
+            let found = response_to(&broker, &session(Some(ann())), sample, version, &body).await;
             assert!(has_code(&found, TOPIC) && !has_code(&found, GROUP), "{key:?} {version}: {found}");
         }
     }

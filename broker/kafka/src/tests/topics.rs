@@ -422,7 +422,7 @@ async fn api_versions_lists_all_apis_in_every_served_version() {
         let response = client.call(version, &ApiVersionsRequest::default()).await;
         assert_eq!((response.error_code, response.api_keys.len()), (0, crate::apis::SERVED.len()));
         let produce = &response.api_keys[0];
-        assert_eq!((produce.api_key, produce.min_version, produce.max_version), (0, 0, 12));
+        assert_eq!((produce.api_key, produce.min_version, produce.max_version), (0, 0, 13));
     }
 }
 

@@ -9,7 +9,7 @@ use axum::response::Response;
 use broker_core::service::group::GroupType;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use manager_metadata::access::{Operation, Resource};
-use manager_metadata::configs::group_table::dead_letter_topic;
+use manager_metadata::configs::group_table::{DEAD_LETTER_TOPIC, dead_letter_topic};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -68,7 +68,9 @@ impl Gateway {
     ) -> Result<(), HttpError> {
         let targets =
             changes.iter().filter_map(|(config, value)| dead_letter_topic(config, value.as_deref()?));
-        for topic in targets {
+        // Workers repeat their registration at each start, which grants nothing.
+        let known = self.backend.group_settings(name);
+        for topic in targets.filter(|topic| known.get(&DEAD_LETTER_TOPIC) != Some(topic)) {
             self.check(principal, Operation::Write, Resource::Topic(topic))?;
         }
         let (me, request) = (self.backend.broker_settings().id, configs::alter_request(name, changes));
