@@ -84,7 +84,7 @@ def _full_disks(cluster: Cluster, report: Report) -> None:
 
 
 def _no_room(cluster: Cluster, report: Report) -> None:
-    with _topic(cluster, "stuck", 1, {}):
+    with _topic(cluster, "stuck", 1, {"segment.bytes": MIB}):
         _write(cluster, "stuck", 5, lambda number: number % 100)
         with _filled(map(cluster.data, cluster.brokers)):
             cluster.broker("topic", "alter", "stuck", "--config", "cleanup.policy=compact")
