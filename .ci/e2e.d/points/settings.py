@@ -61,7 +61,7 @@ def from_files(cluster, report):
     retention = cluster.described(2, "topic", "orders")["retention.ms"]
     found = partitions, retention.value, ConfigSource(retention.source)
     expected = 4, str(2 * HOUR_MS), ConfigSource.STATIC_BROKER_CONFIG
-    report.check("a topic that is created on first use has the defaults of file and variables", found == expected, found)
+    report.check("a topic that is created on first use has the defaults of the brokers", found == expected, found)
     warned = "FLOTILLA_NUM_IO_THREADS is no setting" in cluster.processes[1].log_since(0)
     report.check("an unknown variable gets a warning", warned)
 
@@ -73,7 +73,8 @@ def at_run_time(cluster, report):
     admin.incremental_alter_configs([resource])[resource].result(WITHIN)
     cluster.wait_config("message.max.bytes", 2000)
     refused = [cluster.run("produce", "orders", "x" * 3000, "-p", number, check=False) for number in range(4)]
-    report.check("what is set for one broker counts on all", all(it.returncode == 1 for it in refused), refused[0].stderr)
+    codes = [it.returncode for it in refused]
+    report.check("what is set for one broker counts on all", codes == [1] * 4, refused[0].stderr)
     cluster.run("cluster", "config", "reset", "message.max.bytes")
     cluster.wait_config("message.max.bytes", 1048588)
     report.check("a reset brings the default back", cluster.run("produce", "orders", "x" * 3000).returncode == 0)
@@ -134,7 +135,8 @@ def log_level(cluster, report):
 def behind_nat(stage, report):
     """Nothing listens at `host`, as in a container that publishes only its Kafka port."""
     nodes = Nodes(stage)
-    argv = [binary("flotilla"), "serve", "--data", stage.dir / "nat", "--host", nodes.hosts[1], "--bind", nodes.hosts[2]]
+    argv = [binary("flotilla"), "serve", "--data", stage.dir / "nat"]
+    argv += ["--host", nodes.hosts[1], "--bind", nodes.hosts[2]]
     process = stage.process("behind-nat", argv).start()
     until("the node is ready", lambda: "Flotilla is ready" in process.log_since(0), WITHIN)
     admin = AdminClient({"bootstrap.servers": nodes.hosts[2], "log_level": 0})

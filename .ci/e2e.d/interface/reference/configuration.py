@@ -32,8 +32,8 @@ and flags, and prints each effective value with its source. [Deploy](../operate/
 The file and the variables also take [cluster configs](cluster-configs.md), under Kafka's names: `log.retention.ms` and
 `FLOTILLA_LOG_RETENTION_MS`. An unknown variable gets a warning, and quotes around its value are dropped.
 
-SIGHUP reads the file again. It applies the cluster configs, `log-level` and `cleaner-rate`, and logs which other changed
-settings need a restart. If the file has an error, the node logs it and changes nothing.
+SIGHUP reads the file again. It applies the cluster configs, `log-level` and `cleaner-rate`, and logs which other
+changed settings need a restart. If the file has an error, the node logs it and changes nothing.
 
 ## Settings"""
 VALUES = """\

@@ -63,8 +63,13 @@ paths:
           content:
             application/json:
               schema:
-                allOf: [{$ref: '#/components/schemas/Topic'}]
-                properties: {understood: {$ref: '#/components/schemas/Understood'}}
+                type: object
+                required: [name, partitions, replicas]
+                properties:
+                  name: {type: string}
+                  partitions: {type: integer}
+                  replicas: {type: integer}
+                  understood: {$ref: '#/components/schemas/Understood'}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
