@@ -126,7 +126,8 @@ pub struct Pass {
     /// The estimated size of the whole copy, and of the part that the disk must hold beside all old records.
     copy_bytes: u64,
     needed_bytes: u64,
-    /// The size of the batches behind the limit when the pass was prepared.
+    /// The size of the batches before and behind its offsets when the pass was prepared.
+    earlier_bytes: u64,
     later_bytes: u64,
     stage: Stage,
     /// All transactions with records before the limit have ended, so this does not change.
@@ -164,6 +165,7 @@ impl Pass {
             tuning,
             free_bytes,
             copy_bytes: 0,
+            earlier_bytes: state.bytes_from(Offset::ZERO).saturating_sub(state.bytes_from(from)),
             later_bytes: state.bytes_from(limit),
             needed_bytes: if stepped_at > dirty_from { clean_bytes } else { 0 },
             stage,
@@ -193,7 +195,9 @@ impl Pass {
         }
         let left = |bytes: u64| bytes.saturating_sub(self.work.written);
         let for_this = left(needed).max(needed.min(self.job.bytes / LAG_PARTS)).min(left(copy));
-        let for_next = copy + copy / 8;
+        // An earlier leader may have copied a part of the table.
+        let table = copy + self.earlier_bytes;
+        let for_next = table + table / 8;
         // So many bytes may arrive during this pass, and still leave room for the next one.
         let Some(spare) = free.saturating_add(self.job.bytes).checked_sub(copy + for_next) else {
             return for_this;

@@ -3,6 +3,7 @@
 use manager_metadata::TopicSettings;
 
 use super::*;
+use crate::partition::Seal;
 
 /// A replica with the default policy, whose batches have about 1,000 bytes.
 fn replica() -> Replica {
@@ -47,6 +48,8 @@ fn update_a_large_table(burst: usize, updates: impl Iterator<Item = usize>) {
         for _ in 0..records {
             if log_bytes(replica) + aside + RESERVE < DISK {
                 write_keys(replica, keys.by_ref().take(1));
+                // The log drops whole blocks, and one of 64 KiB would be a fifth of this disk.
+                replica.commit(Body::Command(Seal { time_ms: replica.now }.to_bytes()));
             }
         }
     };
