@@ -34,7 +34,7 @@ impl Usage {
     /// What the status says once the limit is reached. The text continues "broker 1 " or "the cluster ".
     pub fn problem(&self) -> Option<String> {
         let Self { what, remedy, used, max, .. } = self;
-        (used >= max).then(|| format!("has reached its limit of {max} {what}, and refuses more: {remedy}"))
+        (used >= max).then(|| format!("has reached its limit of {max} {what}: {remedy}"))
     }
 }
 
@@ -80,7 +80,7 @@ mod tests {
         };
         assert_eq!(said(7), (None, None));
         assert_eq!(said(8), (Some("has 8 of at most 10 seats: raise max.seats".to_owned()), None));
-        let problem = "has reached its limit of 10 seats, and refuses more: raise max.seats";
+        let problem = "has reached its limit of 10 seats: raise max.seats";
         assert_eq!(said(10), (None, Some(problem.to_owned())));
     }
 }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_core::service::{Backend, PartitionInfo, TopicInfo};
 use kafka_protocol::ResponseError;
@@ -38,6 +39,8 @@ const TOPIC: &[Field] = &[Field::new("topic", Shape::Text), Field::new("partitio
 const PREFERRED: i8 = 0;
 /// Kafka's number for an unclean election.
 const UNCLEAN: i8 = 1;
+/// How long to wait for changes that other brokers have just confirmed.
+const CATCH_UP: Duration = Duration::from_secs(2);
 
 /// Who leads a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +75,8 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     }
     let is_preferred = request.election_type == PREFERRED;
     let backend = call.backend();
+    // The client may just have changed the order of the replicas through another broker.
+    let _ = backend.catch_up(CATCH_UP.min(client_timeout(request.timeout_ms) / 20)).await;
     let asked: Vec<(Arc<str>, i32)> = match &request.topic_partitions {
         None => {
             let topics = backend.topics().into_values();

@@ -19,7 +19,7 @@ use crate::replicas::balance::{hand_over_now, is_draining};
 pub(super) const HAND_OVER: u8 = 80;
 /// So many groups fit into a call. The next one has the rest.
 const GROUPS_PER_CALL: usize = 10_000;
-/// How long a leader, or the managers, may take to answer.
+/// How long a leader may take to answer.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// How long to wait before the next look at who leads.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -31,8 +31,6 @@ pub(super) async fn wait_for_preferred_leaders(
     timeout: Duration,
 ) {
     let electing = async {
-        // The client may just have changed the order of the replicas through another broker.
-        let _ = client.with_timeout(ANSWER_TIME).read_current().await;
         loop {
             let misled = misled(client, partitions);
             if misled.is_empty() {
