@@ -71,7 +71,7 @@ def between_brokers(report: Report, cluster: Switchboard) -> None:
 
 def coordinator_without_managers(report: Report, cluster: Switchboard) -> None:
     producer = raw.Producer(cluster, _name(cluster, "new"), "new")
-    _cut(cluster, *product([COORDINATOR], MANAGERS))
+    _cut_from_managers(cluster, COORDINATOR)
     for topic in ("new", "deleted"):
         _create(cluster, topic, [LEADER, THIRD])
     producer.write(raw.unkeyed("committed"))
@@ -92,8 +92,7 @@ def leader_without_managers(report: Report, cluster: Switchboard) -> None:
     jobs, failed = _queue(cluster, "stale", LEADER), _queue(cluster, "letters", THIRD, **TAKES_LETTERS)
     assert jobs.register(max_deliveries=2)[0] == 201
     producer = raw.Producer(cluster, _name(cluster, jobs.topic), jobs.topic)
-    # It stays connected to the manager of its own node.
-    _cut(cluster, *product([LEADER, 101], [102, 103]), (101, THIRD), (101, COORDINATOR))
+    _cut_from_managers(cluster, LEADER)
     configs = {"share.delivery.count.limit": 3, "share.isolation.level": "read_committed"}
     configs |= {"errors.deadletterqueue.topic.name": failed.topic, "errors.deadletterqueue.copy.record.enable": True}
     assert jobs.send("PATCH", f"/groups/{jobs.consumer}", configs=configs)[0] == 200
@@ -146,6 +145,13 @@ def _create(cluster: Switchboard, topic: str, brokers: list[int], *enabled: str)
     wanted["Configs"] = [{"Name": name, "Value": "true"} for name in enabled]
     wanted["Assignments"] = [{"PartitionIndex": 0, "BrokerIds": brokers}]
     raw.checked(compacted.call(cluster, LEADER, "CreateTopics", 5, Topics=[wanted], timeoutMs=30_000)["Topics"][0])
+
+
+def _cut_from_managers(cluster: Switchboard, broker: int) -> None:
+    """A broker always reaches the manager of its own process, so that one is cut off too."""
+    own = 100 + broker
+    others = [manager for manager in MANAGERS if manager != own]
+    _cut(cluster, *product([broker, own], others), *((own, other) for other in cluster.brokers if other != broker))
 
 
 def _cut(cluster: Switchboard, *links: tuple[int, int]) -> None:
