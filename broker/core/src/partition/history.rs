@@ -7,7 +7,7 @@
 //!
 //! The history is local and in memory. Without it, a producer is accepted a few attempts later: see `early`.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::producers::{ProducerId, SharedProducers};
@@ -34,6 +34,8 @@ struct Inner {
     /// Each with the value of `opened` when it was added.
     partitions: HashMap<String, Vec<(u64, Arc<SharedProducers>)>>,
     opened: u64,
+    /// When each removed partition was first seen as such, in milliseconds, by that value.
+    removed_at: BTreeMap<u64, i64>,
     fullest: usize,
 }
 
@@ -61,8 +63,10 @@ impl ProducerHistory {
         self.lock().fullest
     }
 
-    /// Forgets removed partitions without producers, and what is beyond the limits.
-    pub fn prune(&self) {
+    /// Forgets removed partitions without producers, those that were removed `expiration_ms` ago, and what is beyond the
+    /// limits.
+    pub fn prune(&self, now_ms: i64, expiration_ms: i64) {
+        self.expire(now_ms, expiration_ms);
         self.prune_to(REMOVED_PRODUCERS_MAX);
         self.trim_forgotten(FORGOTTEN_PRODUCERS_MAX);
         let inner = &mut *self.lock();
@@ -82,6 +86,21 @@ impl ProducerHistory {
                 shared.lock().forgotten.keep_newest(share);
             }
             limit -= count.min(share);
+        }
+    }
+
+    fn expire(&self, now_ms: i64, expiration_ms: i64) {
+        let Inner { partitions, removed_at, .. } = &mut *self.lock();
+        let known = std::mem::take(removed_at);
+        for all in partitions.values_mut() {
+            all.retain(|(opened, shared)| {
+                if !is_removed(shared) {
+                    return true;
+                }
+                let since = known.get(opened).copied().unwrap_or(now_ms);
+                removed_at.insert(*opened, since);
+                now_ms.saturating_sub(since) < expiration_ms
+            });
         }
     }
 
@@ -140,6 +159,18 @@ mod tests {
         assert_eq!((found(0, 7), found(1, 7), found(0, 8)), (vec![1, 2, 3, 4], vec![], vec![]));
         history.prune_to(2);
         assert_eq!(found(0, 7), [1, 3, 4]);
+    }
+
+    #[test]
+    fn the_producers_of_a_removed_partition_expire() {
+        let history = ProducerHistory::default();
+        let _open = written(&history, 1);
+        drop(written(&history, 2));
+        let left = [100, 109, 110].map(|now_ms| {
+            history.prune(now_ms, 10);
+            history.find("lines", 0, 7).len()
+        });
+        assert_eq!(left, [2, 2, 1]);
     }
 
     #[test]

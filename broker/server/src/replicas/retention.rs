@@ -59,7 +59,7 @@ pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
         if is_short || Instant::now() >= next_round {
             next_round = Instant::now() + INTERVAL - TICK / 2;
             replicas.retain(|group, _| registry.contains(*group));
-            registry.producers.prune();
+            registry.producers.prune(now_ms(), ProducerPolicy::of(&client.view().current()).expiration_ms);
             submit(client.handle(), expire(&client, &registry, &mut replicas).await).await;
         }
     }
