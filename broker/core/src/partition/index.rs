@@ -152,6 +152,8 @@ impl BatchIndex {
             let latest = marks.iter().map(|mark| mark.latest).reduce(Latest::or).unwrap_or(page.latest);
             *page = Arc::new(Page { marks, latest });
         }
+        let first = self.first();
+        self.recent.drain(..self.recent.partition_point(|at| Some(at.place) < first));
     }
 
     /// Forgets all batches.
@@ -286,6 +288,20 @@ mod tests {
         let mut stored = index.store();
         stored.recent.swap(0, 1);
         assert!(!stored.is_sound());
+    }
+
+    #[test]
+    fn a_snapshot_has_no_position_of_a_deleted_block() {
+        let mut index = BatchIndex::default();
+        for at in 0..100 {
+            let place = BatchPosition { base_offset: Offset::new(at), index: LogIndex::new(at as u64 + 1) };
+            index.note(place, 100, 0, at % 10 == 0);
+        }
+        index.start_at(Offset::new(95));
+        let stored = index.store();
+        assert!(stored.is_sound());
+        assert_eq!((stored.marks.len(), stored.recent.len()), (1, 10));
+        assert_eq!(index.bytes_from(Offset::new(95)), 500);
     }
 
     proptest! {
