@@ -51,6 +51,7 @@ mod stream;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use raft_core::{Configuration, GroupId, LogIndex, NodeId, ReplicaId};
 use raft_wal::{GroupState, Wal};
@@ -148,6 +149,10 @@ pub async fn start_log_machine(
     NodeBuilder::new(config).disk(disk).start_log_machine(root).await
 }
 
+/// How long a thread for blocking work stays idle before it ends. Idle threads take turns, so with tokio's ten seconds a
+/// trickle of work keeps all threads of the busiest moment, each with its share of the heap.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(500);
+
 /// Starts the thread of a node. Returns its handle, and for a typed root group the last entry that its log has.
 async fn spawn(
     builder: NodeBuilder,
@@ -159,7 +164,8 @@ async fn spawn(
         let ended = CancellationToken::new();
         // If the driver panics, this is dropped after the runtime, whose tasks hold the port.
         let _on_panic = ended.clone().drop_guard();
-        let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = match runtime.enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).build() {
             Ok(runtime) => runtime,
             Err(error) => return drop(started.send(Err(StartError::Thread(error)))),
         };

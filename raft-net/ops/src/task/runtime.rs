@@ -8,6 +8,7 @@ use std::io;
 use std::panic::{self, PanicHookInfo};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
@@ -18,6 +19,8 @@ pub const PANIC_EXIT_CODE: i32 = 70;
 
 const WORKER_THREAD: &str = "server-worker";
 const BLOCKING_THREAD: &str = "server-blocking";
+/// How long a thread for blocking work stays idle before it ends and gives back its share of the heap.
+const KEEP_ALIVE: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy)]
 enum Kind {
@@ -55,7 +58,8 @@ impl ServerRuntime {
             let is_built = is_built.clone();
             move || if is_built.load(Ordering::SeqCst) { BLOCKING_THREAD } else { WORKER_THREAD }.to_owned()
         };
-        let runtime = Builder::new_multi_thread().enable_all().thread_name_fn(name).build()?;
+        let mut builder = Builder::new_multi_thread();
+        let runtime = builder.enable_all().thread_name_fn(name).thread_keep_alive(KEEP_ALIVE).build()?;
         is_built.store(true, Ordering::SeqCst);
         Ok(Self(runtime))
     }
