@@ -74,8 +74,11 @@ class Metrics:
         return {sample.labels.get(label) for sample in self.samples for label in ("topic", "group")} - {None}
 
     def fixed_series(self):
-        """The number of series, without those that appear with the first request of an API."""
-        return sum(not sample.name.startswith("flotilla_kafka_api_seconds") for sample in self.samples)
+        """The number of series, without those that appear with the first request of an API or the first group."""
+        return sum(
+            not sample.name.startswith("flotilla_kafka_api_seconds") and "group" not in sample.labels.get("limit", "")
+            for sample in self.samples
+        )
 
 
 def play(stage, report):
@@ -363,7 +366,8 @@ def _bounds(report, node):
             len(series) == MOST_TOPICS + 1 and series["(other)"] and sum(series.values()) == page.sum(name),
             f"{len(series)} series, {sum(series.values())} of {page.sum(name)}",
         )
-    report.check("the page has fewer than 8,000 series", len(page.samples) < 8_000, str(len(page.samples)))
+    most = 5 * (MOST_TOPICS + 1) + 2 * expected[0] + 1_000
+    report.check("five series a topic, two a lag, and few others", len(page.samples) < most, str(len(page.samples)))
 
     with closing(ShareConsumer({**config, "group.id": "workers"})) as consumer:
         consumer.subscribe(topics[-SHARED_TOPICS:])

@@ -22,9 +22,9 @@ No label names a partition, and each broker bounds the number of series:
 |---|---|---|
 | bytes and records of a topic | the first 1,000 topics with traffic | summed up as `topic="(other)"` |
 | `flotilla_topic_log_bytes` | the 1,000 largest topics | summed up as `topic="(other)"` |
-| `flotilla_consumer_group_lag` | the 2,000 largest lags, among the first 2,000 groups that it coordinates | left out |
-| `flotilla_consumer_group_members` | the groups that have a series of lag | left out |
-| `flotilla_share_group_*` | the 500 largest lags of a share group in a topic, among the same groups | left out |"""
+| `flotilla_consumer_group_lag` | the 100,000 largest lags | left out, and counted in `flotilla_groups_omitted` |
+| `flotilla_consumer_group_members` | the groups that have a series of lag | the same |
+| `flotilla_share_group_*` | the 20,000 largest lags of a share group in a topic | the same |"""
 SECTIONS = {"All nodes": {"broker", "manager"}, "Brokers": {"broker"}, "Managers": {"manager"}}
 MAX_VALUES_SHOWN = 12
 
