@@ -304,3 +304,38 @@ fn a_group_that_is_removed_twice_is_gone_when_either_call_ends() {
     net.boot(1);
     assert!(net.node(1).recovered(GROUP).is_none());
 }
+
+/// A group forgets a node's earlier runs. A leader that was cut off while the node restarted still holds the old connection.
+#[test]
+fn a_late_copy_of_a_command_from_a_forgotten_run_is_not_applied() {
+    let mut net = Net::new();
+    let (leader, node) = (net.leader(), net.follower());
+    net.submit(node, "once");
+    let now = net.now;
+    net.node(node).pump(now);
+    let copy = std::iter::from_fn(|| net.node(node).poll_output()).find_map(|output| match output {
+        Output::Send(frame) if matches!(frame.content, FrameBody::Submit { .. }) => Some(frame),
+        _ => None,
+    });
+    let copy = copy.unwrap();
+    net.wire.push_back(copy.clone());
+    for _ in 0..3 {
+        net.run(Duration::from_millis(100));
+        net.kill(node);
+        net.boot(node);
+        net.open(node);
+        net.connect_all();
+        net.submit(node, ".");
+        net.run(Duration::from_millis(500));
+    }
+    let (next, old) = (6 - leader - node, net.replica(node));
+    net.kill(node);
+    net.transfer(leader, Some(next));
+    net.run(Duration::from_millis(500));
+    assert_eq!(net.leader(), next);
+    let now = net.now;
+    net.node(next).connected(now, old);
+    net.wire.push_back(Frame { to: NodeId::new(next), ..copy });
+    net.run(Duration::from_millis(100));
+    assert_eq!(net.read(next), "once...");
+}

@@ -5,11 +5,14 @@
 //!
 //! A leader does not append a command that it finds here: the node that waits for the answer gets it when it applies
 //! the first copy. Each snapshot holds this table, and a node that installs one answers its waiting commands from there.
+//!
+//! When a node restarts, nothing waits for the answers of its earlier run, and a leader [appends](crate::node::request::unapplied)
+//! no command of that run behind one of the new run. So the table follows the nodes, and not their restarts.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_core::{LogId, LogIndex};
+use raft_core::{LogId, LogIndex, NodeId};
 use raft_wal::{Entry, EntryKind};
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +22,9 @@ use crate::request::{Origin, RequestId, open_command};
 /// The most origins remembered. An origin is one run of one node. Beyond this number the origin that was idle for
 /// longest is forgotten. By then no retry of its commands can be in flight.
 pub(crate) const MAX_ORIGINS: usize = 1_024;
+/// Of so many earlier runs of a node, the table keeps the numbers of the commands. A leader of an older version may append a late
+/// copy of one.
+const EARLIER_RUNS: usize = 2;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Dedup {
@@ -92,9 +98,13 @@ impl Dedup {
 
     /// Remembers the response to a command applied at `index`.
     fn remember(&mut self, index: LogIndex, request: RequestId, response: Bytes) {
-        if !self.origins.contains_key(&request.origin) && self.origins.len() == MAX_ORIGINS {
-            let oldest = self.origins.iter().min_by_key(|(_, a)| a.last_applied).map(|(origin, _)| *origin);
-            oldest.and_then(|origin| self.origins.remove(&origin));
+        if !self.origins.contains_key(&request.origin) {
+            self.end_runs(request.origin.node);
+            if self.origins.len() == MAX_ORIGINS {
+                let oldest =
+                    self.origins.iter().min_by_key(|(_, a)| a.last_applied).map(|(origin, _)| *origin);
+                oldest.and_then(|origin| self.origins.remove(&origin));
+            }
         }
         let answers = self.origins.entry(request.origin).or_insert_with(|| Answers {
             last_applied: index,
@@ -108,12 +118,26 @@ impl Dedup {
             answers.by_sequence = answers.by_sequence.split_off(&request.answered_below);
         }
     }
+
+    /// A node has begun another run. Drops the responses to its earlier ones, and forgets the oldest of those.
+    fn end_runs(&mut self, node: NodeId) {
+        let mut runs = Vec::new();
+        for (origin, answers) in
+            self.origins.range_mut(Origin { node, boot: 0 }..=Origin { node, boot: u64::MAX })
+        {
+            answers.by_sequence.values_mut().for_each(|response| *response = Bytes::new());
+            runs.push((answers.last_applied, *origin));
+        }
+        runs.sort_unstable();
+        for (_, origin) in runs.iter().rev().skip(EARLIER_RUNS) {
+            self.origins.remove(origin);
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raft_core::NodeId;
 
     fn request(node: u64, sequence: u64, answered_below: u64) -> RequestId {
         RequestId { origin: Origin { node: NodeId::new(node), boot: 1 }, sequence, answered_below }
@@ -128,6 +152,26 @@ mod tests {
         dedup.remember(LogIndex::new(2), request(1, 2, 2), Bytes::from_static(b"two"));
         assert_eq!(dedup.answer(request(1, 1, 1)), Some(Bytes::new()), "nothing waits for it any more");
         assert_eq!(dedup.answer(request(1, 2, 2)), Some(Bytes::from_static(b"two")));
+    }
+
+    #[test]
+    fn the_table_does_not_grow_with_restarts() {
+        let mut dedup = Dedup::default();
+        dedup.remember(LogIndex::new(1), request(2, 1, 1), Bytes::from_static(b"another node"));
+        let of_run = |run: u64| RequestId {
+            origin: Origin { node: NodeId::new(1), boot: run.wrapping_mul(0x9e37_79b9_7f4a_7c15) },
+            ..request(1, 1, 1)
+        };
+        for run in 1..=10 {
+            dedup.remember(LogIndex::new(1 + run), of_run(run), Bytes::from_static(b"done"));
+        }
+        let answers = [7, 8, 9, 10].map(|run| dedup.answer(of_run(run)));
+        assert_eq!(
+            answers,
+            [None, Some(Bytes::new()), Some(Bytes::new()), Some(Bytes::from_static(b"done"))]
+        );
+        assert_eq!(dedup.answer(request(2, 1, 1)), Some(Bytes::from_static(b"another node")));
+        assert_eq!(dedup.origins.len(), 4);
     }
 
     #[test]

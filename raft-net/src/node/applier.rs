@@ -10,7 +10,7 @@ use crate::machine::worker::Runner;
 use crate::machine::{CannotApply, LogMachine, Prepared, WriteState, catch_panic};
 use crate::node::request::unapplied::Unapplied;
 use crate::node::storage::load::Loadable;
-use crate::request::RequestId;
+use crate::request::{Origin, RequestId};
 
 /// Why the machine must be there.
 const READY: &str = "entries wait until the machine has its state";
@@ -175,6 +175,11 @@ impl Applier {
     /// A second copy is then appended, but not applied.
     pub(crate) fn has_command(&self, request: RequestId) -> bool {
         self.unapplied.contains(request) || self.answer(request).is_some()
+    }
+
+    /// See [`Unapplied::is_last_run`].
+    pub(crate) fn is_last_run(&self, origin: Origin) -> bool {
+        self.unapplied.is_last_run(origin)
     }
 
     /// The response to a command that was applied: see [`Dedup::answer`].

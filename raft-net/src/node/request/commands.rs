@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{GroupId, LogId, NodeId, ProposeError, SoftState, Time};
+use raft_core::{GroupId, LogId, LogIndex, NodeId, ProposeError, SoftState, Time};
 use raft_wal::{Entry, EntryKind};
 
 use crate::frame::{FrameBody, Taken};
@@ -102,7 +102,11 @@ impl Node {
             // The answer takes long, so the command was sent again.
             return Taken::Appended;
         }
-        if !has_room || group.is_leader() && !group.applier.is_ready() {
+        let Origin { node, .. } = request.origin;
+        let is_newest_run = node == self.me.node
+            || group.applier.is_last_run(request.origin)
+            || group.core.matched(node) > Some(LogIndex::ZERO);
+        if !has_room || group.is_leader() && !(group.applier.is_ready() && is_newest_run) {
             return Taken::Overloaded;
         }
         if group.is_leader() && !group.applier.knows(command) {
