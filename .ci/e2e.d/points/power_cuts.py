@@ -93,8 +93,8 @@ class Site:
             is_cut = True
             unflushed = cut_power(self._disks, cluster.nodes.values())
         producer.poll(0)
+        # Not `close`: that waits for the records that `purge` has missed, and no broker is there to take them.
         producer.purge()
-        producer.close()
         for disk in self._disks:
             disk.unmount()
             disk.mount()
