@@ -55,9 +55,10 @@ def updates(count: int, keys: int, seed: str, minutes_ago: int = 0) -> list[Reco
 
 
 def survivors(records: Sequence[Record], tombstones_expire: bool = False) -> list[Record]:
-    """What a plain map keeps of a partition's records. Those without a key stay, and so does the last one."""
+    """What a plain map keeps of a partition's records. Those without a key go, and the last one stays."""
     latest = {record.key: record for record in records}
-    kept = [record for record in records if record.key is None or latest[record.key] is record]
+    kept = [record for record in records if record.key is not None and latest[record.key] is record]
+    kept += [record for record in records[-1:] if record.key is None]
     return [record for record in kept if not tombstones_expire or record.value is not None or record is records[-1]]
 
 

@@ -1,7 +1,7 @@
 //! What consumers of a compacted partition may rely on (X10).
 //!
 //! A read returns original records at their offsets. It lacks one only if that is below the log start, has a committed
-//! successor, is an expired tombstone, is aborted or is a marker. A record that is gone never returns.
+//! successor, has no key, is an expired tombstone, is aborted or is a marker. A record that is gone never returns.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -188,9 +188,7 @@ impl Ledger {
             } else if removed_in.is_none() {
                 demand!(offset + 1 < limit, "has removed the last record of a pass: {original:?}");
                 let newest = original.key.as_ref().and_then(|key| self.newest.get(key));
-                if *fate == Fate::Visible
-                    && *newest.ok_or_else(|| format!("has removed {original:?}"))? == offset
-                {
+                if *fate == Fate::Visible && newest == Some(&offset) {
                     demand!(original.value.is_none(), "has removed the last value of its key: {original:?}");
                     let is_expired = covered_at.is_some_and(|at| now - at > self.delete_retention_ms);
                     demand!(
@@ -206,7 +204,7 @@ impl Ledger {
         if to == limit { self.finished(limit, now) } else { Ok(()) }
     }
 
-    /// A finished pass leaves one record of each key. Otherwise an old value would outlive its tombstone.
+    /// A finished pass leaves one record of each key, and only its last one may have none. Otherwise an old value would outlive its tombstone.
     fn finished(&mut self, limit: usize, now: i64) -> Verdict {
         let mut later = BTreeMap::new();
         for Record { original, fate, covered_at, removed_in } in
@@ -216,6 +214,8 @@ impl Ledger {
             let key = original.key.clone().filter(|_| *fate == Fate::Visible);
             let successor = key.and_then(|key| later.insert(key, original.offset));
             demand!(successor.is_none() || removed_in.is_some(), "keeps {original:?} beside {successor:?}");
+            let may_stay = original.key.is_some() || at(original.offset) + 1 == limit;
+            demand!(may_stay || removed_in.is_some(), "keeps {original:?}, which has no key");
         }
         Ok(())
     }

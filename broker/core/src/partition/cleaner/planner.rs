@@ -193,6 +193,7 @@ impl Planner {
             self.counted = record.offset.plus(1);
             self.plan.count(&self.span, record);
             self.plan.tombstone_bytes += if record.is_tombstone { record.size as u64 } else { 0 };
+            self.remove_if_keyless(record);
         }
         let Some(hash) = self.hash(record) else { return true };
         let size_max = (1 << SIZE_BITS) - 1;
@@ -222,6 +223,10 @@ impl Planner {
             if self.expiry.is_some() {
                 self.plan.expired_until = record.offset.plus(1);
             }
+            // It stayed as the last record of a pass. Other clean ones are from a version that promised to keep them.
+            if record.offset.plus(1) == self.span.dirty_from {
+                self.remove_if_keyless(record);
+            }
         }
         let is_expired =
             record.is_tombstone && record.offset < self.span.horizon && !self.span.is_last(record);
@@ -230,7 +235,14 @@ impl Planner {
         }
     }
 
-    /// The hash of a record's key, if it belongs to this round. A record without a key is never replaced.
+    /// A record without a key is from before the topic was compacted, and is no part of the table.
+    fn remove_if_keyless(&mut self, record: &StoredRecord<'_>) {
+        if record.key.is_none() && !self.span.is_last(record) {
+            self.plan.remove(&self.span, record.offset.as_i64().unsigned_abs(), record.size as u64);
+        }
+    }
+
+    /// The hash of a record's key, if it has one that belongs to this round.
     fn hash(&self, record: &StoredRecord<'_>) -> Option<KeyHash> {
         let hash = self.hasher.hash(record.key?);
         self.hashes.contains(&hash.h1.into()).then_some(KeyHash(hash.h1, hash.h2))

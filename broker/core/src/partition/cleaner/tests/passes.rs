@@ -5,14 +5,25 @@ use crate::partition::{Answer, BatchRefusal, BeginPass, Keep, MAX_STEP_BYTES, Se
 use crate::record::{BatchError, CheckedBatch, MAX_BATCH_BYTES, RecordRules};
 
 #[test]
-fn an_empty_key_is_a_key_an_empty_value_is_a_value_and_records_without_keys_stay() {
+fn an_empty_key_is_a_key_an_empty_value_is_a_value_and_records_without_keys_go() {
     let mut replica = Replica::new();
     replica.write("=1 null=1 a=1, =2 null=2 null a=, z=1");
     replica.clean();
     replica.now += 2 * DAY_MS;
     replica.write("z=2");
     replica.clean();
-    assert_eq!(replica.text(), "1:null=1 3:=2 4:null=2 5:null 6:a= 8:z=2");
+    assert_eq!(replica.text(), "3:=2 6:a= 8:z=2");
+}
+
+#[test]
+fn a_last_record_without_a_key_stays_until_the_next_pass() {
+    let mut replica = Replica::new();
+    replica.write("null=1 null=2");
+    replica.clean();
+    assert_eq!(replica.text(), "1:null=2");
+    replica.write("a=1");
+    replica.clean();
+    assert_eq!(replica.text(), "2:a=1");
 }
 
 #[test]
