@@ -37,7 +37,7 @@ def play(stage: Stage, report: Report) -> None:
             mounts.callback(run, ["umount", disk])
         mounts.callback(cluster.kill_all)
         cluster.start().wait_ready()
-        for part in (_bound, _large_segments, _table, _full_disks, _no_room, _full_follower):
+        for part in (_bound, _large_segments, _tables, _full_disks, _no_room, _full_follower):
             part(cluster, report)
     return None
 
@@ -64,13 +64,24 @@ def _large_segments(cluster: Cluster, report: Report) -> None:
     report.check_none("no disk was full meanwhile", full)
 
 
-def _table(cluster: Cluster, report: Report) -> None:
-    keys, luck = _free(cluster) // 3 // len(RECORD), random.Random(1)
-    with _topic(cluster, "table", 1, {"cleanup.policy": "compact"}):
-        taken = _write(cluster, "table", 2 * DISK_MIB, lambda number: number if number < keys else luck.randrange(keys))
-        report.check("a table of a third of the free space takes updates without end", taken == 2 * DISK_MIB, taken)
-        found = {message.key() for message in compacted.messages(cluster.bootstrap, "table")}
-        report.check("it has all its keys", len(found) == keys, f"{len(found)} of {keys}")
+def _tables(cluster: Cluster, report: Report) -> None:
+    for partitions in (1, 3, 12):
+        _table(cluster, report, partitions)
+
+
+def _table(cluster: Cluster, report: Report, partitions: int) -> None:
+    name, rows, luck = f"table-{partitions}", _free(cluster) // 3 // len(RECORD) // partitions, random.Random(1)
+
+    def key(number: int) -> str:
+        return f"{number % partitions}/{number // partitions if number < rows * partitions else luck.randrange(rows)}"
+
+    with _topic(cluster, name, partitions, {"cleanup.policy": "compact"}):
+        taken = _write(cluster, name, 2 * DISK_MIB, key, partitions)
+        law = f"{name}, a third of the free space, takes updates without end"
+        report.check(law, taken == 2 * DISK_MIB, taken)
+        read = (compacted.messages(cluster.bootstrap, name, partition=partition) for partition in range(partitions))
+        found, keys = len({message.key() for messages in read for message in messages}), rows * partitions
+        report.check(f"{name} has all its keys", found == keys, f"{found} of {keys}")
 
 
 def _full_disks(cluster: Cluster, report: Report) -> None:
@@ -141,7 +152,7 @@ def _write(
     cluster: Cluster,
     topic: str,
     megabytes: int,
-    key: Callable[[int], int] = lambda _: 0,
+    key: Callable[[int], object] = lambda _: 0,
     partitions: int = 1,
     patience: int = WITHIN,
 ) -> int:

@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use broker_core::partition::PartitionReader;
 use broker_core::partition::cleaner::{
-    Action, CleanerError, Disk, Ending, Job, Pass, Policy, Schedule, Tuning, Work,
+    Action, CleanerError, Disk, Ending, Headroom, Job, Pass, Policy, Schedule, Tuning, Work,
 };
 use broker_core::record::now_ms;
-use broker_core::service::{PartitionError, PartitionRead, ReadLimit};
+use broker_core::service::{CompactionStatus, PartitionError, PartitionRead, ReadLimit};
 use bytes::Bytes;
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::rounds;
 use manager_metadata::{ManagerClient, Metadata};
 use raft_core::GroupId;
-use raft_net::{DiskRoom, Outcome, Refusal};
+use raft_net::{DiskRoom, Outcome, Refusal, Space};
 use tokio::time::Instant;
 
 use super::registry::Registry;
@@ -34,8 +34,6 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// How often and how long to offer a step to full disks. The steps before it may be about to free them.
 const FULL_ATTEMPTS: u32 = 50;
 const FULL_PAUSE: Duration = Duration::from_millis(100);
-/// How often a pass says how much disk space it needs.
-const ASIDE_INTERVAL: Duration = Duration::from_millis(100);
 const READ_BYTES: usize = 1 << 20;
 /// Reading so many bytes counts as copying one, because it needs no other replica and no sync.
 const READS_PER_COPY: u64 = 4;
@@ -58,7 +56,7 @@ struct Report {
     last_pass_ms: i64,
     last_pass_took: Duration,
     uncleanable: Uncleanable,
-    /// The partition whose running pass leaves no free space to producers.
+    /// The partition whose pass leaves no free space to producers.
     crowding: Option<GroupId>,
 }
 
@@ -94,17 +92,28 @@ impl Cleaner {
     /// Cleans until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let (mut ticks, mut schedules) = (rounds::every(TICK), HashMap::new());
+        let mut headroom = Headroom::default();
         loop {
             ticks.tick().await;
             let partitions = self.all_compacted();
             let dirty_bytes = self.dirty_bytes(&partitions);
             let disk = Disk { free_bytes: self.free_bytes().await, dirty_bytes };
-            for group in self.observe(partitions, disk, &mut schedules) {
+            for group in self.observe(&partitions, disk, &mut schedules) {
                 if let Some(schedule) = schedules.get_mut(&group) {
                     self.clean_if_due(group, schedule).await;
                 }
             }
+            self.keep_headroom(&partitions, &mut headroom).await;
         }
+    }
+
+    /// Keeps free space for the next pass over the largest table.
+    async fn keep_headroom(&self, partitions: &[Compacted], headroom: &mut Headroom) {
+        let tables = partitions.iter().map(|it| (it.group, it.reader.state().compaction()));
+        let largest = tables.max_by_key(|(_, table)| table.clean_bytes);
+        let (group, table) = largest.unwrap_or((GroupId::ROOT, CompactionStatus::default()));
+        let space = self.client.handle().space_left().await;
+        self.set_aside(group, headroom.round(&table, |bytes| is_crowded(space, bytes))).await;
     }
 
     /// The disk space that a pass may use.
@@ -139,14 +148,14 @@ impl Cleaner {
     /// Looks at all replicas. Returns those that are due, the most urgent first.
     fn observe(
         &self,
-        partitions: Vec<Compacted>,
+        partitions: &[Compacted],
         disk: Disk,
         schedules: &mut HashMap<GroupId, Schedule>,
     ) -> Vec<GroupId> {
         let (mut known, mut due, mut uncleanable) =
             (std::mem::take(schedules), Vec::new(), Uncleanable::default());
         for partition in partitions {
-            let Compacted { group, reader, policy } = &partition;
+            let Compacted { group, reader, policy } = partition;
             let schedule = schedules.entry(*group).or_insert(known.remove(group).unwrap_or_default());
             schedule.observe(reader.state(), &self.tuning, now_ms());
             schedule.observe_disk(disk);
@@ -173,14 +182,15 @@ impl Cleaner {
         let confirmed = current.filter(|metadata| self.client.check_followers(metadata).is_ok());
         let is_confirmed = confirmed.is_some();
         let metadata = confirmed.unwrap_or_else(|| self.client.view().current());
-        let Some(partition) = self.compacted(&metadata, group).filter(Compacted::is_led) else { return };
+        let Some(partition) = self.compacted(&metadata, group).filter(Compacted::is_led) else {
+            return;
+        };
         let Some(job) = schedule.due(partition.reader.state(), &partition.policy, &self.tuning, now_ms())
         else {
             return;
         };
         let begun = Instant::now();
         let result = if is_confirmed { self.pass(&partition, job).await } else { Ok(Ending::Unconfirmed) };
-        self.set_aside(group, 0).await;
         let name = metadata.partition_of(group).map(|(topic, id)| format!("{}/{}", topic.name, id.as_u32()));
         let (name, took) = (name.unwrap_or_default(), begun.elapsed());
         match &result {
@@ -206,18 +216,15 @@ impl Cleaner {
         let secret = uuid::Uuid::new_v4().into_bytes();
         let mut pass = Box::new(Pass::new(job, reader.state(), self.tuning, free, secret));
         let mut throttle = Throttle { counted: Work::default(), free_at: Instant::now() };
-        let (mut aside_at, mut is_crowding) = (Instant::now(), false);
         loop {
             let shared = reader.clone();
             let advance = move || (pass.advance(shared.state(), now_ms()), pass);
             // The thread fails only if the runtime stops.
             let Ok((action, advanced)) = tokio::task::spawn_blocking(advance).await else { break };
             pass = advanced;
-            if Instant::now() >= aside_at || matches!(action, Ok(Action::Submit(_))) {
-                let needed = pass.space_needed(reader.state(), self.free_bytes().await);
-                is_crowding = self.set_aside(*group, needed).await;
-                aside_at = Instant::now() + ASIDE_INTERVAL;
-            }
+            // At each action, because producers would take the space that a step frees within milliseconds.
+            let needed = pass.space_needed(reader.state(), self.free_bytes().await);
+            let is_crowding = self.set_aside(*group, needed).await;
             self.account(&mut throttle, pass.work(), is_crowding).await;
             let current = self.compacted(&self.client.view().current(), *group);
             let outcome = match action? {
@@ -262,8 +269,7 @@ impl Cleaner {
 
     /// Keeps free space for the pass of a partition. Returns whether producers are refused until that has freed more.
     async fn set_aside(&self, group: GroupId, bytes: u64) -> bool {
-        let space = self.client.handle().set_aside(bytes).await;
-        let is_crowding = bytes > 0 && space.is_some_and(|it| it.room_after(bytes) != DiskRoom::Enough);
+        let is_crowding = is_crowded(self.client.handle().set_aside(bytes).await, bytes);
         self.report().crowding = is_crowding.then_some(group);
         is_crowding
     }
@@ -357,6 +363,11 @@ impl Cleaner {
         // No code panics while it holds the lock.
         self.report.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Whether setting so many bytes aside leaves no room for records.
+fn is_crowded(space: Option<Space>, aside: u64) -> bool {
+    aside > 0 && space.is_some_and(|it| it.room_after(aside) != DiskRoom::Enough)
 }
 
 /// The pace of one pass.

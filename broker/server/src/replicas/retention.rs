@@ -28,8 +28,11 @@ use super::registry::Registry;
 const TICK: Duration = Duration::from_secs(1);
 /// How often to look for old records.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// With less free disk space, which producers could fill in that time, it looks at each tick.
-const SHORT_BYTES: u64 = 1 << 30;
+/// It looks earlier once producers have taken one part in so many of the free disk space.
+const FILLED_PARTS: u64 = 8;
+/// With less free space than this, they could do so between two ticks. It is measured every [`SHORT_TICK`] then.
+const SHORT_BYTES: u64 = 4 << 30;
+const SHORT_TICK: Duration = Duration::from_millis(100);
 /// How long one round may read batches whose headers were never checked.
 const CHECK_TIME: Duration = Duration::from_secs(2);
 /// How long a command may take. If it fails, a later round tries again.
@@ -48,15 +51,39 @@ struct Hosted {
     periods: Periods,
 }
 
+/// The free disk space, in bytes.
+#[derive(Default)]
+struct FreeSpace {
+    now: u64,
+    /// The most since the last look for old records.
+    most: u64,
+}
+
+impl FreeSpace {
+    fn note(&mut self, free: u64) {
+        (self.now, self.most) = (free, self.most.max(free));
+    }
+
+    fn is_filling(&self) -> bool {
+        self.now < self.most - self.most / FILLED_PARTS
+    }
+}
+
 /// Deletes old records until the node stops.
 pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
     let (mut ticks, mut replicas, mut next_round) = (rounds::every(TICK), Replicas::new(), Instant::now());
+    let mut space = FreeSpace::default();
     loop {
-        ticks.tick().await;
-        let commands = observe(&client, &registry, &mut replicas).await;
-        submit(client.handle(), commands).await;
-        let is_short = client.handle().space_left().await.is_some_and(|space| space.free < SHORT_BYTES);
-        if is_short || Instant::now() >= next_round {
+        tokio::select! {
+            _ = ticks.tick() => {
+                let commands = observe(&client, &registry, &mut replicas).await;
+                submit(client.handle(), commands).await;
+            }
+            () = tokio::time::sleep(SHORT_TICK), if space.now < SHORT_BYTES => {}
+        }
+        space.note(client.handle().space_left().await.map_or(u64::MAX, |space| space.free));
+        if space.is_filling() || Instant::now() >= next_round {
+            space.most = space.now;
             next_round = Instant::now() + INTERVAL - TICK / 2;
             replicas.retain(|group, _| registry.contains(*group));
             registry.producers.prune(now_ms(), ProducerPolicy::of(&client.view().current()).expiration_ms);
@@ -121,7 +148,7 @@ async fn expire(
     replicas: &mut Replicas,
 ) -> Vec<(GroupId, Bytes)> {
     let known = client.view().current();
-    if due(&known, registry, replicas).is_empty() && aging(&known, registry).is_empty() {
+    if due(&known, registry, replicas).is_empty() && aging(&known, registry).next().is_none() {
         return Vec::new();
     }
     // A broker that was away sees old settings first. They could delete what a topic keeps now.
@@ -143,17 +170,15 @@ async fn expire(
 }
 
 /// The commands that keep track of the age of producers, for the partitions that this broker leads.
-fn aging(metadata: &Metadata, registry: &Registry) -> Vec<(GroupId, Bytes)> {
-    if metadata.level() < FeatureLevel::CLUSTER_CONFIGS {
-        return Vec::new();
-    }
+fn aging(metadata: &Metadata, registry: &Registry) -> impl Iterator<Item = (GroupId, Bytes)> + use<> {
+    let is_known = metadata.level() >= FeatureLevel::CLUSTER_CONFIGS;
+    let partitions = if is_known { hosted(metadata, registry) } else { Vec::new() };
     let policy = ProducerPolicy::of(metadata);
-    let due = hosted(metadata, registry).into_iter().filter_map(|Hosted { group, reader, .. }| {
+    partitions.into_iter().filter_map(move |Hosted { group, reader, .. }| {
         let view = *reader.watch().borrow();
         view.serving().ok()?;
         Some((group, reader.state().aging_due(policy, view.high_watermark, now_ms())?.to_bytes()))
-    });
-    due.collect()
+    })
 }
 
 /// How near the fullest partition of this broker is to forgetting producers before their time.

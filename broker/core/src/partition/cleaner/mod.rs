@@ -6,8 +6,10 @@
 //! - `planner` reads the partition, and finds the offsets that go.
 //! - `copier` reads it again, and makes a [`Keep`](super::Keep) step of each chunk of survivors.
 //! - [`Pass`] leads through both, and tells its driver what to read and to propose.
+//! - [`Headroom`] keeps disk space for the next pass.
 
 mod copier;
+mod headroom;
 mod pass;
 mod planner;
 mod policy;
@@ -15,6 +17,7 @@ mod schedule;
 #[cfg(test)]
 mod tests;
 
+pub use headroom::Headroom;
 pub use pass::{Action, CleanerError, Ending, Pass, Work};
 pub use policy::{Policy, Tuning};
 pub use schedule::{Disk, Job, Schedule};

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::copier::Copier;
+use super::headroom::space_to_copy;
 use super::planner::{DIRTY_MAX, Plan, Planner, Span};
 use super::policy::Tuning;
 use super::schedule::Job;
@@ -182,7 +183,7 @@ impl Pass {
     }
 
     /// The free disk space that producers must leave now, in bytes. If they took it, this pass or the next one could never free
-    /// any. Nothing is kept for a copy that cannot fit. `free_now` is what the pass may use of the disk at present.
+    /// any. `free_now` is what the pass may use of the disk at present.
     pub fn space_needed(&self, state: &PartitionState, free_now: u64) -> u64 {
         let (free, needed, copy) = (self.free_bytes, self.needed_bytes, self.copy_bytes);
         if !matches!(self.stage, Stage::Copying(_)) {
@@ -190,18 +191,18 @@ impl Pass {
             let of_clean = if needed <= free.saturating_add(free / 4) { needed } else { 0 };
             return of_clean.max(free.min(self.job.bytes) / 2);
         }
-        if needed > free {
-            return 0;
-        }
         let left = |bytes: u64| bytes.saturating_sub(self.work.written);
         let for_this = left(needed).max(needed.min(self.job.bytes / LAG_PARTS)).min(left(copy));
         // An earlier leader may have copied a part of the table.
         let table = copy + self.earlier_bytes;
-        let for_next = table + table / 8;
-        // So many bytes may arrive during this pass, and still leave room for the next one.
-        let Some(spare) = free.saturating_add(self.job.bytes).checked_sub(copy + for_next) else {
+        let for_next = space_to_copy(table);
+        // It may be more, because the log can still have what an earlier leader has replaced.
+        let free_after = free.saturating_add(self.job.bytes).saturating_sub(copy);
+        if free_after < for_next / 2 {
             return for_this;
-        };
+        }
+        // So many bytes may arrive during this pass, and still leave room for the next one.
+        let spare = free_after.saturating_sub(for_next);
         let arrived = state.bytes_from(self.span.limit).saturating_sub(self.later_bytes);
         for_this.max(for_next.min(free_now.saturating_sub(spare.saturating_sub(arrived))))
     }

@@ -16,7 +16,7 @@ const SLOW_RETRY: u64 = 12;
 /// How many passes in a row may be interrupted or unconfirmed before that counts as an obstacle.
 const TOLERATED_SETBACKS: u32 = 2;
 /// While disk space is short, a pass is due once the dirty part has grown by one part in so many.
-const PRESSED_PARTS: u64 = 8;
+pub(super) const PRESSED_PARTS: u64 = 8;
 
 /// The disk of a replica. Sizes are in bytes.
 #[derive(Clone, Copy, Debug)]

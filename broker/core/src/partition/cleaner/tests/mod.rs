@@ -15,7 +15,7 @@ use raft_core::{LogId, LogIndex, Term};
 use raft_net::{Body, LogMachine, Prepared};
 use raft_wal::{Entry, EntryKind};
 
-use super::{Action, CleanerError, Disk, Ending, Job, Pass, Policy, Schedule, Tuning};
+use super::{Action, CleanerError, Disk, Ending, Headroom, Job, Pass, Policy, Schedule, Tuning};
 use crate::partition::{BatchRead, Command, PartitionMachine, PartitionState, WantedEntries};
 use crate::record::{Batches, Content, Offset, contents};
 use crate::service::{PartitionView, ReadLimit};

@@ -36,13 +36,14 @@ fn table() -> Replica {
     replica
 }
 
-/// Writes a table of a third of the disk, and then updates without end. None of them settles. Before each step of a pass,
-/// producers write `burst` records, unless that takes the space that the pass needs.
-fn update_a_large_table(burst: usize, updates: impl Iterator<Item = usize>) {
+/// Writes a table of a third of the disk, and then updates without end. None of them settles. Before each pass and each of its
+/// steps, producers write `burst` records, unless that takes the space that the cleaner needs.
+fn update_a_large_table(burst: usize, steps_per_leader: usize, updates: impl Iterator<Item = usize>) {
     const DISK: u64 = 300_000;
     const RESERVE: u64 = 10_000;
     let mut replica = replica();
     replica.tuning.settle_ms = u64::MAX;
+    let mut headroom = Headroom::default();
     let mut keys = (0..100).chain(updates);
     let mut produce = |replica: &mut Replica, records: usize, aside: u64| {
         for _ in 0..records {
@@ -55,20 +56,23 @@ fn update_a_large_table(burst: usize, updates: impl Iterator<Item = usize>) {
     };
     while replica.view().high_watermark < Offset::new(800) {
         let before = replica.last;
-        produce(&mut replica, 5, 0);
+        let is_crowded = |aside| log_bytes(&replica) + aside + RESERVE >= DISK;
+        let aside = headroom.round(&replica.state.compaction(), is_crowded);
+        produce(&mut replica, burst.max(5), aside);
         replica.free_bytes = DISK - log_bytes(&replica);
         let Some((job, mut pass)) = replica.begin() else {
             assert_ne!(replica.last, before, "the disk is full, and no pass is due");
             continue;
         };
-        let ending = loop {
+        let ending = (0..steps_per_leader).find_map(|_| {
             let aside = pass.space_needed(&replica.state, DISK - log_bytes(&replica));
             produce(&mut replica, burst, aside);
-            match replica.next_step(&mut pass) {
-                Ok(step) => drop(replica.propose(step)),
-                Err(result) => break result,
-            }
             assert!(log_bytes(&replica) <= DISK);
+            replica.next_step(&mut pass).map(|step| replica.propose(step)).err()
+        });
+        let Some(ending) = ending else {
+            replica.fail_over();
+            continue;
         };
         assert!(matches!(ending, Ok(Ending::Finished | Ending::Skipped { .. })), "{ending:?}");
         replica.schedule.ended(&job, ending, &replica.tuning, replica.now);
@@ -78,8 +82,10 @@ fn update_a_large_table(burst: usize, updates: impl Iterator<Item = usize>) {
 #[test]
 fn a_table_of_a_third_of_the_disk_stays_compacted_however_fast_it_is_updated() {
     for burst in [0, 1, 300] {
-        update_a_large_table(burst, (0..).map(|nth| nth * 37 % 100));
-        update_a_large_table(burst, (0..3).cycle());
+        for steps_per_leader in [usize::MAX, 70] {
+            update_a_large_table(burst, steps_per_leader, (0..).map(|nth| nth * 37 % 100));
+            update_a_large_table(burst, steps_per_leader, (0..3).cycle());
+        }
     }
 }
 
