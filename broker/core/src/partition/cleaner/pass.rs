@@ -187,6 +187,10 @@ impl Pass {
     pub fn space_needed(&self, state: &PartitionState, free_now: u64) -> u64 {
         let (free, needed, copy) = (self.free_bytes, self.needed_bytes, self.copy_bytes);
         if !matches!(self.stage, Stage::Copying(_)) {
+            if self.job.is_resumed {
+                // The earlier leader has given producers all that the pass could spare.
+                return free.min(self.job.bytes);
+            }
             // The plan may find that fewer clean records survive.
             let of_clean = if needed <= free.saturating_add(free / 4) { needed } else { 0 };
             return of_clean.max(free.min(self.job.bytes) / 2);

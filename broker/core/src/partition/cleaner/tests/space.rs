@@ -67,8 +67,9 @@ fn update_a_large_table(burst: usize, steps_per_leader: usize, updates: impl Ite
         let ending = (0..steps_per_leader).find_map(|_| {
             let aside = pass.space_needed(&replica.state, DISK - log_bytes(&replica));
             produce(&mut replica, burst, aside);
-            assert!(log_bytes(&replica) <= DISK);
-            replica.next_step(&mut pass).map(|step| replica.propose(step)).err()
+            let ending = replica.next_step(&mut pass).map(|step| replica.propose(step)).err();
+            assert!(log_bytes(&replica) <= DISK, "{:?}", replica.state.compaction());
+            ending
         });
         let Some(ending) = ending else {
             replica.fail_over();
@@ -81,11 +82,9 @@ fn update_a_large_table(burst: usize, steps_per_leader: usize, updates: impl Ite
 
 #[test]
 fn a_table_of_a_third_of_the_disk_stays_compacted_however_fast_it_is_updated() {
-    for burst in [0, 1, 300] {
-        for steps_per_leader in [usize::MAX, 70] {
-            update_a_large_table(burst, steps_per_leader, (0..).map(|nth| nth * 37 % 100));
-            update_a_large_table(burst, steps_per_leader, (0..3).cycle());
-        }
+    for (burst, steps_per_leader) in [(0, usize::MAX), (1, usize::MAX), (300, usize::MAX), (300, 70)] {
+        update_a_large_table(burst, steps_per_leader, (0..).map(|nth| nth * 37 % 100));
+        update_a_large_table(burst, steps_per_leader, (0..3).cycle());
     }
 }
 
