@@ -120,6 +120,20 @@ impl<T> Participant<T> {
         }
     }
 
+    /// Whether it remembers one of the first `count` markers.
+    pub fn remembers_any_of(&self, count: MarkerCount) -> bool {
+        self.closed_by_age.first_key_value().is_some_and(|(oldest, _)| *oldest <= count)
+    }
+
+    /// Forgets the first `count` markers. That is as safe as [`retain_markers`](Self::retain_markers).
+    pub fn forget_markers(&mut self, count: MarkerCount) {
+        while let Some(oldest) = self.closed_by_age.first_entry().filter(|oldest| *oldest.key() <= count) {
+            let (at, producer) = oldest.remove_entry();
+            self.closed.remove(&producer);
+            self.forgotten = self.forgotten.max(at);
+        }
+    }
+
     /// Whether markers and beginnings can lead to this state.
     pub fn is_sound(&self) -> bool {
         self.open.iter().all(|(producer, (txn, _))| *producer == txn.producer.id)
@@ -152,6 +166,20 @@ mod tests {
         participant.end(txn(3, 0));
         assert!(!participant.admits(late), "its marker is forgotten");
         assert!(participant.admits(Begin { txn: txn(1, 6), asked_at: participant.markers() }));
+        assert!(participant.is_sound());
+    }
+
+    #[test]
+    fn old_markers_go_and_still_keep_their_transactions_closed() {
+        let mut participant = Participant::<()>::new(10);
+        let late = Begin { txn: txn(1, 0), asked_at: participant.markers() };
+        participant.end(txn(1, 0));
+        let old = participant.markers();
+        participant.end(txn(2, 0));
+        assert!(participant.remembers_any_of(old));
+        participant.forget_markers(old);
+        assert!(!participant.remembers_any_of(old) && participant.remembers_any_of(participant.markers()));
+        assert!(!participant.admits(late) && participant.admits(Begin { txn: txn(1, 1), asked_at: old }));
         assert!(participant.is_sound());
     }
 

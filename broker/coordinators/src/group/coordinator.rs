@@ -6,7 +6,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use broker_core::participant::Begin;
+use broker_core::participant::{Begin, MarkerCount};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::group::*;
 use manager_metadata::TopicId;
@@ -374,6 +374,11 @@ impl GroupCoordinator {
     /// Sets the size of the store: see [`Command::Resize`]. All replicas must know that command.
     pub fn resize(&mut self, bytes_max: u64) {
         self.out.replicate(Command::Resize(bytes_max), Purpose::Record);
+    }
+
+    /// Forgets old transaction markers: see [`Command::ForgetMarkers`]. All replicas must know that command.
+    pub fn forget_markers(&mut self, count: MarkerCount) {
+        self.out.replicate(Command::ForgetMarkers(count), Purpose::Record);
     }
 
     /// Stores when share groups were used: see [`Command::NoteShareUses`]. All replicas must know that command.

@@ -90,6 +90,7 @@ static ENTRIES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
         },
         Command::DeleteGroup { group: group() },
         Command::Resize(1 << 20),
+        Command::ForgetMarkers(broker_core::participant::MarkerCount(1)),
         Command::NoteShareUses(vec![(group(), Some(LogTime::from_millis(500)))]),
     ];
     let epoch = LeaderEpoch::from_term(Term::new(1));

@@ -1,4 +1,5 @@
-//! The background work of a group coordinator: follows the cluster configs, and deletes expired offsets and those of deleted topics.
+//! The background work of a group coordinator: follows the cluster configs, and deletes expired offsets, those of deleted topics,
+//! and old transaction markers.
 
 use core::convert::Infallible;
 use core::future::pending;
@@ -6,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker_coordinators::coordinator::LogTime;
-use broker_coordinators::group::{GroupReader, GroupRuntime, RETENTION};
+use broker_coordinators::group::{GroupReader, GroupRuntime, GroupStore, RETENTION};
 use manager_metadata::{FeatureLevel, ManagerClient, TopicId};
 use tokio::time::timeout;
 
@@ -23,6 +24,7 @@ const CLEANED_AT_ONCE: usize = 1_000;
 pub(super) async fn run(runtime: GroupRuntime, reader: GroupReader, client: ManagerClient) -> Infallible {
     let (mut metadata, mut searched_at) = (client.view().clone(), LogTime::now());
     let (mut has_news, mut has_more) = (true, false);
+    let mut markers = reader.read(GroupStore::markers);
     loop {
         let retention = follow_cluster(&runtime, &reader, &client);
         let now = LogTime::now();
@@ -34,6 +36,12 @@ pub(super) async fn run(runtime: GroupRuntime, reader: GroupReader, client: Mana
             let old = reader.read(|store| store.expirable(now, retention, CLEANED_AT_ONCE));
             (searched_at, has_more) = (now, old.len() == CLEANED_AT_ONCE);
             let _ = runtime.with(|coordinator, _| coordinator.expire(old, retention));
+            // A marker matters only to requests that were under way when it came.
+            let old = std::mem::replace(&mut markers, reader.read(GroupStore::markers));
+            let is_known = client.view().current().level() >= FeatureLevel::CLUSTER_CONFIGS;
+            if is_known && reader.read(|store| store.remembers_any_of(old)) {
+                let _ = runtime.with(|coordinator, _| coordinator.forget_markers(old));
+            }
         }
         let deleted = if has_news || is_due { deleted_topics(&reader, &client).await } else { Vec::new() };
         if !deleted.is_empty() {

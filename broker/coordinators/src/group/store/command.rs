@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use broker_core::participant::Begin;
+use broker_core::participant::{Begin, MarkerCount};
 use broker_core::service::group::{Generation, GroupName, MemberId, TopicOffsets, TopicPartitions};
 use broker_core::service::transaction::Marker;
 use bytes::Bytes;
@@ -86,12 +86,14 @@ pub enum Command {
         /// The members that are new or have changed, and with `None` those that are gone. Others stay as they are.
         members: BTreeMap<MemberId, Option<StoredConsumer>>,
     },
-    /// A piece of a large command. Needs [`FeatureLevel::CLUSTER_CONFIGS`](manager_metadata::FeatureLevel), like the next two.
+    /// A piece of a large command. Needs [`FeatureLevel::CLUSTER_CONFIGS`](manager_metadata::FeatureLevel), like the next three.
     Part(Part),
     /// Sets the size at which the store refuses to grow, in bytes.
     Resize(u64),
     /// Notes when share groups were used, unless the store knows of a later use. `None` forgets a group.
     NoteShareUses(Vec<(GroupName, Option<LogTime>)>),
+    /// Forgets so many of the first transaction markers, whose producers may be long gone.
+    ForgetMarkers(MarkerCount),
 }
 
 /// The answer to a [`Command`].

@@ -141,6 +141,7 @@ impl Store for GroupStore {
                 Applied::Done
             }
             Command::NoteShareUses(uses) => self.note_share_uses(uses),
+            Command::ForgetMarkers(count) => self.forget_markers(count),
             Command::FollowClock => Applied::Done,
             Command::StoreGeneration { group, generation } => self.store_generation(group, generation),
             Command::CommitOffsets { group, retention, topics } => {

@@ -17,6 +17,16 @@ impl GroupStore {
         self.pending.as_ref().map(PendingOffsets::markers).unwrap_or_default()
     }
 
+    /// Whether [`Command::ForgetMarkers`](super::Command::ForgetMarkers) would change anything.
+    pub fn remembers_any_of(&self, count: MarkerCount) -> bool {
+        self.pending.as_ref().is_some_and(|pending| pending.participant.remembers_any_of(count))
+    }
+
+    pub(super) fn forget_markers(&mut self, count: MarkerCount) -> Applied {
+        self.pending.iter_mut().for_each(|pending| pending.participant.forget_markers(count));
+        Applied::Done
+    }
+
     /// The partitions for which open transactions have offsets of this group, sorted.
     pub fn unstable(&self, group: &GroupName) -> Vec<(TopicId, PartitionId)> {
         self.pending.iter().flat_map(|pending| pending.partitions(group)).collect()
