@@ -12,7 +12,7 @@ RustPath = tuple[str, ...]
 CRATES = [Path(member) for member in tomllib.loads(Path("Cargo.toml").read_text())["workspace"]["members"]]
 MAX_SOURCE_LINES = 18_000
 # Both hold a test kit. raft-net's cannot move, since cargo-semver-checks reports a moved item as removed.
-MAX_LINES_OF = {"raft-net": 21_700, "kafka": 18_600}
+MAX_LINES_OF = {"raft-net": 25_300, "kafka": 18_600}
 FORBIDDEN = {
     "sim": {"axum", "kafka-protocol"},
     "broker-core": {"axum", "clap", "kafka-protocol"},

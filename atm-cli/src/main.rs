@@ -187,7 +187,7 @@ fn main() -> ExitCode {
             let (lost, groups) = (lost.into_iter().map(NodeId::new).collect(), group.into_iter().collect());
             let recovery = Recovery { lost, groups, keeps_disks: keep_disks, moved, yes, follower: None };
             let then = "Start this ATM. Then start each lost one with an empty data directory, and type here: replace N";
-            return raft_net::recover_log(&data_dir, &recovery, then);
+            return raft_net::recover_log_with(&data_dir, &recovery, then, flotilla_ops::words::in_our_words);
         }
         Some(Action::Demo { auto }) => runtime().and_then(|runtime| {
             let told = runtime.block_on(demo::play(Pace::new(auto)));

@@ -25,6 +25,15 @@ pub enum StorageHealth {
     Full,
 }
 
+/// Whether the host lets this replica campaign.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Candidacy {
+    Allowed,
+    Forbidden,
+    /// It is forbidden, and the replica would have campaigned otherwise.
+    Overdue,
+}
+
 /// The latest reports about the other nodes of a group.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct NodeReports {

@@ -42,6 +42,8 @@ pub(crate) struct Progress {
     /// Commits up to this entry are told at once, whatever [`Options::prompt_commits`] says.
     pub(crate) prompt_until: LogIndex,
     pub(crate) standing: Standing,
+    /// See [`Raft::set_peer_priority`](crate::Raft::set_peer_priority).
+    pub(crate) priority: u8,
 }
 
 /// What a peer is in the latest membership.
@@ -88,6 +90,7 @@ impl Progress {
             commit_told: LogIndex::ZERO,
             prompt_until: LogIndex::ZERO,
             standing,
+            priority: 1,
         }
     }
 
@@ -165,7 +168,8 @@ impl Progress {
                 *next = after.max(*next);
             }
             ProgressState::Snapshot { .. } => {
-                if self.matched >= before {
+                // A log that starts at zero does not end this state for a follower that has nothing.
+                if self.matched >= before && self.matched > LogIndex::ZERO {
                     self.state = ProgressState::Replicate { next: after, inflight: Inflight::default() };
                 }
             }

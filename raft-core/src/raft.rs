@@ -37,7 +37,7 @@ use crate::doubt::Doubt;
 use crate::durability::Durability;
 use crate::effect::{Content, Effect, Fault, HardState, LogChange, Persist, PersistToken, SoftState};
 use crate::election_timer::ElectionTimer;
-use crate::health::{NodeReports, StorageHealth};
+use crate::health::{Candidacy, NodeReports, StorageHealth};
 use crate::id::{LogId, LogIndex, NodeId, ReplicaId, Term, Time};
 use crate::membership::Membership;
 use crate::message::{Message, Snapshot};
@@ -106,6 +106,7 @@ pub struct Raft {
     installing: Option<Box<Snapshot>>,
     nodes: NodeReports,
     storage: StorageHealth,
+    candidacy: Candidacy,
     /// The number of the latest pre-vote or forwarded read. The answer repeats it, so late answers can be told apart.
     /// The first number is random, so that answers to an earlier life of this replica do not fit either.
     last_request: u64,
@@ -171,6 +172,7 @@ impl Raft {
             installing: None,
             nodes: NodeReports::default(),
             storage: StorageHealth::Good,
+            candidacy: Candidacy::Allowed,
             last_request,
             effects: fault.map(|fault| Effect::Fenced { fault }).into_iter().collect(),
             fault,

@@ -7,11 +7,13 @@ use bytes::Bytes;
 use raft_core::LogId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::{Mutex, MutexGuard, watch};
+use tokio::sync::{Mutex, MutexGuard};
 
 use crate::machine::checkpoint::Checkpoint;
+use crate::machine::feed::{Event, Feed, Publisher};
 use crate::machine::worker::{Run, Worker};
 use crate::machine::{Body, CannotApply, LogMachine, WriteState};
+use crate::schema::Types;
 use crate::state_machine::apply_command;
 use crate::versions::{Codec, Downgraded, Stored};
 
@@ -26,12 +28,16 @@ use crate::versions::{Codec, Downgraded, Stored};
 /// 2. **Atomicity.** After a crash, the stored checkpoint describes the stored state exactly. Write both in one transaction.
 /// 3. **Durability at [`sync`](Self::sync).** Until then a crash may lose the latest transactions, since the log has them.
 ///
-/// The state belongs to one data directory. Keep, move and delete the two together. A replica whose state is older than the
-/// start of its log, or belongs to another directory, is [fenced](crate::GroupStatus::fenced).
+/// The state belongs to one data directory. Keep, move and delete the two together. A replica whose state is lost or too old
+/// loads a snapshot if its directory has one. Otherwise it is [fenced](crate::GroupStatus::fenced), as is one whose state belongs
+/// to another directory.
+///
+/// The founders of a group must begin with equal states, and so must one that loses its state within the first snapshot interval.
+/// To begin with existing data, let one node [adopt](crate::NodeBuilder::adopt_state) it, and add the others.
 ///
 /// # Snapshots
 ///
-/// The node drops its log without taking a snapshot. It takes one when a replica needs entries that are gone, or when you
+/// The node drops its log without taking a snapshot. It takes one when a replica joins or needs entries that are gone, or when you
 /// [ask for one](crate::NodeHandle::take_snapshot). The stream goes through a file in the data directory of both the sender
 /// and the receiver, so both need free space for a copy of the state. The files go with the next two snapshot intervals of log.
 ///
@@ -106,7 +112,8 @@ pub trait DiskMachine: Send + Sized + 'static {
 /// It may have none, if the entries are Raft's own. The checkpoint advances all the same.
 pub struct Batch<'a, 'run, M> {
     run: &'a mut Run<'run>,
-    is_applied: &'a mut bool,
+    /// What was applied. `None` until then.
+    events: &'a mut Option<Vec<Event>>,
     machine: std::marker::PhantomData<fn(M)>,
 }
 
@@ -121,9 +128,14 @@ impl<M: DiskMachine> Batch<'_, '_, M> {
         mut apply: impl FnMut(LogId, M::Command) -> io::Result<M::Answer>,
     ) -> io::Result<Checkpoint> {
         let invalid = |why: CannotApply| io::Error::new(io::ErrorKind::InvalidData, why);
-        self.run
-            .apply(|id, body| apply_command(commands::<M>(), body, invalid, |command| apply(id, command)))?;
-        *self.is_applied = true;
+        let mut events = Vec::new();
+        self.run.apply(|id, body| {
+            let (answer, event) =
+                apply_command(commands::<M>(), (id, body), invalid, |command| apply(id, command))?;
+            events.extend(event);
+            io::Result::Ok(answer)
+        })?;
+        *self.events = Some(events);
         Ok(self.run.checkpoint())
     }
 }
@@ -132,36 +144,48 @@ pub(crate) fn commands<M: DiskMachine>() -> Codec<M::Command> {
     Codec { version: M::VERSION, upgrade: M::upgrade_command }
 }
 
+pub(crate) fn types<M: DiskMachine>() -> Types {
+    Types::new::<M::Command>(M::VERSION, |command| commands::<M>().decode(command).is_ok())
+}
+
+/// A machine that readers and transactions take turns at, in the order of their arrival. `None` once its group is closed.
+pub(crate) type Turns<M> = Mutex<Option<M>>;
+
 /// The machine on this node, for its readers. It does not keep the machine open once the node has dropped it.
 pub(crate) struct DiskReader<M> {
-    pub(crate) machine: Weak<Mutex<M>>,
-    pub(crate) changes: watch::Receiver<()>,
+    pub(crate) machine: Weak<Turns<M>>,
+    pub(crate) feed: Feed,
 }
 
 /// Applies the entries of a log to a [`DiskMachine`].
 pub(crate) struct OnDisk<M> {
-    /// The lock is fair, so that readers and transactions take turns.
-    machine: Arc<Mutex<M>>,
-    changed: watch::Sender<()>,
+    machine: Arc<Turns<M>>,
+    publisher: Arc<Publisher>,
+    is_adopted: bool,
 }
 
 impl<M: DiskMachine> OnDisk<M> {
-    pub(crate) fn new(machine: M) -> (Self, DiskReader<M>) {
-        let machine = Arc::new(Mutex::new(machine));
-        let (changed, changes) = watch::channel(());
-        let reader = DiskReader { machine: Arc::downgrade(&machine), changes };
-        (Self { machine, changed }, reader)
+    /// See [`Worker::is_adopted`].
+    pub(crate) fn new(machine: M, is_adopted: bool) -> (Self, DiskReader<M>) {
+        let (machine, (publisher, feed)) = (Arc::new(Mutex::new(Some(machine))), Publisher::new());
+        let reader = DiskReader { machine: Arc::downgrade(&machine), feed };
+        (Self { machine, publisher, is_adopted }, reader)
     }
 
     /// Blocks only if there is a reader. A simulator has none, and may run inside an async test.
-    fn lock(&self) -> MutexGuard<'_, M> {
+    fn lock(&self) -> MutexGuard<'_, Option<M>> {
         self.machine.try_lock().unwrap_or_else(|_| self.machine.blocking_lock())
+    }
+
+    fn with<T>(&self, call: impl FnOnce(&mut M) -> T) -> T {
+        call(self.lock().as_mut().expect("a worker gets no call after it is closed"))
     }
 }
 
 impl<M: DiskMachine> LogMachine for OnDisk<M> {
     fn worker(&mut self) -> Option<Box<dyn Worker>> {
-        Some(Box::new(Self { machine: self.machine.clone(), changed: self.changed.clone() }))
+        let (machine, publisher) = (self.machine.clone(), self.publisher.clone());
+        Some(Box::new(Self { machine, publisher, is_adopted: self.is_adopted }))
     }
 
     fn knows(&self, command: &[u8]) -> bool {
@@ -171,27 +195,31 @@ impl<M: DiskMachine> LogMachine for OnDisk<M> {
     fn apply(&mut self, _: LogId, _: &Body) -> Result<Bytes, CannotApply> {
         unreachable!("the worker applies all entries")
     }
+
+    fn fenced(&mut self) {
+        self.publisher.end();
+    }
 }
 
 impl<M: DiskMachine> Worker for OnDisk<M> {
     fn apply(&mut self, run: &mut Run<'_>) -> Result<(), CannotApply> {
-        let mut is_applied = false;
-        let batch = Batch { run, is_applied: &mut is_applied, machine: std::marker::PhantomData };
-        self.lock().apply(batch).map_err(|error| CannotApply(error.to_string()))?;
-        if !is_applied {
-            return Err(CannotApply("DiskMachine::apply returned Ok, but has not applied its batch".into()));
-        }
-        self.changed.send_replace(());
+        let mut events = None;
+        let batch = Batch { run, events: &mut events, machine: std::marker::PhantomData };
+        self.with(|machine| machine.apply(batch)).map_err(|error| CannotApply(error.to_string()))?;
+        let skipped = || CannotApply("DiskMachine::apply returned Ok, but has not applied its batch".into());
+        self.publisher.publish(events.ok_or_else(skipped)?);
         Ok(())
     }
 
     fn snapshot(&mut self) -> io::Result<WriteState> {
-        self.lock().snapshot()
+        self.with(|machine| machine.snapshot())
     }
 
-    fn restore(&mut self, at: Checkpoint, state: &mut dyn Read) -> Result<(), CannotApply> {
-        self.lock().restore(at, state).map_err(|error| CannotApply(error.to_string()))?;
-        self.changed.send_replace(());
+    fn restore(&mut self, checkpoint: Checkpoint, state: &mut dyn Read) -> Result<(), CannotApply> {
+        let at = checkpoint.last().unwrap_or_default();
+        self.with(|machine| machine.restore(checkpoint, state))
+            .map_err(|error| CannotApply(error.to_string()))?;
+        self.publisher.publish([Event::Restored { at }]);
         Ok(())
     }
 
@@ -199,15 +227,28 @@ impl<M: DiskMachine> Worker for OnDisk<M> {
         M::VERSION
     }
 
+    fn types(&self) -> Option<Types> {
+        Some(types::<M>())
+    }
+
+    fn is_adopted(&self) -> bool {
+        self.is_adopted
+    }
+
+    fn close(&mut self) {
+        self.publisher.close();
+        drop(self.lock().take());
+    }
+
     fn is_on_disk(&self) -> bool {
         true
     }
 
     fn checkpoint(&mut self) -> io::Result<Option<Checkpoint>> {
-        self.lock().checkpoint()
+        self.with(M::checkpoint)
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        self.lock().sync()
+        self.with(M::sync)
     }
 }

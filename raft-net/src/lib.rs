@@ -1,6 +1,6 @@
 //! A replicated state machine in your process: Raft with its log, its network and any number of groups.
 //!
-//! You write a [`StateMachine`] and give it to [`start`]. A command submitted to any node is applied on all nodes, in
+//! You write a [`StateMachine`] and give it to a [`NodeBuilder`]. A command submitted to any node is applied on all nodes, in
 //! the same order and once. What was answered survives the loss of a minority of the nodes.
 //!
 //! # Example: a replicated map
@@ -14,7 +14,7 @@
 //! use std::error::Error;
 //!
 //! use raft_core::LogId;
-//! use raft_net::{Founders, NodeConfig, StateMachine};
+//! use raft_net::{Founders, NodeBuilder, NodeConfig, StateMachine};
 //! use serde::{Deserialize, Serialize};
 //!
 //! #[derive(Clone, Default, Serialize, Deserialize)]
@@ -45,7 +45,7 @@
 //!     let config = NodeConfig::founder(1, "data-1", founders);
 //! #   let home = tempfile::tempdir()?; // The test must not depend on a port and a directory.
 //! #   let config = NodeConfig { dir: home.path().join("1"), listen: "127.0.0.1:0".parse()?, ..config };
-//!     let (node, map) = raft_net::start(config, Map::default()).await?;
+//!     let (node, map) = NodeBuilder::new(config).start(Map::default()).await?;
 //!
 //!     let red = Command::Put { key: "colour".into(), value: "red".into() };
 //!     match map.submit(red).await {
@@ -70,7 +70,8 @@
 //! - **Once means once for each call.** The node retries by itself. If you submit again after an unknown outcome, that is a
 //!   second command. To make that safe, put an id into the command, and let the state remember it.
 //! - **Types are formats.** Read about [versions](StateMachine#versions) before you change a command or the state.
-//! - **A failed disk ends the process**, and only a [`tracing`] subscriber shows why. [`start_with`] can change that.
+//! - **A failed disk ends the process**, and [`NodeBuilder::disk`] can change that. Install a [`tracing`] subscriber to see
+//!   the node's log.
 //! - **A node listens on loopback only**, until you set [`NodeConfig::trust`].
 //!
 //! # Where to go next
@@ -79,21 +80,25 @@
 //! |---|---|
 //! | see three nodes on TCP, one of which fails and returns | the example `kv`: `cargo run -p raft-net --example kv` |
 //! | write a state machine | [`StateMachine`], with its rules about snapshots and versions |
-//! | replicate a database, or any state that is larger than memory | [`DiskMachine`], [`start_on_disk`], the example `database` |
+//! | replicate a database, or any state that is larger than memory | [`DiskMachine`], the examples `database` and `sqlite` |
+//! | begin with existing data, back it up, restore it | [`NodeBuilder::adopt_state`], [`Group::export`], [`read_backup`] |
+//! | follow what is applied, or check a replica | [`Group::applied`], [`Group::wait_applied`], [`Group::health`] |
+//! | upgrade so that you can go back | [`NodeBuilder::write_version`] |
 //! | test your state machine under faults | the module `testing`, behind the feature of that name |
 //! | run a task only on the leader | [`Leadership`] |
-//! | set further options | [`NodeBuilder`] |
 //! | know what an answer promises | [`Group`]: done, refused or unknown |
-//! | host many groups on each node | [`NodeHandle::open_group`] |
+//! | host many groups on each node | [`NodeHandle::host_group`], [`NodeHandle::remote`], the example `shards` |
 //! | use the log itself as data, as a queue does | [`LogMachine`], [`NodeHandle::propose`], [`NodeHandle::open_log`] |
 //! | run nodes on a network that others use | [`Trust`], [`Authority`] |
 //! | add, replace or move a node | [`NodeConfig::learner`], [`NodeHandle::add_voter`], [`NodeHandle::advertise`] |
-//! | move leadership | [`NodeHandle::transfer_leadership`] |
+//! | choose who leads, or add a member without a vote | [`NodeHandle::set_priority`], [`NodeHandle::add_observer`] |
 //! | drive a node without this runtime | [`sans_io`], without promises |
 #![forbid(unsafe_code)]
 
 mod address;
 mod address_book;
+mod applied;
+mod backup;
 mod codec;
 mod disk_machine;
 mod formation;
@@ -125,6 +130,8 @@ mod tls;
 mod versions;
 
 pub use address::{AddressError, HostPort};
+pub use applied::{Applied, AppliedStream};
+pub use backup::{BackupError, read_backup, restore_backup};
 pub use disk_machine::{Batch, DiskMachine};
 pub use founders::{Founders, FoundersError};
 pub use logged::{Logged, LoggedEntry};
@@ -133,7 +140,7 @@ pub use machine::{Body, CannotApply, LogMachine, Prepared, WriteState};
 pub use metrics::counters::Counts;
 pub use metrics::histogram::{Histogram, Times};
 pub use metrics::load::{Load, Queue, QueueUnit};
-pub use node::{GroupSpec, GroupStatus, NodeStatus, OpenGroupError, Throttle};
+pub use node::{GroupSpec, GroupStatus, Health, NodeStatus, OpenGroupError, Throttle};
 pub use offline::migrate_log::migrate_log;
 pub use offline::stored::{StoredError, StoredGroup, read_snapshot, read_stored};
 pub use offline::verify_log::verify_log;
@@ -142,11 +149,11 @@ pub use outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason};
 pub use places::{Place, Places};
 pub use progress::Progress;
 pub use raft_wal::{DiskRoom, Space, open_files};
-pub use recover::{Recovery, recover_log};
+pub use recover::{Recovery, recover_log, recover_log_with};
 pub use runtime::{
     CallError, ClusterRole, Cut, DiskFailure, DiskGroup, DiskHooks, FoundLog, Group, Heard, IncomingCall,
-    Leadership, NodeBuilder, NodeConfig, NodeHandle, Proposal, ProposeOptions, ResolveError, Resolver,
-    StartError, start, start_log_machine, start_on_disk, start_with,
+    Leadership, NodeBuilder, NodeConfig, NodeHandle, Proposal, ProposeOptions, Remote, ResolveError,
+    Resolver, StartError, start, start_log_machine, start_on_disk, start_with,
 };
 pub use schema::SchemaError;
 pub use state_machine::StateMachine;

@@ -8,6 +8,7 @@ use raft_core::{LogId, LogIndex, SoftState};
 
 pub(crate) mod checkpoint;
 pub(crate) mod dedup;
+pub(crate) mod feed;
 pub(crate) mod worker;
 
 use worker::Worker;
@@ -70,8 +71,8 @@ pub type WriteState = Box<dyn FnOnce(&mut dyn io::Write) -> io::Result<()> + Sen
 ///
 /// # Panics
 ///
-/// A panic in `apply` or `restore` stops only this replica. One in any other method ends the node with all its groups. So
-/// check the bytes of clients in `prepare` and `query`.
+/// A panic in [`knows`](Self::knows) refuses the command. One in any other method fences this replica, and the node's other groups
+/// go on. So check the bytes of clients in `prepare` and `query`.
 pub trait LogMachine: Send + 'static {
     /// Prepares a record batch, which is about to become the entry `at`. Only on the leader, and only for
     /// [`NodeHandle::propose`](crate::NodeHandle::propose).
@@ -121,7 +122,7 @@ pub trait LogMachine: Send + 'static {
     /// # Errors
     /// [`CannotApply`], if this program does not know what the entry means. Change nothing then.
     ///
-    /// The node fences this replica: it applies nothing more until the node restarts, [`GroupStatus::fenced`] shows it,
+    /// The node fences this replica: it applies nothing more until it is opened again, [`GroupStatus::fenced`] shows it,
     /// and pending requests end as refused or unknown. The other replicas go on. After a restart the node tries the
     /// entry again, because the program may be newer. A panic has the same effect.
     ///
@@ -180,13 +181,16 @@ pub trait LogMachine: Send + 'static {
         let _ = state;
     }
 
+    /// The replica is [fenced](crate::GroupStatus::fenced), so the machine gets no further entries.
+    fn fenced(&mut self) {}
+
     /// The part of the machine that runs on other threads, if it has one. The node asks once, when it opens the group. Like
     /// all of [`sans_io`](crate::sans_io), this comes without promises.
     ///
     /// The worker then applies the entries and handles the snapshots, and the group takes no record batches. Of this trait the
     /// node calls only [`knows`](Self::knows), [`query`](Self::query), [`needs_from`](Self::needs_from),
-    /// [`needs_prompt_commits`](Self::needs_prompt_commits) and [`role_changed`](Self::role_changed), perhaps while the worker
-    /// runs.
+    /// [`needs_prompt_commits`](Self::needs_prompt_commits), [`role_changed`](Self::role_changed) and [`fenced`](Self::fenced),
+    /// perhaps while the worker runs.
     fn worker(&mut self) -> Option<Box<dyn Worker>> {
         None
     }
@@ -196,8 +200,14 @@ pub trait LogMachine: Send + 'static {
 /// groups, again after each restart.
 pub(crate) fn catch_panic<T>(call: impl FnOnce() -> Result<T, CannotApply>) -> Result<T, CannotApply> {
     catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
-        let message = panic.downcast_ref::<String>().map(String::as_str);
-        let message = message.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-        Err(CannotApply(format!("the state machine panicked: {message}; report this as a bug")))
+        Err(CannotApply(format!(
+            "the state machine panicked: {}; report this as a bug",
+            panic_message(&*panic)
+        )))
     })
+}
+
+pub(crate) fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
+    let message = panic.downcast_ref::<String>().map(String::as_str);
+    message.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }

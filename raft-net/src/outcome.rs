@@ -99,9 +99,21 @@ pub enum Refusal {
         /// The chosen voter.
         to: NodeId,
     },
-    /// No leader took the request in time. Normally this node sees no majority.
+    /// This node has heard of no leader that a majority confirms.
     #[error("no majority: nothing was done")]
     NoMajority,
+    /// The leader did not take the command in time: it loads its state, is overloaded, or hands leadership over.
+    #[error("the leader of group {0} is busy or loads its state: nothing was done, try again")]
+    LeaderBusy(GroupId),
+    /// This replica still loads its state, or has not applied the entries that the request must see.
+    #[error("the replica of group {0} on this node has not caught up yet: try again, or use another node")]
+    Behind(GroupId),
+    /// The group has a leader, but that sends this replica no entries.
+    #[error("this node is no member of group {0}: add it as a voter or an observer, or use a member")]
+    NotMember(GroupId),
+    /// The node that is to become an observer is a voter or a learner.
+    #[error("node {0} has a vote, or is about to get one: remove it first")]
+    IsVoter(NodeId),
     /// A queue is full.
     #[error("the node is overloaded (limit {limit}): try again")]
     Overloaded {
@@ -109,7 +121,7 @@ pub enum Refusal {
         limit: usize,
     },
     /// The disks of the leader or of most voters are nearly full, so it takes no record batches.
-    #[error("the disks of this group are nearly full: free some space, for example by deleting topics")]
+    #[error("the disks of this group are nearly full: free some space")]
     DiskFull,
     /// The request is too large for an entry of the log.
     #[error("the request has {size} bytes, but at most {limit} are allowed")]
@@ -162,6 +174,9 @@ pub enum UnknownReason {
     /// It is done, but this program cannot read the answer.
     #[error("unknown outcome: the answer cannot be read; run the same version on all nodes")]
     UnreadableAnswer,
+    /// It is done, but postcard cannot write or read its answer. Change the type of the answer.
+    #[error("the command is done, but its answer is lost. Change the answer type {0}")]
+    AnswerType(String),
     /// The node stopped before it had the answer.
     #[error("unknown outcome: this node stopped")]
     Stopped,

@@ -28,4 +28,5 @@ pub use crate::node::{
 };
 pub use crate::recover::{CatchUpError, Need, RecoverError, Recovered, StoredCopy, recover};
 pub use crate::request::{ENVELOPE_BYTES, Origin, RequestId, open_command, seal_command};
+pub use crate::schema::Types;
 pub use crate::state_machine::{Local, Typed};

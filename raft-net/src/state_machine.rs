@@ -1,19 +1,25 @@
 //! State machines with types: what most programs replicate.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, TryLockError};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft_core::LogId;
+use raft_core::{LogId, LogIndex, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::watch;
 
 use crate::machine::checkpoint::Checkpoint;
+use crate::machine::feed::{Event, Feed, Publisher};
 use crate::machine::worker::{Run, Worker};
 use crate::machine::{Body, CannotApply, LogMachine, WriteState};
-use crate::versions::{Codec, Downgraded, Stored, UNREADABLE};
+use crate::schema::Types;
+use crate::versions::{Codec, Downgraded, Stored, UNREADABLE, encode_answer};
+
+/// After a reader has waited this long for a gap between two commands, the machine leaves it one of [`READER_GAP`].
+const READER_PATIENCE: Duration = Duration::from_millis(10);
+const READER_GAP: Duration = Duration::from_millis(1);
 
 /// A state that all members of a group share. Each of them applies the same commands in the same order.
 ///
@@ -65,8 +71,8 @@ use crate::versions::{Codec, Downgraded, Stored, UNREADABLE};
 ///
 /// Commands and states are stored in [postcard](https://docs.rs/postcard), which has positions in place of names. So a new
 /// field changes the meaning of old bytes, even with `#[serde(default)]`. The node records the shape of both types in its data
-/// directory, and refuses to start with types that would misread it ([`SchemaError`](crate::SchemaError)). It does not compare
-/// them with the types of other nodes.
+/// directory, and refuses to start with types that would misread it ([`SchemaError`](crate::SchemaError)). A replica that
+/// begins with an empty log compares them with those of its leader, and is fenced if it would misread them.
 ///
 /// You may rename anything, widen an integer of at least 16 bits, change a state that has no snapshot yet, and add variants at
 /// the end of an enum. Submit a new variant only after all members are upgraded. A leader that does not know it refuses it
@@ -111,13 +117,16 @@ use crate::versions::{Codec, Downgraded, Stored, UNREADABLE};
 /// ```
 ///
 /// Then restart one node after the other. The leader takes commands of the new version once a majority, and every member that
-/// is up, can read them. Until then, upgraded nodes submit what [`downgrade_command`](Self::downgrade_command) returns. A node
-/// can go back as long as it has stored nothing of the new version. An old node that gets a new command or snapshot is fenced
+/// is up, can read them. Until then, upgraded nodes submit what [`downgrade_command`](Self::downgrade_command) returns. Snapshots
+/// wait for the same consent: they hold what [`downgrade_state`](Self::downgrade_state) returns, or the log grows meanwhile. So
+/// until then every node can go back. To decide that moment yourself, use
+/// [`NodeBuilder::write_version`](crate::NodeBuilder::write_version). An old node that gets a new command or snapshot is fenced
 /// until it is upgraded.
 pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// A change of the state.
     type Command: Serialize + DeserializeOwned + Send;
-    /// The result of a change. It may say that nothing was done, and why.
+    /// The result of a change. It may say that nothing was done, and why. If postcard cannot write or read it, the command still
+    /// counts, and its caller gets [`UnknownReason::AnswerType`](crate::UnknownReason::AnswerType).
     type Answer: Serialize + DeserializeOwned + Send;
 
     /// The [version](#versions) of the command and state types. Each command and snapshot is stored with it.
@@ -125,7 +134,8 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + Sync + 'st
 
     /// Applies a committed command. `at` is its place in the log: unique, and rising.
     ///
-    /// It runs on another thread than the node, so a slow command delays only this group.
+    /// It runs on another thread than the node, so a slow command delays only this group. Tasks that it spawns run on a
+    /// further thread, which they share with those of the node's other machines.
     ///
     /// The result must depend on the state and the command only: no clock, no random numbers, no I/O, no order of a hash
     /// map. A panic stops this member. The command is committed, so the others meet it, too, also after a restart: the
@@ -151,6 +161,12 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + Sync + 'st
         let _ = command;
         None
     }
+
+    /// Converts the state to the previous version, for the snapshots that are due during a rolling upgrade. With `None`, the
+    /// default, this member takes none until the others are upgraded, and lets one of those lead if a follower needs one.
+    fn downgrade_state(&self) -> Option<Downgraded> {
+        None
+    }
 }
 
 pub(crate) fn commands<M: StateMachine>() -> Codec<M::Command> {
@@ -161,36 +177,61 @@ pub(crate) fn states<M: StateMachine>() -> Codec<M> {
     Codec { version: M::VERSION, upgrade: M::upgrade_state }
 }
 
-/// Decodes the command in an entry, applies it, and encodes the answer. Does nothing for a no-op.
-pub(crate) fn apply_command<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, E>(
+pub(crate) fn types<M: StateMachine>() -> Types {
+    let reads = |command: &[u8]| commands::<M>().decode(command).is_ok();
+    Types::new::<M::Command>(M::VERSION, reads).with_state::<M>()
+}
+
+/// Encodes a state, and makes sure that it can be read. The node drops the log before a snapshot, so the next start would be too
+/// late to find out.
+pub(crate) fn encode_state<M: StateMachine>(state: M, is_downgraded: bool) -> io::Result<Bytes> {
+    let bytes = if is_downgraded {
+        let waits =
+            || format!("not all members read version {} yet, and downgrade_state returns None", M::VERSION);
+        state.downgrade_state().ok_or_else(|| io::Error::other(waits()))?.0
+    } else {
+        states::<M>().encode(&state).map_err(io::Error::other)?
+    };
+    drop(state);
+    match states::<M>().decode(&bytes) {
+        Ok(_) => Ok(bytes),
+        Err(why) if is_downgraded => Err(io::Error::other(why.to_string())),
+        Err(_) => Err(io::Error::other(UNREADABLE)),
+    }
+}
+
+/// Decodes the command in an entry, applies it, and encodes the answer. Returns that, and what subscribers learn of it. Does
+/// nothing for a no-op.
+pub(crate) fn apply_command<C: Serialize + DeserializeOwned, A: Serialize, E>(
     commands: Codec<C>,
-    body: &Body,
+    (at, body): (LogId, &Body),
     error: impl Fn(CannotApply) -> E,
     apply: impl FnOnce(C) -> Result<A, E>,
-) -> Result<Bytes, E> {
+) -> Result<(Bytes, Option<Event>), E> {
     let fail = |why: String| error(CannotApply(why));
     let command = match body {
-        Body::Noop => return Ok(Bytes::new()),
-        Body::Command(command) => commands.decode(command).map_err(|why| fail(why.to_string()))?,
+        Body::Noop => return Ok((Bytes::new(), None)),
+        Body::Command(command) => command.clone(),
         Body::Batch(_) => return Err(fail("it is a record batch, which only a LogMachine takes".into())),
     };
-    let answer = Codec::without_upgrade(commands.version).encode(&apply(command)?);
-    answer.map_err(|why| fail(format!("its answer cannot be encoded: {why}")))
+    let decoded = commands.decode(&command).map_err(|why| fail(why.to_string()))?;
+    let answer = encode_answer(commands.version, &apply(decoded)?);
+    Ok((answer.clone(), Some(Event::Command { at, command, answer })))
 }
 
 /// What the machine shares with its readers.
 struct Shared<M> {
     state: RwLock<M>,
-    /// The worker holds this for writing during a run. Async readers wait here, so that they block no thread.
-    turn: tokio::sync::RwLock<()>,
-    /// Whether neither a command nor a snapshot has changed the state yet.
-    is_first: AtomicBool,
+    /// The term and the index of the last command or snapshot in `state`. They change under its lock.
+    last: [AtomicU64; 2],
+    /// Whether an async reader has waited for [`READER_PATIENCE`].
+    has_starving_reader: AtomicBool,
 }
 
 /// The state on this node, for its readers.
 pub struct Local<M> {
     shared: Arc<Shared<M>>,
-    changes: watch::Receiver<()>,
+    feed: Feed,
 }
 
 // Promised to embedders, so it must not depend on the channels inside.
@@ -199,7 +240,7 @@ impl<M> std::panic::RefUnwindSafe for Local<M> {}
 
 impl<M> Clone for Local<M> {
     fn clone(&self) -> Self {
-        Self { shared: self.shared.clone(), changes: self.changes.clone() }
+        Self { shared: self.shared.clone(), feed: self.feed.clone() }
     }
 }
 
@@ -210,32 +251,45 @@ impl<M> Local<M> {
     }
 
     /// Like [`Local::read`], but waits for a command without blocking the thread.
+    ///
+    /// It holds no place in any queue, because the caller may keep the future and not poll it. It tries again after each change.
     pub(crate) async fn read_async<T>(&self, read: impl FnOnce(&M) -> T) -> Option<T> {
-        match self.shared.state.try_read() {
-            Ok(state) => return Some(read(&state)),
-            Err(TryLockError::Poisoned(_)) => return None,
-            Err(TryLockError::WouldBlock) => {}
+        let mut waiting = None;
+        loop {
+            match self.shared.state.try_read() {
+                Ok(state) => return Some(read(&state)),
+                Err(TryLockError::Poisoned(_)) => return None,
+                Err(TryLockError::WouldBlock) => {}
+            }
+            let Some((since, changes)) = &mut waiting else {
+                // The command may have ended before this, so try once more.
+                waiting = Some((Instant::now(), self.feed.changes()));
+                continue;
+            };
+            if since.elapsed() >= READER_PATIENCE {
+                self.shared.has_starving_reader.store(true, Ordering::Relaxed);
+            }
+            if changes.changed().await.is_err() {
+                return self.read().map(|state| read(&state));
+            }
         }
-        let _turn = self.shared.turn.read().await;
-        self.read().map(|state| read(&state))
     }
 
-    /// Whether the state is still the one that the machine began with.
-    pub(crate) fn is_first(&self) -> bool {
-        self.shared.is_first.load(Ordering::Relaxed)
+    /// The last command or snapshot in the state. Zero while that is the one that the machine began with.
+    pub(crate) fn last(&self) -> LogId {
+        let [term, index] = self.shared.last.each_ref().map(|part| part.load(Ordering::Relaxed));
+        LogId::new(Term::new(term), LogIndex::new(index))
     }
 
-    pub(crate) fn changes(&self) -> watch::Receiver<()> {
-        let mut changes = self.changes.clone();
-        changes.mark_unchanged();
-        changes
+    pub(crate) fn feed(&self) -> &Feed {
+        &self.feed
     }
 }
 
 /// Applies the entries of a log to a typed state.
 pub struct Typed<M> {
     shared: Arc<Shared<M>>,
-    changed: watch::Sender<()>,
+    publisher: Arc<Publisher>,
 }
 
 // Promised to embedders, so it must not depend on the channels inside.
@@ -245,32 +299,48 @@ impl<M> std::panic::RefUnwindSafe for Typed<M> {}
 impl<M: StateMachine> Typed<M> {
     /// A machine that begins with this state, and its readers.
     pub fn new(state: M) -> (Self, Local<M>) {
-        let (state, is_first) = (RwLock::new(state), AtomicBool::new(true));
-        let shared = Arc::new(Shared { state, turn: tokio::sync::RwLock::new(()), is_first });
-        let (changed, changes) = watch::channel(());
-        (Self { shared: shared.clone(), changed }, Local { shared, changes })
+        let shared =
+            Shared { state: RwLock::new(state), last: Default::default(), has_starving_reader: false.into() };
+        let (shared, (publisher, feed)) = (Arc::new(shared), Publisher::new());
+        (Self { shared: shared.clone(), publisher }, Local { shared, feed })
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut M) -> T) -> T {
-        let result = change(&mut self.shared.state.write().unwrap_or_else(PoisonError::into_inner));
-        self.shared.is_first.store(false, Ordering::Relaxed);
-        self.changed.send_replace(());
-        result
+    fn change<T>(&self, at: LogId, change: impl FnOnce(&mut M) -> T) -> T {
+        let mut state = self.shared.state.write().unwrap_or_else(PoisonError::into_inner);
+        let [term, index] = &self.shared.last;
+        term.store(at.term.as_u64(), Ordering::Relaxed);
+        index.store(at.index.as_u64(), Ordering::Relaxed);
+        change(&mut state)
     }
 
     fn apply_entry(&self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
-        apply_command(
-            commands::<M>(),
-            body,
-            |why| why,
-            |command| Ok(self.change(|state| state.apply(id, command))),
-        )
+        let apply = |command| Ok(self.change(id, |state| state.apply(id, command)));
+        let (answer, event) = apply_command(commands::<M>(), (id, body), |why| why, apply)?;
+        if event.is_some() {
+            self.publisher.publish(event);
+        }
+        Ok(answer)
+    }
+
+    fn capture(&self, is_downgraded: bool) -> io::Result<WriteState> {
+        let state = self.shared.state.read().map_err(|_| io::Error::other("a command has panicked"))?.clone();
+        Ok(Box::new(move |out| out.write_all(&encode_state(state, is_downgraded)?)))
+    }
+
+    fn replace(&self, at: LogId, state: &mut dyn io::Read) -> Result<(), CannotApply> {
+        let mut bytes = Vec::new();
+        state.read_to_end(&mut bytes).map_err(|error| CannotApply(error.to_string()))?;
+        let restored = states::<M>().decode(&bytes).map_err(|why| CannotApply(why.to_string()))?;
+        // The old state is dropped after the lock is released.
+        let _old = self.change(at, |state| std::mem::replace(state, restored));
+        self.publisher.publish([Event::Restored { at }]);
+        Ok(())
     }
 }
 
 impl<M: StateMachine> LogMachine for Typed<M> {
     fn worker(&mut self) -> Option<Box<dyn Worker>> {
-        Some(Box::new(TypedWorker(Self { shared: self.shared.clone(), changed: self.changed.clone() })))
+        Some(Box::new(TypedWorker(Self { shared: self.shared.clone(), publisher: self.publisher.clone() })))
     }
 
     fn takes_batches(&self) -> bool {
@@ -286,23 +356,15 @@ impl<M: StateMachine> LogMachine for Typed<M> {
     }
 
     fn snapshot(&self) -> Option<WriteState> {
-        let state = self.shared.state.read().ok()?.clone();
-        Some(Box::new(move |out| {
-            let bytes = states::<M>().encode(&state).map_err(io::Error::other)?;
-            drop(state);
-            // The node drops the log before this snapshot, so the next start would be too late to find out.
-            states::<M>().decode(&bytes).map_err(|_| io::Error::other(UNREADABLE))?;
-            out.write_all(&bytes)
-        }))
+        self.capture(false).ok()
     }
 
     fn restore(&mut self, state: &mut dyn io::Read) -> Result<(), CannotApply> {
-        let mut bytes = Vec::new();
-        state.read_to_end(&mut bytes).map_err(|error| CannotApply(error.to_string()))?;
-        let restored = states::<M>().decode(&bytes).map_err(|why| CannotApply(why.to_string()))?;
-        // The old state is dropped after the lock is released.
-        self.change(|state| std::mem::replace(state, restored));
-        Ok(())
+        self.replace(LogId::ZERO, state)
+    }
+
+    fn fenced(&mut self) {
+        self.publisher.end();
     }
 }
 
@@ -310,21 +372,38 @@ struct TypedWorker<M>(Typed<M>);
 
 impl<M: StateMachine> Worker for TypedWorker<M> {
     fn apply(&mut self, run: &mut Run<'_>) -> Result<(), CannotApply> {
-        // Blocks only if there is an async reader. A simulator has none, and may run inside an async test.
-        let turn = &self.0.shared.turn;
-        let _turn = turn.try_write().unwrap_or_else(|_| turn.blocking_write());
-        run.apply(|id, body| self.0.apply_entry(id, body))
+        let is_starving = &self.0.shared.has_starving_reader;
+        run.apply(|id, body| {
+            // Only async readers set this, and a simulator has none.
+            if is_starving.load(Ordering::Relaxed) {
+                std::thread::sleep(READER_GAP);
+                is_starving.store(false, Ordering::Relaxed);
+            }
+            self.0.apply_entry(id, body)
+        })
     }
 
     fn snapshot(&mut self) -> io::Result<WriteState> {
-        self.0.snapshot().ok_or_else(|| io::Error::other("a command has panicked"))
+        self.0.capture(false)
     }
 
-    fn restore(&mut self, _: Checkpoint, state: &mut dyn io::Read) -> Result<(), CannotApply> {
-        self.0.restore(state)
+    fn downgraded_snapshot(&mut self) -> io::Result<WriteState> {
+        self.0.capture(true)
+    }
+
+    fn restore(&mut self, at: Checkpoint, state: &mut dyn io::Read) -> Result<(), CannotApply> {
+        self.0.replace(at.last().unwrap_or_default(), state)
     }
 
     fn version(&self) -> u32 {
         M::VERSION
+    }
+
+    fn types(&self) -> Option<Types> {
+        Some(types::<M>())
+    }
+
+    fn close(&mut self) {
+        self.0.publisher.close();
     }
 }

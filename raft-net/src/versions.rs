@@ -8,8 +8,15 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::outcome::UnknownReason;
+
 /// Begins with a varint that is too long for a `u64`, so that a program without versions fails to decode what follows.
 const MAGIC: &[u8; 12] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80FV";
+
+/// How many bytes of a value tell its version.
+pub(crate) const HEADER_BYTES: usize = MAGIC.len() + size_of::<u32>();
+/// In place of the version of an answer: it could not be encoded, and the cause follows as text.
+const NOT_ENCODED: u32 = u32::MAX;
 
 /// Why a value is refused that postcard has written.
 pub(crate) const UNREADABLE: &str = "postcard cannot read it back; avoid serde_json::Value, and serde's tag, untagged, flatten and skip_serializing_if";
@@ -35,6 +42,11 @@ impl<'a> Stored<'a> {
         }
     }
 
+    #[cfg(feature = "testing")]
+    pub(crate) fn bytes(&self) -> &'a [u8] {
+        self.bytes
+    }
+
     pub(crate) fn open(bytes: &'a [u8]) -> Self {
         match bytes.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk) {
             Some((version, bytes)) => Self { version: u32::from_le_bytes(*version), bytes },
@@ -43,12 +55,13 @@ impl<'a> Stored<'a> {
     }
 }
 
-/// A command in the format of an older version. See [`downgrade_command`](crate::StateMachine::downgrade_command).
+/// A command or a state in the format of an older version. See [`downgrade_command`](crate::StateMachine::downgrade_command)
+/// and [`downgrade_state`](crate::StateMachine::downgrade_state).
 #[derive(Clone, Debug)]
 pub struct Downgraded(pub(crate) Bytes);
 
 impl Downgraded {
-    /// Encodes `command`, which has the command type of `version`. `None` if postcard cannot.
+    /// Encodes `command`, which has the command or state type of `version`. `None` if postcard cannot.
     pub fn new<T: Serialize>(version: u32, command: &T) -> Option<Self> {
         encode(version, command).ok().map(Self)
     }
@@ -69,11 +82,6 @@ impl<T> Clone for Codec<T> {
 impl<T> Copy for Codec<T> {}
 
 impl<T: Serialize + DeserializeOwned> Codec<T> {
-    /// For answers, which are not kept for longer than a request takes.
-    pub(crate) fn without_upgrade(version: u32) -> Self {
-        Self { version, upgrade: |_| None }
-    }
-
     pub(crate) fn encode(self, value: &T) -> Result<Bytes, postcard::Error> {
         encode(self.version, value)
     }
@@ -92,6 +100,24 @@ impl<T: Serialize + DeserializeOwned> Codec<T> {
             std::cmp::Ordering::Greater => None,
         };
         value.ok_or(Undecodable { name: type_name::<T>(), found: stored.version, own: self.version })
+    }
+}
+
+/// Encodes an answer, or why that fails. The command has had its effect in both cases.
+pub(crate) fn encode_answer<A: Serialize>(version: u32, answer: &A) -> Bytes {
+    encode(version, answer).unwrap_or_else(|error| {
+        let why = format!("{error}; {UNREADABLE}");
+        [&MAGIC[..], &NOT_ENCODED.to_le_bytes(), why.as_bytes()].concat().into()
+    })
+}
+
+/// Decodes an answer. Those of other versions are not converted, because none is kept for longer than a request takes.
+pub(crate) fn decode_answer<A: DeserializeOwned>(version: u32, bytes: &[u8]) -> Result<A, UnknownReason> {
+    let unfit = |why: &str| UnknownReason::AnswerType(format!("`{}`: {why}", type_name::<A>()));
+    match Stored::open(bytes) {
+        stored if stored.version == version => stored.decode().ok_or_else(|| unfit(UNREADABLE)),
+        Stored { version: NOT_ENCODED, bytes } => Err(unfit(&String::from_utf8_lossy(bytes))),
+        _ => Err(UnknownReason::UnreadableAnswer),
     }
 }
 
@@ -148,7 +174,7 @@ mod tests {
     #[test]
     fn a_value_that_looks_like_a_header_is_read_as_itself() {
         let value: [u8; 16] = [&MAGIC[..], &[7, 0, 0, 0]].concat().try_into().unwrap();
-        let codec = Codec::without_upgrade(0);
+        let codec = Codec { version: 0, upgrade: |_| None };
         assert_eq!(codec.decode(&codec.encode(&value).unwrap()).unwrap(), value);
     }
 

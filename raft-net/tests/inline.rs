@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use crate::common::{Cluster, DEADLINE, TIMEOUT, leader};
 use crate::disk::TestDisk;
 
-/// Answers a batch with its index. `where` answers whether the test's thread prepares it, and `panic` panics there.
+/// Answers a batch with its index. `where` answers whether the test's thread prepares it.
 struct Machine(ThreadId);
 
 impl LogMachine for Machine {
@@ -23,7 +23,6 @@ impl LogMachine for Machine {
         let is_inline = std::thread::current().id() == self.0;
         match &batch[..] {
             b"where" => Prepared::Answer(vec![u8::from(is_inline)].into()),
-            b"panic" if is_inline => panic!("a bug in prepare"),
             _ => Prepared::Append(batch),
         }
     }
@@ -86,9 +85,19 @@ async fn an_inline_batch_never_overtakes_a_queued_one() {
 
 #[tokio::test]
 async fn a_panic_in_an_inline_turn_ends_the_node_and_not_the_proposer() {
+    /// Panics if it is dropped on the test's thread.
+    #[derive(Debug)]
+    struct Guard(ThreadId);
+    impl Drop for Guard {
+        fn drop(&mut self) {
+            assert_ne!(std::thread::current().id(), self.0, "a bug in a guard");
+        }
+    }
+
     let (cluster, node, _) = start().await;
     let ending = async {
-        while let Outcome::Done(_) = propose(&node, b"panic", inline(true)).await.outcome().await {}
+        let options = || inline(true).hold(Guard(std::thread::current().id()));
+        while let Outcome::Done(_) = propose(&node, b"where", options()).await.outcome().await {}
         node.ended().await;
     };
     tokio::time::timeout(DEADLINE, ending).await.expect("the node ends");

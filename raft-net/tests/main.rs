@@ -3,6 +3,7 @@
 mod by_hand;
 mod common;
 mod disk;
+mod gate;
 
 mod abuse;
 mod addresses;
@@ -14,6 +15,7 @@ mod cluster;
 mod commits;
 mod counts;
 mod discarding;
+mod embedding;
 mod full_disk;
 mod fuzz;
 mod hole_repair;

@@ -11,12 +11,8 @@ mod disk;
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Once};
 
-use bytes::Bytes;
-use raft_core::{GroupId, LogId};
-use raft_net::{
-    Body, CannotApply, Consistency, DiskFailure, DiskHooks, LogMachine, NodeHandle, Outcome,
-    start_log_machine,
-};
+use raft_core::GroupId;
+use raft_net::{DiskFailure, DiskHooks, NodeHandle, Outcome, ProposeOptions, start_log_machine};
 use raft_wal::{Fs, RealFs};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
@@ -53,15 +49,12 @@ impl Subscriber for PanickingSubscriber {
     fn exit(&self, _: &Id) {}
 }
 
-struct PanickingQuery;
+#[derive(Debug)]
+struct PanickingGuard;
 
-impl LogMachine for PanickingQuery {
-    fn apply(&mut self, _: LogId, _: &Body) -> Result<Bytes, CannotApply> {
-        Ok(Bytes::new())
-    }
-
-    fn query(&self, _: &[u8]) -> Bytes {
-        panic!("a bug in a query")
+impl Drop for PanickingGuard {
+    fn drop(&mut self) {
+        panic!("a bug in a guard")
     }
 }
 
@@ -105,8 +98,8 @@ async fn a_panic_of_the_disk_thread_ends_the_node() {
 #[tokio::test]
 async fn a_panic_of_the_driver_ends_the_node() {
     let cluster = Cluster::new(1);
-    let node =
-        start_log_machine(cluster.config(1), Box::new(PanickingQuery), DiskHooks::default()).await.unwrap();
-    let _ = node.query(GroupId::ROOT, Bytes::new(), Consistency::Linearizable, TIMEOUT).await;
+    let node = cluster.start(1).await;
+    let options = ProposeOptions::default().hold(PanickingGuard);
+    let _ = node.start_propose_with(GroupId::ROOT, command(1), TIMEOUT, options).await.outcome().await;
     assert_ends(&cluster, &node).await;
 }

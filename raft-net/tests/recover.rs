@@ -274,9 +274,9 @@ async fn with_an_old_backup(cluster: &Cluster) -> u64 {
 fn recover_root(cluster: &Cluster, follower: Option<PathBuf>) {
     let fs: Arc<dyn Fs> = Arc::new(RealFs::new());
     let recovery = Recovery { lost: nodes(&[2, 3]), moved: true, follower, ..yes() };
-    // Without `--moved`, the advice once was to remove the directory, which may be the only backup.
+    // Without `moved`, the advice once was to remove the directory, which may be the only backup.
     let refused = recover(&fs, &cluster.dir(1), &Recovery { moved: false, ..recovery.clone() }).unwrap_err();
-    assert!(refused.to_string().ends_with("add --moved"), "{refused}");
+    assert!(refused.to_string().ends_with("set `Recovery::moved`"), "{refused}");
     assert_eq!(recover(&fs, &cluster.dir(1), &recovery).unwrap().groups, [ROOT]);
 }
 

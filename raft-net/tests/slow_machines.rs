@@ -1,6 +1,6 @@
 //! A state machine that blocks holds up its own group, and nothing else.
 
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,27 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 use crate::common::{Cluster, TIMEOUT, until};
-
-/// Blocks the threads that pass it while it is closed, and counts them.
-#[derive(Default)]
-struct Gate(Mutex<(bool, usize)>, Condvar);
-
-impl Gate {
-    fn set_closed(&self, is_closed: bool) {
-        *self.0.lock().unwrap() = (is_closed, 0);
-        self.1.notify_all();
-    }
-
-    fn pass(&self) {
-        let mut state = self.0.lock().unwrap();
-        state.1 += 1;
-        drop(self.1.wait_while(state, |(is_closed, _)| *is_closed));
-    }
-
-    fn arrivals(&self) -> usize {
-        self.0.lock().unwrap().1
-    }
-}
+use crate::gate::Gate;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Count(u64, #[serde(skip)] Arc<Gate>);

@@ -233,7 +233,7 @@ pub enum OpenError {
     /// A file operation failed.
     #[error(
         "could not {doing} {}: {source}. If the disk is full, make room. If it is failing, start the node with an empty \
-         one, and give it its votes with `replace`",
+         one, and give it its votes with `add_voter`",
         .path.display()
     )]
     Io {
@@ -247,7 +247,7 @@ pub enum OpenError {
     /// The identity file cannot be used.
     #[error(
         "cannot use {}: {reason}. Restore the file if you have it. Otherwise remove the whole directory, start the \
-         node, and give it its votes with `replace`",
+         node, and give it its votes with `add_voter`",
         .path.display()
     )]
     Identity {
@@ -260,7 +260,7 @@ pub enum OpenError {
     #[error(
         "cannot use {}: {reason}. Without it, this disk does not know which votes it gave or how long its logs were. \
          Do not take it from a backup: an older one loses entries. Move the whole directory away, start the node, \
-         and give it its votes with `replace`. Keep the old directory if it has the only copy of a log",
+         and give it its votes with `add_voter`. Keep the old directory if it has the only copy of a log",
         .path.display()
     )]
     Journal {
@@ -273,9 +273,9 @@ pub enum OpenError {
     #[error(
         "{} is a copy: its LOCK is not the file that was last in use. An older copy lacks entries \
          and votes, so starting it can lose acknowledged data. If this is the newest copy and the original will never \
-         run again, start once with --moved. A single node has no other data, so never remove its directory. Only if \
+         run again, start once with `Options::moved`. A single node has no other data, so never remove its directory. Only if \
          other nodes hold the same data can you move an older copy away, start the node, and give it its votes with \
-         `replace`",
+         `add_voter`",
         .dir.display()
     )]
     Copied {
@@ -286,7 +286,7 @@ pub enum OpenError {
     #[error(
         "group {group} has no other copy, and the disk could not read {} at byte {offset}. Check the disk, and start \
          again. If the error stays, replace that file by a copy of what can be read, as ddrescue makes it. Then start and \
-         stop the node, and let the group go on without that end: see `log recover --help`",
+         stop the node, and let the group go on without that end: see `recover_log`",
         .file.display()
     )]
     OnlyCopy {

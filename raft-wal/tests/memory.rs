@@ -636,7 +636,7 @@ fn a_copied_directory_is_refused_without_the_option_moved() {
     copy(&original, &copied);
     let refused = open(&copied, false).unwrap_err();
     assert!(matches!(&refused, OpenError::Copied { dir } if *dir == copied), "{refused}");
-    assert!(refused.to_string().contains("--moved"), "{refused}");
+    assert!(refused.to_string().contains("`Options::moved`"), "{refused}");
     open(&copied, true).unwrap();
     open(&copied, false).unwrap();
     std::fs::rename(&copied, dir.path().join("c")).unwrap();

@@ -11,17 +11,38 @@
 use alloc::vec::Vec;
 
 use crate::effect::HardState;
-use crate::health::StorageHealth;
+use crate::health::{Candidacy, StorageHealth};
 use crate::id::{LogId, NodeId, ReplicaId, Time};
 use crate::message::{Message, PreVote, PreVoteReply, Vote, VoteReply};
 use crate::raft::Raft;
 use crate::role::{Candidate, PreCandidate, Role};
 
 impl Raft {
+    /// Whether this replica may campaign. The default is `true`. Forbid it while the replica could not serve, for example
+    /// because its state is still being loaded.
+    ///
+    /// The replica still votes, and a leader goes on leading. If its log is the longest of a bare majority, no leader is elected
+    /// until you allow it again. A campaign that was left out begins then, so ask [`Raft::next_deadline`].
+    pub fn allow_campaigns(&mut self, now: Time, is_allowed: bool) {
+        if is_allowed == (self.candidacy == Candidacy::Allowed) {
+            return;
+        }
+        let next = if is_allowed { Candidacy::Allowed } else { Candidacy::Forbidden };
+        if core::mem::replace(&mut self.candidacy, next) == Candidacy::Overdue
+            && let Role::Follower(follower) = &mut self.role
+            && follower.leader().is_none()
+        {
+            follower.campaign_at = now;
+        }
+    }
+
     /// Asks the other voters whether an election could succeed.
     pub(super) fn start_pre_vote(&mut self, now: Time) {
         let retry_at = self.timer.candidate_deadline(now, &self.options);
         if !self.may_campaign() {
+            if self.candidacy == Candidacy::Forbidden {
+                self.candidacy = Candidacy::Overdue;
+            }
             return match &mut self.role {
                 Role::Follower(follower) => follower.campaign_at = retry_at,
                 _ => self.become_follower(now, self.hard_state.term, None),
@@ -56,7 +77,8 @@ impl Raft {
         let is_whole = self.doubt.is_none() && self.installing.is_none();
         // A new leader needs a later term, and an index for its first entry.
         let has_numbers = self.hard_state.term.next() > self.hard_state.term && self.has_indexes_for(1);
-        self.is_voter() && is_whole && has_numbers && self.storage == StorageHealth::Good
+        let is_allowed = self.candidacy == Candidacy::Allowed;
+        self.is_voter() && is_whole && has_numbers && is_allowed && self.storage == StorageHealth::Good
     }
 
     /// Whether this replica leads, or has heard from a leader within an election timeout.

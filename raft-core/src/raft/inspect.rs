@@ -74,7 +74,7 @@ impl Raft {
         self.doubt.hash(hasher);
         self.installing.hash(hasher);
         self.nodes.hash(hasher);
-        self.storage.hash(hasher);
+        (self.storage, self.candidacy).hash(hasher);
         self.last_request.hash(hasher);
         self.fault.map(|fault| fault as u8).hash(hasher);
         self.role.kind().hash(hasher);
@@ -92,7 +92,7 @@ impl Raft {
                 for p in leader.peers.values() {
                     (p.replica, p.matched, &p.state, p.confirmed_round, p.heartbeat_due).hash(hasher);
                     (p.commit_told, p.standing, p.is_answering, now.since(p.heard) <= timeout).hash(hasher);
-                    p.prompt_until.hash(hasher);
+                    (p.prompt_until, p.priority).hash(hasher);
                 }
             }
         }

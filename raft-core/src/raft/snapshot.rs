@@ -97,6 +97,21 @@ impl Raft {
         Ok(())
     }
 
+    /// Lets a peer that has no entry begin with a snapshot, although this log has its first entry. A peer needs that if it lacks
+    /// the state before the first entry. [`Effect::NeedSnapshot`] follows.
+    ///
+    /// Call it before the peer gets entries. Does nothing on a replica that does not lead, and ends with the leadership.
+    pub fn require_snapshot(&mut self, peer: NodeId) {
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(progress) = leader.peers.get_mut(&peer)
+            && progress.matched == LogIndex::ZERO
+            && !progress.wants_snapshot()
+        {
+            progress.state = ProgressState::Snapshot { offered: None };
+            self.repeat_snapshot_offer(peer);
+        }
+    }
+
     /// Sends the offer to the peer, or asks the host for a snapshot if there is none to offer.
     pub(super) fn repeat_snapshot_offer(&mut self, peer: NodeId) {
         let (term, at_least) = (self.hard_state.term, self.log.before().index);

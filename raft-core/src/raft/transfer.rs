@@ -50,7 +50,8 @@ impl core::fmt::Display for TransferError {
 impl core::error::Error for TransferError {}
 
 impl Raft {
-    /// Begins to transfer leadership to the voter on node `to`. `None` chooses the voter that holds most of the log.
+    /// Begins to transfer leadership to the voter on node `to`. `None` chooses among the voters that are up to date, by
+    /// their [priorities](Self::set_peer_priority) and then by their logs.
     ///
     /// Returns the chosen node. The transfer ends with [`Effect::RoleChanged`], when this replica has stepped down, or
     /// with [`Effect::TransferAborted`].
@@ -79,6 +80,19 @@ impl Raft {
         Ok(to.node)
     }
 
+    /// Tells this leader how much it should prefer a peer as its successor. The default is 1. A peer with 0 gets no leadership:
+    /// it is never chosen, and a transfer that names it waits until its priority has risen, or is aborted.
+    ///
+    /// Does nothing on a replica that does not lead, and ends with the leadership.
+    pub fn set_peer_priority(&mut self, now: Time, peer: NodeId, priority: u8) {
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(progress) = leader.peers.get_mut(&peer)
+        {
+            progress.priority = priority;
+            self.try_hand_over(now);
+        }
+    }
+
     /// Reports how well the disk works.
     ///
     /// While it is not [`StorageHealth::Good`], this replica does not campaign. If it leads, it transfers leadership,
@@ -105,13 +119,15 @@ impl Raft {
         }
     }
 
-    /// The voter that holds most of the log, among those that have answered lately and are not about to be removed.
+    /// The best voter to lead next, among those that have answered lately and are not about to be removed.
     pub(super) fn best_successor(&self, now: Time) -> Option<ReplicaId> {
         let Role::Leader(leader) = &self.role else { return None };
         let timeout = self.election_timeout();
         let held = |voter: &ReplicaId| {
-            let progress = leader.peer(*voter)?;
-            self.is_present(leader, progress, now, timeout).then_some((progress.matched, *voter))
+            let progress = leader.peer(*voter).filter(|progress| progress.priority > 0)?;
+            let is_current = progress.is_answering && progress.matched >= self.commit;
+            let rank = (is_current, progress.priority, progress.matched);
+            self.is_present(leader, progress, now, timeout).then_some((rank, *voter))
         };
         let others = self.membership().voters().voters().iter().filter(|voter| **voter != self.me);
         others.filter_map(held).max().map(|(_, voter)| voter)
@@ -134,7 +150,7 @@ impl Raft {
         let last = self.log.last_id();
         let Role::Leader(leader) = &self.role else { return };
         let Some(Transfer { to, .. }) = leader.transfer else { return };
-        if leader.peer(to).is_none_or(|progress| progress.matched < last.index) {
+        if leader.peer(to).is_none_or(|progress| progress.matched < last.index || progress.priority == 0) {
             return;
         }
         let term = self.hard_state.term;

@@ -21,3 +21,4 @@ pub mod rounds;
 pub mod table;
 pub mod task;
 pub mod unlisted;
+pub mod words;

@@ -34,7 +34,7 @@ pub enum Greeting {
 /// Who sends these first bytes.
 fn stranger(found: &[u8; 4]) -> &'static str {
     match found {
-        [20..=23, 3, ..] => "the other end uses TLS: start this node with --certs, too",
+        [20..=23, 3, ..] => "the other end uses TLS: give this node certificates, too",
         _ => "the other end is not a Flotilla node",
     }
 }

@@ -9,8 +9,8 @@ const FORMAT: u8 = 1;
 
 /// The last entry that a [`DiskMachine`](crate::DiskMachine) has applied, and the answers that a retry may still ask for.
 ///
-/// Store the bytes in the same transaction as the changes that they describe. Their size follows the number of commands in
-/// flight, not the size of the state. They belong to one replica, so leave them out of snapshots.
+/// Store the bytes in the same transaction as the changes that they describe. Their size follows the number of commands that
+/// each node had in flight when it last submitted one, not the size of the state. They belong to one replica, so leave them out of snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "without a stored checkpoint, a restart applies the commands again"]
 pub struct Checkpoint(Vec<u8>);
@@ -30,6 +30,17 @@ impl Checkpoint {
         let mut bytes = postcard::to_extend(&(owner, last, dedup), vec![FORMAT]).expect("these types encode");
         bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
         Self(bytes)
+    }
+
+    /// One that belongs to no replica, for a state that a group is to [adopt](crate::NodeBuilder::adopt_state).
+    pub(crate) fn of_no_replica() -> Self {
+        Self::new(Owner { disk: DiskId::new(0), group: GroupId::ROOT }, LogId::ZERO, &Dedup::default())
+    }
+
+    /// The last entry that was applied. `None` if the bytes are no checkpoint.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        let ((_, last), _): ((Owner, LogId), _) = postcard::take_from_bytes(self.0.get(1..)?).ok()?;
+        Some(last)
     }
 
     /// The content, or why `owner` cannot continue from it.

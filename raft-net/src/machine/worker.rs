@@ -13,6 +13,7 @@ use raft_wal::Entry;
 use crate::machine::checkpoint::{Checkpoint, Owner};
 use crate::machine::dedup::{Applied, Dedup};
 use crate::machine::{Body, CannotApply, WriteState, catch_panic};
+use crate::schema::Types;
 
 /// Applies the commands of a group, and writes and reads its snapshots. Every method may block, and the node calls one at a
 /// time. See [`LogMachine::worker`](crate::LogMachine::worker).
@@ -29,6 +30,14 @@ pub trait Worker: Send + 'static {
     /// The node logs the error and keeps its log.
     fn snapshot(&mut self) -> io::Result<WriteState>;
 
+    /// Like [`snapshot`](Self::snapshot), in the format of the previous [version](Self::version).
+    ///
+    /// # Errors
+    /// The node logs the error and keeps its log.
+    fn downgraded_snapshot(&mut self) -> io::Result<WriteState> {
+        self.snapshot()
+    }
+
     /// Replaces the state by that of a snapshot, which ends at the checkpoint `at`.
     ///
     /// # Errors
@@ -39,6 +48,20 @@ pub trait Worker: Send + 'static {
     fn version(&self) -> u32 {
         0
     }
+
+    /// Its types. With them, the node takes the state before the first entry for unknown, so a replica that joins begins with a
+    /// snapshot. And it compares them with those of its leader before it takes its first entry.
+    fn types(&self) -> Option<Types> {
+        None
+    }
+
+    /// Whether the stored state may begin a new group although it has the checkpoint of another replica.
+    fn is_adopted(&self) -> bool {
+        false
+    }
+
+    /// The group was closed or removed, and the node is about to drop the worker.
+    fn close(&mut self) {}
 
     /// Whether it stores its state, with a [`Checkpoint`]. The node then takes a snapshot only if one is needed.
     fn is_on_disk(&self) -> bool {
@@ -167,21 +190,32 @@ impl Runner {
         catch_panic(|| self.worker.sync().map_err(|error| CannotApply(format!("cannot sync it: {error}"))))
     }
 
-    /// The content of a snapshot of the applied entries.
-    pub(crate) fn snapshot(&mut self) -> Result<(Dedup, WriteState), CannotApply> {
-        let write = catch_panic(|| self.worker.snapshot().map_err(|error| CannotApply(error.to_string())))?;
+    /// The content of a snapshot of the applied entries, perhaps in the format of the previous version.
+    pub(crate) fn snapshot(&mut self, is_downgraded: bool) -> Result<(Dedup, WriteState), CannotApply> {
+        let write = catch_panic(|| {
+            let write =
+                if is_downgraded { self.worker.downgraded_snapshot() } else { self.worker.snapshot() };
+            write.map_err(|error| CannotApply(error.to_string()))
+        })?;
         Ok((self.cursor.dedup.clone(), write))
     }
 
     /// Continues after the checkpoint of a machine on disk. Returns its last entry, which is zero without a checkpoint.
-    pub(crate) fn resume(&mut self) -> Result<LogId, CannotApply> {
+    /// `is_new` says that the log has no state yet.
+    pub(crate) fn resume(&mut self, is_new: bool) -> Result<LogId, CannotApply> {
         let unreadable = |error| CannotApply(format!("cannot read its checkpoint: {error}"));
-        let (last, dedup) = match catch_panic(|| self.worker.checkpoint().map_err(unreadable))? {
-            Some(checkpoint) => checkpoint.open(self.cursor.owner).map_err(CannotApply)?,
-            None => (LogId::ZERO, Dedup::default()),
+        let checkpoint = catch_panic(|| self.worker.checkpoint().map_err(unreadable))?;
+        let (last, dedup) = match checkpoint.map(|checkpoint| checkpoint.open(self.cursor.owner)) {
+            Some(Ok(found)) => found,
+            Some(Err(why)) if !(is_new && self.worker.is_adopted()) => return Err(CannotApply(why)),
+            _ => (LogId::ZERO, Dedup::default()),
         };
         self.continue_after(last, dedup);
         Ok(last)
+    }
+
+    pub(crate) fn close(&mut self) {
+        self.worker.close();
     }
 
     /// Continues after a snapshot.

@@ -1,5 +1,7 @@
 //! The state machine of a group, fed with the entries of the log.
 
+use std::cell::OnceCell;
+
 use bytes::Bytes;
 use raft_core::{LogId, LogIndex, SoftState};
 use raft_wal::Entry;
@@ -11,6 +13,7 @@ use crate::machine::{CannotApply, LogMachine, Prepared, WriteState, catch_panic}
 use crate::node::request::unapplied::Unapplied;
 use crate::node::storage::load::Loadable;
 use crate::request::{Origin, RequestId};
+use crate::schema::Types;
 
 /// Why the machine must be there.
 const READY: &str = "entries wait until the machine has its state";
@@ -34,7 +37,7 @@ enum Mode {
         shown: LogIndex,
     },
     /// On other threads. `runner` is `None` while one of them has it.
-    Worker { runner: Option<Box<Runner>>, is_on_disk: bool, version: u32 },
+    Worker { runner: Option<Box<Runner>>, is_on_disk: bool, version: u32, types: Option<Types> },
 }
 
 /// Feeds a state machine with the entries of a log: in order, each once.
@@ -43,6 +46,13 @@ pub(crate) struct Applier {
     mode: Mode,
     unapplied: Unapplied,
     applied: LogIndex,
+    /// The first panic of the machine outside `apply`. It gets no further calls, and the group is about to be fenced.
+    panic: OnceCell<CannotApply>,
+}
+
+/// Calls a machine, unless it has panicked. `None` if it has, now or before.
+fn guard<T>(panic: &OnceCell<CannotApply>, call: impl FnOnce() -> T) -> Option<T> {
+    panic.get().is_none().then(|| catch_panic(|| Ok(call())).map_err(|why| panic.set(why)).ok())?
 }
 
 impl Applier {
@@ -53,12 +63,19 @@ impl Applier {
             Some(worker) => Mode::Worker {
                 is_on_disk: worker.is_on_disk(),
                 version: worker.version(),
+                types: worker.types(),
                 runner: Some(Box::new(Runner::new(worker, owner))),
             },
         };
         let must_load = has_state || matches!(mode, Mode::Worker { is_on_disk: true, .. });
         let machine = if must_load { Machine::Behind(machine) } else { Machine::Ready(machine) };
-        Self { machine, mode, unapplied: Unapplied::default(), applied: LogIndex::ZERO }
+        Self {
+            machine,
+            mode,
+            unapplied: Unapplied::default(),
+            applied: LogIndex::ZERO,
+            panic: OnceCell::new(),
+        }
     }
 
     /// Whether the machine has the state after the last applied entry. If not, nothing is applied or read.
@@ -79,6 +96,28 @@ impl Applier {
     /// The newest version of commands that the machine reads.
     pub(crate) fn version(&self) -> u32 {
         if let Mode::Worker { version, .. } = self.mode { version } else { 0 }
+    }
+
+    /// The types of a typed machine.
+    pub(crate) fn types(&self) -> Option<Types> {
+        if let Mode::Worker { types, .. } = self.mode { types } else { None }
+    }
+
+    pub(crate) fn has_worker(&self) -> bool {
+        matches!(self.mode, Mode::Worker { .. })
+    }
+
+    pub(crate) fn panic(&self) -> Option<&CannotApply> {
+        self.panic.get()
+    }
+
+    /// The machine and its worker, as far as they are here.
+    pub(crate) fn into_parts(mut self) -> (Option<Box<dyn LogMachine>>, Option<Box<Runner>>) {
+        let runner = self.lend();
+        match self.machine {
+            Machine::Ready(machine) | Machine::Behind(machine) => (Some(machine), runner),
+            Machine::Loading => (None, runner),
+        }
     }
 
     /// Whether the worker is here, and its last run has left entries.
@@ -129,7 +168,7 @@ impl Applier {
     /// The machine has the state after `last`.
     pub(crate) fn loaded(&mut self, loaded: Loadable, last: LogIndex, role: SoftState) {
         let Loadable { mut machine, runner, dedup } = loaded;
-        machine.role_changed(role);
+        guard(&self.panic, || machine.role_changed(role));
         (self.machine, self.applied) = (Machine::Ready(machine), last);
         match runner {
             Some(runner) => self.take_back(runner),
@@ -140,25 +179,28 @@ impl Applier {
     /// The state after the last applied entry. `None` if the machine keeps its log instead, or has a worker.
     pub(crate) fn snapshot(&self) -> Option<(Dedup, WriteState)> {
         let Mode::Inline { dedup, .. } = &self.mode else { return None };
-        Some((dedup.clone(), self.machine()?.snapshot()?))
+        Some((dedup.clone(), self.ask(LogMachine::snapshot)??))
     }
 
     /// The last entry, inclusive, that the readers of the log no longer need. Until the machine has its state, they may
     /// need all.
     pub(crate) fn unneeded(&self) -> LogIndex {
-        match self.machine().map(LogMachine::needs_from) {
+        match self.ask(LogMachine::needs_from) {
             None => LogIndex::ZERO,
             Some(None) => LogIndex::new(u64::MAX),
             Some(Some(first)) => LogIndex::new(first.as_u64().saturating_sub(1)),
         }
     }
 
-    fn machine(&self) -> Option<&dyn LogMachine> {
-        if let Machine::Ready(machine) = &self.machine { Some(&**machine) } else { None }
+    /// Calls the machine. `None` unless it is ready and returns.
+    fn ask<'a, T>(&'a self, call: impl FnOnce(&'a dyn LogMachine) -> T) -> Option<T> {
+        let Machine::Ready(machine) = &self.machine else { return None };
+        guard(&self.panic, || call(&**machine))
     }
 
-    fn machine_mut(&mut self) -> Option<&mut Box<dyn LogMachine>> {
-        if let Machine::Ready(machine) = &mut self.machine { Some(machine) } else { None }
+    fn tell<T>(&mut self, call: impl FnOnce(&mut dyn LogMachine) -> T) -> Option<T> {
+        let Machine::Ready(machine) = &mut self.machine else { return None };
+        guard(&self.panic, || call(&mut **machine))
     }
 
     /// The last applied entry, inclusive.
@@ -190,38 +232,51 @@ impl Applier {
         }
     }
 
-    /// Whether the machine knows a command. The machine must be ready.
+    /// Whether the machine is ready and knows a command. A panic is the command's fault: the next leader would meet it too.
     pub(crate) fn knows(&self, command: &[u8]) -> bool {
-        self.machine().expect(READY).knows(command)
+        let knows = |machine: &dyn LogMachine| catch_panic(|| Ok(machine.knows(command)));
+        self.ask(knows) == Some(Ok(true))
     }
 
-    /// Whether the machine takes record batches. The machine must be ready.
+    /// Whether the machine is ready and takes record batches.
     pub(crate) fn takes_batches(&self) -> bool {
-        matches!(self.mode, Mode::Inline { .. }) && self.machine().expect(READY).takes_batches()
+        matches!(self.mode, Mode::Inline { .. }) && self.ask(LogMachine::takes_batches) == Some(true)
     }
 
     /// See [`LogMachine::makes_room`].
     pub(crate) fn makes_room(&self, batch: &[u8]) -> bool {
-        matches!(self.mode, Mode::Inline { .. }) && self.machine().is_some_and(|it| it.makes_room(batch))
+        matches!(self.mode, Mode::Inline { .. }) && self.ask(|it| it.makes_room(batch)) == Some(true)
     }
 
-    /// Prepares a record batch. The machine must be ready.
-    pub(crate) fn prepare(&mut self, at: LogId, batch: Bytes) -> Prepared {
-        self.machine_mut().expect(READY).prepare(at, batch)
+    /// Prepares a record batch. `None` unless the machine is ready and works.
+    pub(crate) fn prepare(&mut self, at: LogId, batch: Bytes) -> Option<Prepared> {
+        self.tell(|machine| machine.prepare(at, batch))
     }
 
     /// Answers a query; `None` while the machine is not ready.
     pub(crate) fn query(&self, query: &[u8]) -> Option<Bytes> {
-        self.machine().map(|machine| machine.query(query))
+        self.ask(|machine| machine.query(query))
     }
 
     pub(crate) fn needs_prompt_commits(&self) -> bool {
-        self.machine().is_some_and(LogMachine::needs_prompt_commits)
+        self.ask(LogMachine::needs_prompt_commits) == Some(true)
     }
 
     pub(crate) fn role_changed(&mut self, state: SoftState) {
-        if let Some(machine) = self.machine_mut() {
-            machine.role_changed(state);
+        // Also after a panic, because readers of the machine must learn that it leads no more.
+        if let Machine::Ready(machine) = &mut self.machine
+            && let Err(why) = catch_panic(|| {
+                machine.role_changed(state);
+                Ok(())
+            })
+        {
+            let _ = self.panic.set(why);
+        }
+    }
+
+    pub(crate) fn fenced(&mut self) {
+        if let Machine::Ready(machine) | Machine::Behind(machine) = &mut self.machine {
+            guard(&OnceCell::new(), || machine.fenced());
         }
     }
 
@@ -240,7 +295,7 @@ impl Applier {
         if let (Mode::Inline { shown, .. }, Machine::Ready(machine)) = (&mut self.mode, &mut self.machine)
             && after < *shown
         {
-            machine.truncated(after);
+            guard(&self.panic, || machine.truncated(after));
             *shown = after;
         }
         self.unapplied.truncated(after);
@@ -252,7 +307,7 @@ impl Applier {
         assert_eq!(entry.id.index, shown.next(), "entries are shown in log order, each once");
         *shown = entry.id.index;
         if let Some((body, _)) = body_of(entry) {
-            self.machine_mut().expect(READY).appended(entry.id, &body);
+            self.tell(|machine| machine.appended(entry.id, &body));
         }
     }
 
@@ -264,6 +319,9 @@ impl Applier {
         assert_eq!(entry.id.index, self.applied.next(), "entries are applied in log order, each once");
         if self.shown().is_some_and(|shown| shown < entry.id.index) {
             self.show(entry);
+        }
+        if let Some(why) = self.panic.get() {
+            return Err(why.clone());
         }
         let (Mode::Inline { dedup, .. }, Machine::Ready(machine)) = (&mut self.mode, &mut self.machine)
         else {

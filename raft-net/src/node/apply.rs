@@ -81,6 +81,7 @@ impl Group {
         }
         let bytes = payload_bytes(&entries);
         if let Some(mut runner) = self.applier.lend() {
+            self.note_versions(&entries);
             runner.push(entries);
             host.states.request(self.state_purpose(Kind::Work), Task::Apply(runner));
             return bytes;
@@ -121,6 +122,9 @@ impl Group {
         for ticket in own.into_iter().chain(self.waiting.applied(index)) {
             host.applied(now, ticket, response.clone(), self.is_leader());
         }
+        if let Some(request) = request {
+            self.respond(host, request, &response);
+        }
     }
 
     fn run_ended(&mut self, host: &mut Host, now: Time, failure: Option<(LogId, CannotApply)>) {
@@ -130,12 +134,25 @@ impl Group {
         }
         if let Some((entry, why)) = failure {
             tracing::error!(group = %self.id, %entry, %why, "cannot apply a committed entry");
-            self.machine_failed(host, now);
+            self.fence_machine(host, now, format!("cannot apply entry {}: {why}", entry.index));
         }
     }
 
-    /// Fences the group, because its state machine cannot go on.
-    pub(crate) fn machine_failed(&mut self, host: &mut Host, now: Time) {
+    /// Fences the group if its machine has panicked.
+    pub(crate) fn check_machine(&mut self, host: &mut Host, now: Time) {
+        if let Some(why) = self.applier.panic().filter(|_| self.core.fault().is_none()) {
+            self.machine_failed(host, now, why.to_string());
+        }
+    }
+
+    /// Logs why the state machine cannot go on, and fences the group.
+    pub(crate) fn machine_failed(&mut self, host: &mut Host, now: Time, why: String) {
+        tracing::error!(group = %self.id, "{why}");
+        self.fence_machine(host, now, why);
+    }
+
+    fn fence_machine(&mut self, host: &mut Host, now: Time, why: String) {
+        self.failure.get_or_insert(why);
         self.core.fence(Fault::ApplyFailed);
         self.drain(host, now, Vec::new());
     }

@@ -3,13 +3,13 @@
 //! `apply.rs` feeds the state machine, `replicate.rs` feeds the followers. A group reaches the rest of the node only
 //! through [`Host`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{
-    BootId, Effect, Fault, GroupId, LogChange, LogId, LogIndex, Message, NodeId, Persist, Raft, ReadId,
-    RoleKind, SoftState, Term, TermRuns, Time,
+    BootId, Configuration, Effect, Fault, GroupId, LogChange, LogId, LogIndex, Message, NodeId, Persist,
+    Raft, ReadId, RoleKind, SoftState, Term, TermRuns, Time,
 };
 use raft_wal::{Entry, EntryKind, Payload, ReadError, Wal};
 
@@ -18,6 +18,8 @@ use crate::metrics::counters::count;
 use crate::node::applier::Applier;
 use crate::node::host::Host;
 use crate::node::output::Ticket;
+use crate::node::peer::standing_state::Standings;
+use crate::node::request::offered::Offered;
 use crate::node::request::waiting::Waiting;
 use crate::node::status::GroupStatus;
 use crate::node::storage::disk::Owed;
@@ -26,6 +28,7 @@ use crate::node::storage::snapshot_state::Snapshots;
 use crate::node::storage::space_state::Trimmed;
 use crate::outcome::{Outcome, Refusal, UnknownReason};
 use crate::progress::Progress;
+use crate::request::Origin;
 
 /// The most bytes of entries that one read returns to repair a log. One entry is always read.
 const REPAIR_READ_BYTES: u64 = 1 << 20;
@@ -49,10 +52,10 @@ pub(crate) struct Contest {
     pub(crate) is_refused: bool,
 }
 
-/// What a replica has learned, as a leader, about the versions that the others read.
+/// What a replica has learned about the versions that the others read.
 #[derive(Debug, Default)]
 pub(crate) struct Versions {
-    /// The newest version that it has admitted.
+    /// The newest version that they have consented to, or that is in use.
     pub(crate) admitted: u32,
     /// The earliest time for the next question.
     pub(crate) ask_at: Time,
@@ -93,6 +96,15 @@ pub(crate) struct Group {
     pub(crate) waits_for_turn: bool,
     pub(crate) contest: Contest,
     pub(crate) versions: Versions,
+    pub(crate) standings: Standings,
+    /// On a leader, the commands that wait for a worker's check.
+    pub(crate) unchecked: Vec<Offered>,
+    /// On a leader, the commands in the log whose origins need their responses sent.
+    pub(crate) remote: BTreeSet<(Origin, u64)>,
+    /// Why the machine or the log has failed, if that has fenced the group.
+    pub(crate) failure: Option<String>,
+    /// The first voters and the note, which the log was created with.
+    pub(crate) created: (Configuration, Bytes),
     /// The term, part of the log and second in which this replica last asked for prompt commits.
     /// `None` if the group always has them.
     pub(crate) asked_for_commits: Option<(Term, u64, u64)>,
@@ -102,7 +114,7 @@ pub(crate) struct Group {
     /// campaign then.
     pub(crate) is_told_of_removal: bool,
     /// Whether this replica is the last leader that it knows of.
-    was_last_leader: bool,
+    pub(super) was_last_leader: bool,
     /// The time for which the node has scheduled this group.
     pub(crate) timer: Option<Time>,
 }
@@ -115,11 +127,13 @@ impl Group {
         applier: Applier,
         is_in_doubt: bool,
         newest_state: Option<LogIndex>,
+        created: (Configuration, Bytes),
     ) -> Self {
         let snapshots = Snapshots::new(newest_state.unwrap_or_default());
         Self {
             id,
             instance,
+            standings: Standings::new(core.log().last_index()),
             core,
             applier,
             waiting: Waiting::default(),
@@ -137,6 +151,10 @@ impl Group {
             waits_for_turn: false,
             contest: Contest::default(),
             versions: Versions::default(),
+            unchecked: Vec::new(),
+            remote: BTreeSet::new(),
+            failure: None,
+            created,
             asked_for_commits: None,
             stretch: 1,
             is_told_of_removal: false,
@@ -193,7 +211,8 @@ impl Group {
         while let Some(effect) = self.core.poll_effect() {
             match effect {
                 Effect::Persist(persist) => self.persist(host, persist, &mut payloads),
-                Effect::Send { to, message } => {
+                Effect::Send { to, mut message } => {
+                    self.withhold_acknowledgement(host, &mut message);
                     if matches!(message, Message::TimeoutNow(_)) {
                         successor = Some(to);
                     }
@@ -222,6 +241,7 @@ impl Group {
                     count(&host.counters.fenced_replicas);
                     tracing::error!(group = %self.id, "this replica stops: {fault}");
                     host.unpublished.insert(self.id);
+                    self.applier.fenced();
                     self.end_all(host);
                 }
             }
@@ -283,12 +303,16 @@ impl Group {
         self.applier.role_changed(state);
         self.behind = Vec::new();
         self.contest = Contest::default();
+        self.remote.clear();
+        self.standings.newcomers.clear();
+        self.expire_standings(host, now);
         tracing::info!(group = %self.id, %role, %term, leader = leader.map(tracing::field::display), "role changed");
         for change in host.requests.leader_changed(now, self.id, leader.map(|leader| (leader, term))) {
             host.end(change, Outcome::Unknown(UnknownReason::LeaderChanged));
         }
         self.is_told_of_removal &= leader.is_none();
         if let Some(leader) = leader {
+            self.standings.outvoted = 0;
             host.heard_leader(self.id, term, leader);
         }
         if role == RoleKind::Candidate {
@@ -365,6 +389,7 @@ impl Group {
 
     fn read_ready(&mut self, host: &mut Host, read: ReadId, index: LogIndex) {
         let Some(ticket) = host.requests.ticket_of_read(read) else { return }; // Its time ran out.
+        host.requests.query_mut(ticket).into_iter().for_each(|query| query.is_confirmed = true);
         if let Some(response) = host.requests.refusal(ticket).cloned() {
             host.end(ticket, Outcome::Done(response));
         } else if index <= self.applier.applied() {
@@ -390,7 +415,13 @@ impl Group {
         if let Some(query) = host.requests.query_mut(ticket) {
             match self.applier.query(&query.query) {
                 Some(answer) => host.end(ticket, Outcome::Done(answer)),
-                None => self.waiting.add_read(LogIndex::ZERO, ticket),
+                None if self.applier.panic().is_some() => {
+                    host.end(ticket, Outcome::Refused(Refusal::Fenced(self.id)))
+                }
+                None => {
+                    query.is_confirmed = true;
+                    self.waiting.add_read(LogIndex::ZERO, ticket);
+                }
             }
         }
     }
@@ -421,6 +452,7 @@ impl Group {
     /// Fences the group: without its log this replica can neither apply nor replicate. Another one can.
     pub(crate) fn unreadable(&mut self, host: &mut Host, now: Time, error: &ReadError) {
         tracing::error!(group = %self.id, %error, "cannot read the log");
+        self.failure.get_or_insert_with(|| format!("cannot read the log: {error}"));
         self.core.fence(Fault::UnreadableLog);
         self.drain(host, now, Vec::new());
     }
@@ -444,6 +476,7 @@ impl Group {
     pub(crate) fn read_for_repair(
         &mut self,
         host: &mut Host,
+        now: Time,
         wal: &Wal,
         to: Option<NodeId>,
         mut range: TermRuns,
@@ -452,7 +485,7 @@ impl Group {
         let start = self.core.log().before();
         if let Some(to) = to.filter(|_| range.before().index < start.index) {
             // Without a state, the other node asks again.
-            let Some(terms) = self.state_for_dropped().map(TermRuns::empty) else { return };
+            let Some(terms) = self.state_for_dropped(now).map(TermRuns::empty) else { return };
             return host.send(self.id, to, FrameBody::EntriesReply { terms, entries: Vec::new() });
         }
         let reader = wal.reader(self.id).expect("an open group has a log");

@@ -10,15 +10,16 @@ use raft_wal::{Batch, Entry};
 
 use crate::frame::{Frame, FrameBody};
 use crate::metrics::counters::Counters;
+use crate::node::mutant::Mutant;
 use crate::node::output::{Output, Ticket};
 use crate::node::peer::delays::Delays;
 use crate::node::peer::neighbours::Neighbours;
 use crate::node::peer::throttles::Throttles;
 use crate::node::request::requests::Requests;
 use crate::node::storage::disk::Owed;
+use crate::node::storage::lanes::StateWorks;
 use crate::node::storage::log_reads::LogReads;
 use crate::node::storage::space_state::{Pace, Rooms};
-use crate::node::storage::state_work::StateWorks;
 use crate::outcome::Outcome;
 
 /// The most groups, on this node or elsewhere, whose leader a node remembers.
@@ -57,8 +58,13 @@ pub(crate) struct Host {
     pub(crate) expected: BTreeMap<GroupId, Vec<NodeId>>,
     /// Groups that have changed since the status was last published.
     pub(crate) unpublished: BTreeSet<GroupId>,
-    /// Whether a member has said how far it is since the status was last published.
-    pub(crate) has_heard_progress: bool,
+    /// Whether something has happened that callers may wait for, and that the status does not show.
+    pub(crate) has_news: bool,
+    /// The priorities of the replicas here, also of those that are not open. Only those that differ from the default.
+    pub(crate) priorities: BTreeMap<GroupId, u8>,
+    /// See [`Node::set_write_version`](crate::sans_io::Node::set_write_version).
+    pub(crate) write_version: u32,
+    pub(crate) mutant: Option<Mutant>,
     /// Whether a replica here has begun or ceased to serve, was fenced, or is gone.
     pub(crate) has_leadership_changed: bool,
     /// See [`Node::set_clock`](crate::sans_io::Node::set_clock).
@@ -95,11 +101,18 @@ impl Host {
             behind: BTreeMap::new(),
             expected: BTreeMap::new(),
             unpublished: BTreeSet::new(),
-            has_heard_progress: false,
+            has_news: false,
+            priorities: BTreeMap::new(),
+            write_version: u32::MAX,
+            mutant: None,
             has_leadership_changed: false,
             clock: None,
             counters: Arc::default(),
         }
+    }
+
+    pub(crate) fn has(&self, mutant: Mutant) -> bool {
+        cfg!(feature = "testing") && self.mutant == Some(mutant)
     }
 
     /// Sends a frame, if there is a connection. Raft and the table of requests repeat what is lost.

@@ -2,6 +2,7 @@
 //!
 //! | file | what it does |
 //! |---|---|
+//! | `open.rs`, `close.rs` | the beginning and the end of a group here |
 //! | `receive.rs` | inputs from other nodes |
 //! | `turn.rs` | serves the groups, hands out outputs |
 //! | `group.rs`, `applier.rs`, `apply.rs`, `replicate.rs` | one group: its core, its state machine, its followers |
@@ -25,9 +26,11 @@ use crate::request::ENVELOPE_BYTES;
 
 mod applier;
 mod apply;
+mod close;
 mod group;
 mod host;
 mod limits;
+mod mutant;
 mod open;
 mod output;
 mod peer;
@@ -40,11 +43,13 @@ mod turn;
 
 pub use limits::Limits;
 pub(crate) use limits::{DISK_STALL, SILENCE};
+#[cfg(feature = "testing")]
+pub use mutant::Mutant;
 pub use open::{GroupSpec, OpenGroupError};
 pub use output::{Output, Ticket};
 pub use peer::progress::Question;
 pub use peer::throttles::Throttle;
-pub use status::{GroupStatus, NodeStatus};
+pub use status::{GroupStatus, Health, NodeStatus};
 pub(crate) use storage::load::read_state;
 pub use storage::log_reads::{LogRead, LogReadDone};
 pub use storage::state_work::{StateWork, StateWorkDone};
@@ -123,6 +128,11 @@ pub struct Node {
     /// Logs that were found on disk and whose groups have not been opened yet.
     recovered: BTreeMap<GroupId, GroupState>,
     groups: BTreeMap<GroupId, Group>,
+    closing: Vec<close::Closing>,
+    /// The number of groups that were closed so far.
+    closed: u64,
+    /// Whether any group has had a worker.
+    has_workers: bool,
     host: Host,
     disk: Disk,
     /// Groups that the next pump serves, because something happened to them or they have work left.
@@ -174,6 +184,9 @@ impl Node {
             wal,
             recovered: recovered.into_iter().map(|state| (state.group, state)).collect(),
             groups: BTreeMap::new(),
+            closing: Vec::new(),
+            closed: 0,
+            has_workers: false,
             disk: Disk::default(),
             ready: BTreeSet::new(),
             next_served: GroupId::ROOT,
@@ -238,6 +251,42 @@ impl Node {
     pub(crate) fn applied(&self, group: GroupId) -> Option<raft_core::LogIndex> {
         let group = self.groups.get(&group).filter(|group| group.core.fault().is_none())?;
         group.applier.is_idle().then(|| group.applier.applied())
+    }
+
+    #[cfg(feature = "testing")]
+    pub(crate) fn put_back(&mut self, mutant: Option<Mutant>) {
+        self.host.mutant = mutant;
+    }
+
+    /// The newest version that a group may write.
+    #[cfg(feature = "testing")]
+    pub(crate) fn admitted_version(&self, group: GroupId) -> u32 {
+        self.groups.get(&group).map_or(0, |group| group.versions.admitted)
+    }
+
+    pub(crate) fn has_workers(&self) -> bool {
+        self.has_workers
+    }
+
+    /// How a replica here is. See [`NodeHandle::health`](crate::NodeHandle::health).
+    pub fn health(&self, now: Time, group: GroupId) -> Option<Health> {
+        let group = self.groups.get(&group)?;
+        Some(Health {
+            is_loaded: group.is_loaded(),
+            applied: group.applier.applied(),
+            last_contact: group.contact(&self.host, now).map(|at| now.since(at)),
+            fenced: group
+                .core
+                .fault()
+                .map(|fault| group.failure.clone().unwrap_or_else(|| fault.to_string())),
+            snapshot_failure: group.snapshots.failure.clone(),
+        })
+    }
+
+    /// The last round of the log that was submitted, with all that the groups have decided so far.
+    pub(crate) fn last_round(&mut self, now: Time) -> raft_wal::Round {
+        self.write_batch(now);
+        self.disk.last
     }
 
     /// The counters, to which the runtime adds what it sees.

@@ -1,20 +1,16 @@
-//! Opening and removing the groups of a node.
+//! Opening the groups of a node.
 
 use bytes::Bytes;
-use raft_core::{
-    Configuration, GroupId, LogId, LogIndex, Membership, NodeId, Raft, ReplicaId, Restored, Time,
-};
+use raft_core::{Configuration, GroupId, LogIndex, Membership, NodeId, Raft, ReplicaId, Restored, Time};
 use raft_wal::{GroupState, LogReader, SubmitError, Wal};
 
-use crate::machine::LogMachine;
 use crate::machine::checkpoint::Owner;
+use crate::machine::{LogMachine, catch_panic};
 use crate::node::Node;
 use crate::node::applier::Applier;
 use crate::node::group::Group;
-use crate::node::output::Ticket;
-use crate::node::storage::disk::Owed;
+use crate::node::peer::standing_state::DEFAULT_PRIORITY;
 use crate::older_copy::LOST;
-use crate::outcome::Outcome;
 use crate::recover::{Recovery, membership_at_start};
 use crate::schema::SchemaError;
 
@@ -23,8 +19,9 @@ pub struct GroupSpec {
     /// The group's id.
     pub group: GroupId,
     /// The first voters, for a group whose log is not on this disk yet. `None` opens only a log that is there. An empty
-    /// configuration creates a non-voting replica. It follows the leader, and it can vote once
-    /// [`NodeHandle::change_membership`](crate::NodeHandle::change_membership) has added it.
+    /// configuration creates a non-voting replica. It gets entries once
+    /// [`add_voter`](crate::NodeHandle::add_voter) or [`add_observer`](crate::NodeHandle::add_observer) has added it. One of the
+    /// root group, or with a typed machine, follows the leader without that.
     pub genesis: Option<Configuration>,
     /// A label for people, stored with the log. At most 1 KiB.
     pub note: Bytes,
@@ -47,6 +44,17 @@ pub enum OpenGroupError {
     OtherGenesis {
         /// The group.
         group: GroupId,
+    },
+    /// The group was to begin with existing data, and the process ended before that was stored.
+    #[error("group {0} has not stored the state that it was to begin with: give it that state again")]
+    NotAdopted(GroupId),
+    /// The state that the group was to begin with could not be stored.
+    #[error("group {group} cannot store its first state: {why}")]
+    Adoption {
+        /// The group.
+        group: GroupId,
+        /// The cause.
+        why: String,
     },
     /// The log did not create the group.
     #[error("cannot create the group's log: {0}")]
@@ -74,10 +82,14 @@ impl Node {
         if self.is_stopping {
             return Err(OpenGroupError::Stopping);
         }
-        if self.groups.contains_key(&id) {
+        if self.is_open(id) {
             return Err(OpenGroupError::AlreadyOpen(id));
         }
         self.write_batch(now); // It may hold the removal of an earlier group with this id.
+        let created = match self.recovered.get(&id) {
+            Some(state) => (state.genesis.clone(), state.note.clone()),
+            None => (spec.genesis.clone().unwrap_or_else(Configuration::none), spec.note.clone()),
+        };
         let (membership, restored) = match (self.recovered.get(&id), spec.genesis) {
             (Some(state), Some(genesis)) if state.genesis.voters() != genesis.voters() => {
                 return Err(OpenGroupError::OtherGenesis { group: id });
@@ -87,7 +99,7 @@ impl Node {
             (None, Some(genesis)) => {
                 let mut batch = self.wal.batch();
                 batch.create(id, &genesis, spec.note);
-                self.wal.submit(batch)?;
+                self.disk.last = self.wal.submit(batch)?;
                 // If the group was on this disk before, the log remembers its votes.
                 let hard_state = self.wal.hard_state(id).unwrap_or_default();
                 (genesis.into(), Restored { hard_state, doubt: self.wal.doubt(id), ..Restored::default() })
@@ -95,8 +107,9 @@ impl Node {
         };
         let reader = self.wal.reader(id).expect("the log was recovered or created");
         let mixed = id.as_u64().wrapping_mul(31).wrapping_add(self.me.node.as_u64());
-        let seed = self.options.seed ^ mixed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let prompt_commits = spec.machine.needs_prompt_commits();
+        // A replica that is opened again must not repeat its random numbers.
+        let seed = self.options.seed.wrapping_add(self.closed) ^ mixed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let prompt_commits = catch_panic(|| Ok(spec.machine.needs_prompt_commits())).unwrap_or(true);
         let options = raft_core::Options { prompt_commits, ..self.options.raft.clone() };
         let core = Raft::new(self.me, membership, options, restored, seed, now);
         self.opened += 1;
@@ -104,7 +117,9 @@ impl Node {
         let newest_state = self.recovered.get(&id).and_then(newest_state);
         let applier =
             Applier::new(spec.machine, Owner { disk: self.me.disk, group: id }, newest_state.is_some());
-        let mut group = Group::new((id, self.opened), core, applier, is_in_doubt, newest_state);
+        let mut group = Group::new((id, self.opened), core, applier, is_in_doubt, newest_state, created);
+        group.standings.priority = self.host.priorities.get(&id).copied().unwrap_or(DEFAULT_PRIORITY);
+        self.has_workers |= group.applier.has_worker();
         group.asked_for_commits = (!prompt_commits).then(Default::default);
         group.former = self.recovered.get(&id).map_or(Vec::new(), |state| former_members(state, &self.wal));
         group.former.retain(|node| *node != self.me.node);
@@ -117,51 +132,23 @@ impl Node {
         Ok(reader)
     }
 
-    /// Whether the group is open, and its log has no later entry than `last`.
-    pub(crate) fn ends_by(&self, group: GroupId, last: LogId) -> bool {
-        self.core(group).is_some_and(|core| core.log().last_id() <= last)
+    /// Whether a group is open, or is being closed and keeps its log.
+    pub(crate) fn is_open(&self, group: GroupId) -> bool {
+        self.groups.contains_key(&group)
+            || self.closing.iter().any(|it| it.group == group && it.kept.is_some())
     }
 
-    /// Like [`Node::remove_group`], for a group that goes on elsewhere. Its leader does not announce itself again, so this
-    /// node keeps what it has heard.
-    pub(crate) fn remove_replica(&mut self, now: Time, group: GroupId, ticket: Ticket) {
-        let leader = self.host.leaders.get(&group).copied().filter(|(_, node)| *node != self.me.node);
-        self.remove_group(now, group, ticket);
-        self.host.leaders.extend(leader.map(|leader| (group, leader)));
-    }
-
-    /// Removes a group and its log. Answers `ticket` when that is durable.
-    ///
-    /// The disk still remembers the group's votes and its last entry. If the group is opened here again, it starts in
-    /// doubt up to that entry.
-    pub fn remove_group(&mut self, now: Time, group: GroupId, ticket: Ticket) {
-        let is_here = self.groups.contains_key(&group) || self.recovered.contains_key(&group);
-        if !is_here {
-            self.write_batch(now); // It may hold an earlier removal, and the log refuses a batch with two.
-        }
-        if let Some(mut open) = self.groups.remove(&group) {
-            if open.is_leader() {
-                open.withdraw(&mut self.host, now, open.core.hard_state().term, None);
-            }
-            open.end_all(&mut self.host);
-            self.host.neighbours.forget(group);
-            self.host.led.remove(&group);
-            self.campaigns.removed(group);
-            if let Some(at) = open.timer {
-                self.timers.remove(&(at, group));
-            }
-        }
-        self.recovered.remove(&group);
-        self.host.leaders.remove(&group);
-        self.host.unpublished.insert(group);
-        if self.wal.contains(group) {
-            self.host.batch.remove(group);
-            self.host.owed.push(Owed::Removal(group, ticket));
-        } else if let Some(owed) = self.disk.owed_with_removal(group) {
-            owed.push(Owed::Removal(group, ticket));
-        } else {
-            self.host.answer(ticket, Outcome::Done(Bytes::new()));
-        }
+    /// What to open a group with that may be on this disk or not, if its first voters are these. A disk that has held the group
+    /// before may have voted, so it joins like any other.
+    pub(crate) fn genesis_to_host(
+        &self,
+        group: GroupId,
+        first_voters: &Configuration,
+    ) -> Option<Configuration> {
+        let is_founder =
+            first_voters.is_voter(self.me) && self.wal.removed_groups().all(|removed| removed != group);
+        let genesis = if is_founder { first_voters.clone() } else { Configuration::none() };
+        (!self.recovered.contains_key(&group)).then_some(genesis)
     }
 }
 

@@ -1,14 +1,18 @@
 //! Frames of other nodes, on their way to the group that they name.
 
-use raft_core::{GroupId, Message, NodeId, ReplicaId, Time};
+use bytes::Bytes;
+use raft_core::{GroupId, Message, NodeId, ReplicaId, Term, Time};
 use raft_wal::{DiskRoom, Entry};
 
 use crate::frame::{Frame, FrameBody};
 use crate::node::Node;
 use crate::node::peer::commits::COMMITS;
+use crate::node::peer::note::{NOTES, Note};
 use crate::node::peer::versions::VERSIONS;
+use crate::node::request::offered::Offered;
 use crate::node::storage::full_disks::ROOM;
 use crate::older_copy::OlderCopy;
+use crate::outcome::Outcome;
 
 impl Node {
     /// A frame has arrived from the node that it names as its sender.
@@ -36,12 +40,16 @@ impl Node {
             FrameBody::Leads { term, behind } => {
                 self.host.heard_leader(id, term, from);
                 self.host.heard_behind(id, term, from, behind);
+                // An observer learns only from this whom to ask.
+                if let Some(group) = self.groups.get_mut(&id) {
+                    group.update_standing(&mut self.host, now, false);
+                }
             }
             FrameBody::Withdraw { terms } => self.on_withdraw(now, from, terms),
             FrameBody::WithdrawReply { terms } => self.on_withdraw_reply(now, from, &terms),
             FrameBody::EntriesRequest { terms } => {
                 if let Some(group) = self.groups.get_mut(&id) {
-                    group.read_for_repair(&mut self.host, &self.wal, Some(from), terms);
+                    group.read_for_repair(&mut self.host, now, &self.wal, Some(from), terms);
                     self.ready.extend(group.snapshots.is_requested.then_some(id));
                 }
             }
@@ -60,7 +68,17 @@ impl Node {
             FrameBody::SubmitReply { request, .. } if id == ROOM => {
                 self.host.heard_reserve(from, request.sequence)
             }
-            FrameBody::Submit { request, command } => self.on_submit(now, from, id, request, &command),
+            FrameBody::Submit { request, command } if id == NOTES => {
+                self.on_note(now, from, GroupId::from_u64(request.sequence), &command);
+            }
+            FrameBody::SubmitReply { request, .. } if id == NOTES => {
+                if let term @ 1.. = request.answered_below {
+                    self.on_types(now, GroupId::from_u64(request.sequence), Term::new(term), None);
+                }
+            }
+            FrameBody::Submit { request, command } => {
+                self.on_submit(now, from, id, Offered::new(request, command, None));
+            }
             FrameBody::SubmitReply { request, taken } => self.on_submit_reply(now, from, id, request, taken),
             FrameBody::Change { request, change } => self.on_change(now, from, id, request, change),
             FrameBody::ChangeReply { request, answer } => {
@@ -83,12 +101,50 @@ impl Node {
         }
     }
 
-    fn on_message(&mut self, now: Time, from: ReplicaId, id: GroupId, message: Message, entries: Vec<Entry>) {
+    fn on_note(&mut self, now: Time, from: NodeId, id: GroupId, bytes: &Bytes) {
+        let Ok(note) = postcard::from_bytes(bytes) else { return };
+        match (note, self.groups.get_mut(&id)) {
+            (Note::Standing(standing), Some(group)) => {
+                group.take_standing(&mut self.host, now, from, standing);
+                group.drain(&mut self.host, now, Vec::new());
+                self.ready.insert(id);
+            }
+            (Note::Join { term, has_first_state }, Some(group)) => {
+                group.on_join(&mut self.host, from, term, has_first_state);
+            }
+            (Note::Standing(_) | Note::Join { .. }, None) => {}
+            (Note::Observe, _) => self.observe(id, self.me.node),
+            (Note::Types { term, described }, _) => self.on_types(now, id, term, Some(described)),
+            (Note::Command { request, term, command }, _) => {
+                self.on_submit(now, from, id, Offered::new(request, bytes.slice_ref(command), Some(term)));
+            }
+            (Note::Answer { request, response }, _) => {
+                if let Some(ticket) = self.host.requests.ticket_of_command(id, request) {
+                    self.host.end(ticket, Outcome::Done(Bytes::copy_from_slice(response)));
+                }
+            }
+            (Note::TooLarge { request, limit }, _) => self.on_too_large(from, id, request, limit),
+        }
+    }
+
+    pub(super) fn on_message(
+        &mut self,
+        now: Time,
+        from: ReplicaId,
+        id: GroupId,
+        message: Message,
+        entries: Vec<Entry>,
+    ) {
         self.host.delays.heard(now, from.node, &message);
         let is_flooded = !self.has_room();
         let (room, fits) = (self.disk_room(), self.has_room_to_follow(id, &entries));
         let Some(group) = self.groups.get_mut(&id) else {
             return self.refuse_pre_vote(id, from.node, &message);
+        };
+        let Some((from, message, entries)) =
+            group.hold_until_joined(&mut self.host, (from, message, entries))
+        else {
+            return;
         };
         self.campaigns.heard(id, &message);
         if !group.arbitrate(from.node, &message) {
@@ -101,7 +157,15 @@ impl Node {
         // has not heard of yet, so the core decides.
         group.answer_outsider(&mut self.host, from, &message);
         let knew_leader = group.core.soft_state().leader == Some(from.node);
+        let is_reply = matches!(message, Message::AppendReply(_) | Message::SleepReply(_));
         group.core.receive(now, from, message);
+        if group.core.soft_state().leader == Some(if is_reply { self.me.node } else { from.node }) {
+            group.standings.contact = Some(now);
+        }
+        if !knew_leader {
+            // Before the reply, with which it could be chosen as a successor.
+            group.update_standing(&mut self.host, now, false);
+        }
         // A new leader would take this replica for complete until the next comparison.
         if !knew_leader && group.core.soft_state().leader == Some(from.node) && group.has_gap() {
             group.say_unfit(&mut self.host, from.node, room == DiskRoom::Enough);

@@ -1,6 +1,6 @@
 //! Feeding followers from the log, as fast as their queues take it.
 
-use raft_core::{Message, NodeId, TermRuns};
+use raft_core::{LogIndex, Message, NodeId, TermRuns};
 use raft_wal::{Entry, Wal};
 
 use crate::frame::{FrameBody, entries_cost};
@@ -80,8 +80,12 @@ impl Group {
         // The core takes a node with a new disk for the voter that it was. That disk is no member, so after a restart it may
         // take all of its entries for committed.
         let votes = host.peers.get(&to).is_some_and(|peer| self.core.membership().is_voter(peer.replica));
-        let commit = self.core.commit();
+        let (commit, mut needs_snapshot) = (self.core.commit(), false);
         let request = self.core.poll_append(to, |range, max_bytes| {
+            needs_snapshot = range.before().index == LogIndex::ZERO && self.standings.newcomers.contains(&to);
+            if needs_snapshot {
+                return None;
+            }
             let allowance = if votes { u64::MAX } else { host.throttles.allowance(self.id, to) };
             if allowance == 0 {
                 return None;
@@ -99,8 +103,11 @@ impl Group {
             bytes = payload_bytes(&found);
             entries = found;
             Some((last, bytes))
-        })?;
-        host.send(self.id, to, FrameBody::Raft { message: Message::Append(request), entries });
+        });
+        if needs_snapshot {
+            self.core.require_snapshot(to);
+        }
+        host.send(self.id, to, FrameBody::Raft { message: Message::Append(request?), entries });
         Some(bytes)
     }
 }

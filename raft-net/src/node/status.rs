@@ -1,6 +1,7 @@
 //! The state of a node and its groups, as handles, consoles and tests see it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use raft_core::{Fault, GroupId, LogIndex, Membership, NodeId, ReplicaId, RoleKind, Term};
 use raft_wal::ClusterId;
@@ -31,7 +32,7 @@ pub struct GroupStatus {
     /// Whether the log is damaged and no leader has repaired it yet. Until then the replica does not campaign, and it
     /// votes only for candidates whose log certainly holds the entries that it may have lost.
     pub in_doubt: bool,
-    /// Why this replica is fenced: it takes no part in the group until the node restarts. `None` if it works.
+    /// Why this replica is fenced: it takes no part in the group until it is opened again. `None` if it works.
     pub fenced: Option<Fault>,
     /// Whether the group has removed this replica, perhaps while it was away. It has no vote and does not campaign. Its
     /// data stays on the disk until the group is removed from this node.
@@ -61,6 +62,23 @@ impl Default for GroupStatus {
     }
 }
 
+/// Whether a replica can be trusted with local reads, and why not. See [`NodeHandle::health`](crate::NodeHandle::health).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Health {
+    /// Whether the machine has the state that this replica had before it was opened, or a later one. A replica that joins has none
+    /// until its first snapshot. One that restarts needs a leader to learn which of its entries are committed.
+    pub is_loaded: bool,
+    /// The last applied entry, inclusive.
+    pub applied: LogIndex,
+    /// How long ago this replica has heard from its leader, or as a leader from a follower. `None` if never since it was opened.
+    pub last_contact: Option<Duration>,
+    /// Why the replica is [fenced](GroupStatus::fenced), with the machine's own error. `None` if it works.
+    pub fenced: Option<String>,
+    /// Why its last attempt to take a snapshot has failed. Its log grows until one succeeds.
+    pub snapshot_failure: Option<String>,
+}
+
 /// The state of a node. [`Node::publish`](crate::sans_io::Node::publish) writes the first six fields, the runtime the
 /// others.
 #[derive(Debug, Default)]
@@ -70,7 +88,7 @@ pub struct NodeStatus {
     /// The leader of each group, here or elsewhere, with its term: the highest that this node has heard of. A leader that
     /// has lost its majority says so, and is no longer listed. Nor is one that has restarted.
     pub leaders: BTreeMap<GroupId, (Term, NodeId)>,
-    /// The members of each group that lack committed entries, have no vote yet, or are silent, as its leader says. Groups
+    /// The members of each group that lack committed entries, still load their state, have no vote yet, or are silent, as its leader says. Groups
     /// without any are not listed. The root group also lists a few nodes that only follow it, if their copies are fenced.
     /// A group also lists the nodes that its leader [expects](crate::NodeHandle::expect_members) as members.
     pub behind: BTreeMap<GroupId, Vec<NodeId>>,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::{Fault, GroupId, NodeId, Time};
+use raft_core::{Fault, GroupId, NodeId, Term, Time};
 use raft_wal::{DiskRoom, Flush};
 
 use crate::frame::FrameBody;
@@ -69,7 +69,8 @@ impl Node {
         }
         self.send_announcements_and_questions();
         self.begin_reads();
-        while let Some(work) = self.host.states.next() {
+        self.continue_closing();
+        while let Some(work) = self.host.states.next(now) {
             self.host.outputs.push_back(Output::State(work));
         }
         self.write_batch(now);
@@ -96,7 +97,7 @@ impl Node {
     /// Copies the state of the groups that have changed since the last call. Returns whether `status` is different now, or
     /// [`Node::progress`].
     pub fn publish(&mut self, status: &mut NodeStatus) -> bool {
-        let mut is_changed = std::mem::take(&mut self.host.has_heard_progress);
+        let mut is_changed = std::mem::take(&mut self.host.has_news);
         let mut full = self.host.full.clone();
         full.extend((self.disk_room() != DiskRoom::Enough).then_some(self.me.node));
         is_changed |= std::mem::replace(&mut status.full, full) != status.full;
@@ -126,17 +127,21 @@ impl Node {
             self.ready.remove(&id);
             self.next_served = GroupId::from_u64(id.as_u64().wrapping_add(1));
             let Some(group) = self.groups.get_mut(&id) else { continue }; // It was removed.
+            group.check_machine(&mut self.host, now);
             group.check_damage(&mut self.host, now, &self.wal);
             group.ask_for_entries(&mut self.host, now, &self.wal, can_repair);
             group.care_for_states(&mut self.host, now, &self.wal, limits.snapshot_interval, room);
             let mut moved = group.apply(&mut self.host, now, &self.wal, limits::APPLY_BYTES);
             group.roll_early(&self.host, &mut self.wal, room);
             group.ask_for_commits(&mut self.host, now);
+            group.begin_check(&mut self.host);
+            group.update_standing(&mut self.host, now, false);
             if !is_stalled {
                 moved += group.replicate(&mut self.host, &self.wal);
             }
             budget = budget.saturating_sub(moved);
-            if group.has_work(&self.host) || group.can_trim() {
+            let has_panicked = group.applier.panic().is_some() && group.core.fault().is_none();
+            if group.has_work(&self.host) || group.can_trim() || has_panicked {
                 self.ready.insert(id);
             }
             group.give_up_without_leader(&mut self.host, now, limits::LEADERLESS_WAIT);
@@ -184,14 +189,14 @@ impl Node {
             self.host.peers.iter().filter(|(_, it)| !it.announcements.is_empty() || !it.questions.is_empty());
         for to in due.map(|(to, _)| *to).collect::<Vec<NodeId>>() {
             while let Some(group) = self.host.next_announcement(to) {
-                if let Some(open) = self.groups.get(&group) {
-                    let term = open.core.hard_state().term;
-                    let content = match open.is_leader() {
-                        true => FrameBody::Leads { term, behind: open.behind.clone() },
-                        false => FrameBody::LeadsNoMore { term },
-                    };
-                    self.host.send(group, to, content);
-                }
+                let content = match self.groups.get(&group).map(|open| (open, open.core.hard_state().term)) {
+                    Some((open, term)) if open.is_leader() => {
+                        FrameBody::Leads { term, behind: open.behind.clone() }
+                    }
+                    Some((_, term)) => FrameBody::LeadsNoMore { term },
+                    None => FrameBody::LeadsNoMore { term: Term::new(u64::MAX) },
+                };
+                self.host.send(group, to, content);
             }
             while let Some(group) = self.host.next_question(to) {
                 self.host.send(group, to, FrameBody::ProgressRequest);

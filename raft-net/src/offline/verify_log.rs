@@ -27,7 +27,7 @@ pub fn verify_log(data_dir: &Path, json: bool) -> ExitCode {
         Err(error) => {
             let _ = writeln!(io::stderr(), "Error: {error}");
             if !matches!(error, raft_wal::InspectError::NeedsMigration { .. }) {
-                let hint = "use the directory that the program was started with (--data)";
+                let hint = "use the directory that the program was started with";
                 let _ = writeln!(io::stderr(), "Hint: {hint}");
             }
             return ExitCode::from(2);

@@ -30,10 +30,10 @@ pub enum CatchUpError {
     #[error("cannot read the identity of the other disk: {0}")]
     Identity(#[from] IdentityError),
     /// It belongs to another cluster, or has a log that does not continue this one.
-    #[error("{} is not the directory of a broker of this cluster", .0.display())]
+    #[error("{} is not the directory of a following node of this cluster", .0.display())]
     OtherCluster(PathBuf),
     /// Its owner runs, so the log can change while it is read.
-    #[error("a running process uses {}: stop that broker first", .0.display())]
+    #[error("a running process uses {}: stop that node first", .0.display())]
     Running(PathBuf),
     /// It is not known whether its owner runs.
     #[error("cannot lock {}: {why}. Use a copy that this user may write to", .dir.display())]
@@ -44,11 +44,11 @@ pub enum CatchUpError {
         why: io::Error,
     },
     /// An entry is damaged.
-    #[error("entry {0} of the other copy is damaged: use another broker")]
+    #[error("entry {0} of the other copy is damaged: use another following node")]
     Damaged(LogId),
     /// An entry is damaged on this disk, and that log ends before it.
     #[error(
-        "entry {index} is damaged on this disk, and {} lacks it: use a newer broker, or recover a backup of a manager",
+        "entry {index} is damaged on this disk, and {} lacks it: use a newer following node, or recover a backup of a voter",
         .dir.display()
     )]
     Hole {
@@ -59,13 +59,13 @@ pub enum CatchUpError {
     },
     /// All snapshots are damaged on this disk, and that copy has none, or ends before this log begins.
     #[error(
-        "all snapshots are damaged on this disk, and {} is too old to replace them: use a newer broker, or recover a backup \
-         of a manager",
+        "all snapshots are damaged on this disk, and {} is too old to replace them: use a newer following node, or recover a backup \
+         of a voter",
         .0.display()
     )]
     NoSnapshot(PathBuf),
     /// That log has lost its end, or is in doubt. So it may lack changes that its owner has acted on.
-    #[error("{} may have lost metadata after entry {last}: use another broker", .dir.display())]
+    #[error("{} may have lost entries after entry {last}: use another following node", .dir.display())]
     EndsEarly {
         /// The directory.
         dir: PathBuf,

@@ -34,7 +34,7 @@ use uuid::Uuid;
 pub use catch_up::CatchUpError;
 pub(crate) use copy::membership_at_start;
 pub use copy::{Need, StoredCopy};
-pub use print::recover_log;
+pub use print::{recover_log, recover_log_with};
 
 use crate::older_copy::{self, LOST};
 use catch_up::{OtherCopy, catch_up, copy_state, read_other};
@@ -90,13 +90,13 @@ pub struct Recovered {
 #[non_exhaustive]
 pub enum RecoverError {
     /// There is no data directory.
-    #[error("{} is no data directory: use the one that the program was started with (--data)", .0.display())]
+    #[error("{} is no data directory: use the one that the program was started with", .0.display())]
     NoDirectory(PathBuf),
     /// Another node has seen a newer state of this disk, or knows that it is lost.
     #[error("{} is an older copy that a node has started with: restore the copy once more, and recover it first", .0.display())]
     OlderCopy(PathBuf),
     /// The directory is a copy, and [`Recovery::moved`] is not set.
-    #[error("{} is a copy or a backup: if the original is lost for good, add --moved", .0.display())]
+    #[error("{} is a copy or a backup: if the original is lost for good, set `Recovery::moved`", .0.display())]
     Copied(PathBuf),
     /// The log cannot be opened, for example because its owner runs.
     #[error(transparent)]
@@ -109,8 +109,8 @@ pub enum RecoverError {
     NotNeeded(GroupId),
     /// All snapshots of the group are damaged, and its log no longer has the entries that they include.
     #[error(
-        "all snapshots of group {0} are damaged, so its replica could not start: nothing was changed. `log verify` names the \
-         files. Use another copy or a backup, or for a manager --metadata-of"
+        "all snapshots of group {0} are damaged, so its replica could not start: nothing was changed. `verify_log` names the \
+         files. Use another copy or a backup, or for the root group `Recovery::follower`"
     )]
     NoSnapshot(GroupId),
     /// The log did not take an entry.

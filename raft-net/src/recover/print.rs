@@ -16,16 +16,30 @@ use super::{Need, RecoverError, Recovered, Recovery, StoredCopy, recover};
 ///
 /// Exit codes: 0 done or shown, 1 no group needs this disk, 2 the directory, or the copy of a group, cannot be used.
 pub fn recover_log(data_dir: &Path, recovery: &Recovery, then: &str) -> ExitCode {
+    recover_log_with(data_dir, recovery, then, str::to_owned)
+}
+
+/// Like [`recover_log`]. All that it prints passes `reword`, which can put your flags in the place of this library's options.
+pub fn recover_log_with(
+    data_dir: &Path,
+    recovery: &Recovery,
+    then: &str,
+    reword: fn(&str) -> String,
+) -> ExitCode {
     let fs: Arc<dyn Fs> = Arc::new(RealFs::new());
     match recover(&fs, data_dir, recovery) {
         Ok(recovered) => {
             // The reader of a pipe may have gone. The exit code still says what was done.
-            let _ = write!(io::stdout(), "{}", Page { recovered: &recovered, recovery, then });
+            let _ = write!(
+                io::stdout(),
+                "{}",
+                reword(&Page { recovered: &recovered, recovery, then }.to_string())
+            );
             let is_complete = recovered.without_snapshot.is_empty();
             ExitCode::from(if is_complete { u8::from(recovered.groups.is_empty()) } else { 2 })
         }
         Err(error) => {
-            let _ = writeln!(io::stderr(), "error: {error}");
+            let _ = writeln!(io::stderr(), "error: {}", reword(&error.to_string()));
             ExitCode::from(if matches!(error, RecoverError::NotNeeded(_)) { 1 } else { 2 })
         }
     }
@@ -71,10 +85,10 @@ impl Page<'_> {
                 "An earlier recovery left that out. This disk has taken it over, and given up all changes since then"
             }
             (_, false) if *goes_back => {
-                "An earlier recovery left that out. With --yes, this disk takes it over, and gives up all changes since then"
+                "An earlier recovery left that out. With `Recovery::yes`, this disk takes it over, and gives up all changes since then"
             }
             (true, true) => "This disk has taken over what it lacked",
-            (true, false) => "With --yes, this disk takes over what it lacks",
+            (true, false) => "With `Recovery::yes`, this disk takes over what it lacks",
             (false, _) => "This disk is at least as far",
         };
         writeln!(
@@ -127,7 +141,7 @@ impl Display for Page<'_> {
                 f,
                 "\nOther disks have copies, too: see OTHERS. Run this command on each of them. The copy with the highest \
                  TERM is the newest;\nif the terms are equal, the one with the highest LAST ENTRY. Recover a group only on \
-                 that disk, and name it there: --group {}\n",
+                 that disk, and name it there in `Recovery::groups`: {}\n",
                 open.group
             )?;
         }
@@ -143,7 +157,7 @@ impl Display for Page<'_> {
         };
         let (then, others) = match recovery.keeps_disks {
             true => (
-                "Start this node, while the others run. Brokers get their votes back by themselves, managers and ATMs with `replace`",
+                "Start this node, while the others run. Then give them their votes back with `add_voter`",
                 format!(
                     "The copies on {lost} are replaced. They must be damaged: sound ones could elect a second leader."
                 ),
@@ -160,10 +174,10 @@ impl Display for Page<'_> {
         }
         writeln!(
             f,
-            "\nWith --yes, {count} on with this copy alone:\n\
+            "\nWith `Recovery::yes`, {count} on with this copy alone:\n\
              - Entries that only the lost disks had are gone, also acknowledged ones.\n\
              - Entries may appear that were never acknowledged.\n\
-             - Damage on this disk may stay. `log verify` shows it.\n\
+             - Damage on this disk may stay. `verify_log` shows it.\n\
              - {others}\n\
              No group has changed yet."
         )

@@ -1,4 +1,4 @@
-//! Starting a node with options that [`NodeConfig`] does not have.
+//! Starting a node.
 
 use raft_core::GroupId;
 
@@ -12,9 +12,10 @@ use crate::runtime::disk_group::DiskGroup;
 use crate::runtime::group::Group;
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::member::Member;
+use crate::runtime::opening::{Unopened, adopt};
 use crate::state_machine::StateMachine;
 
-/// Starts a node with further options.
+/// Starts a node. The functions [`start`](crate::start) and its like are short forms of this.
 ///
 /// ```
 /// # #[derive(Clone, serde::Serialize, serde::Deserialize)]
@@ -38,6 +39,9 @@ pub struct NodeBuilder {
     pub(super) advertised: Option<HostPort>,
     pub(super) has_address_book: bool,
     pub(super) may_join_late: bool,
+    pub(super) adopts: bool,
+    pub(super) priority: Option<u8>,
+    pub(super) write_version: u32,
 }
 
 impl std::fmt::Debug for NodeBuilder {
@@ -56,6 +60,9 @@ impl NodeBuilder {
             advertised: None,
             has_address_book: true,
             may_join_late: false,
+            adopts: false,
+            priority: None,
+            write_version: u32::MAX,
         }
     }
 
@@ -113,14 +120,42 @@ impl NodeBuilder {
         self
     }
 
-    /// See [`start`](crate::start).
+    /// Lets a new cluster begin with existing data: the state that this node starts with, such as a database with rows or a
+    /// [backup](crate::read_backup). The node must be the only founder. Others join it as [learners](NodeConfig::learner), and get
+    /// the data from it.
+    ///
+    /// The start returns when the state is on disk, as the first snapshot. Later starts find it there, with or without this option.
+    /// After a crash before that, the node starts only with this option.
+    pub fn adopt_state(mut self) -> Self {
+        self.adopts = true;
+        self
+    }
+
+    /// The [priority](NodeHandle::set_priority) of this node in the root group, from its first election on.
+    pub fn priority(mut self, priority: u8) -> Self {
+        self.priority = Some(priority);
+        self
+    }
+
+    /// Keeps all groups that have a replica here from writing a later [version](StateMachine::VERSION), as long as this node runs.
+    /// So you can upgrade any number of nodes, watch them, and go back. Meanwhile they write what
+    /// [`downgrade_command`](StateMachine::downgrade_command) and [`downgrade_state`](StateMachine::downgrade_state) return.
+    ///
+    /// To finish the upgrade, call [`NodeHandle::finish_upgrade`] on each node, or restart each without this option. A group that
+    /// writes a later version already goes on with that.
+    pub fn write_version(mut self, at_most: u32) -> Self {
+        self.write_version = at_most;
+        self
+    }
+
+    /// Starts the node, with `state` as the first state of the root group. See [`start`](crate::start).
     ///
     /// # Errors
     /// See [`StartError`].
     pub async fn start<M: StateMachine>(self, state: M) -> Result<(NodeHandle, Group<M>), StartError> {
-        let (machine, schema, finish) = Group::prepare(state);
-        let (node, recovered) = super::spawn(self, machine, Some(schema)).await?;
-        Ok((node.clone(), finish(Member::new(node, GroupId::ROOT, None, recovered))))
+        let (unopened, finish) = Group::prepare(state);
+        let member = self.start_typed(unopened).await?;
+        Ok((member.node.clone(), finish(member)))
     }
 
     /// See [`start_on_disk`](crate::start_on_disk).
@@ -131,9 +166,19 @@ impl NodeBuilder {
         self,
         machine: M,
     ) -> Result<(NodeHandle, DiskGroup<M>), StartError> {
-        let (machine, schema, finish) = DiskGroup::prepare(machine);
+        let (unopened, finish) = DiskGroup::prepare(machine, self.adopts);
+        let member = self.start_typed(unopened).await?;
+        Ok((member.node.clone(), finish(member)))
+    }
+
+    async fn start_typed(self, Unopened { machine, schema, feed }: Unopened) -> Result<Member, StartError> {
+        let adopts = self.adopts;
         let (node, recovered) = super::spawn(self, machine, Some(schema)).await?;
-        Ok((node.clone(), finish(Member::new(node, GroupId::ROOT, None, recovered))))
+        if adopts && let Err(error) = adopt(&node, GroupId::ROOT).await {
+            node.stop().await;
+            return Err(error.into());
+        }
+        Ok(Member::new(node, GroupId::ROOT, None, recovered, feed))
     }
 
     /// See [`start_log_machine`](crate::start_log_machine).
@@ -141,6 +186,9 @@ impl NodeBuilder {
     /// # Errors
     /// See [`StartError`].
     pub async fn start_log_machine(self, root: Box<dyn LogMachine>) -> Result<NodeHandle, StartError> {
+        if self.adopts {
+            return Err(StartError::CannotAdopt);
+        }
         Ok(super::spawn(self, root, None).await?.0)
     }
 }

@@ -6,26 +6,22 @@
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{GroupId, NodeId};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::frame::{Frame, FrameBody};
-use crate::node::Node;
-use crate::runtime::NodeHandle;
-use crate::runtime::inbox::Request;
 
 /// Only the root group has incarnation 0.
-const CALLS: GroupId = GroupId::new(u32::MAX - 3, 0);
-const REQUEST: u8 = 0;
-const RESPONSE: u8 = 1;
-const MAX_BYTES: usize = 128 << 10;
+pub(super) const CALLS: GroupId = GroupId::new(u32::MAX - 3, 0);
+pub(super) const REQUEST: u8 = 0;
+pub(super) const RESPONSE: u8 = 1;
+pub(super) const MAX_BYTES: usize = 128 << 10;
 /// How many calls wait for the program. Further ones are dropped.
 const QUEUED_MAX: usize = 1024;
 
-/// Why a [call](NodeHandle::call) has no response.
+/// Why a [call](crate::NodeHandle::call) has no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
@@ -43,8 +39,8 @@ pub enum CallError {
 /// A request of another node. If it is dropped, the caller waits until its timeout.
 #[derive(Debug)]
 pub struct IncomingCall {
-    from: NodeId,
-    number: u64,
+    pub(super) from: NodeId,
+    pub(super) number: u64,
     request: Bytes,
 }
 
@@ -54,7 +50,7 @@ impl IncomingCall {
         self.from
     }
 
-    /// What it has passed to [`NodeHandle::call`].
+    /// What it has passed to [`NodeHandle::call`](crate::NodeHandle::call).
     pub fn request(&self) -> &Bytes {
         &self.request
     }
@@ -102,6 +98,13 @@ impl Calls {
         None
     }
 
+    /// The calls from now on.
+    pub(super) fn listen(&self) -> mpsc::Receiver<IncomingCall> {
+        let (sender, calls) = mpsc::channel(QUEUED_MAX);
+        self.lock().incoming = Some(sender);
+        calls
+    }
+
     pub(crate) fn connected(&self, node: NodeId) {
         self.lock().connected.insert(node);
     }
@@ -113,7 +116,7 @@ impl Calls {
         state.waiting.retain(|(to, _), _| *to != node);
     }
 
-    fn begin(&self, to: NodeId) -> Option<(Waiting<'_>, oneshot::Receiver<Bytes>)> {
+    pub(super) fn begin(&self, to: NodeId) -> Option<(Waiting<'_>, oneshot::Receiver<Bytes>)> {
         let mut state = self.lock();
         state.connected.get(&to)?;
         state.last = state.last.wrapping_add(1);
@@ -128,56 +131,15 @@ impl Calls {
 }
 
 /// Forgets a call when its caller stops waiting.
-struct Waiting<'a> {
+pub(super) struct Waiting<'a> {
     calls: &'a Calls,
     to: NodeId,
-    number: u64,
+    pub(super) number: u64,
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.calls.lock().waiting.remove(&(self.to, self.number));
-    }
-}
-
-impl NodeHandle {
-    /// Sends a request to the program on another node, and waits for its response. That program takes it from
-    /// [`incoming_calls`](Self::incoming_calls). The request is delivered at most once. Each direction takes up to 128 KiB.
-    ///
-    /// Use it to reach the leader of a group that this node has no replica of.
-    ///
-    /// # Errors
-    /// See [`CallError`].
-    pub async fn call(&self, to: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
-        if request.len() > MAX_BYTES {
-            return Err(CallError::TooLarge);
-        }
-        let (waiting, response) = self.calls.begin(to).ok_or(CallError::NotConnected)?;
-        let calling = async {
-            self.send_call(to, REQUEST, waiting.number, &request).await?;
-            response.await.ok()
-        };
-        tokio::time::timeout(timeout, calling).await.ok().flatten().ok_or(CallError::NoResponse)
-    }
-
-    /// The [calls](Self::call) of other nodes from now on. Answer each with [`respond`](Self::respond). Calls are dropped
-    /// while 1,024 wait here. Only the newest receiver gets any.
-    pub fn incoming_calls(&self) -> mpsc::Receiver<IncomingCall> {
-        let (sender, calls) = mpsc::channel(QUEUED_MAX);
-        self.calls.lock().incoming = Some(sender);
-        calls
-    }
-
-    /// Answers a call. Delivery is not confirmed.
-    pub async fn respond(&self, call: IncomingCall, response: Bytes) {
-        self.send_call(call.from, RESPONSE, call.number, &response).await;
-    }
-
-    /// `None` if the node has stopped.
-    async fn send_call(&self, to: NodeId, direction: u8, number: u64, content: &[u8]) -> Option<()> {
-        let command = Bytes::from([&[direction][..], &number.to_le_bytes(), content].concat());
-        let send = Box::new(move |node: &mut Node, _| node.send_untracked(CALLS, to, command));
-        self.inbox.send(Request::Look(send)).await.ok()
     }
 }
 

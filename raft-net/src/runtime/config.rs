@@ -114,8 +114,8 @@ pub enum StartError {
     },
     /// Strangers could reach the node, and it could not tell them from nodes. See [`Trust`].
     #[error(
-        "anyone who reaches {address} could join the cluster and change everything: use certificates (--certs), or a \
-         loopback address. If there are no strangers on that network, use --insecure-listen"
+        "anyone who reaches {address} could join the cluster and change everything: use certificates (`Trust::Certificates`), or a \
+         loopback address. If there are no strangers on that network, use `Trust::Network`"
     )]
     Exposed {
         /// The address.
@@ -163,6 +163,11 @@ pub enum StartError {
         /// Its configured role.
         role: ClusterRole,
     },
+    /// [`NodeBuilder::adopt_state`](crate::NodeBuilder::adopt_state) is set for a new node that cannot do that.
+    #[error(
+        "only the single founder of a new cluster adopts a state, and only a typed one: let the other nodes join it"
+    )]
+    CannotAdopt,
     /// The root group cannot be opened.
     #[error("cannot open the root group: {0}")]
     Root(#[from] OpenGroupError),

@@ -4,7 +4,7 @@
 //! After the first error it writes and reports nothing more. It never repeats a failed fsync, because the next one may
 //! succeed although the kernel has dropped the data.
 
-use std::io;
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -71,10 +71,14 @@ pub struct DiskHooks {
 }
 
 impl Default for DiskHooks {
-    /// The disk of this machine. A failure is logged and ends the process with exit code 74.
+    /// The disk of this machine. A failure is logged, or printed to stderr if nothing takes the log, and ends the process with exit code 74.
     fn default() -> Self {
         let end = |failure: &DiskFailure| {
             tracing::error!("{failure}");
+            if !tracing::event_enabled!(tracing::Level::ERROR) {
+                // Not `eprintln`, whose output a test harness keeps until a test has ended.
+                let _ = writeln!(io::stderr(), "raft-net: {failure}");
+            }
             std::process::exit(EXIT_IO_ERROR);
         };
         Self { fs: Arc::new(RealFs::new()), on_error: Arc::new(end) }

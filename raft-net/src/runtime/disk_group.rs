@@ -1,31 +1,36 @@
 //! A typed handle to a group whose state is on disk.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::io::{self, BufWriter, Write};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
-use raft_core::{Configuration, GroupId};
-use tokio::sync::watch;
+use raft_core::{GroupId, LogId, LogIndex};
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedMutexGuard, watch};
+use tokio_util::task::AbortOnDropHandle;
 
-use crate::disk_machine::{DiskMachine, DiskReader, OnDisk, commands};
-use crate::machine::LogMachine;
-use crate::node::{GroupStatus, OpenGroupError};
+use crate::applied::AppliedStream;
+use crate::backup::BackupError;
+use crate::disk_machine::{DiskMachine, DiskReader, OnDisk, Turns, commands};
+use crate::node::{GroupStatus, Health};
 use crate::outcome::{Consistency, Refusal, RequestError};
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::leadership::Leadership;
-use crate::runtime::member::Member;
+use crate::runtime::member::{Member, blocking};
+use crate::runtime::opening::Unopened;
 use crate::schema::{Schema, Type};
 
 /// Like a [`Group`](crate::Group), for a [`DiskMachine`]. Cheap to clone, and usable from any task.
 ///
-/// The node owns the machine, and drops it when it stops or the group is removed. This handle does not keep it open.
+/// The node owns the machine, and drops it when it stops, or when the group is closed or removed. This handle does not keep it open.
 pub struct DiskGroup<M> {
     member: Member,
-    reader: Arc<DiskReader<M>>,
+    machine: Weak<Turns<M>>,
 }
 
 impl<M> Clone for DiskGroup<M> {
     fn clone(&self) -> Self {
-        Self { member: self.member.clone(), reader: self.reader.clone() }
+        Self { member: self.member.clone(), machine: self.machine.clone() }
     }
 }
 
@@ -35,29 +40,12 @@ impl<M> std::fmt::Debug for DiskGroup<M> {
     }
 }
 
-impl NodeHandle {
-    /// Like [`NodeHandle::open_group`], for a state on disk. After [`remove_group`](Self::remove_group), delete that state
-    /// yourself.
-    ///
-    /// # Errors
-    /// See [`OpenGroupError`]. Nothing has changed then.
-    pub async fn open_group_on_disk<M: DiskMachine>(
-        &self,
-        group: GroupId,
-        genesis: Option<Configuration>,
-        machine: M,
-    ) -> Result<DiskGroup<M>, OpenGroupError> {
-        let (machine, schema, finish) = DiskGroup::prepare(machine);
-        Member::open(self, group, genesis, machine, schema).await.map(finish)
-    }
-}
-
 impl<M: DiskMachine> DiskGroup<M> {
     /// What the node needs to open the group, and what makes the handle afterwards.
-    pub(super) fn prepare(machine: M) -> (Box<dyn LogMachine>, Schema, impl FnOnce(Member) -> Self + Send) {
-        let (machine, reader) = OnDisk::new(machine);
+    pub(super) fn prepare(machine: M, adopts: bool) -> (Unopened, impl FnOnce(Member) -> Self + Send) {
+        let (on_disk, DiskReader { machine, feed }) = OnDisk::new(machine, adopts);
         let schema = Schema { command: Type::of(commands::<M>()), state: None };
-        (Box::new(machine), schema, move |member| Self { member, reader: Arc::new(reader) })
+        (Unopened { machine: Box::new(on_disk), schema, feed }, move |member| Self { member, machine })
     }
 
     /// The same group with another timeout for each request. At first it is 10 seconds.
@@ -76,7 +64,7 @@ impl<M: DiskMachine> DiskGroup<M> {
         &self,
         command: M::Command,
     ) -> impl Future<Output = Result<M::Answer, RequestError>> + Send + use<M> {
-        self.member.submit(commands::<M>(), M::downgrade_command, &command)
+        self.member.submit(self.node().remote_on_disk::<M>(self.id()), &command)
     }
 
     /// Reads the state, with the effect of every command that was done before this call, on any member.
@@ -85,23 +73,24 @@ impl<M: DiskMachine> DiskGroup<M> {
     /// reads, open a read transaction in `read` and return it, or use [`read_barrier`](Self::read_barrier).
     ///
     /// # Errors
-    /// [`RequestError::Refused`] if no leader has confirmed in time that this member is up to date.
+    /// [`RequestError::Refused`] if no leader has confirmed in time that this member is up to date, or if a transaction
+    /// takes that long. Once `read` has begun, the timeout no longer counts.
     pub async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
-        self.read_with(Consistency::Linearizable, read).await
+        self.read_with(Consistency::Linearizable, |machine| read(machine)).await
     }
 
     /// Like [`read`](Self::read), but asks no other member. The state may be old.
     ///
     /// # Errors
-    /// [`RequestError::Refused`] if the replica is fenced or the node has stopped.
+    /// [`RequestError::Refused`] if the replica is fenced, the node has stopped, or the timeout passes before `read` begins.
     pub async fn read_local<T: Send + 'static>(
         &self,
         read: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
-        self.read_with(Consistency::Local, read).await
+        self.read_with(Consistency::Local, |machine| read(machine)).await
     }
 
     /// Waits until this member has applied every command that was done before this call. A read through your own connection
@@ -116,22 +105,63 @@ impl<M: DiskMachine> DiskGroup<M> {
     async fn read_with<T: Send + 'static>(
         &self,
         consistency: Consistency,
-        read: impl FnOnce(&M) -> T + Send + 'static,
+        read: impl FnOnce(&mut M) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
+        let (began, id) = (Instant::now(), self.id());
         self.member.barrier(consistency).await?;
-        let machine = self.reader.machine.upgrade().ok_or(Refusal::Stopping)?.lock_owned().await;
-        match tokio::task::spawn_blocking(move || read(&machine)).await {
-            Ok(result) => Ok(result),
+        let turns = self.machine.upgrade().ok_or(Refusal::Stopping)?;
+        let read = move |mut machine: OwnedMutexGuard<Option<M>>| machine.as_mut().map(read);
+        if let Ok(machine) = Arc::clone(&turns).try_lock_owned() {
+            return Ok(blocking(move || read(machine)).await?.ok_or(Refusal::NoSuchGroup(id))?);
+        }
+        // A task of the node waits for the turn. The caller may keep this future and not poll it, and the group would wait for it.
+        let (caller, left) = (Handle::current(), self.member.timeout.saturating_sub(began.elapsed()));
+        let waiting = AbortOnDropHandle::new(self.node().inbox.runtime.spawn(async move {
+            let machine = tokio::time::timeout(left, turns.lock_owned()).await.ok()?;
+            Some(caller.spawn_blocking(move || read(machine)))
+        }));
+        match waiting.await.map_err(|_| Refusal::Stopping)?.ok_or(Refusal::Behind(id))?.await {
+            Ok(result) => Ok(result.ok_or(Refusal::NoSuchGroup(id))?),
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
             Err(_) => Err(Refusal::Stopping.into()),
         }
     }
 
-    /// Signals each later transaction or snapshot on this member. It closes when the node stops or the group is removed.
+    /// Writes what [`DiskMachine::snapshot`] streams, with every command that was done before this call. Returns the last entry
+    /// in it. The group goes on meanwhile. [`restore_backup`](crate::restore_backup) reads it. Syncing a file is left to you.
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub async fn export(&self, to: impl Write + Send + 'static) -> Result<LogId, BackupError> {
+        let capture = |machine: &mut M| io::Result::Ok((machine.checkpoint()?, machine.snapshot()?));
+        let (checkpoint, write) = self.read_with(Consistency::Linearizable, capture).await??;
+        let mut to = BufWriter::new(to);
+        blocking(move || write(&mut to).and_then(|()| to.flush())).await??;
+        Ok(checkpoint.and_then(|checkpoint| checkpoint.last()).unwrap_or_default())
+    }
+
+    /// Like [`Group::changes`](crate::Group::changes), for each transaction or snapshot.
     pub fn changes(&self) -> watch::Receiver<()> {
-        let mut changes = self.reader.changes.clone();
-        changes.mark_unchanged();
-        changes
+        self.member.feed.changes()
+    }
+
+    /// Like [`Group::applied`](crate::Group::applied). A command comes after its transaction has committed. After a restart, the
+    /// member goes on from its checkpoint.
+    pub fn applied(&self) -> AppliedStream<M::Command, M::Answer> {
+        AppliedStream::new(self.member.feed.subscribe(), commands::<M>())
+    }
+
+    /// See [`Group::wait_applied`](crate::Group::wait_applied).
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn wait_applied(&self, index: LogIndex) -> Result<(), RequestError> {
+        self.member.wait_applied(index).await
+    }
+
+    /// See [`NodeHandle::health`].
+    pub async fn health(&self) -> Option<Health> {
+        self.member.health().await
     }
 
     /// See [`NodeHandle::leadership`].

@@ -1,18 +1,21 @@
 //! A typed handle to a group.
 
+use std::io::Write;
 use std::time::Duration;
 
-use raft_core::{Configuration, GroupId};
+use raft_core::{GroupId, LogId, LogIndex};
 use raft_wal::ReadError;
 use tokio::sync::watch;
 
+use crate::applied::AppliedStream;
+use crate::backup::{BackupError, write_backup};
 use crate::logged::{LoggedEntry, read_last};
-use crate::machine::LogMachine;
-use crate::node::{GroupStatus, OpenGroupError};
+use crate::node::{GroupStatus, Health};
 use crate::outcome::{Consistency, Refusal, RequestError};
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::leadership::Leadership;
-use crate::runtime::member::Member;
+use crate::runtime::member::{Member, blocking};
+use crate::runtime::opening::Unopened;
 use crate::schema::{Schema, Type};
 use crate::state_machine::{Local, StateMachine, Typed, commands, states};
 
@@ -26,7 +29,10 @@ use crate::state_machine::{Local, StateMachine, Typed, commands, states};
 /// | [`RequestError::Refused`] | nothing has happened, and nothing will |
 /// | [`RequestError::Unknown`] | it may have happened, or may still happen |
 ///
-/// After [`NodeHandle::remove_group`], it refuses commands and reads for good. If you open the group again, use the new handle.
+/// A future of this handle that you keep and do not poll delays no other request.
+///
+/// After [`NodeHandle::close_group`] or [`NodeHandle::remove_group`], it refuses commands and reads for good. If you open the group
+/// again, use the new handle.
 pub struct Group<M> {
     member: Member,
     local: Local<M>,
@@ -44,35 +50,13 @@ impl<M> std::fmt::Debug for Group<M> {
     }
 }
 
-impl NodeHandle {
-    /// Opens a group with a typed state: from its log on disk, or as a new group. `genesis` names the first voters of a
-    /// new group, as in [`GroupSpec::genesis`](crate::GroupSpec::genesis).
-    ///
-    /// Call it on each of these nodes, with the same `genesis` and the same `state`: it tells no other node. To agree on
-    /// `genesis`, let one node make it from [`Self::peers`], and submit it to the root group.
-    ///
-    /// After a restart, call it again, with `None` or the `genesis` that this disk was given first. A node that joins the
-    /// group later, or with a new disk, passes `Some(Configuration::none())`, and then needs [`Self::add_voter`].
-    ///
-    /// # Errors
-    /// See [`OpenGroupError`]. Nothing has changed then.
-    pub async fn open_group<M: StateMachine>(
-        &self,
-        group: GroupId,
-        genesis: Option<Configuration>,
-        state: M,
-    ) -> Result<Group<M>, OpenGroupError> {
-        let (machine, schema, finish) = Group::prepare(state);
-        Member::open(self, group, genesis, machine, schema).await.map(finish)
-    }
-}
-
 impl<M: StateMachine> Group<M> {
     /// What the node needs to open the group, and what makes the handle afterwards.
-    pub(super) fn prepare(state: M) -> (Box<dyn LogMachine>, Schema, impl FnOnce(Member) -> Self + Send) {
+    pub(super) fn prepare(state: M) -> (Unopened, impl FnOnce(Member) -> Self + Send) {
         let (machine, local) = Typed::new(state);
         let schema = Schema { command: Type::of(commands::<M>()), state: Some(Type::of(states::<M>())) };
-        (Box::new(machine), schema, move |member| Self { member, local })
+        let unopened = Unopened { machine: Box::new(machine), schema, feed: local.feed().clone() };
+        (unopened, move |member| Self { member, local })
     }
 
     /// The same group with another timeout for each request. At first it is 10 seconds.
@@ -89,6 +73,7 @@ impl<M: StateMachine> Group<M> {
     /// waits. The next [`read`](Self::read) on any member sees its effect.
     ///
     /// Nothing is sent before the future is polled. If you drop the future after that, the command may still be applied.
+    /// Commands that are in flight at the same time may be applied in any order.
     ///
     /// # Errors
     /// See [`RequestError`].
@@ -96,7 +81,7 @@ impl<M: StateMachine> Group<M> {
         &self,
         command: M::Command,
     ) -> impl Future<Output = Result<M::Answer, RequestError>> + Send + use<M> {
-        self.member.submit(commands::<M>(), M::downgrade_command, &command)
+        self.member.submit(self.node().remote::<M>(self.id()), &command)
     }
 
     /// Reads the state, with the effect of every command that was done before this call, on any member (ReadIndex,
@@ -104,16 +89,31 @@ impl<M: StateMachine> Group<M> {
     /// [`read_local`](Self::read_local) explains.
     ///
     /// # Errors
-    /// [`RequestError::Refused`] if no leader has confirmed in time that this member is up to date.
+    /// [`RequestError::Refused`] if no leader has confirmed in time that this member is up to date, or if a command is applied for
+    /// that long.
     pub async fn read<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, RequestError> {
-        self.member.barrier(Consistency::Linearizable).await?;
-        Ok(self.local.read_async(read).await.ok_or(Refusal::Fenced(self.id()))?)
+        let began = std::time::Instant::now();
+        self.read_barrier().await?;
+        let read = tokio::time::timeout(
+            self.member.timeout.saturating_sub(began.elapsed()),
+            self.local.read_async(read),
+        );
+        Ok(read.await.map_err(|_| Refusal::Behind(self.id()))?.ok_or(Refusal::Fenced(self.id()))?)
+    }
+
+    /// Waits until this member has applied every command that was done before this call.
+    ///
+    /// # Errors
+    /// As in [`read`](Self::read).
+    pub async fn read_barrier(&self) -> Result<(), RequestError> {
+        self.member.barrier(Consistency::Linearizable).await
     }
 
     /// Reads the state as this member knows it. It may be old, but the read needs no other member. It blocks the calling thread
     /// while a command is applied.
     ///
-    /// After a restart it can be older than before: the member begins with the first state, and catches up. If the
+    /// After a restart it can be older than before: the member begins with the first state, and catches up
+    /// ([`health`](Self::health) tells). If the
     /// member is [fenced](crate::GroupStatus::fenced) after that, the state stays as it is.
     ///
     /// `read` holds a lock. It must not read this group again: a command that arrives between the two would wait for the first
@@ -121,12 +121,12 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// [`Refusal::Fenced`] if a command has panicked, or if the member was fenced before it had loaded its state.
-    /// [`Refusal::NoSuchGroup`] if the group was removed from this node.
+    /// [`Refusal::NoSuchGroup`] if the group was closed or removed.
     pub fn read_local<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, RequestError> {
         self.member.check_open()?;
         let has_failed_to_load = self.status().is_some_and(|status| {
-            let is_loaded =
-                !self.local.is_first() && status.applied >= status.snapshot.max(self.member.recovered);
+            let is_loaded = self.local.last() > LogId::ZERO
+                && status.applied >= status.snapshot.max(self.member.recovered);
             status.fenced.is_some() && !is_loaded
         });
         let state = self.local.read().filter(|_| !has_failed_to_load).ok_or(Refusal::Fenced(self.id()))?;
@@ -163,9 +163,47 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Signals each later change of the state on this member, by a command or a snapshot. Take it before you read, and wait
-    /// for it instead of polling. It closes when the node stops or the group is removed.
+    /// for it instead of polling. It signals once more when the member is fenced, and closes when the node stops or the
+    /// group is closed or removed.
     pub fn changes(&self) -> watch::Receiver<()> {
-        self.local.changes()
+        self.member.feed.changes()
+    }
+
+    /// The commands that this member applies from now on, with their answers, whichever node has submitted them. Take it before
+    /// you read the state. After a restart, the member applies the commands since its last snapshot again.
+    ///
+    /// The group never waits for the stream. One that is too slow [says so](crate::Applied::Lagged).
+    pub fn applied(&self) -> AppliedStream<M::Command, M::Answer> {
+        AppliedStream::new(self.member.feed.subscribe(), commands::<M>())
+    }
+
+    /// Waits until this member has applied the entry at `index`. To read your own write on another member, pass it the
+    /// [`applied`](GroupStatus::applied) index that your member has after [`submit`](Self::submit).
+    ///
+    /// # Errors
+    /// [`Refusal::Behind`] after the timeout. Other refusals if the member will never get there.
+    pub async fn wait_applied(&self, index: LogIndex) -> Result<(), RequestError> {
+        self.member.wait_applied(index).await
+    }
+
+    /// See [`NodeHandle::health`].
+    pub async fn health(&self) -> Option<Health> {
+        self.member.health().await
+    }
+
+    /// Writes a backup with every command that was done before this call, and returns the last command or snapshot in it. The
+    /// group waits only for a clone of the state. [`read_backup`](crate::read_backup) reads it. Syncing a file is left to you.
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub async fn export(&self, to: impl Write + Send + 'static) -> Result<LogId, BackupError> {
+        self.read_barrier().await?;
+        let (local, fenced) = (self.local.clone(), RequestError::from(Refusal::Fenced(self.id())));
+        blocking(move || {
+            let (state, last) = local.read().map(|state| (state.clone(), local.last())).ok_or(fenced)?;
+            Ok(write_backup(state, to).map(|()| last)?)
+        })
+        .await?
     }
 
     /// The group's id.

@@ -7,7 +7,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raft_core::{GroupId, LogId, MembershipChange, NodeId, ReplicaId, Time};
 use raft_wal::LogReader;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::address::HostPort;
 use crate::metrics::load::{Load, Queue};
@@ -57,6 +60,8 @@ pub(crate) struct Write {
     pub(crate) timeout: Duration,
     pub(crate) answer: Answer,
     pub(crate) guard: Option<Guard>,
+    /// For a command: whether it needs no replica on this node.
+    pub(crate) is_remote: bool,
     /// Its shares, which become free when this is dropped.
     pub(crate) _shares: OwnedSemaphorePermit,
 }
@@ -68,6 +73,8 @@ pub(crate) struct Inbox {
     free_shares: Arc<Semaphore>,
     /// A command or batch holds one share for each started piece of this many bytes.
     share_bytes: usize,
+    /// That of the node's thread.
+    pub(crate) runtime: Handle,
 }
 
 /// The node has ended.
@@ -78,10 +85,8 @@ impl Inbox {
     /// A new queue for this many bytes of commands and batches, and its receiving end.
     pub(crate) fn new(bytes: usize) -> (Self, mpsc::Receiver<Request>) {
         let (requests, received) = mpsc::channel(REQUESTS);
-        (
-            Self { requests, free_shares: Arc::new(Semaphore::new(SHARES)), share_bytes: bytes / SHARES },
-            received,
-        )
+        let (free_shares, runtime) = (Arc::new(Semaphore::new(SHARES)), Handle::current());
+        (Self { requests, free_shares, share_bytes: bytes / SHARES, runtime }, received)
     }
 
     /// The most bytes of commands and batches.
@@ -90,7 +95,31 @@ impl Inbox {
     }
 
     pub(crate) async fn send(&self, request: Request) -> Result<(), Stopped> {
-        self.requests.send(request).await.map_err(|_| Stopped)
+        match self.requests.try_send(request) {
+            Ok(()) => Ok(()),
+            Err(TrySendError::Closed(_)) => Err(Stopped),
+            Err(TrySendError::Full(request)) => {
+                let requests = self.requests.clone();
+                self.wait(async move { requests.send(request).await.ok() }).await?.ok_or(Stopped)
+            }
+        }
+    }
+
+    /// Waits in a queue on the node's thread. The caller may keep its future and not poll it, and would hold its place.
+    pub(crate) async fn wait<T: Send + 'static>(
+        &self,
+        waiting: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Stopped> {
+        AbortOnDropHandle::new(self.runtime.spawn(waiting)).await.map_err(|_| Stopped)
+    }
+
+    /// The shares of a payload, if they are free now.
+    pub(crate) fn try_reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.free_shares.clone().try_acquire_many_owned(self.shares(bytes)).ok()
+    }
+
+    fn shares(&self, bytes: usize) -> u32 {
+        (bytes / self.share_bytes + 1).min(SHARES) as u32
     }
 
     /// The requests that wait, and the size of their payloads.
@@ -110,11 +139,10 @@ impl Inbox {
         bytes: usize,
         timeout: Duration,
     ) -> Result<(OwnedSemaphorePermit, Duration), Refusal> {
-        let shares = (bytes / self.share_bytes + 1).min(SHARES) as u32;
-        if let Ok(shares) = self.free_shares.clone().try_acquire_many_owned(shares) {
+        if let Some(shares) = self.try_reserve(bytes) {
             return Ok((shares, timeout));
         }
-        let began = Instant::now();
+        let (shares, began) = (self.shares(bytes), Instant::now());
         match tokio::time::timeout(timeout, self.free_shares.clone().acquire_many_owned(shares)).await {
             Ok(Ok(shares)) => Ok((shares, timeout.saturating_sub(began.elapsed()))),
             Ok(Err(_)) => Err(Refusal::Stopping),

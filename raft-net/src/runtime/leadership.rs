@@ -6,7 +6,6 @@ use raft_core::{GroupId, Term};
 use tokio::sync::watch;
 
 use crate::node::NodeStatus;
-use crate::runtime::handle::NodeHandle;
 
 /// One term in which this node leads a group. Cheap to clone. It does not keep the node running.
 ///
@@ -27,10 +26,10 @@ use crate::runtime::handle::NodeHandle;
 /// lower than the highest it has seen.
 #[derive(Clone, Debug)]
 pub struct Leadership {
-    group: GroupId,
-    term: Term,
-    status: Arc<RwLock<NodeStatus>>,
-    changes: watch::Receiver<()>,
+    pub(super) group: GroupId,
+    pub(super) term: Term,
+    pub(super) status: Arc<RwLock<NodeStatus>>,
+    pub(super) changes: watch::Receiver<()>,
 }
 
 impl Leadership {
@@ -50,37 +49,5 @@ impl Leadership {
     pub async fn lost(&self) {
         let mut changes = self.changes.clone();
         while self.is_held() && changes.changed().await.is_ok() {}
-    }
-}
-
-impl NodeHandle {
-    /// Waits until this node leads a group and is [serving](crate::GroupStatus::serving). The state of a typed group then has
-    /// every command of earlier leaders. Cancel safe.
-    ///
-    /// `None` if that cannot happen: the node has stopped, the replica is fenced, or the group is not open here.
-    pub async fn leadership(&self, group: GroupId) -> Option<Leadership> {
-        let mut changes = self.leaderships.clone();
-        loop {
-            changes.mark_unchanged();
-            changes.has_changed().ok()?;
-            match self.status(group) {
-                Some(status) if status.fenced.is_some() => return None,
-                Some(status) if status.serving => {
-                    return Some(Leadership {
-                        group,
-                        term: status.term,
-                        status: self.status.clone(),
-                        changes,
-                    });
-                }
-                // The status of a group that was just opened comes with the next turn.
-                None if group != GroupId::ROOT
-                    && !self.look(move |node, _| node.core(group).is_some()).await? =>
-                {
-                    return None;
-                }
-                _ => changes.changed().await.ok()?,
-            }
-        }
     }
 }

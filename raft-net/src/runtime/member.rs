@@ -3,20 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{Configuration, GroupId, LogIndex};
+use raft_core::{GroupId, LogIndex};
 use raft_wal::LogReader;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::machine::LogMachine;
-use crate::node::{GroupSpec, OpenGroupError};
-use crate::outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason};
+use crate::machine::feed::Feed;
+use crate::node::Health;
+use crate::outcome::{Consistency, Refusal, RequestError};
 use crate::runtime::handle::NodeHandle;
-use crate::schema::{Found, Schema};
-use crate::versions::{Codec, Downgraded};
-
-/// The timeout of a request, unless `with_timeout` sets another.
-const TIMEOUT: Duration = Duration::from_secs(10);
+use crate::runtime::remote::{Remote, TIMEOUT};
 
 /// The member of a group on this node.
 #[derive(Clone)]
@@ -26,71 +22,60 @@ pub(super) struct Member {
     pub(super) timeout: Duration,
     /// Tells whether the group was removed, even if it is open again. `None` for the root group, which stays.
     log: Option<LogReader>,
+    pub(super) feed: Feed,
     /// The last entry that was in the log when the group was opened.
     pub(super) recovered: LogIndex,
 }
 
 impl Member {
-    pub(super) fn new(node: NodeHandle, id: GroupId, log: Option<LogReader>, recovered: LogIndex) -> Self {
-        Self { node, id, timeout: TIMEOUT, log, recovered }
+    pub(super) fn new(
+        node: NodeHandle,
+        id: GroupId,
+        log: Option<LogReader>,
+        recovered: LogIndex,
+        feed: Feed,
+    ) -> Self {
+        Self { node, id, timeout: TIMEOUT, log, feed, recovered }
     }
 
-    /// Checks the types against what the group has stored, and opens it.
-    pub(super) async fn open(
-        node: &NodeHandle,
-        group: GroupId,
-        genesis: Option<Configuration>,
-        machine: Box<dyn LogMachine>,
-        schema: Schema,
-    ) -> Result<Self, OpenGroupError> {
-        let (fs, is_new) = (node.fs.clone(), genesis.is_some());
-        let check = node.look(move |node, _| {
-            if group == GroupId::ROOT || node.core(group).is_some() {
-                return Err(OpenGroupError::AlreadyOpen(group));
-            }
-            let (found, dir) = (Found::of(node, group), node.wal_mut().dir().to_path_buf());
-            if found.is_none() && !is_new {
-                return Err(OpenGroupError::Absent(group));
-            }
-            Ok(tokio::task::spawn_blocking(move || schema.check(&*fs, &dir, group, found.as_ref())))
-        });
-        let recovered = match check.await.ok_or(OpenGroupError::Stopping)??.await {
-            Ok(checked) => checked?,
-            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            Err(_) => return Err(OpenGroupError::Stopping),
-        };
-        let log = node.open_log(GroupSpec { group, genesis, note: Bytes::new(), machine }).await?;
-        Ok(Self::new(node.clone(), group, Some(log), recovered))
-    }
-
-    /// Refuses a group that was removed: its state no longer follows the log.
+    /// Refuses a group that was closed or removed: its state no longer follows the log.
     pub(super) fn check_open(&self) -> Result<(), Refusal> {
         let is_removed = self.log.as_ref().is_some_and(|log| log.last().is_none());
-        if is_removed { Err(Refusal::NoSuchGroup(self.id)) } else { Ok(()) }
+        if is_removed || self.feed.is_closed() { Err(Refusal::NoSuchGroup(self.id)) } else { Ok(()) }
     }
 
-    /// Submits a command. If the group does not take its version yet, submits what `downgrade` makes of it.
-    pub(super) fn submit<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned>(
+    /// Submits a command through this member.
+    pub(super) fn submit<C: Serialize + DeserializeOwned, A: DeserializeOwned>(
         &self,
-        commands: Codec<C>,
-        downgrade: fn(C) -> Option<Downgraded>,
+        mut group: Remote<C, A>,
         command: &C,
     ) -> impl Future<Output = Result<A, RequestError>> + Send + use<C, A> {
-        let (member, encoded) = (self.clone(), commands.encode_checked(command));
+        (group.timeout, group.is_local) = (self.timeout, true);
+        let (member, submitted) = (self.clone(), group.submit_once(command));
         async move {
             member.check_open()?;
-            let (Self { node, id, timeout, .. }, began) = (member, std::time::Instant::now());
-            let encoded = encoded.map_err(Refusal::NotEncodable)?;
-            let again = (commands.version > 0).then(|| encoded.clone());
-            let mut outcome = node.submit(id, encoded, timeout).await;
-            let again = again.filter(|_| matches!(outcome, Outcome::Refused(Refusal::UnknownCommand)));
-            if let Some(Downgraded(older)) = again.and_then(|bytes| downgrade(commands.decode(&bytes).ok()?))
-            {
-                outcome = node.submit(id, older, timeout.saturating_sub(began.elapsed())).await;
-            }
-            let answer = Codec::without_upgrade(commands.version).decode(&outcome.into_result()?);
-            answer.map_err(|_| UnknownReason::UnreadableAnswer.into())
+            submitted.await
         }
+    }
+
+    pub(super) async fn wait_applied(&self, index: LogIndex) -> Result<(), RequestError> {
+        let mut changes = self.node.changes();
+        let applied = async {
+            loop {
+                changes.mark_unchanged();
+                self.check_open()?;
+                match self.node.status(self.id) {
+                    Some(status) if status.applied >= index => return Ok(()),
+                    Some(status) if status.fenced.is_some() => return Err(Refusal::Fenced(self.id)),
+                    _ => changes.changed().await.map_err(|_| Refusal::Stopping)?,
+                }
+            }
+        };
+        Ok(tokio::time::timeout(self.timeout, applied).await.unwrap_or(Err(Refusal::Behind(self.id)))?)
+    }
+
+    pub(super) async fn health(&self) -> Option<Health> {
+        self.node.health(self.id).await.filter(|_| self.check_open().is_ok())
     }
 
     /// Waits until the state on this node is as new as `consistency` demands.
@@ -103,5 +88,16 @@ impl Member {
 impl std::fmt::Debug for Member {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Member").field("id", &self.id).field("timeout", &self.timeout).finish_non_exhaustive()
+    }
+}
+
+/// Runs work that may block, and passes its panic on to the caller.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, RequestError> {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(result) => Ok(result),
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        Err(_) => Err(Refusal::Stopping.into()),
     }
 }

@@ -21,6 +21,7 @@ mod backlog;
 mod builder;
 mod callers;
 mod calls;
+mod claims;
 mod config;
 mod connections;
 mod cuts;
@@ -37,12 +38,13 @@ mod inbox;
 mod leadership;
 mod link;
 mod listener;
+mod machine_tasks;
 mod member;
-mod members;
-mod observe;
+mod opening;
 mod outbox;
 mod proposal;
 mod published;
+mod remote;
 mod reports;
 mod resolver;
 mod shared;
@@ -53,6 +55,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use raft_core::{Configuration, GroupId, LogIndex, NodeId, ReplicaId};
 use raft_wal::{GroupState, Wal};
 use tokio::net::TcpListener;
@@ -67,10 +70,11 @@ pub use cuts::Cut;
 pub use disk::{DiskFailure, DiskHooks};
 pub use disk_group::DiskGroup;
 pub use group::Group;
+pub use handle::watching::Heard;
 pub use handle::{FoundLog, NodeHandle};
 pub use leadership::Leadership;
-pub use observe::Heard;
 pub use proposal::{Proposal, ProposeOptions};
+pub use remote::Remote;
 pub use resolver::{ResolveError, Resolver};
 
 use crate::disk_machine::DiskMachine;
@@ -94,15 +98,16 @@ const EVENTS: usize = 4096;
 
 /// Starts a node, with `state` as the first state of the root group. Returns the node, and that group.
 ///
-/// Pass the same `state` on every node and at every start: it is the state before the first command, and the node neither
-/// stores nor compares it.
+/// Pass the same `state` on every founder and at every start: it is the state before the first command, and the node neither
+/// stores nor compares it. A node that joins later gets its state from the leader. To begin with existing data, use
+/// [`NodeBuilder::adopt_state`].
 ///
 /// Returns as soon as the log is recovered. The node goes on to form or join its cluster. Requests to the root group wait
 /// for that.
 ///
 /// The node runs until [`NodeHandle::stop`], or until its last handle is dropped. If its disk fails, or if its data
 /// directory is an older copy of itself ([`OlderCopy`](crate::OlderCopy)), the process exits with code 74. The node reports
-/// the reason, like all its troubles, only through [`tracing`]: install a subscriber.
+/// its troubles through [`tracing`]. Without a subscriber, only that reason goes to stderr.
 ///
 /// # Errors
 /// See [`StartError`].
@@ -201,7 +206,8 @@ async fn set_up(
     schema: Option<Schema>,
     ended: CancellationToken,
 ) -> Result<(NodeHandle, LogIndex, impl Future<Output = ()>), StartError> {
-    let NodeBuilder { config, disk, limits, advertised, has_address_book, may_join_late } = builder;
+    let NodeBuilder { config, disk, limits, advertised, has_address_book, may_join_late, adopts, .. } =
+        builder;
     config.validate()?;
     let (mut wal, recovered) = open_log(&config, &disk).await?;
     let bind_error = |why| StartError::Bind { address: config.listen, why };
@@ -214,6 +220,9 @@ async fn set_up(
     }
     let on_disk =
         recovered.iter().find(|state| state.group == GroupId::ROOT).map(|state| state.genesis.clone());
+    if adopts && on_disk.is_none() && !config.founders.ids().eq([config.id]) {
+        return Err(StartError::CannotAdopt);
+    }
     let (me, policy, formation) = introduce(&config, &mut wal, on_disk.as_ref(), may_join_late)?;
     let founders = config.founders.ids().collect();
     let queue_bytes = limits.unwritten_bytes;
@@ -230,6 +239,10 @@ async fn set_up(
     let found = groups.map(found).collect();
     let removed = wal.removed_groups().collect();
     let mut node = Node::new(options, wal, recovered);
+    node.set_write_version(builder.write_version);
+    builder.priority.into_iter().for_each(|priority| node.set_priority(GroupId::ROOT, priority));
+    opening::check_adopted(&node, GroupId::ROOT, adopts)?;
+    let root = (root, if adopts { opening::ADOPTED } else { Bytes::from_static(b"root") });
     let fs = disk.fs.clone();
     let check = |schema: Schema| {
         schema.check(&*fs, &config.dir, GroupId::ROOT, Found::of(&mut node, GroupId::ROOT).as_ref())
@@ -284,6 +297,7 @@ async fn set_up(
         foreign,
         reports,
         calls,
+        claims: Arc::default(),
         founders,
         certificates: shared.certificates.clone(),
         found,

@@ -1,22 +1,17 @@
 //! Record batches on their way into the node.
 
-use std::time::Duration;
-
-use bytes::Bytes;
-use raft_core::GroupId;
 use tokio::sync::oneshot;
 
 use crate::outcome::{Outcome, Refusal, UnknownReason};
-use crate::runtime::handle::NodeHandle;
-use crate::runtime::inbox::{Guard, Request, Write};
+use crate::runtime::inbox::Guard;
 
 /// A larger batch is never proposed inline, since the node's thread must send it anyway.
-const INLINE_BYTES: usize = 15 << 10;
+pub(super) const INLINE_BYTES: usize = 15 << 10;
 
-/// A record batch that has its place in the node. See [`NodeHandle::start_propose`]. Dropping it does not cancel the
+/// A record batch that has its place in the node. See [`NodeHandle::start_propose`](crate::NodeHandle::start_propose). Dropping it does not cancel the
 /// batch.
 #[derive(Debug)]
-pub struct Proposal(Result<oneshot::Receiver<Outcome>, Refusal>);
+pub struct Proposal(pub(super) Result<oneshot::Receiver<Outcome>, Refusal>);
 
 impl Proposal {
     /// Waits for the outcome.
@@ -28,11 +23,11 @@ impl Proposal {
     }
 }
 
-/// How [`NodeHandle::start_propose_with`] hands over a batch.
+/// How [`NodeHandle::start_propose_with`](crate::NodeHandle::start_propose_with) hands over a batch.
 #[derive(Debug, Default)]
 pub struct ProposeOptions {
-    guard: Option<Guard>,
-    is_inline: bool,
+    pub(super) guard: Option<Guard>,
+    pub(super) is_inline: bool,
 }
 
 impl ProposeOptions {
@@ -50,28 +45,5 @@ impl ProposeOptions {
     #[must_use]
     pub fn inline(self, is_inline: bool) -> Self {
         Self { is_inline, ..self }
-    }
-}
-
-impl NodeHandle {
-    /// Like [`NodeHandle::start_propose`], with options.
-    pub async fn start_propose_with(
-        &self,
-        group: GroupId,
-        batch: Bytes,
-        timeout: Duration,
-        options: ProposeOptions,
-    ) -> Proposal {
-        let is_inline = options.is_inline && batch.len() <= INLINE_BYTES;
-        let (shares, timeout) = match self.inbox.reserve(batch.len(), timeout).await {
-            Ok(room) => room,
-            Err(refusal) => return Proposal(Err(refusal)),
-        };
-        let (answer, outcome) = oneshot::channel();
-        let write = Write { group, payload: batch, timeout, answer, guard: options.guard, _shares: shares };
-        let queued = if is_inline { self.inline.propose(write) } else { Some(write) };
-        let Some(write) = queued else { return Proposal(Ok(outcome)) };
-        let sent = self.inbox.send(Request::Propose(write)).await;
-        Proposal(sent.map(|()| outcome).map_err(|_| Refusal::Stopping))
     }
 }

@@ -12,11 +12,9 @@ use raft_core::{GroupId, NodeId};
 use tokio::time::Instant;
 
 use crate::frame::{Frame, FrameBody};
-use crate::runtime::NodeHandle;
-use crate::tls::expiry::CertificateExpiry;
 
 /// Only the root group has incarnation 0.
-const REPORTS: GroupId = GroupId::new(u32::MAX, 0);
+pub(super) const REPORTS: GroupId = GroupId::new(u32::MAX, 0);
 const EXPIRES_AFTER: Duration = Duration::from_secs(5);
 const MAX_BYTES: usize = 64 << 10;
 
@@ -39,32 +37,10 @@ impl Reports {
         }
     }
 
-    fn current(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Instant, Bytes)>> {
+    pub(super) fn current(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Instant, Bytes)>> {
         let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         reports.retain(|_, (arrived, _)| arrived.elapsed() < EXPIRES_AFTER);
         reports
-    }
-}
-
-impl NodeHandle {
-    /// When the certificates of this node expire. `None` if it has none.
-    pub fn certificate_expiry(&self) -> Option<CertificateExpiry> {
-        self.certificates.as_ref().map(|certificates| certificates.expiry())
-    }
-
-    /// Sends a report about this node to the connected founders, where it replaces the previous one. Delivery is not
-    /// confirmed, so repeat it every second while it holds. Founders drop a report of more than 64 KiB.
-    pub async fn report_to_founders(&self, report: Bytes) {
-        let founders = self.founders.clone();
-        let send = move |node: &mut crate::node::Node, _| {
-            founders.iter().for_each(|to| node.send_untracked(REPORTS, *to, report.clone()));
-        };
-        self.look(send).await;
-    }
-
-    /// The latest [report](Self::report_to_founders) of each peer that has sent one in the last 5 seconds. Never waits.
-    pub fn peer_reports(&self) -> BTreeMap<NodeId, Bytes> {
-        self.reports.current().iter().map(|(node, (_, report))| (*node, report.clone())).collect()
     }
 }
 

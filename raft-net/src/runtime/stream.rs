@@ -25,7 +25,7 @@ pub(crate) enum Stream {
 pub(crate) enum StreamError {
     #[error("{0}")]
     Io(io::Error),
-    #[error("the other end does not use TLS: start it with --certs, too")]
+    #[error("the other end does not use TLS: give it certificates, too")]
     Plain,
     #[error("the certificates do not fit: {0}")]
     Certificate(rustls::Error),

@@ -7,10 +7,12 @@
 //! |---|---|
 //! | `trace.rs` | finds the shape of a type through its `Deserialize` |
 //! | `shape.rs` | decides whether one shape reads another |
+//! | `types.rs` | compares the types of two nodes |
 
 mod error;
 mod shape;
 mod trace;
+mod types;
 
 use std::any::type_name;
 use std::path::{Path, PathBuf};
@@ -21,6 +23,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 pub use error::SchemaError;
+pub use types::Types;
 
 use crate::node::{Node, read_state};
 use crate::request::open_command;

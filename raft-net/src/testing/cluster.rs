@@ -2,21 +2,24 @@
 
 use std::fmt::Debug;
 use std::marker::PhantomData;
-use std::rc::Rc;
+use std::time::Duration;
 
-use raft_core::{GroupId, NodeId};
+use raft_core::{GroupId, NodeId, Time};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::check::Violation;
-use super::replica::{self, NewReplica};
+use super::history::{Called, Operation, Recorded, Request};
+use super::program::Program;
+use super::replay::Replay;
 use super::step::Step;
+use super::violation::Violation;
 use super::world::World;
 use crate::disk_machine::{self, DiskMachine};
-use crate::outcome::{Consistency, RequestError, UnknownReason};
+use crate::node::{Health, Mutant};
+use crate::outcome::{Consistency, Refusal, RequestError};
 use crate::simulation::Micros;
 use crate::state_machine::{self, StateMachine};
-use crate::versions::Codec;
+use crate::versions::{Codec, decode_answer};
 
 /// How often [`Cluster::settle`] looks at the cluster, and for how long.
 const SETTLE_STEP: Micros = 10_000;
@@ -27,10 +30,12 @@ const SETTLE_MAX: Micros = 60_000_000;
 /// Nodes count from 1. All methods panic at the number of a node that does not exist.
 pub struct Cluster<C, A, V> {
     world: World<V>,
-    new_replica: NewReplica<V>,
+    invariants: Vec<Invariant<V>>,
     commands: Codec<C>,
     answers: PhantomData<fn() -> A>,
 }
+
+type Invariant<V> = Box<dyn Fn(&V) -> bool>;
 
 /// A command that was submitted. See [`Cluster::outcome`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,12 +60,7 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
         first: impl Fn() -> M + 'static,
         view: impl Fn(&M) -> V + 'static,
     ) -> Self {
-        Self::of(
-            seed,
-            nodes,
-            replica::in_memory(Rc::new(first), Rc::new(view)),
-            state_machine::commands::<M>(),
-        )
+        Self::of(seed, nodes, Program::in_memory(first, view), state_machine::commands::<M>())
     }
 
     /// Like [`Cluster::with_view`], for a state on disk.
@@ -74,18 +74,42 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
         open: impl Fn(Option<M>) -> M + 'static,
         view: impl Fn(&M) -> V + 'static,
     ) -> Self {
-        Self::of(seed, nodes, replica::on_disk(Rc::new(open), Rc::new(view)), disk_machine::commands::<M>())
+        Self::of(seed, nodes, Program::on_disk(open, view), disk_machine::commands::<M>())
     }
 
-    fn of(seed: u64, nodes: u64, new_replica: NewReplica<V>, commands: Codec<C>) -> Self {
-        let mut cluster = Self {
-            world: World::new(seed, nodes, &new_replica),
-            new_replica,
-            commands,
-            answers: PhantomData,
-        };
+    fn of(seed: u64, nodes: u64, program: Program<V>, commands: Codec<C>) -> Self {
+        let world = World::new(seed, nodes, program);
+        let mut cluster = Self { world, invariants: Vec::new(), commands, answers: PhantomData };
         cluster.settle();
         cluster
+    }
+
+    /// What a node runs after [`Step::LoseDisk`], until it is upgraded. Give it an empty first state, if the founders have begun
+    /// with data. By default it is their program.
+    pub fn newcomers_run(&mut self, program: Program<V>) {
+        self.world.newcomer = Some(program);
+    }
+
+    /// What a node runs after [`Step::Upgrade`]: a program with a higher [`VERSION`](StateMachine::VERSION). Its view of a state
+    /// must equal that of the first program.
+    ///
+    /// The steps keep their type of commands, and an upgraded node converts them. The [outcome](Self::outcome) of a call to such a
+    /// node has no readable answer. Once the group writes the new version, [`check`](Self::check) upgrades the remaining nodes.
+    pub fn upgrades_run(&mut self, program: Program<V>) {
+        self.world.upgraded = Some(program);
+    }
+
+    /// Adds a rule that [`check`](Self::check) tests on the first state, and on the one after each entry of the log.
+    pub fn invariant(&mut self, holds: impl Fn(&V) -> bool + 'static) {
+        self.invariants.push(Box::new(holds));
+    }
+
+    /// Puts a fault of the library back, for the tests of this kit.
+    #[doc(hidden)]
+    pub fn put_back(&mut self, mutant: Mutant) {
+        self.world.mutant = Some(mutant);
+        (0..self.world.hosts.len())
+            .for_each(|host| self.world.input(host, |node, _| node.put_back(Some(mutant))));
     }
 
     /// Takes one step after the other.
@@ -123,6 +147,18 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
                 self.world.network.mend_all(now);
                 hosts.for_each(|host| self.world.boot(host));
             }
+            Step::AddVoter(node) => self.world.add_voter(self.host(node)),
+            Step::RemoveVoter(node) => self.world.remove_voter(self.host(node)),
+            Step::LoseDisk(node) | Step::LoseState(node) if !self.world.may_lose(self.host(node)) => {}
+            Step::LoseState(node) if self.world.first.is_on_disk => self.world.lose_state(self.host(node)),
+            Step::LoseDisk(node) | Step::LoseState(node) => self.world.lose_disk(self.host(node)),
+            Step::SlowLoad(node, millis) => {
+                let host = self.host(node);
+                self.world.hosts[host].slow_load = Some(millis.saturating_mul(1_000));
+            }
+            Step::Upgrade(node) => self.world.deploy(self.host(node), true),
+            Step::Downgrade(_) if self.world.is_upgrade_final => {}
+            Step::Downgrade(node) => self.world.deploy(self.host(node), false),
         }
     }
 
@@ -135,8 +171,49 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
     /// What [`Group::submit`](crate::Group::submit) would have returned. `None` while the command is pending.
     pub fn outcome(&self, call: Call) -> Option<Result<A, RequestError>> {
         let answer = self.world.history.calls[call.0].outcome.clone()?.into_result();
-        let decode = |answer: bytes::Bytes| Codec::without_upgrade(self.commands.version).decode(&answer);
-        Some(answer.and_then(|answer| decode(answer).map_err(|_| UnknownReason::UnreadableAnswer.into())))
+        Some(answer.and_then(|answer| Ok(decode_answer(self.commands.version, &answer)?)))
+    }
+
+    /// All commands and reads so far, in the order in which they began. It lacks commands that postcard cannot encode, and reads
+    /// of nodes that were down.
+    pub fn history(&self) -> Vec<Operation<C, A, V>>
+    where
+        V: Clone,
+    {
+        let operation = |(number, call): (usize, &Recorded<V>)| {
+            let called = match call.request {
+                Request::Command(_) => Called::Submit(
+                    self.commands.decode(call.command.as_ref()?).ok()?,
+                    self.outcome(Call(number)),
+                ),
+                Request::Read => Called::Read(call.outcome.clone().map(|outcome| {
+                    outcome.into_result()?;
+                    Ok(call.view.clone().ok_or(Refusal::Fenced(GroupId::ROOT))?)
+                })),
+            };
+            let (began, ended) = (Duration::from_micros(call.began), call.ended.map(Duration::from_micros));
+            Some(Operation { node: call.host as u64 + 1, began, ended, called })
+        };
+        self.world.history.calls.iter().enumerate().filter_map(operation).collect()
+    }
+
+    /// The time on the simulated clock.
+    pub fn now(&self) -> Duration {
+        Duration::from_micros(self.world.now)
+    }
+
+    /// The [health](crate::NodeHandle::health) of the replica on a node. `None` while the node is down.
+    pub fn health(&self, node: u64) -> Option<Health> {
+        self.world.node(self.host(node))?.health(Time::from_micros(self.world.now), GroupId::ROOT)
+    }
+
+    /// The nodes that have a vote, as the leader sees it. Empty if none serves.
+    pub fn voters(&self) -> Vec<u64> {
+        let core = self.world.leader().and_then(|leader| self.world.node(leader)?.core(GroupId::ROOT));
+        let votes = |node: &u64| {
+            core.is_some_and(|it| it.membership().is_voter(self.world.hosts[self.host(*node)].id))
+        };
+        (1..=self.world.hosts.len() as u64).filter(votes).collect()
     }
 
     /// The state on a node now. `None` while the node is down, and after a panic.
@@ -150,15 +227,26 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
         self.world.leader().map(|host| host as u64 + 1)
     }
 
-    /// Ends all faults, waits until all calls have ended and all nodes have caught up, and checks all that has happened. Returns
+    /// Ends all faults, replaces lost disks, waits until all calls have ended and all nodes have caught up, and checks all that has happened. Returns
     /// the state that all nodes have then. The test may go on afterwards.
+    ///
+    /// To find a clock in `apply`, it waits for the next second of the real clock: once in a test program for each machine and each
+    /// variant of its commands. A clock that counts minutes or days is found only by chance.
     ///
     /// # Errors
     /// The first [`Violation`]. Mistakes of the machine itself come before their effects in the cluster.
     pub fn check(&mut self) -> Result<V, Violation> {
         self.step(Step::Heal);
         let is_settled = self.settle();
-        self.world.history.check(&self.new_replica)?;
+        let replay =
+            Replay::of(&self.world.history.log, self.world.upgraded.as_ref().unwrap_or(&self.world.first))?;
+        for (index, state) in (0..).zip(&replay.states) {
+            if let Some(broken) = self.invariants.iter().position(|holds| !holds(state)) {
+                return Err(Violation::Invariant { number: broken + 1, index, state: format!("{state:?}") });
+            }
+        }
+        self.world.history.check(&replay)?;
+        self.world.violation.clone().map_or(Ok(()), Err)?;
         self.fenced().map_or(Ok(()), Err)?;
         self.state(1).filter(|_| is_settled).ok_or(Violation::Stalled)
     }
@@ -166,10 +254,35 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
     /// Returns whether the cluster has become quiet.
     fn settle(&mut self) -> bool {
         let end = self.world.now + SETTLE_MAX;
-        while !self.world.is_settled() && self.fenced().is_none() && self.world.now < end {
+        while self.world.now < end && self.world.violation.is_none() {
+            self.repair();
+            if self.world.is_settled() || self.fenced().is_some() {
+                break;
+            }
             self.world.run(SETTLE_STEP);
         }
         self.world.is_settled()
+    }
+
+    /// Does what an operator must: finishes an upgrade that has no way back or leaves no voter to write old snapshots, lets a node
+    /// without its state join anew, and replaces lost disks.
+    fn repair(&mut self) {
+        let lacks_snapshot = self.leader().and_then(|it| self.health(it)?.snapshot_failure).is_some();
+        let must_upgrade = self.world.is_upgrade_final || lacks_snapshot && self.world.are_voters_upgraded();
+        for host in 0..self.world.hosts.len() {
+            if must_upgrade {
+                self.world.deploy(host, true);
+            }
+            if self.world.hosts[host].has_lost_state
+                && self.health(host as u64 + 1).is_some_and(|it| it.fenced.is_some())
+            {
+                self.world.lose_disk(host);
+                self.world.boot(host);
+            }
+            if self.world.has_vote_of_lost_disk(host) {
+                self.world.add_voter(host);
+            }
+        }
     }
 
     fn fenced(&self) -> Option<Violation> {

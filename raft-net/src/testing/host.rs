@@ -5,14 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raft_core::{Configuration, DiskId, GroupId, NodeId, ReplicaId, Time};
+use raft_core::{Configuration, DiskId, GroupId, Membership, NodeId, ReplicaId, Time};
 use raft_wal::memory_disk::{MemoryDisk, Survival};
 use raft_wal::{Fs, Wal};
 
-use super::replica::Replica;
-use crate::node::{GroupSpec, Limits, Node, NodeOptions, Output};
+use super::program::Replica;
+use crate::node::{GroupSpec, Limits, Mutant, Node, NodeOptions, Output};
 use crate::request::Origin;
-use crate::simulation::{Rng, interrupt_round};
+use crate::simulation::{Micros, Rng, interrupt_round};
 
 /// Why a request to a simulated disk succeeds.
 const SOUND: &str = "the simulated disk fails only when its process dies";
@@ -24,6 +24,17 @@ pub(super) struct Host<V> {
     /// How many processes have run here.
     pub(super) life: u64,
     disk: MemoryDisk,
+    /// Whether it has lost its first disk.
+    pub(super) is_newcomer: bool,
+    pub(super) is_upgraded: bool,
+    /// Whether it has lost its state, and has not loaded one since.
+    pub(super) has_lost_state: bool,
+    /// Whether this disk has ever applied anything.
+    pub(super) has_applied: bool,
+    /// The latest membership that it has had in its log.
+    pub(super) membership: Membership,
+    /// How long its next load takes.
+    pub(super) slow_load: Option<Micros>,
 }
 
 pub(super) struct Process {
@@ -31,19 +42,47 @@ pub(super) struct Process {
     pub(super) origin: Origin,
     /// The outputs that take time, by number.
     pub(super) work: BTreeMap<u64, Output>,
+    /// Since when it leads while it loads, although another voter could take over.
+    pub(super) blocks_since: Option<Micros>,
 }
 
-pub(super) fn replica_id(node: u64) -> ReplicaId {
-    ReplicaId::new(NodeId::new(node), DiskId::new(node.into()))
+impl Process {
+    pub(super) fn is_loading(&self) -> bool {
+        self.work.values().any(|work| matches!(work, Output::State(work) if work.is_load()))
+    }
+}
+
+/// A node with the disk that it has got in one of its lives.
+pub(super) fn replica_id(node: u64, life: u64) -> ReplicaId {
+    ReplicaId::new(NodeId::new(node), DiskId::new(u128::from(life) << 64 | u128::from(node)))
 }
 
 impl<V> Host<V> {
-    pub(super) fn new(node: u64, replica: Box<dyn Replica<V>>) -> Self {
-        Self { id: replica_id(node), replica, process: None, life: 0, disk: MemoryDisk::new() }
+    pub(super) fn new(node: u64, life: u64, replica: Box<dyn Replica<V>>) -> Self {
+        Self {
+            id: replica_id(node, life),
+            replica,
+            process: None,
+            life,
+            disk: MemoryDisk::new(),
+            is_newcomer: life > 0,
+            is_upgraded: false,
+            has_lost_state: false,
+            has_applied: false,
+            membership: Membership::none(),
+            slow_load: None,
+        }
     }
 
     /// Starts a process, with sizes that are so small that a short test fills them.
-    pub(super) fn boot(&mut self, now: Time, voters: &Configuration, snapshot_interval: u64, rng: &mut Rng) {
+    pub(super) fn boot(
+        &mut self,
+        now: Time,
+        voters: &Configuration,
+        snapshot_interval: u64,
+        mutant: Option<Mutant>,
+        rng: &mut Rng,
+    ) {
         self.life += 1;
         let options = raft_wal::Options {
             segment_bytes: 4096,
@@ -59,10 +98,12 @@ impl<V> Host<V> {
             (raft_core::Options::default(), Limits { snapshot_interval, ..Limits::default() });
         let options = NodeOptions { id: origin.node, boot: origin.boot, seed: rng.any(), raft, limits };
         let mut node = Node::new(options, wal, recovered);
-        let (genesis, machine) = (Some(voters.clone()), self.replica.boot());
+        node.put_back(mutant);
+        let genesis = Some(if self.is_newcomer { Configuration::none() } else { voters.clone() });
+        let machine = self.replica.boot();
         let spec = GroupSpec { group: GroupId::ROOT, genesis, note: Bytes::new(), machine };
-        node.open_group(now, spec).expect("the voters never change");
-        self.process = Some(Process { node, origin, work: BTreeMap::new() });
+        node.open_group(now, spec).expect("the first voters never change");
+        self.process = Some(Process { node, origin, work: BTreeMap::new(), blocks_since: None });
     }
 
     /// Does a piece of work, and reports it to the node.

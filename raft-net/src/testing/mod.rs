@@ -28,17 +28,28 @@
 //! });
 //! ```
 //!
-//! The cluster has one group with fixed voters. It does not simulate damaged disks, or the files of a
-//! [`DiskMachine`](crate::DiskMachine).
+//! [`deployment_steps`] also changes the members, loses disks, slows loads down and upgrades nodes. [`Cluster::invariant`] checks
+//! your own rule after each entry, and [`Cluster::history`] returns what the clients have seen.
+//!
+//! The cluster has one group. It does not simulate damaged disks, or the files of a [`DiskMachine`](crate::DiskMachine).
 
 mod check;
 mod cluster;
+mod history;
 mod host;
-mod replica;
+mod operator;
+mod program;
+mod replay;
 mod step;
+mod violation;
 mod world;
 
-pub use check::Violation;
 pub use cluster::{Call, Cluster};
+pub use history::{Called, Operation};
+pub use program::Program;
 pub use proptest;
-pub use step::{Step, faults, steps};
+pub use step::{Step, changes, deployment_steps, faults, steps};
+pub use violation::Violation;
+
+#[doc(hidden)]
+pub use crate::node::Mutant;

@@ -36,6 +36,22 @@ pub enum Step<C> {
     Isolate(u64),
     /// The network works again, and all nodes that are down restart.
     Heal,
+    /// The leader is asked to give this node a vote, in place of its lost disk if it had one.
+    AddVoter(u64),
+    /// The leader is asked to take this node's vote. The node goes on following.
+    RemoveVoter(u64),
+    /// The node dies and loses its data directory and its state. It restarts as a [newcomer](super::Cluster::newcomers_run) without a
+    /// vote. Does nothing unless the other voters can replace it.
+    LoseDisk(u64),
+    /// The same, but a node whose state is on disk loses only that. If it is fenced for it, [`check`](super::Cluster::check) lets
+    /// it join anew.
+    LoseState(u64),
+    /// The next time that this node loads a state, that takes so many milliseconds.
+    SlowLoad(u64, u64),
+    /// The node restarts with the [upgraded program](super::Cluster::upgrades_run).
+    Upgrade(u64),
+    /// The node restarts with the first program. Does nothing once the group has begun to write the new version.
+    Downgrade(u64),
 }
 
 /// Draws `len` steps for a cluster of `nodes`: commands, reads, the passing of time, and [`faults`].
@@ -44,15 +60,21 @@ pub fn steps<C: Clone + Debug + 'static>(
     commands: impl Strategy<Value = C> + 'static,
     len: impl Into<SizeRange>,
 ) -> impl Strategy<Value = Vec<Step<C>>> {
-    let step = prop_oneof![
+    vec(step(nodes, commands), len)
+}
+
+fn step<C: Clone + Debug + 'static>(
+    nodes: u64,
+    commands: impl Strategy<Value = C> + 'static,
+) -> impl Strategy<Value = Step<C>> {
+    prop_oneof![
         // Short pauses let faults strike while a command is on its way. Long ones let elections end.
         3 => (0..10_u64).prop_map(Step::Run),
         2 => (10..800_u64).prop_map(Step::Run),
         8 => (1..=nodes, commands).prop_map(|(node, command)| Step::Submit(node, command)),
         2 => (1..=nodes).prop_map(Step::Read),
         6 => faults(nodes),
-    ];
-    vec(step, len)
+    ]
 }
 
 /// Draws a fault, a repair, a snapshot or a transfer of leadership.
@@ -67,5 +89,28 @@ pub fn faults<C: Clone + Debug + 'static>(nodes: u64) -> impl Strategy<Value = S
         2 => node().prop_map(Step::PowerCut),
         1 => (node(), node()).prop_map(|(from, to)| Step::Cut(from, to)),
         1 => node().prop_map(Step::Isolate),
+    ]
+}
+
+/// Like [`steps`], and also with [`changes`].
+pub fn deployment_steps<C: Clone + Debug + 'static>(
+    nodes: u64,
+    commands: impl Strategy<Value = C> + 'static,
+    len: impl Into<SizeRange>,
+) -> impl Strategy<Value = Vec<Step<C>>> {
+    vec(prop_oneof![4 => step(nodes, commands), 1 => changes(nodes)], len)
+}
+
+/// Draws a change of the members or of a node's program, the loss of a disk or a state, or a slow load.
+pub fn changes<C: Clone + Debug + 'static>(nodes: u64) -> impl Strategy<Value = Step<C>> {
+    let node = || 1..=nodes;
+    prop_oneof![
+        4 => node().prop_map(Step::AddVoter),
+        1 => node().prop_map(Step::RemoveVoter),
+        2 => node().prop_map(Step::LoseDisk),
+        1 => node().prop_map(Step::LoseState),
+        3 => (node(), 0..20_000_u64).prop_map(|(node, millis)| Step::SlowLoad(node, millis)),
+        2 => node().prop_map(Step::Upgrade),
+        1 => node().prop_map(Step::Downgrade),
     ]
 }

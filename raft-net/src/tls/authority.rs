@@ -38,7 +38,7 @@ pub struct Authority {
 #[non_exhaustive]
 pub enum AuthorityError {
     /// A file exists already. It may be in use.
-    #[error("{} exists already: remove it first, or use another --dir", .0.display())]
+    #[error("{} exists already: remove it first, or use another directory", .0.display())]
     Exists(PathBuf),
     /// A file cannot be read or written.
     #[error("cannot use {}: {why}", .file.display())]

@@ -101,7 +101,7 @@ impl Trust {
 #[non_exhaustive]
 pub enum CertificateError {
     /// A file cannot be read.
-    #[error("cannot read {}: {why}. `flotilla certs --help` says how to make it", .file.display())]
+    #[error("cannot read {}: {why}. `Authority` makes it", .file.display())]
     Read {
         /// The file.
         file: PathBuf,

@@ -94,7 +94,7 @@ pub enum MigrateError {
     /// A record that may have been acknowledged is unreadable.
     #[error(
         "{} is damaged at byte {offset}: {damage}. Nothing was changed. If the other nodes have intact replicas, migrate \
-         those, start this node with an empty directory, and give it its votes with `replace`",
+         those, start this node with an empty directory, and give it its votes again",
         .file.display()
     )]
     Damaged {

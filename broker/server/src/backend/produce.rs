@@ -121,10 +121,14 @@ pub(super) fn done(outcome: Outcome) -> Result<Bytes, PartitionError> {
         Refusal::NotLeader { leader } => PartitionError::NotLeader { leader },
         Refusal::Transferring { to } => PartitionError::NotLeader { leader: Some(to) },
         // The group is not open here yet, or was just removed. With fresh metadata the client finds out which.
-        Refusal::NoSuchGroup(_) | Refusal::Forming { .. } => PartitionError::NotLeader { leader: None },
+        Refusal::NoSuchGroup(_) | Refusal::NotMember(_) | Refusal::Forming { .. } => {
+            PartitionError::NotLeader { leader: None }
+        }
         Refusal::NotReady(_) => PartitionError::NotReady,
         Refusal::NoMajority => PartitionError::NoMajority,
-        Refusal::Overloaded { .. } => PartitionError::Overloaded,
+        Refusal::Overloaded { .. } | Refusal::LeaderBusy(_) | Refusal::Behind(_) => {
+            PartitionError::Overloaded
+        }
         Refusal::TooLarge { size, limit } => PartitionError::TooLarge { size, limit },
         Refusal::Fenced(_) | Refusal::DiskFull => PartitionError::Storage,
         Refusal::Stopping => PartitionError::Stopping,

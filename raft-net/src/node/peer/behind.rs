@@ -10,6 +10,8 @@
 //! its copy is fenced. If a member without those entries wins an election, it names itself, too, and hands over to
 //! one that has them.
 //!
+//! So does one that [still loads](super::standing) its state.
+//!
 //! A member that the leader does not hear is behind, too, even if it lacks nothing yet. Other nodes may still reach it.
 //! So is a node that is no member, if the application [expects](Node::expect_members) it.
 
@@ -46,7 +48,7 @@ impl Group {
     }
 
     fn me_if_incomplete(&self) -> Option<NodeId> {
-        self.has_gap().then(|| self.core.me().node)
+        (self.has_gap() || !self.applier.is_ready()).then(|| self.core.me().node)
     }
 
     /// The nodes that should be members, and are none.
@@ -68,6 +70,7 @@ impl Group {
                 || !membership.is_voter(*replica)
                 || lacks(replica.node)
                 || self.unfit.contains_key(&replica.node)
+                || self.standings.of(replica.node).is_loading
         };
         let others = membership.replicas().filter(|replica| *replica != core.me());
         let is_other = |node: &NodeId| membership.replicas().all(|replica| replica.node != *node);
@@ -90,12 +93,23 @@ impl Group {
         Some(successor)
     }
 
-    /// Begins to hand leadership to a member that is not behind and has room. Returns that member.
+    /// Tells all nodes who is behind now.
+    pub(in crate::node) fn announce_behind(&mut self, host: &mut Host) {
+        self.behind.truncate(MAX_BEHIND);
+        host.heard_behind(self.id, self.core.hard_state().term, host.id, self.behind.clone());
+        host.announce(self.id);
+    }
+
+    /// Whether a member is not behind, has room, and is willing to lead.
+    pub(in crate::node) fn is_fit_to_lead(&self, host: &Host, node: NodeId) -> bool {
+        let is_well =
+            host.peers.contains_key(&node) && !host.full.contains(&node) && !self.behind.contains(&node);
+        is_well && self.standings.of(node).rank() > 0
+    }
+
+    /// Begins to hand leadership to a member that is fit for it. Returns that member.
     pub(in crate::node) fn hand_over_to_complete(&mut self, host: &mut Host, now: Time) -> Option<NodeId> {
-        let is_fit = |node: &NodeId| {
-            host.peers.contains_key(node) && !host.full.contains(node) && !self.behind.contains(node)
-        };
-        let successor = self.others().find(is_fit)?;
+        let successor = self.others().find(|node| self.is_fit_to_lead(host, *node))?;
         self.core.transfer_leadership(now, Some(successor)).ok()?;
         self.drain(host, now, Vec::new());
         Some(successor)
@@ -122,19 +136,20 @@ impl Node {
         } else {
             self.compare_at = now.after(COMPARE_INTERVAL);
             self.report_unfit();
+            self.renew_standings(now);
             self.host.led.iter().copied().collect()
         };
         let has_room = self.disk_room() == DiskRoom::Enough;
         for id in &led {
             let Some(group) = self.groups.get_mut(id) else { continue };
             if group.compare(&self.host, now) {
-                let (term, behind) = (group.core.hard_state().term, group.behind.clone());
-                self.host.heard_behind(*id, term, self.me.node, behind);
-                self.host.announce(*id);
+                group.announce_behind(&mut self.host);
             }
             if let Some(successor) = group.make_way(&mut self.host, now) {
                 // Otherwise it takes this replica for complete at first, and may hand back.
                 group.say_unfit(&mut self.host, successor, has_room);
+                self.ready.insert(*id);
+            } else if group.yield_to_preferred(&mut self.host, now) {
                 self.ready.insert(*id);
             }
         }

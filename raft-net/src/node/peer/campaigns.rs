@@ -24,6 +24,12 @@ impl Group {
     /// When two pre-votes cross, both would succeed, and the vote might be split. So the replica that comes later in the
     /// order of the voters ignores the grants for its attempt. If its rival does not win, it tries again as usual.
     pub(in crate::node) fn arbitrate(&mut self, from: NodeId, message: &Message) -> bool {
+        if let Message::PreVote(rival) = message
+            && rival.last < self.core.log().last_id()
+            && self.core.soft_state().leader.is_none()
+        {
+            self.standings.outvoted = self.standings.outvoted.saturating_add(1);
+        }
         match message {
             Message::PreVote(rival) if self.core.soft_state().role == RoleKind::PreCandidate => {
                 let can_win =
@@ -49,6 +55,7 @@ impl Group {
     /// Tells the core the time. It may begin a new attempt.
     fn tick(&mut self, host: &mut Host, now: Time) {
         self.contest.has_yielded &= !self.is_due(now);
+        self.update_standing(host, now, false);
         self.core.tick(now);
         self.drain(host, now, Vec::new());
     }

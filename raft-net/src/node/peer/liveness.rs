@@ -22,6 +22,7 @@ use crate::frame::FrameBody;
 use crate::node::group::Group;
 use crate::node::host::{Host, Peer};
 use crate::node::peer::neighbours::{Neighbour, Withdrawal};
+use crate::node::peer::standing_state::Standing;
 use crate::node::{GROUPS_AT_ONCE, Node};
 
 /// The most withdrawals in one frame.
@@ -41,7 +42,7 @@ impl Group {
     /// root group, whether they are members or not.
     pub(crate) fn watch_members(&mut self, host: &mut Host, now: Time) {
         let leader = self.core.soft_state().leader.filter(|leader| *leader != host.id);
-        let members: Vec<NodeId> = self.others().chain(leader).collect();
+        let members: Vec<NodeId> = self.others().chain(leader).chain(self.standings.observers()).collect();
         host.neighbours.set_members(self.id, &members);
         for node in members {
             self.core.node_liveness(now, node, host.liveness(node));
@@ -58,7 +59,7 @@ impl Group {
     pub(crate) fn withdraw(&self, host: &mut Host, now: Time, term: Term, successor: Option<NodeId>) {
         let until = now.after(host.delays.election_time(self.stretch));
         let withdrawal = Withdrawal { term, successor: successor.map(|node| (node, until)) };
-        for node in self.others() {
+        for node in self.others().chain(self.standings.observers()) {
             host.neighbours.withdraw(node, self.id, withdrawal);
         }
     }
@@ -117,7 +118,11 @@ impl Node {
     fn tell_group(&mut self, now: Time, id: GroupId, node: NodeId) {
         let liveness = self.host.liveness(node);
         let Some(group) = self.groups.get_mut(&id) else { return };
+        group.standings.contact = group.contact(&self.host, now).max(group.standings.contact);
         if liveness == Liveness::Silent {
+            if group.standings.others.contains_key(&node) {
+                group.take_standing(&mut self.host, now, node, Standing::USUAL);
+            }
             // The core ignores a second report of silence, but appends may have been lost since the first.
             group.core.peer_unreachable(now, node);
         }
@@ -202,6 +207,7 @@ impl Node {
         // Term zero marks a probe of the delay.
         for (id, term) in terms.iter().filter(|(_, term)| *term > Term::ZERO) {
             if let Some(group) = self.groups.get_mut(id) {
+                group.standings.contact = group.contact(&self.host, now);
                 group.core.leader_withdrew(now, from, *term);
                 group.drain(&mut self.host, now, Vec::new());
                 self.ready.insert(*id);

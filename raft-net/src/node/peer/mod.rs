@@ -8,17 +8,24 @@
 //! | `removed.rs` | telling a replica that it was removed while it was away |
 //! | `progress.rs`, `behind.rs` | asking the other members how far they are; telling all nodes who is behind |
 //! | `commits.rs` | asking the leader to tell commits at once |
-//! | `versions.rs` | which versions of commands the other replicas read |
+//! | `versions.rs` | which versions of commands and states the other replicas read |
+//! | `standing.rs`, `standing_state.rs` | which replicas may lead, and which follow without a vote |
+//! | `joining.rs` | what a typed replica with an empty log asks its leader |
+//! | `note.rs` | the frames of these two, and of commands from nodes without a replica |
 
 mod behind;
 pub(super) mod campaign_queue;
 mod campaigns;
 pub(super) mod commits;
 pub(super) mod delays;
+mod joining;
 mod liveness;
 pub(super) mod neighbours;
+pub(super) mod note;
 pub(super) mod progress;
 mod removed;
+mod standing;
+pub(super) mod standing_state;
 mod stretch;
 pub(super) mod throttles;
 pub(super) mod versions;

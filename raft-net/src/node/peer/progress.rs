@@ -137,7 +137,7 @@ impl Node {
         for answers in self.questions.open.values_mut() {
             if let Some(answer) = answers.get_mut(&(id, from)) {
                 *answer = Some(progress.clone());
-                self.host.has_heard_progress = true;
+                self.host.has_news = true;
             }
         }
         if let Some(group) = self.groups.get_mut(&id) {
@@ -200,7 +200,7 @@ impl Group {
         }
         if is_member {
             self.progress.insert(from, (now, progress));
-            host.has_heard_progress = true;
+            host.has_news = true;
         }
     }
 }

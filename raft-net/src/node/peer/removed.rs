@@ -55,16 +55,19 @@ impl Group {
         is_credible && !std::mem::replace(&mut self.is_told_of_removal, true)
     }
 
-    /// Whether the group has removed this replica, by its own log or because another member said so.
+    /// Whether the group has removed this replica, by its own log or because another member said so. An observer goes on
+    /// following it.
     pub(crate) fn is_removed(&self) -> bool {
         let (core, me) = (&self.core, self.core.me());
-        let (start, commit) = (core.log().before().index, core.commit());
+        let commit = core.commit();
+        let start = core.log().before().index.max(self.standings.joined_at.min(commit));
         let is_member = |at| core.membership_at(at).is_some_and(|membership| membership.is_member(me));
         let was_member = || {
             let later = core.memberships_between(start, commit);
             is_member(start) || later.iter().any(|(_, membership)| membership.is_member(me))
         };
-        self.is_told_of_removal || !is_member(commit) && !core.membership().is_member(me) && was_member()
+        let is_out = || !is_member(commit) && !core.membership().is_member(me) && was_member();
+        !self.standings.is_observer && (self.is_told_of_removal || is_out())
     }
 }
 

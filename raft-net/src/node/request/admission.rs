@@ -2,10 +2,10 @@
 
 use raft_core::{GroupId, Time};
 
+use crate::node::Node;
 use crate::node::group::Group;
 use crate::node::output::Ticket;
 use crate::node::request::requests::{Kind, Pending, Query};
-use crate::node::{ENDS_WITH_GROUP, Node};
 use crate::outcome::{Refusal, UnknownReason};
 
 impl Node {
@@ -33,13 +33,18 @@ impl Node {
 
     /// Whether a request of `size` bytes is taken now. Only requests to open groups are.
     pub(in crate::node) fn admit(&self, group: GroupId, size: usize) -> Result<(), Refusal> {
+        match self.groups.get(&group) {
+            None if !self.is_stopping => Err(Refusal::NoSuchGroup(group)),
+            Some(open) if !self.is_stopping && open.core.fault().is_some() => Err(Refusal::Fenced(group)),
+            _ => self.admit_remote(group, size),
+        }
+    }
+
+    /// The same for a request that needs no replica here.
+    pub(in crate::node) fn admit_remote(&self, group: GroupId, size: usize) -> Result<(), Refusal> {
         let limits = &self.options.limits;
         if self.is_stopping {
-            return Err(Refusal::Stopping);
-        }
-        let open = self.groups.get(&group).ok_or(Refusal::NoSuchGroup(group))?;
-        if open.core.fault().is_some() {
-            Err(Refusal::Fenced(group))
+            Err(Refusal::Stopping)
         } else if size > limits.command_bytes {
             Err(Refusal::TooLarge { size, limit: limits.command_bytes })
         } else if self.host.requests.len() + self.host.requests.len_of(group) >= limits.pending_requests {
@@ -59,12 +64,37 @@ impl Node {
     pub(in crate::node) fn end_overdue(&mut self, now: Time) {
         while let Some((ticket, pending)) = self.host.requests.take_overdue(now) {
             self.forget(ticket, &pending);
-            self.host.answer(ticket, pending.timed_out());
+            let refusal = self.cause_of_timeout(&pending);
+            self.host.answer(ticket, pending.timed_out(refusal));
+        }
+    }
+
+    /// Why a request was not carried out in time.
+    fn cause_of_timeout(&self, pending: &Pending) -> Refusal {
+        let id = pending.group;
+        let is_led = self.host.leaders.get(&id).is_some_and(|(_, node)| self.peer(*node).is_some());
+        match (&pending.kind, self.groups.get(&id)) {
+            (Kind::Query(query), _) if query.is_confirmed => Refusal::Behind(id),
+            (Kind::Command(command), _) if is_led && command.was_put_off() => Refusal::LeaderBusy(id),
+            (Kind::Command(command), _) if command.is_remote => Refusal::NoMajority,
+            (Kind::Command(_), Some(group)) if group.core.is_serving() => Refusal::LeaderBusy(id),
+            (_, Some(group)) if group.core.soft_state().leader.is_none() => {
+                let (membership, me) = (group.core.membership(), self.me);
+                if is_led && !membership.is_member(me) {
+                    Refusal::NotMember(id)
+                } else if group.is_loading() && membership.voters().voters() == [me] {
+                    Refusal::Behind(id)
+                } else {
+                    Refusal::NoMajority
+                }
+            }
+            _ => Refusal::NoMajority,
         }
     }
 
     fn forget(&mut self, ticket: Ticket, pending: &Pending) {
-        let group = self.groups.get_mut(&pending.group).expect(ENDS_WITH_GROUP);
+        // A remote command needs no group here.
+        let Some(group) = self.groups.get_mut(&pending.group) else { return };
         if let Kind::Query(Query { read, .. }) | Kind::Refused { read, .. } = &pending.kind {
             group.core.cancel_read(*read);
         }

@@ -70,7 +70,11 @@ impl Node {
         }
         let last = open.core.log().last_index();
         let id = LogId::new(state.term, last.next());
-        match open.applier.prepare(id, batch) {
+        let Some(prepared) = open.applier.prepare(id, batch) else {
+            open.check_machine(&mut self.host, now);
+            return Err(Outcome::Refused(Refusal::Fenced(group)));
+        };
+        match prepared {
             Prepared::Answer(response) => Err(Outcome::Done(response)),
             Prepared::Refuse(response) => Ok(Taken::Refused(response)),
             Prepared::SameAs(index) if open.applier.applied() < index && index <= last => {

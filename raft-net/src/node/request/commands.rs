@@ -1,7 +1,7 @@
 //! Commands: any node of the group takes them and forwards them to the leader.
 //!
 //! A command keeps its request id on all its ways, so it may be sent twice and is applied once. The node that took it
-//! answers when it applies the command itself.
+//! answers when it applies the command itself. A *remote* command needs no replica there: the leader sends its response.
 
 use std::time::Duration;
 
@@ -10,19 +10,56 @@ use raft_core::{GroupId, LogId, LogIndex, NodeId, ProposeError, SoftState, Time}
 use raft_wal::{Entry, EntryKind};
 
 use crate::frame::{FrameBody, Taken};
+use crate::node::group::Group;
+use crate::node::host::Host;
 use crate::node::output::Ticket;
+use crate::node::peer::note::Note;
+use crate::node::request::offered::Offered;
 use crate::node::request::requests::{Command, Holder, Kind, Pending};
+use crate::node::storage::state_work::{self, Task};
 use crate::node::{ENDS_WITH_GROUP, Node, limits};
 use crate::outcome::{Outcome, Refusal, UnknownReason};
 use crate::request::{self, Origin, RequestId};
+use crate::versions::Stored;
+
+/// The most bytes of commands that wait in a group until a worker has checked them, besides one of any size.
+const UNCHECKED_BYTES_MAX: usize = 4 << 20;
+/// The largest response that a leader sends to another node.
+const RESPONSE_BYTES_MAX: usize = 15 << 20;
 
 impl Node {
     /// Replicates a command. See [`NodeHandle::submit`](crate::NodeHandle::submit).
     pub fn submit(&mut self, now: Time, ticket: Ticket, group: GroupId, command: Bytes, timeout: Duration) {
-        if let Err(refusal) = self.admit_write(group, command.len()).and_then(|()| self.check_follows(group))
-        {
-            return self.host.answer(ticket, Outcome::Refused(refusal));
+        match self.admit_write(group, command.len()).and_then(|()| self.check_follows(group)) {
+            Ok(()) => self.begin_command(now, ticket, group, (command, false), timeout),
+            Err(refusal) => self.host.answer(ticket, Outcome::Refused(refusal)),
         }
+    }
+
+    /// Like [`Node::submit`], also for a group that has no replica here. See [`NodeHandle::remote`](crate::NodeHandle::remote).
+    pub fn submit_remote(
+        &mut self,
+        now: Time,
+        ticket: Ticket,
+        group: GroupId,
+        command: Bytes,
+        timeout: Duration,
+    ) {
+        // With the note around it, it must still fit into a frame.
+        match self.admit_remote(group, command.len() + 2 * request::ENVELOPE_BYTES) {
+            Ok(()) => self.begin_command(now, ticket, group, (command, true), timeout),
+            Err(refusal) => self.host.answer(ticket, Outcome::Refused(refusal)),
+        }
+    }
+
+    fn begin_command(
+        &mut self,
+        now: Time,
+        ticket: Ticket,
+        group: GroupId,
+        (command, is_remote): (Bytes, bool),
+        timeout: Duration,
+    ) {
         let limit = self.options.limits.pending_requests;
         if self.host.requests.submitted_since_oldest(group) >= limit as u64 {
             // The replicas of the group remember the responses to all commands since the oldest pending one.
@@ -34,7 +71,7 @@ impl Node {
         let origin = Origin { node: self.me.node, boot: self.options.boot };
         let answered_below = self.host.requests.answered_below(group, sequence);
         let request = RequestId { origin, sequence, answered_below };
-        let kind = Kind::Command(Command::new(request, command));
+        let kind = Kind::Command(Command::new(request, command, is_remote));
         self.host.requests.add(ticket, Pending { group, deadline: now.after(timeout), timeout, kind });
         self.forward_command(now, ticket, group);
     }
@@ -42,20 +79,26 @@ impl Node {
     /// Gives a command to the leader, if one is known and can be reached.
     pub(in crate::node) fn forward_command(&mut self, now: Time, ticket: Ticket, id: GroupId) {
         self.host.requests.retry_later(now);
-        let SoftState { leader, term, .. } = self.groups.get(&id).expect(ENDS_WITH_GROUP).core.soft_state();
-        let Some(leader) = leader else { return };
         let pending = self.host.requests.command_mut(ticket).expect("the command is pending");
-        let (request, command) = (pending.request, pending.command.clone());
+        let (request, command, is_remote) = (pending.request, pending.command.clone(), pending.is_remote);
+        let leader = if is_remote {
+            self.host.leaders.get(&id).copied()
+        } else {
+            let SoftState { leader, term, .. } =
+                self.groups.get(&id).expect(ENDS_WITH_GROUP).core.soft_state();
+            leader.map(|leader| (term, leader))
+        };
+        let Some((term, leader)) = leader.filter(|(_, leader)| self.peer(*leader).is_some()) else { return };
         if leader == self.me.node {
-            match self.append_command(now, id, request, &command) {
+            match self.append_command(now, id, Offered::new(request, command, is_remote.then_some(term))) {
                 Taken::Appended => {}
-                Taken::UnknownCommand => return self.refuse_unknown(ticket),
+                Taken::UnknownCommand => return self.refuse_command(ticket, Refusal::UnknownCommand),
                 Taken::NotLeader | Taken::Overloaded => return,
             }
-        } else if self.host.peers.contains_key(&leader) {
-            self.forward(now, id, leader, FrameBody::Submit { request, command });
+        } else if is_remote {
+            self.host.send_note(id, leader, &Note::Command { request, term, command: &command });
         } else {
-            return;
+            self.forward(now, id, leader, FrameBody::Submit { request, command });
         }
         // The command has ended already if the group was fenced while it was appended.
         if let Some(pending) = self.host.requests.command_mut(ticket) {
@@ -94,35 +137,57 @@ impl Node {
         }
     }
 
-    /// Appends a command to the log, if this node leads the group.
-    fn append_command(&mut self, now: Time, id: GroupId, request: RequestId, command: &[u8]) -> Taken {
+    /// Appends a command to the log, if this node leads the group. One that waits for a worker's check counts as appended, and
+    /// its origin hears later if it is not.
+    fn append_command(&mut self, now: Time, id: GroupId, offered: Offered) -> Taken {
         let has_room = self.has_room();
-        let Some(group) = self.groups.get_mut(&id) else { return Taken::NotLeader };
-        if group.is_leader() && group.applier.has_command(request) {
+        let Some(group) = self.groups.get_mut(&id).filter(|group| group.is_leader()) else {
+            return Taken::NotLeader;
+        };
+        let (request, node) = (offered.request, offered.request.origin.node);
+        if offered.remote.is_some_and(|term| term != group.core.hard_state().term) {
+            return Taken::NotLeader;
+        }
+        if group.applier.has_command(request) {
             // The answer takes long, so the command was sent again.
+            if offered.remote.is_some() {
+                group.await_response(&mut self.host, request);
+            }
             return Taken::Appended;
         }
-        let Origin { node, .. } = request.origin;
+        // A run that names this term has lived in it.
         let is_newest_run = node == self.me.node
+            || offered.remote.is_some()
             || group.applier.is_last_run(request.origin)
             || group.core.matched(node) > Some(LogIndex::ZERO);
-        if !has_room || group.is_leader() && !(group.applier.is_ready() && is_newest_run) {
+        if !has_room || !group.applier.is_ready() || !is_newest_run {
             return Taken::Overloaded;
         }
-        if group.is_leader() && !group.applier.knows(command) {
+        let is_older = || Stored::open(&offered.command).version() < group.applier.version();
+        let is_known = match offered.is_known {
+            None if group.applier.types().is_some() && is_older() => {
+                let life = self.host.peers.get(&node).map(|peer| peer.life);
+                self.ready.insert(id);
+                return group.check_later(Offered { life, ..offered });
+            }
+            None => group.applier.knows(&offered.command),
+            Some(is_known) => is_known,
+        };
+        if !is_known {
             return Taken::UnknownCommand;
         }
-        if group.is_leader()
-            && let Err(taken) = group.admit_version(&mut self.host, now, command)
-        {
+        if let Err(taken) = group.admit_version(&mut self.host, now, &offered.command) {
             return taken;
         }
         match group.core.propose(1) {
             Ok(proposed) => {
                 let entry_id = LogId::new(proposed.term, proposed.last);
-                let payload = request::seal_command(request, command);
+                let payload = request::seal_command(request, &offered.command);
                 let entry = Entry { id: entry_id, kind: EntryKind::Command, payload: payload.into() };
                 group.drain(&mut self.host, now, vec![entry]);
+                if offered.remote.is_some() {
+                    group.await_response(&mut self.host, request);
+                }
                 self.ready.insert(id);
                 Taken::Appended
             }
@@ -139,21 +204,49 @@ impl Node {
     }
 
     /// Another node forwards a command.
-    pub(in crate::node) fn on_submit(
-        &mut self,
-        now: Time,
-        from: NodeId,
-        id: GroupId,
-        request: RequestId,
-        command: &[u8],
-    ) {
-        let taken = if request.origin.node != from || command.len() > self.options.limits.command_bytes {
+    pub(in crate::node) fn on_submit(&mut self, now: Time, from: NodeId, id: GroupId, offered: Offered) {
+        let (request, limit) = (offered.request, self.options.limits.command_bytes);
+        let taken = if request.origin.node != from {
+            Taken::NotLeader
+        } else if offered.command.len() > limit {
+            self.host.send_note(id, from, &Note::TooLarge { request, limit: limit as u64 });
             Taken::NotLeader
         } else {
-            self.append_command(now, id, request, command)
+            self.append_command(now, id, offered)
         };
         self.wake(now, id);
         self.host.send(id, from, FrameBody::SubmitReply { request, taken });
+    }
+
+    /// A worker has checked these commands.
+    pub(in crate::node) fn on_checked(&mut self, now: Time, id: GroupId, commands: Vec<Offered>) {
+        for offered in commands {
+            let (request, node) = (offered.request, offered.request.origin.node);
+            // The node may have restarted since.
+            if offered.life != self.host.peers.get(&node).map(|peer| peer.life) {
+                continue;
+            }
+            match self.append_command(now, id, offered) {
+                Taken::Appended => {}
+                taken if node == self.me.node => self.on_submit_reply(now, node, id, request, taken),
+                taken => self.host.send(id, node, FrameBody::SubmitReply { request, taken }),
+            }
+        }
+    }
+
+    /// A node to which this one forwarded a command takes at most `limit` bytes.
+    pub(in crate::node) fn on_too_large(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        request: RequestId,
+        limit: u64,
+    ) {
+        let Some(ticket) = self.host.requests.ticket_of_command(group, request) else { return };
+        let pending = self.host.requests.command_mut(ticket).expect("the command is pending");
+        pending.holder.take_if(|holder| holder.leader == from);
+        let refusal = Refusal::TooLarge { size: pending.command.len(), limit: limit as usize };
+        self.refuse_command(ticket, refusal);
     }
 
     /// A node to which this one forwarded a command says what it did.
@@ -174,17 +267,59 @@ impl Node {
             Taken::Overloaded => pending.back_off(now, limits::RETRY_INTERVAL),
             Taken::UnknownCommand => {
                 pending.holder = None;
-                return self.refuse_unknown(ticket);
+                return self.refuse_command(ticket, Refusal::UnknownCommand);
             }
         }
         self.host.requests.retry_later(now);
     }
 
-    /// The leader does not know the command. It is refused, unless an earlier leader may have appended it.
-    fn refuse_unknown(&mut self, ticket: Ticket) {
+    /// The leader will never take the command. It is refused, unless an earlier leader may have appended it.
+    fn refuse_command(&mut self, ticket: Ticket, refusal: Refusal) {
         if let Some(pending) = self.host.requests.take(ticket) {
-            let outcome = pending.abandoned(Refusal::UnknownCommand, UnknownReason::LeaderChanged);
-            self.host.answer(ticket, outcome);
+            self.host.answer(ticket, pending.abandoned(refusal, UnknownReason::LeaderChanged));
+        }
+    }
+}
+
+impl Group {
+    /// Leaves a command of an older version to a worker. Reading it runs the program's upgrade function, which may be slow.
+    fn check_later(&mut self, offered: Offered) -> Taken {
+        let bytes = self.unchecked.iter().map(|it| it.command.len() + size_of::<Offered>());
+        if bytes.sum::<usize>() > UNCHECKED_BYTES_MAX {
+            return Taken::Overloaded;
+        }
+        self.unchecked.push(offered);
+        Taken::Appended
+    }
+
+    /// Gives a worker the commands that wait for their check, unless one is busy with earlier ones.
+    pub(in crate::node) fn begin_check(&mut self, host: &mut Host) {
+        let purpose = self.state_purpose(state_work::Kind::Check);
+        if !self.unchecked.is_empty()
+            && !host.states.contains(purpose)
+            && let Some(types) = self.applier.types()
+        {
+            host.states.request(purpose, Task::Check(types, std::mem::take(&mut self.unchecked)));
+        }
+    }
+
+    /// The origin of a command that is in the log needs its response, now or once it is applied.
+    fn await_response(&mut self, host: &mut Host, request: RequestId) {
+        self.remote.insert((request.origin, request.sequence));
+        if let Some(response) = self.applier.answer(request) {
+            self.respond(host, request, &response);
+        }
+    }
+
+    /// Sends the response to a command, if its origin needs that.
+    pub(in crate::node) fn respond(&mut self, host: &mut Host, request: RequestId, response: &Bytes) {
+        if !self.remote.remove(&(request.origin, request.sequence)) {
+            return;
+        }
+        if let Some(own) = host.requests.ticket_of_command(self.id, request) {
+            host.end(own, Outcome::Done(response.clone()));
+        } else if response.len() <= RESPONSE_BYTES_MAX {
+            host.send_note(self.id, request.origin.node, &Note::Answer { request, response });
         }
     }
 }

@@ -4,12 +4,13 @@
 //! |---|---|
 //! | `commands.rs`, `batches.rs`, `queries.rs`, `changes.rs` | the four kinds of requests |
 //! | `admission.rs`, `requests.rs`, `waiting.rs` | which requests are taken, and what each waits for |
-//! | `unapplied.rs` | why a command that arrives twice is appended once |
+//! | `offered.rs`, `unapplied.rs` | a command at the leader, and why one that arrives twice is appended once |
 
 mod admission;
 mod batches;
 mod changes;
 mod commands;
+pub(super) mod offered;
 mod queries;
 pub(super) mod requests;
 pub(super) mod unapplied;

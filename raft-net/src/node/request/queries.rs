@@ -29,11 +29,18 @@ impl Node {
             return self.host.answer(ticket, Outcome::Refused(refusal));
         }
         self.last_read = self.last_read.wrapping_add(1);
-        let kind = Kind::Query(Query { read: ReadId(self.last_read), query, is_confirming: false });
+        let kind = Kind::Query(Query {
+            read: ReadId(self.last_read),
+            query,
+            is_confirming: false,
+            is_confirmed: false,
+        });
         self.host.requests.add(ticket, Pending { group, deadline: now.after(timeout), timeout, kind });
         match consistency {
             Consistency::Local => {
-                self.groups.get_mut(&group).expect(ADMITTED).answer_query(&mut self.host, ticket);
+                let open = self.groups.get_mut(&group).expect(ADMITTED);
+                open.answer_query(&mut self.host, ticket);
+                open.check_machine(&mut self.host, now);
             }
             Consistency::Linearizable => self.confirm_read(now, ticket, group),
         }

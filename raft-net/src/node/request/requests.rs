@@ -67,6 +67,8 @@ pub(crate) struct Command {
     pub(crate) command: Bytes,
     /// The leader that has the command and has not refused it. `None` while the command waits for a leader.
     pub(crate) holder: Option<Holder>,
+    /// Whether it goes to the leader without the help of a replica here.
+    pub(crate) is_remote: bool,
     /// Whether an earlier leader had the command and never told its outcome.
     is_open: bool,
     /// How often in a row this leader refused the command because it was overloaded.
@@ -86,8 +88,16 @@ pub(crate) struct Holder {
 }
 
 impl Command {
-    pub(crate) fn new(request: RequestId, command: Bytes) -> Self {
-        Self { request, command, holder: None, is_open: false, refusals: 0, not_before: Time::ZERO }
+    pub(crate) fn new(request: RequestId, command: Bytes, is_remote: bool) -> Self {
+        Self {
+            request,
+            command,
+            is_remote,
+            holder: None,
+            is_open: false,
+            refusals: 0,
+            not_before: Time::ZERO,
+        }
     }
 
     /// The leader is overloaded and did nothing. Forward the command again after a pause: `interval` at first, and
@@ -96,6 +106,11 @@ impl Command {
         self.holder = None;
         self.not_before = now.after(interval * (1 << self.refusals.min(5)));
         self.refusals += 1;
+    }
+
+    /// Whether the present leader has said that it is overloaded.
+    pub(crate) fn was_put_off(&self) -> bool {
+        self.refusals > 0
     }
 
     /// Forgets the holder, so that the command is forwarded again. The old holder may have appended it.
@@ -115,6 +130,8 @@ pub(crate) struct Query {
     pub(crate) query: Bytes,
     /// Whether the core is confirming the read. It repeats lost messages itself, so ask it only once.
     pub(crate) is_confirming: bool,
+    /// Whether it waits only for the machine here.
+    pub(crate) is_confirmed: bool,
 }
 
 #[derive(Debug)]
@@ -413,10 +430,10 @@ impl Pending {
         Time::from_micros(self.deadline.as_micros().saturating_sub(self.timeout.as_micros() as u64))
     }
 
-    /// The outcome of a request whose time has run out.
-    pub(crate) fn timed_out(self) -> Outcome {
+    /// The outcome of a request whose time has run out. `refusal` is why, if nothing has happened.
+    pub(crate) fn timed_out(self, refusal: Refusal) -> Outcome {
         let timeout = self.timeout;
-        self.abandoned(Refusal::NoMajority, UnknownReason::TimedOut(timeout))
+        self.abandoned(refusal, UnknownReason::TimedOut(timeout))
     }
 
     /// The outcome of a request that this node stops waiting for: refused if it cannot have happened, else unknown.
@@ -442,7 +459,7 @@ mod tests {
     fn a_command_refused_for_overload_is_forwarded_again_after_growing_pauses() {
         let (me, group, ticket) = (NodeId::new(1), GroupId::new(1, 1), Ticket(1));
         let request = RequestId { origin: Origin { node: me, boot: 1 }, sequence: 1, answered_below: 1 };
-        let kind = Kind::Command(Command::new(request, Bytes::new()));
+        let kind = Kind::Command(Command::new(request, Bytes::new(), false));
         let (timeout, interval) = (Duration::from_secs(10), Duration::from_millis(50));
         let mut requests = Requests::new(interval);
         requests.add(ticket, Pending { group, deadline: Time::ZERO.after(timeout), timeout, kind });

@@ -122,7 +122,12 @@ mod tests {
     #[test]
     fn a_read_whose_time_has_run_out_waits_no_longer() {
         let mut waiting = Waiting::default();
-        let read = Kind::Query(Query { read: ReadId(1), query: Bytes::new(), is_confirming: false });
+        let read = Kind::Query(Query {
+            read: ReadId(1),
+            query: Bytes::new(),
+            is_confirming: false,
+            is_confirmed: false,
+        });
         waiting.add_read(LogIndex::new(9), Ticket(1));
         waiting.add_read(LogIndex::new(9), Ticket(2));
         waiting.forget(Ticket(1), &read);

@@ -8,6 +8,7 @@ use raft_wal::{DiskRoom, Maintenance, ReadError, Round, Space};
 
 use crate::frame::{FrameBody, StatePiece};
 use crate::node::storage::disk::Owed;
+use crate::node::storage::state_work::Finished;
 use crate::node::{LogReadDone, Node, StateWorkDone};
 use crate::outcome::Outcome;
 
@@ -166,9 +167,14 @@ impl Node {
     pub fn state_done(&mut self, now: Time, done: StateWorkDone) {
         let StateWorkDone { purpose, result } = done;
         self.host.states.end(purpose);
-        if let Some(group) = self.groups.get_mut(&purpose.group).filter(|g| g.instance == purpose.instance) {
-            group.state_done(&mut self.host, now, purpose.kind, result);
-            self.ready.insert(purpose.group);
+        let Some(group) = self.groups.get_mut(&purpose.group).filter(|g| g.instance == purpose.instance)
+        else {
+            return self.take_remains(purpose, result);
+        };
+        self.ready.insert(purpose.group);
+        match result {
+            Finished::Checked(commands) => self.on_checked(now, purpose.group, commands),
+            result => group.state_done(&mut self.host, now, purpose.kind, result),
         }
     }
 }

@@ -28,6 +28,8 @@ impl Owed {
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
     owed: VecDeque<(Round, Vec<Owed>)>,
+    /// The last round that was submitted to the log.
+    pub(crate) last: Round,
     /// When the present flush began or last made progress, or when writes began to wait for one. `None` while the disk is
     /// idle.
     busy_since: Option<Time>,
@@ -38,6 +40,7 @@ pub(crate) struct Disk {
 impl Disk {
     /// [`Disk::done`] returns `owed` when this round is durable.
     pub(crate) fn owe(&mut self, round: Round, owed: Vec<Owed>) {
+        self.last = round;
         self.owed.push_back((round, owed));
     }
 

@@ -75,7 +75,7 @@ impl Group {
         }
         if !hole_repair.is_lost {
             // The answer comes back to `take_own`.
-            return self.read_for_repair(host, wal, None, missing);
+            return self.read_for_repair(host, now, wal, None, missing);
         }
         let has_others = self.others().next().is_some();
         if !has_others && self.former.is_empty() && self.core.membership().is_member(self.core.me()) {

@@ -8,6 +8,7 @@ use raft_wal::{StateError, StateReader, StoredState};
 use crate::machine::dedup::Dedup;
 use crate::machine::worker::Runner;
 use crate::machine::{CannotApply, LogMachine, catch_panic};
+use crate::versions::{HEADER_BYTES, Stored};
 
 const REJOIN: &str = "let the node join anew with an empty data directory";
 
@@ -26,21 +27,41 @@ pub(crate) struct Loaded {
     pub(crate) last: Result<LogId, String>,
     /// The length of that state's content in bytes.
     pub(crate) bytes: u64,
+    /// The [version](crate::StateMachine::VERSION) that wrote the state of a typed machine in memory.
+    pub(crate) version: u32,
     /// The newer states, which are damaged.
     pub(crate) damaged: Vec<LogId>,
 }
 
 /// Gives the machine the newest state that is intact. It can do without one if the log has all entries that it lacks.
-pub(super) fn load(mut machine: Loadable, states: &[StoredState], log_start: LogId) -> Loaded {
+pub(super) fn load(
+    mut machine: Loadable,
+    states: &[StoredState],
+    log_start: LogId,
+    may_replay: bool,
+) -> Loaded {
     let (mut why, mut damaged) = (format!("there is no state: {REJOIN}"), Vec::new());
+    let mut has_first_state = true;
     if let Some(runner) = machine.runner.as_mut().filter(|runner| runner.is_on_disk()) {
         let unusable = |why| format!("cannot use the state on disk: {why}. Remove it, and {REJOIN}");
-        match runner.resume() {
+        match runner.resume(states.is_empty()) {
+            // It was synced with a checkpoint before each state. An empty one need not be what the group began with.
+            Ok(LogId::ZERO) if !states.is_empty() && !may_replay => {
+                (why, has_first_state) = (unusable("it is lost, or has no checkpoint".to_owned()), false);
+            }
             Ok(last) if last.index < log_start.index => {
                 let (last, start) = (last.index, log_start.index);
                 why = unusable(format!("it ends with entry {last}, and the log starts after entry {start}"));
             }
-            last => return Loaded { machine, last: last.map_err(|why| unusable(why.0)), bytes: 0, damaged },
+            last => {
+                return Loaded {
+                    machine,
+                    last: last.map_err(|why| unusable(why.0)),
+                    bytes: 0,
+                    version: 0,
+                    damaged,
+                };
+            }
         }
     }
     for state in states.iter().rev() {
@@ -48,8 +69,10 @@ pub(super) fn load(mut machine: Loadable, states: &[StoredState], log_start: Log
         match check(state) {
             Ok(0) => {} // A marker.
             Ok(bytes) => {
-                let last = restore(&mut machine, state).map(|()| state.last()).map_err(|why| why.0);
-                return Loaded { machine, last, bytes, damaged };
+                let restored = restore(&mut machine, state);
+                let version = restored.as_ref().map_or(0, |version| *version);
+                let last = restored.map(|_| state.last()).map_err(|why| why.0);
+                return Loaded { machine, last, bytes, version, damaged };
             }
             Err(error) => {
                 tracing::error!(%error, "a state is damaged; trying an older one");
@@ -58,8 +81,8 @@ pub(super) fn load(mut machine: Loadable, states: &[StoredState], log_start: Log
             }
         }
     }
-    let last = if log_start == LogId::ZERO { Ok(log_start) } else { Err(why) };
-    Loaded { machine, last, bytes: 0, damaged }
+    let last = if log_start == LogId::ZERO && has_first_state { Ok(log_start) } else { Err(why) };
+    Loaded { machine, last, bytes: 0, version: 0, damaged }
 }
 
 /// Checks the CRCs of a state. Returns the length of its content in bytes.
@@ -71,13 +94,18 @@ fn check(state: &StoredState) -> Result<u64, StateError> {
     Ok(bytes)
 }
 
-fn restore(into: &mut Loadable, state: &StoredState) -> Result<(), CannotApply> {
-    let (dedup, mut reader) = open(state).map_err(|error| CannotApply(error.to_string()))?;
+/// Returns [`Loaded::version`].
+fn restore(into: &mut Loadable, state: &StoredState) -> Result<u32, CannotApply> {
+    let unreadable = |error: io::Error| CannotApply(error.to_string());
+    let (dedup, mut reader) = open(state).map_err(unreadable)?;
     if let Some(runner) = &mut into.runner {
-        return runner.restore(state.last(), dedup, &mut reader);
+        let mut header = Vec::new();
+        reader.by_ref().take(HEADER_BYTES as u64).read_to_end(&mut header).map_err(unreadable)?;
+        runner.restore(state.last(), dedup, &mut header.as_slice().chain(reader))?;
+        return Ok(if runner.is_on_disk() { 0 } else { Stored::open(&header).version() });
     }
     into.dedup = dedup;
-    catch_panic(|| into.machine.restore(&mut reader))
+    catch_panic(|| into.machine.restore(&mut reader)).map(|()| 0)
 }
 
 /// What a state machine has written into a state.

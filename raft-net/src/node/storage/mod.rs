@@ -8,12 +8,13 @@
 //! | `hole_repair.rs` | getting back entries that the disk has lost |
 //! | `snapshots.rs`, `take.rs`, `snapshot_state.rs` | when states are taken, sent and loaded |
 //! | `trimming.rs`, `space_state.rs` | states and segments that let a log follow its readers closely |
-//! | `state_work.rs`, `load.rs` | the parts of that which block, and the runs of workers |
+//! | `state_work.rs`, `load.rs`, `lanes.rs` | the parts of that which block, and the runs of workers |
 
 mod completions;
 pub(super) mod disk;
 pub(super) mod full_disks;
 mod hole_repair;
+pub(super) mod lanes;
 pub(super) mod load;
 pub(super) mod log_reads;
 pub(super) mod snapshot_state;

@@ -27,6 +27,11 @@ pub(crate) struct Snapshots {
     pub(super) state_bytes: u64,
     /// Whether to take a state now, however short the log is.
     pub(crate) is_requested: bool,
+    /// Why the machine has last failed to write a state, unless it has written one since.
+    pub(crate) failure: Option<String>,
+    /// How often in a row it has failed, and when followers may cause the next attempt.
+    pub(super) failures: u32,
+    pub(super) retry_at: Time,
     /// Whether the application has asked to drop the whole log, however short it is.
     pub(crate) is_discard_requested: bool,
     /// The last entry of the state that is being written.
@@ -49,7 +54,7 @@ pub(crate) struct Snapshots {
     pub(super) damaged: BTreeSet<LogId>,
     /// The last entry for which a disk that is nearly full has requested a state.
     pub(super) requested_for_room: LogIndex,
-    /// The followers for which this replica has tried to hand leadership over, because its oldest state is damaged.
+    /// The followers for which this replica has tried to hand leadership over, because it has no fit state to offer.
     pub(super) passed_on: BTreeSet<NodeId>,
     pub(super) incoming: Option<Incoming>,
     /// Until then, a disk that is nearly full fetches no state: the last one was too large for it.

@@ -28,6 +28,7 @@ use crate::frame::{FrameBody, StatePiece};
 use crate::metrics::counters::count;
 use crate::node::group::Group;
 use crate::node::host::Host;
+use crate::node::mutant::Mutant;
 use crate::node::storage::load::Loaded;
 use crate::node::storage::snapshot_state::{Incoming, Snapshots, Stage};
 use crate::node::storage::state_work::{Finished, Kind, Purpose, Task};
@@ -73,7 +74,7 @@ impl Group {
                 // Only once, because the machine may fail to write it.
                 (self.snapshots.is_requested, self.snapshots.spared) = (true, self.snapshots.newest);
             }
-            self.take_state(host, wal, self.state_interval(interval), u64::MAX);
+            self.take_state(host, now, wal, self.state_interval(interval), u64::MAX);
         } else {
             self.snapshots.captured.clear();
         }
@@ -83,7 +84,7 @@ impl Group {
         if std::mem::take(&mut self.snapshots.is_discard_requested) && room != DiskRoom::Full {
             let most = if room == DiskRoom::Enough { u64::MAX } else { SMALL_STATE_BYTES };
             self.drop_unneeded_log(host, now, wal, 0, most);
-        } else if needs_room {
+        } else if needs_room && self.applier.unneeded() == self.core.log().last_index() {
             self.drop_unneeded_log(host, now, wal, WORTH_DROPPING_BYTES, SMALL_STATE_BYTES);
         }
         if self.snapshots.is_log_too_long || self.applier.unneeded() > self.snapshots.unneeded {
@@ -100,9 +101,9 @@ impl Group {
     /// Work on a state has ended.
     pub(crate) fn state_done(&mut self, host: &mut Host, now: Time, kind: Kind, result: Finished) {
         match (kind, result) {
-            (Kind::Load, Finished::Loaded(loaded)) => self.state_loaded(host, now, loaded),
+            (_, Finished::Loaded(loaded)) => self.state_loaded(host, now, loaded),
             (Kind::Take, Finished::Written(state, bytes)) => self.state_taken(host, state, bytes),
-            (Kind::Take, Finished::NotTaken(why)) => self.state_not_taken(&why),
+            (Kind::Take, Finished::NotTaken(why)) => self.state_not_taken(now, why),
             (Kind::Work, Finished::Ran(runner, ran)) => self.worker_ran(host, now, runner, ran),
             (Kind::Work, Finished::Captured(runner, file, capture)) => {
                 self.state_captured(host, now, runner, file, capture);
@@ -140,7 +141,10 @@ impl Group {
             let lasts = wal.states(self.id).unwrap_or_default();
             let states = lasts.into_iter().filter_map(|last| wal.state(self.id, last)).collect();
             let log_start = self.core.log().before();
-            host.states.request(self.state_purpose(Kind::Load), Task::Load { machine, states, log_start });
+            let kind = if self.applier.has_worker() { Kind::Work } else { Kind::Load };
+            let may_replay = host.has(Mutant::DropsUnappliedEntries);
+            host.states
+                .request(self.state_purpose(kind), Task::Load { machine, states, log_start, may_replay });
         }
     }
 
@@ -152,26 +156,33 @@ impl Group {
         if log.contains(last) {
             self.snapshots.unconfirmed = None;
         } else if commit >= last.index || log.term_at(commit) > Some(last.term) {
-            tracing::error!(
-                group = %self.id, %last,
-                "the state on disk has applied an entry that the group has lost; remove the state, and let the node join \
+            let why = format!(
+                "the state on disk has applied an entry that the group has lost, {last}: remove the state, and let the node join \
                  anew with an empty data directory"
             );
-            self.machine_failed(host, now);
+            self.machine_failed(host, now, why);
         }
     }
 
     /// The machine is back. Answers what was waiting for it.
     fn state_loaded(&mut self, host: &mut Host, now: Time, loaded: Loaded) {
-        let Loaded { machine, last, bytes, damaged } = loaded;
+        let Loaded { machine, last, bytes, version, damaged } = loaded;
+        if self.core.fault().is_some() {
+            self.applier.give_back(machine);
+            return self.applier.fenced();
+        }
         let (log, is_on_disk) = (self.core.log(), self.applier.is_on_disk());
         let last = match last {
             Ok(last) if log.contains(last) || is_on_disk && last.index >= log.before().index => last,
             // The log was replaced by a later state meanwhile.
             Ok(_) => return self.applier.give_back(machine),
             Err(why) => {
-                tracing::error!(group = %self.id, %why, "cannot load a snapshot, so this replica stops");
-                return self.machine_failed(host, now);
+                self.applier.give_back(machine);
+                return self.machine_failed(
+                    host,
+                    now,
+                    format!("cannot load a snapshot, so this replica stops: {why}"),
+                );
             }
         };
         if is_on_disk {
@@ -179,13 +190,14 @@ impl Group {
             self.snapshots.unconfirmed = Some(last);
             // A marker would end before the checkpoint.
             self.snapshots.with_content = Some(last).filter(|last| last.index == self.snapshots.newest);
-            self.confirm_checkpoint(host, now);
         } else {
             tracing::info!(group = %self.id, %last, "the state machine continues from a snapshot");
         }
         self.note_state_bytes(bytes);
         self.snapshots.damaged.extend(damaged);
+        self.versions.admitted = self.versions.admitted.max(version);
         self.applier.loaded(machine, last.index, self.core.soft_state());
+        self.confirm_checkpoint(host, now);
         host.unpublished.insert(self.id);
         for (ticket, request) in host.requests.commands_to(self.id) {
             if let Some(response) = self.applier.answer(request) {
@@ -215,7 +227,9 @@ impl Group {
         let unneeded = self.applier.unneeded();
         self.snapshots.unneeded = unneeded;
         states.retain(|state| state.index <= unneeded);
-        let limit = self.compaction_limit(host, now);
+        // A machine on disk may be an older copy of itself, and still need the entries before a marker.
+        let needed = if host.has(Mutant::DropsUnappliedEntries) { unneeded } else { self.applier.applied() };
+        let limit = self.compaction_limit(host, now).min(needed);
         self.snapshots.is_log_too_long = states.last().is_some_and(|state| state.index > limit);
         let start = states.into_iter().rfind(|state| state.index <= limit);
         if let Some(start) = start.filter(|start| start.index > self.core.log().before().index) {
@@ -235,14 +249,14 @@ impl Group {
         limit.max(matched.fold(self.core.commit(), LogIndex::min))
     }
 
-    /// Drops the whole log, if it was kept for readers and they need none of it any more. Otherwise that would wait for two
+    /// Drops the whole log, if its readers need none of it any more. Otherwise that would wait for two
     /// more states, and so for records that a full disk refuses. The group then has only one state.
     ///
     /// A log of fewer than `least` bytes stays, and so does one whose state would have more than `most` bytes.
     fn drop_unneeded_log(&mut self, host: &mut Host, now: Time, wal: &Wal, least: u64, most: u64) {
         let Snapshots { newest, applied_bytes, .. } = self.snapshots;
         let (start, last) = (self.core.log().before().index, self.core.log().last_id());
-        let is_unneeded = self.applier.unneeded() == last.index && self.applier.applied() == last.index;
+        let is_unneeded = self.applier.unneeded() >= last.index && self.applier.applied() == last.index;
         let is_short = start == last.index || (start >= newest && applied_bytes < least);
         if !is_unneeded || is_short {
             return;
@@ -255,7 +269,7 @@ impl Group {
             // Only once, because the machine may fail to write it.
             let before = std::mem::replace(&mut self.snapshots.requested_for_room, last.index);
             self.snapshots.is_requested |= before < last.index;
-            self.take_state(host, wal, u64::MAX, most);
+            self.take_state(host, now, wal, u64::MAX, most);
         }
     }
 
@@ -280,10 +294,23 @@ impl Group {
         };
         let oldest = wal.states(self.id).unwrap_or_default().into_iter().find(is_usable);
         let wanted = std::mem::take(&mut self.snapshots.wanted);
-        let Some(last) = oldest else { return self.renew_state(host, now) };
+        let Some(last) = oldest else {
+            let has_failed = self.snapshots.failure.is_some() && self.snapshots.taking.is_none();
+            // In a circle, so that each voter gets its turn even if several fail.
+            let next = self.core.membership().voters().voters().iter().map(|voter| voter.node);
+            let next = next.filter(|node| self.is_fit_to_lead(host, *node));
+            let next = next.min_by_key(|node| (*node < host.id, *node));
+            if has_failed
+                && next.is_some()
+                && wanted.into_iter().any(|peer| self.leave_to_next_leader(now, peer, next))
+            {
+                return self.drain(host, now, Vec::new());
+            }
+            return self.renew_state(host, now);
+        };
         for peer in wanted {
             let skips_needed_entries = last.index > start.max(self.applier.unneeded());
-            if skips_needed_entries && self.leave_to_next_leader(now, peer) {
+            if skips_needed_entries && self.leave_to_next_leader(now, peer, None) {
                 continue;
             }
             let Some(membership) = self.core.membership_at(last.index).cloned() else { continue };
@@ -298,7 +325,7 @@ impl Group {
     /// There is no state to offer, so this leader takes one. If the newest is damaged, that needs an entry after it: an idle group
     /// gets an empty one. The core asks again until it has a state to offer.
     fn renew_state(&mut self, host: &mut Host, now: Time) {
-        self.snapshots.is_requested |= self.snapshots.taking.is_none();
+        self.request_state(now);
         if self.snapshots.damaged.contains(&self.core.log().last_id())
             && let Ok(proposed) = self.core.propose(1)
         {
@@ -307,15 +334,15 @@ impl Group {
         }
     }
 
-    /// Hands leadership over, because another voter probably has the state that this one cannot read. Tries that once for
+    /// Hands leadership over, because another voter probably has the state that this one cannot read or write. Tries that once for
     /// each follower, so that it gets a later state if no voter has.
-    fn leave_to_next_leader(&mut self, now: Time, follower: NodeId) -> bool {
+    fn leave_to_next_leader(&mut self, now: Time, follower: NodeId, next: Option<NodeId>) -> bool {
         let may_have_it = |node: NodeId| node != follower && !self.unfit.contains_key(&node);
         self.core.transferring_to().is_some()
             || self.is_leader()
                 && self.others().any(may_have_it)
                 && self.snapshots.passed_on.insert(follower)
-                && self.core.transfer_leadership(now, None).is_ok()
+                && self.core.transfer_leadership(now, next).is_ok()
     }
 
     /// A state that was offered to a follower cannot be read.
@@ -451,13 +478,15 @@ impl Group {
 
     /// The state that another replica can have in place of the entries that this one has dropped. The log of a machine on disk
     /// may start after a marker, so that takes one now if it has none.
-    pub(crate) fn state_for_dropped(&mut self) -> Option<LogId> {
+    pub(crate) fn state_for_dropped(&mut self, now: Time) -> Option<LogId> {
         let start = self.core.log().before();
         if !self.applier.is_on_disk() {
             return Some(start);
         }
         let state = self.snapshots.with_content.filter(|state| state.index >= start.index);
-        self.snapshots.is_requested |= state.is_none() && self.snapshots.taking.is_none();
+        if state.is_none() {
+            self.request_state(now);
+        }
         state
     }
 

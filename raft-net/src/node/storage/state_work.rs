@@ -6,7 +6,6 @@
 //! A *marker* is a state file without content. It lets the log of a machine on disk start after an entry, since that machine
 //! holds the state itself.
 
-use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -17,15 +16,13 @@ use raft_wal::{StateError, StateFile, StateWriter, StoredState};
 use crate::frame::StatePiece;
 use crate::machine::dedup::Dedup;
 use crate::machine::worker::{Ran, Runner};
-use crate::machine::{CannotApply, WriteState};
+use crate::machine::{CannotApply, LogMachine, WriteState, catch_panic};
+use crate::node::request::offered::Offered;
 use crate::node::storage::load::{Loadable, Loaded, load};
+use crate::schema::Types;
 
 /// The most bytes of a state in one frame.
 const PIECE_BYTES: usize = 1 << 20;
-/// The most works on files in flight, over all groups.
-const FILES_IN_FLIGHT: usize = 4;
-/// The most workers that run at a time. Beyond that, groups take turns.
-const WORKERS_IN_FLIGHT: usize = 64;
 
 /// What the work is for. A group has at most one for each purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +37,7 @@ pub(crate) struct Purpose {
 pub(crate) enum Kind {
     /// Writes the state of the machine on this node.
     Take,
-    /// Gives a state to the machine on this node.
+    /// Gives a state to the machine on this node, if that has no worker.
     Load,
     /// Writes a state that another node sends.
     Receive,
@@ -48,6 +45,40 @@ pub(crate) enum Kind {
     Send(NodeId),
     /// Runs the worker of the machine on this node.
     Work,
+    /// Asks a typed machine whether it reads commands.
+    Check,
+}
+
+/// What a worker captures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    Marker,
+    Content,
+    /// In the format of the previous version.
+    Downgraded,
+}
+
+/// The machine of a group that has ended, as far as it is back from other threads.
+#[derive(Default)]
+pub(crate) struct Remains {
+    pub(crate) machine: Option<Box<dyn LogMachine>>,
+    pub(crate) runner: Option<Box<Runner>>,
+}
+
+impl Remains {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.machine.is_none() && self.runner.is_none()
+    }
+
+    pub(crate) fn add(&mut self, result: Finished) {
+        match result {
+            Finished::Ran(runner, _) | Finished::Captured(runner, ..) => self.runner = Some(runner),
+            Finished::Loaded(Loaded { machine: Loadable { machine, runner, .. }, .. }) => {
+                *self = Self { machine: Some(machine), runner };
+            }
+            _ => {}
+        }
+    }
 }
 
 /// A state file that is about to be written.
@@ -61,11 +92,11 @@ pub(crate) struct NewState {
 pub(crate) enum Task {
     /// Applies the entries that the runner has.
     Apply(Box<Runner>),
-    /// Syncs the worker, and lets it capture its state unless `file` is a marker.
+    /// Syncs the worker, and lets it capture its state.
     Capture {
         runner: Box<Runner>,
         file: NewState,
-        is_marker: bool,
+        form: Form,
     },
     /// Without content, it writes a marker.
     Take {
@@ -76,7 +107,13 @@ pub(crate) enum Task {
         machine: Loadable,
         states: Vec<StoredState>,
         log_start: LogId,
+        /// Whether an empty machine on disk may replay a log that has markers. Only a mutant does.
+        may_replay: bool,
     },
+    /// Finds out which commands a typed machine reads.
+    Check(Types, Vec<Offered>),
+    /// Closes and drops a machine.
+    Release(Remains),
     Receive {
         writer: StateWriter,
         content: Bytes,
@@ -91,8 +128,8 @@ pub(crate) enum Task {
 /// Work on a state or its file, for a thread that may block.
 #[must_use = "the group waits until the result is reported"]
 pub struct StateWork {
-    purpose: Purpose,
-    task: Task,
+    pub(super) purpose: Purpose,
+    pub(super) task: Task,
 }
 
 /// The result of a [`StateWork`], for [`Node::state_done`](crate::sans_io::Node::state_done).
@@ -110,6 +147,8 @@ pub(crate) enum Finished {
     /// The state machine could not write its state, and says why.
     NotTaken(String),
     Loaded(Loaded),
+    Checked(Vec<Offered>),
+    Released,
     /// A part of a state was written; more is missing.
     Received(StateWriter),
     Piece {
@@ -144,6 +183,11 @@ impl StateWork {
         self.purpose.group
     }
 
+    /// Whether it gives a machine its state.
+    pub fn is_load(&self) -> bool {
+        matches!(self.task, Task::Load { .. })
+    }
+
     /// Does the work. Blocks on the disk.
     ///
     /// # Errors
@@ -162,11 +206,14 @@ impl StateWork {
                 let ran = runner.apply(&mut is_over);
                 Finished::Ran(runner, ran)
             }
-            Task::Capture { mut runner, file, is_marker } => {
+            Task::Capture { mut runner, file, form } => {
                 let capture = match runner.sync() {
                     Err(why) => Capture::NotSynced(why),
-                    Ok(()) if is_marker => Capture::Content(None),
-                    Ok(()) => runner.snapshot().map(Some).map_or_else(Capture::NotTaken, Capture::Content),
+                    Ok(()) if form == Form::Marker => Capture::Content(None),
+                    Ok(()) => runner
+                        .snapshot(form == Form::Downgraded)
+                        .map(Some)
+                        .map_or_else(Capture::NotTaken, Capture::Content),
                 };
                 Finished::Captured(runner, file, capture)
             }
@@ -174,7 +221,26 @@ impl StateWork {
             Task::Take { file, content: Some((dedup, write)) } => {
                 take(file.writer, &dedup, write, file.most)?
             }
-            Task::Load { machine, states, log_start } => Finished::Loaded(load(machine, &states, log_start)),
+            Task::Load { machine, states, log_start, may_replay } => {
+                Finished::Loaded(load(machine, &states, log_start, may_replay))
+            }
+            Task::Check(types, mut commands) => {
+                for offered in &mut commands {
+                    offered.is_known = Some(catch_panic(|| Ok((types.reads)(&offered.command))) == Ok(true));
+                }
+                Finished::Checked(commands)
+            }
+            Task::Release(mut remains) => {
+                let release = move || {
+                    remains.runner.iter_mut().for_each(|runner| runner.close());
+                    drop(remains);
+                    Ok(())
+                };
+                if let Err(why) = catch_panic(release) {
+                    tracing::error!(group = %self.purpose.group, %why, "cannot drop the state machine");
+                }
+                Finished::Released
+            }
             Task::Receive { mut writer, content, is_last } => {
                 writer.write_all(&content)?;
                 if is_last {
@@ -253,53 +319,4 @@ fn read_piece(state: &StoredState, offset: u64) -> Result<StatePiece, StateError
         }
     }
     Ok(StatePiece::Next(content.freeze()))
-}
-
-/// The works that are queued or in flight. Workers and files have separate limits, so that neither waits for the other.
-#[derive(Debug, Default)]
-pub(crate) struct StateWorks {
-    files: Lane,
-    workers: Lane,
-}
-
-#[derive(Debug, Default)]
-struct Lane {
-    queue: VecDeque<StateWork>,
-    /// The purposes of all works, queued or in flight.
-    known: BTreeSet<Purpose>,
-}
-
-impl Lane {
-    fn next(&mut self, max_in_flight: usize) -> Option<StateWork> {
-        let in_flight = self.known.len() - self.queue.len();
-        if in_flight < max_in_flight { self.queue.pop_front() } else { None }
-    }
-}
-
-impl StateWorks {
-    /// Whether there is work for this purpose, queued or in flight.
-    pub(crate) fn contains(&self, purpose: Purpose) -> bool {
-        self.files.known.contains(&purpose) || self.workers.known.contains(&purpose)
-    }
-
-    /// Queues work, unless there is some for the same purpose.
-    pub(crate) fn request(&mut self, purpose: Purpose, task: Task) {
-        let lane = self.lane(purpose);
-        if lane.known.insert(purpose) {
-            lane.queue.push_back(StateWork { purpose, task });
-        }
-    }
-
-    /// The next work to begin. `None` if none is queued or enough are in flight.
-    pub(crate) fn next(&mut self) -> Option<StateWork> {
-        self.workers.next(WORKERS_IN_FLIGHT).or_else(|| self.files.next(FILES_IN_FLIGHT))
-    }
-
-    pub(crate) fn end(&mut self, purpose: Purpose) {
-        self.lane(purpose).known.remove(&purpose);
-    }
-
-    fn lane(&mut self, purpose: Purpose) -> &mut Lane {
-        if purpose.kind == Kind::Work { &mut self.workers } else { &mut self.files }
-    }
 }

@@ -4,6 +4,8 @@
 //! request. A marker ends one entry before the machine's checkpoint. So a state with content can always be taken at the
 //! checkpoint, also by a leader that commits nothing until a follower has that state.
 
+use std::time::Duration;
+
 use raft_core::{GroupId, LogId, LogIndex, Time};
 use raft_wal::{StateFile, StateId, Wal};
 
@@ -11,14 +13,19 @@ use crate::machine::worker::Runner;
 use crate::metrics::counters::count;
 use crate::node::group::Group;
 use crate::node::host::Host;
+use crate::node::mutant::Mutant;
+use crate::node::peer::versions::Consent;
 use crate::node::storage::snapshot_state::{Captured, Snapshots};
-use crate::node::storage::state_work::{Capture, Kind, NewState, Task};
+use crate::node::storage::state_work::{Capture, Form, Kind, NewState, Task};
 
 /// With so many states in the log, the next ones are taken half as often, with twice as many a third as often, and so on.
 /// So a long log has few states, and they are small beside it.
 const STATES_PER_INTERVAL: u64 = 8;
 /// The most states of a group that wait in memory for their files. Beyond that, a segment ends without one.
 const CAPTURED_MAX: usize = 8;
+/// How long followers wait for the next attempt after the machine has failed to write a state. It doubles with each failure.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DOUBLINGS: u32 = 6;
 
 impl Group {
     /// Whether a state of the applied entries can say who votes. A new member learns that from the log. A replica that began
@@ -30,7 +37,7 @@ impl Group {
     }
 
     /// Begins a state of the applied entries, if the log has become long since the last one. It may have `most` bytes.
-    pub(super) fn take_state(&mut self, host: &mut Host, wal: &Wal, interval: u64, most: u64) {
+    pub(super) fn take_state(&mut self, host: &mut Host, now: Time, wal: &Wal, interval: u64, most: u64) {
         let Snapshots { applied_bytes, state_bytes, is_requested, taking, .. } = self.snapshots;
         let interval = interval.max(state_bytes);
         let is_due = is_requested || applied_bytes >= interval;
@@ -43,18 +50,38 @@ impl Group {
         if !is_requested && applied_bytes < interval.saturating_mul(1 + states / STATES_PER_INTERVAL) {
             return;
         }
+        let Some(form) = self.form_of_state(host, now) else { return };
         (self.snapshots.is_requested, self.snapshots.applied_bytes) = (false, 0);
-        let is_marker = self.applier.is_on_disk() && !is_requested;
-        let index = if is_marker { self.applier.applied().prev() } else { self.applier.applied() };
+        let index = if form == Form::Marker { self.applier.applied().prev() } else { self.applier.applied() };
         let Some(file) = self.new_state(wal, index, most) else { return };
         let last = file.last;
         if let Some(runner) = self.applier.lend() {
             self.snapshots.taking = Some(last);
-            host.states.request(self.state_purpose(Kind::Work), Task::Capture { runner, file, is_marker });
+            host.states.request(self.state_purpose(Kind::Work), Task::Capture { runner, file, form });
         } else if let content @ Some(_) = self.applier.snapshot() {
             self.snapshots.taking = Some(last);
             host.states.request(purpose, Task::Take { file, content });
         }
+    }
+
+    /// What the next state holds. `None` until the others have said which version they read.
+    fn form_of_state(&mut self, host: &mut Host, now: Time) -> Option<Form> {
+        if self.applier.is_on_disk() {
+            return Some(if self.snapshots.is_requested { Form::Content } else { Form::Marker });
+        }
+        if host.has(Mutant::SnapshotsWithoutConsent) {
+            return Some(Form::Content);
+        }
+        match self.consent(host, now, self.applier.version()) {
+            Consent::Given => Some(Form::Content),
+            Consent::Withheld => Some(Form::Downgraded),
+            Consent::Pending => None,
+        }
+    }
+
+    /// Takes a state for another replica, unless one is being written or the last attempt has just failed.
+    pub(super) fn request_state(&mut self, now: Time) {
+        self.snapshots.is_requested |= self.snapshots.taking.is_none() && now >= self.snapshots.retry_at;
     }
 
     fn may_capture(&self, host: &Host) -> bool {
@@ -116,17 +143,21 @@ impl Group {
             Capture::Content(content) => {
                 host.states.request(self.state_purpose(Kind::Take), Task::Take { file, content });
             }
-            Capture::NotTaken(why) => self.state_not_taken(&why.0),
+            Capture::NotTaken(why) => self.state_not_taken(now, why.0),
             Capture::NotSynced(why) => {
-                tracing::error!(group = %self.id, %why, "the state on disk has failed");
-                self.machine_failed(host, now);
+                self.machine_failed(host, now, format!("the state on disk has failed: {why}"));
             }
         }
     }
 
-    pub(super) fn state_not_taken(&mut self, why: &str) {
-        self.snapshots.taking = None;
+    pub(super) fn state_not_taken(&mut self, now: Time, why: String) {
         tracing::error!(group = %self.id, %why, "cannot take a snapshot, so the log grows");
+        let snapshots = &mut self.snapshots;
+        snapshots.retry_at = now.after(RETRY_PAUSE * (1 << snapshots.failures.min(RETRY_DOUBLINGS)));
+        snapshots.failures = snapshots.failures.saturating_add(1);
+        (snapshots.taking, snapshots.failure) = (None, Some(why));
+        // A leader hands over once for each failure. So if all machines fail, the pause limits how often leadership moves.
+        snapshots.passed_on.clear();
     }
 
     /// `bytes` is the length of the content.
@@ -138,6 +169,7 @@ impl Group {
             if bytes > 0 {
                 count(&host.counters.snapshots_taken);
                 self.snapshots.with_content = Some(last);
+                (self.snapshots.failure, self.snapshots.failures) = (None, 0);
             }
             host.batch.keep_state(self.id, state);
             host.unpublished.insert(self.id);

@@ -1,6 +1,5 @@
 //! Forming or joining the cluster, and opening the root group.
 
-use bytes::Bytes;
 use raft_core::{Configuration, GroupId, NodeId, Time};
 use raft_wal::{ClusterId, IdentityError};
 
@@ -72,8 +71,7 @@ impl Driver {
     }
 
     pub(super) fn open_root(&mut self, genesis: Option<Configuration>) -> Result<(), OpenGroupError> {
-        let machine = self.root.take().expect("the root group is opened once");
-        let note = Bytes::from_static(b"root");
+        let (machine, note) = self.root.take().expect("the driver opens the root group once");
         let spec = GroupSpec { group: GroupId::ROOT, genesis, note, machine };
         self.node.open_group(self.now(), spec)?;
         self.is_formed.send_replace(true);

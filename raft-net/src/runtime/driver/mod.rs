@@ -8,6 +8,7 @@ use std::io;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use raft_core::{Configuration, GroupId, NodeId, ReplicaId, Time};
 use raft_wal::{DiskRequest, Maintenance, OpenError, Round};
 use tokio::runtime::Handle;
@@ -33,6 +34,7 @@ use crate::runtime::dial;
 use crate::runtime::disk::{Batch, DiskFailure, DiskHooks, DiskThread, Failed};
 use crate::runtime::event::Event;
 use crate::runtime::inbox::Request;
+use crate::runtime::machine_tasks::MachineTasks;
 use crate::runtime::outbox::Outbox;
 use crate::runtime::published::Published;
 use crate::runtime::shared::Shared;
@@ -109,8 +111,9 @@ pub(crate) struct Driver {
     formation: Option<Formation>,
     /// The last trouble of the formation that was logged.
     trouble: Option<Trouble>,
-    /// The state machine of the root group, until that is open.
-    root: Option<Box<dyn LogMachine>>,
+    machine_tasks: MachineTasks,
+    /// The state machine of the root group and the note of its log, until that is open.
+    root: Option<(Box<dyn LogMachine>, Bytes)>,
     is_formed: watch::Sender<bool>,
     connections: Connections,
     cuts: Cuts,
@@ -145,7 +148,7 @@ impl Driver {
         addresses: Option<Addresses>,
         hooks: DiskHooks,
         formation: Option<Formation>,
-        root: Box<dyn LogMachine>,
+        root: (Box<dyn LogMachine>, Bytes),
     ) -> Result<Self, StartError> {
         let inline = inputs.inline.clone();
         let take_round = move |round| inline.disk_done(round);
@@ -171,6 +174,7 @@ impl Driver {
             tasks: JoinSet::new(),
             formation,
             trouble: None,
+            machine_tasks: MachineTasks::default(),
             root: Some(root),
             is_formed: watch::Sender::new(false),
             connections: Connections::default(),
@@ -387,10 +391,13 @@ impl Driver {
                     self.disk.write(Batch { round, requests });
                 }
                 Output::Read(read) => drop(self.reads.spawn_blocking(move || read.run())),
-                Output::State(work) => drop(self.states.spawn_blocking(move || {
-                    let began = Instant::now();
-                    work.run_until(|| began.elapsed() >= WORKER_SLICE)
-                })),
+                Output::State(work) => {
+                    let tasks = self.node.has_workers().then(|| self.machine_tasks.handle()).flatten();
+                    self.states.spawn_blocking(move || {
+                        let (_context, began) = (tasks.as_ref().map(Handle::enter), Instant::now());
+                        work.run_until(|| began.elapsed() >= WORKER_SLICE)
+                    });
+                }
                 Output::Maintenance(work) => {
                     let fs = self.hooks.fs.clone();
                     self.maintenance.spawn_blocking(move || work.run(&*fs).map(|()| work));

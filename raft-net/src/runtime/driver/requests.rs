@@ -4,7 +4,7 @@ use raft_core::{GroupId, Time};
 use tokio::sync::oneshot;
 
 use super::Driver;
-use crate::node::{OpenGroupError, Ticket};
+use crate::node::{Node, OpenGroupError, Ticket};
 use crate::outcome::{Outcome, Refusal};
 use crate::runtime::inbox::{Answer, Guard, Request, SHARES};
 
@@ -42,7 +42,7 @@ impl Driver {
             Request::Open { spec, answer } => {
                 // The driver opens the root group itself, as soon as the cluster is formed.
                 let result = match spec.group {
-                    GroupId::ROOT => Err(OpenGroupError::AlreadyOpen(GroupId::ROOT)),
+                    GroupId::ROOT if self.root.is_some() => Err(OpenGroupError::AlreadyOpen(GroupId::ROOT)),
                     _ => self.node.open_group(now, spec),
                 };
                 let _ = answer.send(result);
@@ -54,12 +54,13 @@ impl Driver {
             Request::RemoveReplica { group, committed, answer } => {
                 if self.node.ends_by(group, committed) {
                     let ticket = self.callers.removal(answer);
-                    self.node.remove_replica(now, group, ticket);
+                    self.node.remove_group(now, group, ticket);
                 }
             }
             Request::Submit(write) => {
                 if let Some(ticket) = self.admit(write.group, write.answer, None) {
-                    self.node.submit(now, ticket, write.group, write.payload, write.timeout);
+                    let submit = if write.is_remote { Node::submit_remote } else { Node::submit };
+                    submit(&mut self.node, now, ticket, write.group, write.payload, write.timeout);
                 }
             }
             Request::Propose(write) => {

@@ -1,4 +1,4 @@
-//! Changes of a group's voters, each in one call that ends when the change is complete.
+//! Changes of a group's members, each in one call that ends when the change is complete.
 
 use std::time::{Duration, Instant};
 
@@ -7,9 +7,14 @@ use raft_core::{
     Configuration, ConfigurationError, GroupId, Learner, Membership, MembershipChange, NodeId, ReplicaId,
 };
 
-use crate::outcome::{Consistency, Refusal, RequestError, UnknownReason};
+use crate::outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason};
 use crate::runtime::handle::NodeHandle;
+use crate::runtime::inbox::Request;
 
+/// How often [`NodeHandle::add_observer`] asks the node how far it is.
+const OBSERVER_POLL: Duration = Duration::from_millis(50);
+
+/// # Members
 impl NodeHandle {
     /// Makes a node a voter of a group, in place of the voter `replaces` if there is one. Returns when it votes,
     /// and the group no longer needs the replaced voter.
@@ -24,7 +29,8 @@ impl NodeHandle {
     /// [`NodeConfig::admit_learners`](crate::NodeConfig::admit_learners). Before you retire a founder, read
     /// [`NodeConfig::founders`](crate::NodeConfig::founders).
     ///
-    /// First the new node gets the state and the log, which may take long, and needs no vote for that. It is safe to
+    /// First the new node gets the state and the log and applies them, which may take long, and needs no vote for that. One that
+    /// fails to, or whose types would misread the log, is never promoted: its [`health`](Self::health) says why. It is safe to
     /// repeat the call.
     ///
     /// # Errors
@@ -96,6 +102,86 @@ impl NodeHandle {
                 .into_result()?;
         }
         self.wait_for_voters(group, left(), |voters| voters.voter_on(node).is_none()).await
+    }
+
+    /// Lets a node follow a group without a vote. Returns when it has all entries that were committed before this call. It then
+    /// takes commands and reads like any member, and no commit waits for it. [`add_voter`](Self::add_voter) can promote it later.
+    ///
+    /// Any member takes the call. The node must have opened the group with an empty [`GroupSpec::genesis`](crate::GroupSpec::genesis),
+    /// or be a voter that was removed. Observers are not in the log: each asks every leader for its entries, until the group is closed
+    /// or removed on its node. A typed replica that was never a member does so by itself. For any other, repeat this call after its
+    /// node has restarted.
+    ///
+    /// # Errors
+    /// *Refused* if the node is not connected, or has a vote. *Unknown* if it has not caught up in time. It may still do so.
+    pub async fn add_observer(
+        &self,
+        group: GroupId,
+        node: NodeId,
+        timeout: Duration,
+    ) -> Result<(), RequestError> {
+        let began = Instant::now();
+        let left = || timeout.saturating_sub(began.elapsed());
+        let connected = tokio::time::timeout(timeout, self.replica_on(node)).await;
+        let replica = connected.ok().flatten().ok_or(Refusal::NotConnected(node))?;
+        if node == self.id() && self.status(group).is_some_and(|status| status.removed) {
+            // It cannot ask the leader for the members until it follows again.
+            self.look(move |me, _| me.observe(group, node)).await;
+        }
+        if self.current_membership(group, left()).await?.is_member(replica) {
+            return Err(Refusal::IsVoter(node).into());
+        }
+        let commit = self.status(group).ok_or(Refusal::NoSuchGroup(group))?.commit;
+        while !left().is_zero() {
+            self.look(move |me, _| me.observe(group, node)).await.ok_or(UnknownReason::Stopped)?;
+            let answers = self.ask_replicas(vec![(group, node)], OBSERVER_POLL).await;
+            if answers.values().any(|progress| progress.commit >= commit) {
+                return Ok(());
+            }
+            tokio::time::sleep(OBSERVER_POLL.min(left())).await;
+        }
+        Err(UnknownReason::TimedOut(timeout).into())
+    }
+
+    /// The latest membership in the log of a group on this node, committed or not.
+    pub fn membership(&self, group: GroupId) -> Option<Membership> {
+        self.read_status(|status| status.memberships.get(&group).cloned())
+    }
+
+    /// Those of the nodes that are connected to this one, each with the disk that it has now. Also this node.
+    pub async fn peers(&self, nodes: Vec<NodeId>) -> Vec<ReplicaId> {
+        let peers = self.look(move |me, _| nodes.into_iter().filter_map(|node| me.peer(node)).collect());
+        peers.await.unwrap_or_default()
+    }
+
+    /// A node with the disk that it has now: this node, or one that is connected to it. `None` for any other.
+    pub async fn peer(&self, node: NodeId) -> Option<ReplicaId> {
+        self.look(move |me, _| me.peer(node)).await?
+    }
+
+    /// Changes the members of a group, one change at a time. To add, replace or remove one voter, use
+    /// [`NodeHandle::add_voter`] and [`NodeHandle::remove_voter`], which also wait until that is complete.
+    ///
+    /// Any member or learner of the group takes the change and forwards it to the leader. While there is none, the
+    /// change waits.
+    ///
+    /// Before you add a node, it must have opened the group with an empty [`GroupSpec::genesis`]. The nodes must admit
+    /// each other ([`NodeConfig::admit_learners`](crate::NodeConfig::admit_learners)).
+    ///
+    /// - *Done*: the change is committed. A new learner becomes a voter by itself once it has caught up, and replaces
+    ///   the voter that the change names. [`NodeHandle::membership`] shows it.
+    /// - *Refused*: nothing changes. [`Refusal::Change`] says why.
+    /// - *Unknown*: the change may still happen, for example because the leader was replaced before it answered.
+    ///   [`NodeHandle::membership`] shows whether it does.
+    ///
+    /// A leader that is removed hands leadership over first, and still answers.
+    pub async fn change_membership(
+        &self,
+        group: GroupId,
+        change: MembershipChange,
+        timeout: Duration,
+    ) -> Outcome {
+        self.request(|answer| Request::Change { group, change, timeout, answer }).await
     }
 
     /// The membership in the log of this node, after every change that was done before this call.

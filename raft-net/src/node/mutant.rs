@@ -1,0 +1,17 @@
+//! Faults that the tests of the kit put back, to show that it finds them. Without the feature `testing`, no code for them is left.
+
+/// A fault of the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mutant {
+    /// A replica that joins replays the log on its own first state.
+    JoinsWithoutState,
+    /// A replica that still loads its state campaigns, and is chosen as a successor.
+    LeadsWhileLoading,
+    /// A learner that still loads its state is promoted.
+    PromotedWhileLoading,
+    /// A replica whose database is lost replays its log, and drops entries before it has applied them.
+    DropsUnappliedEntries,
+    /// An upgraded replica writes snapshots of the new version before the others read it.
+    SnapshotsWithoutConsent,
+}

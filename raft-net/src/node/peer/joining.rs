@@ -1,0 +1,100 @@
+//! A typed replica with an empty log asks its leader before it takes anything.
+//!
+//! The log does not hold the state before its first entry, and only the founders were given that. So any other replica says that
+//! it lacks it, and the leader begins with a snapshot. The leader also describes its types. A replica that would misread them is
+//! fenced with an empty log, so it is never promoted or elected.
+//!
+//! A leader of an earlier version can do neither. The replica then replays the log, as it did with that version.
+
+use raft_core::{GroupId, LogIndex, Message, NodeId, ReplicaId, Term, Time};
+use raft_wal::Entry;
+
+use crate::node::Node;
+use crate::node::group::Group;
+use crate::node::host::Host;
+use crate::node::mutant::Mutant;
+use crate::node::peer::note::Note;
+use crate::node::peer::standing_state::Joined;
+
+/// A message of a leader, with its sender and its entries.
+type Received = (ReplicaId, Message, Vec<Entry>);
+
+impl Group {
+    fn has_first_state(&self, host: &Host) -> bool {
+        !self.core.membership().voters().voters().is_empty() || host.has(Mutant::JoinsWithoutState)
+    }
+
+    /// Returns a message, unless this replica must ask its sender first, or needs a snapshot in place of its entries.
+    pub(in crate::node) fn hold_until_joined(
+        &mut self,
+        host: &mut Host,
+        received: Received,
+    ) -> Option<Received> {
+        if self.core.log().last_index() > LogIndex::ZERO || self.applier.types().is_none() {
+            return Some(received);
+        }
+        let term = match &received.1 {
+            Message::Append(append) => append.term,
+            Message::Snapshot(offer) => offer.term,
+            _ => return Some(received),
+        };
+        if term < self.core.hard_state().term || self.core.fault().is_some() {
+            return Some(received);
+        }
+        if let Some(joined) = self.standings.joined.filter(|joined| joined.term == term) {
+            let begins_log = received.2.first().is_some_and(|entry| entry.id.index.prev() == LogIndex::ZERO);
+            return (!(joined.awaits_snapshot && begins_log)).then_some(received);
+        }
+        host.send_note(
+            self.id,
+            received.0.node,
+            &Note::Join { term, has_first_state: self.has_first_state(host) },
+        );
+        self.standings.held = Some(Box::new(received));
+        None
+    }
+
+    /// A replica with an empty log asks the leader of `term`.
+    pub(in crate::node) fn on_join(
+        &mut self,
+        host: &mut Host,
+        from: NodeId,
+        term: Term,
+        has_first_state: bool,
+    ) {
+        if self.is_leader() && self.core.hard_state().term == term {
+            self.standings.newcomers.remove(&from);
+            self.standings.newcomers.extend((!has_first_state).then_some(from));
+            let described = self.applier.types().map(|types| types.describe()).unwrap_or_default();
+            host.send_note(self.id, from, &Note::Types { term, described: &described });
+        }
+    }
+}
+
+impl Node {
+    /// The leader of `term` has described its types. `None` if it has an earlier version of this library.
+    pub(in crate::node) fn on_types(&mut self, now: Time, id: GroupId, term: Term, described: Option<&[u8]>) {
+        let Some(group) = self.groups.get_mut(&id) else { return };
+        let Some((held, types)) = group.standings.held.take().zip(group.applier.types()) else { return };
+        if let Some(Err(difference)) = described.map(|described| types.check(described)) {
+            let why = format!(
+                "this program would misread what the leader writes: {difference}. Undo the change, or raise VERSION and convert \
+                 the old type in an upgrade function"
+            );
+            return group.machine_failed(&mut self.host, now, why);
+        }
+        let is_newcomer = !group.has_first_state(&self.host);
+        if is_newcomer && described.is_none() {
+            tracing::warn!(
+                group = %id,
+                "the leader has an older raft-net, and sends no first state: this replica must have begun with the founders' state"
+            );
+        }
+        group.standings.joined = Some(Joined { term, awaits_snapshot: is_newcomer && described.is_some() });
+        let (from, message, entries) = *held;
+        if let Message::Append(append) = &message {
+            group.standings.joined_at = append.commit;
+        }
+        self.on_message(now, from, id, message, entries);
+    }
+}

@@ -1,0 +1,44 @@
+//! Notes: messages about a group that nodes of earlier versions do not know.
+//!
+//! A note travels as a submit frame for [`NOTES`], an id that no group has. Its `sequence` names the group, and its command is the
+//! note in postcard. A node that does not know notes replies that it does not lead. One that does not know a variant drops it.
+
+use bytes::Bytes;
+use raft_core::{GroupId, NodeId, Term};
+use serde::{Deserialize, Serialize};
+
+use crate::frame::FrameBody;
+use crate::node::host::Host;
+use crate::node::peer::standing_state::Standing;
+use crate::request::{Origin, RequestId};
+
+pub(in crate::node) const NOTES: GroupId = GroupId::new(u32::MAX - 7, 0);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::node) enum Note<'a> {
+    /// To the leader: see [`super::standing`].
+    Standing(Standing),
+    /// To a replica: follow the group without a vote.
+    Observe,
+    /// To the leader of `term`, from a replica with an empty log: see [`super::joining`].
+    Join { term: Term, has_first_state: bool },
+    /// The answer to that.
+    Types { term: Term, described: &'a [u8] },
+    /// To the leader of `term`: a command of a node that may have no replica.
+    Command { request: RequestId, term: Term, command: &'a [u8] },
+    /// The response to that, once it is applied.
+    Answer { request: RequestId, response: &'a [u8] },
+    /// The leader takes no command of more than `limit` bytes.
+    TooLarge { request: RequestId, limit: u64 },
+}
+
+impl Host {
+    pub(in crate::node) fn send_note(&mut self, group: GroupId, to: NodeId, note: &Note<'_>) {
+        // The reply of an earlier version repeats this, and so tells which question it could not answer.
+        let answered_below = if let Note::Join { term, .. } = note { term.as_u64() } else { 0 };
+        let origin = Origin { node: self.id, boot: 0 };
+        let request = RequestId { origin, sequence: group.as_u64(), answered_below };
+        let command = Bytes::from(postcard::to_allocvec(note).expect("these types encode"));
+        self.send(NOTES, to, FrameBody::Submit { request, command });
+    }
+}

@@ -1,0 +1,197 @@
+//! Which replicas may lead, and which follow without a vote.
+//!
+//! A replica that loads its state, or has priority 0, does not campaign. It tells its leader, which then chooses another
+//! successor. It still votes, so its log could keep all others from winning. Then it campaigns after all, and hands over.
+//!
+//! A leader also hands over to a replica with a higher priority, and sends its entries to observers. None of this is in the log.
+//! A replica whose [`Standing`] is unusual tells each leader, and repeats that every second, so the word of one that is gone expires.
+
+use std::time::Duration;
+
+use raft_core::{AppendOutcome, GroupId, Liveness, LogIndex, Message, NodeId, Time};
+
+use crate::node::group::Group;
+use crate::node::host::Host;
+use crate::node::mutant::Mutant;
+use crate::node::peer::note::Note;
+use crate::node::peer::standing_state::{DEFAULT_PRIORITY, Standing};
+use crate::node::{Node, limits};
+
+/// How long a replica's word counts.
+const SAID_FOR: Duration = Duration::from_millis(3_500);
+/// After so many pre-votes of shorter logs, a replica campaigns although it should not lead.
+const OUTVOTED_MAX: u8 = 2;
+/// How long a leader waits after an attempt to hand over. It takes no commands during one.
+const YIELD_INTERVAL: Duration = Duration::from_secs(3);
+
+impl Group {
+    /// Whether the machine still lacks its state, or committed entries that were in the log when the group was opened.
+    pub(in crate::node) fn is_loading(&self) -> bool {
+        !self.applier.is_ready() || self.applier.applied() < self.standings.recovered.min(self.core.commit())
+    }
+
+    /// Whether this replica asks for entries although it is no member. All nodes get those of the root group without asking.
+    fn observes(&self) -> bool {
+        let wants = self.standings.is_observer || self.applier.types().is_some();
+        // One that was a member before it lost its log passes that membership while it catches up.
+        let is_member = || {
+            let is_current = !self.core.is_in_doubt() && self.core.commit() >= self.standings.joined_at;
+            (is_current || !self.created.0.voters().is_empty())
+                && self.core.membership().is_member(self.core.me())
+        };
+        wants && self.id != GroupId::ROOT && !is_member() && !self.is_removed()
+    }
+
+    /// Lets the core campaign or not, and tells the leader what is new. `repeats` tells it also what is not.
+    pub(in crate::node) fn update_standing(&mut self, host: &mut Host, now: Time, repeats: bool) {
+        let is_loading = self.is_loading() && !host.has(Mutant::LeadsWhileLoading);
+        let own = Standing { priority: self.standings.priority, is_loading, observes: self.observes() };
+        let is_alone = || !is_loading && self.core.membership().voters().voters() == [self.core.me()];
+        let may_lead = own.rank() > 0 || self.standings.outvoted >= OUTVOTED_MAX || is_alone();
+        self.core.allow_campaigns(now, may_lead);
+        if own == Standing::USUAL && self.standings.told.is_none() || self.core.fault().is_some() {
+            return;
+        }
+        let state = self.core.soft_state();
+        let followed = state.leader.map(|leader| (state.term, leader));
+        let Some((term, leader)) = followed.max(host.leaders.get(&self.id).copied()) else { return };
+        let Some(life) = host.peers.get(&leader).map(|peer| peer.life) else { return };
+        let telling = Some((leader, term, life, own));
+        if repeats || telling != self.standings.told {
+            host.send_note(self.id, leader, &Note::Standing(own));
+            self.standings.told = telling.filter(|_| own != Standing::USUAL);
+        }
+    }
+
+    /// Another replica has said this of itself, or what it has said counts no more.
+    pub(in crate::node) fn take_standing(
+        &mut self,
+        host: &mut Host,
+        now: Time,
+        from: NodeId,
+        said: Standing,
+    ) {
+        let Some(standing) = Some(said).filter(|said| self.is_leader() || *said == Standing::USUAL) else {
+            return;
+        };
+        let before = self.standings.of(from);
+        self.standings.others.remove(&from);
+        self.standings.others.extend((standing != Standing::USUAL).then_some((from, (now, standing))));
+        if self.id != GroupId::ROOT && (standing.observes || before.observes) {
+            match host.peers.get(&from).filter(|_| standing.observes) {
+                Some(peer) => self.core.admit_learner(now, peer.replica),
+                None => self.core.dismiss_learner(from),
+            }
+            self.watch_members(host, now);
+        }
+        self.core.set_peer_priority(now, from, standing.rank());
+        if standing.is_loading && self.others().any(|node| node == from) && !self.behind.contains(&from) {
+            self.behind.push(from);
+            self.announce_behind(host);
+        }
+    }
+
+    /// Forgets what has not been repeated. A replica that does not lead forgets everything.
+    pub(in crate::node) fn expire_standings(&mut self, host: &mut Host, now: Time) {
+        let is_leader = self.is_leader();
+        let old =
+            self.standings.others.iter().filter(|(_, (at, _))| !is_leader || now.since(*at) >= SAID_FOR);
+        for node in old.map(|(node, _)| *node).collect::<Vec<_>>() {
+            self.take_standing(host, now, node, Standing::USUAL);
+        }
+    }
+
+    /// Begins to hand over, if a voter that is not behind should lead rather than this one. Returns whether it does.
+    pub(in crate::node) fn yield_to_preferred(&mut self, host: &mut Host, now: Time) -> bool {
+        let is_ready = self.applier.is_ready() || host.has(Mutant::LeadsWhileLoading);
+        let own = if is_ready { self.standings.priority } else { 0 };
+        if own > 0 && self.standings.others.is_empty() || now < self.standings.yield_at {
+            return false;
+        }
+        let fit = self.others().filter(|node| self.is_fit_to_lead(host, *node));
+        let best = fit.map(|node| (self.standings.of(node).rank(), node)).max();
+        let Some((_, successor)) = best.filter(|(rank, _)| *rank > own) else { return false };
+        self.standings.yield_at = now.after(YIELD_INTERVAL);
+        let has_begun = self.core.transfer_leadership(now, Some(successor)).is_ok();
+        self.drain(host, now, Vec::new());
+        has_begun
+    }
+
+    /// Keeps a learner's acknowledgements from its leader until the machine has applied the entry that made it one. The leader
+    /// promotes it for those, and may retire a voter that works in its place.
+    pub(in crate::node) fn withhold_acknowledgement(&self, host: &Host, message: &mut Message) {
+        let Message::AppendReply(reply) = message else { return };
+        let AppendOutcome::Matched { matched } = reply.outcome else { return };
+        let is_learner = self.core.membership().learners().iter().any(|it| it.replica == self.core.me());
+        // An earlier acknowledgement counts for no promotion, and the leader may need it to send or commit that entry.
+        let is_unproven = || {
+            let (applied, index) = (self.applier.applied(), self.core.membership_index());
+            !self.applier.is_ready() || applied < index && index <= matched
+        };
+        if is_learner && is_unproven() && !host.has(Mutant::PromotedWhileLoading) {
+            reply.outcome = AppendOutcome::Installing;
+        }
+    }
+
+    /// When this replica last knew that it has a leader, or as a leader a follower. One that sleeps knows it from pings.
+    pub(in crate::node) fn contact(&self, host: &Host, now: Time) -> Option<Time> {
+        if self.is_leader() && self.core.membership().voters().voters().len() == 1 {
+            return Some(now);
+        }
+        if !self.core.is_asleep() {
+            return self.standings.contact;
+        }
+        let pinged = |node: NodeId| {
+            let missing = host.peers.get(&node).map_or(0, |peer| peer.missing_pings.saturating_sub(1));
+            Time::from_micros(
+                now.as_micros().saturating_sub((limits::PING_INTERVAL * missing).as_micros() as u64),
+            )
+        };
+        match self.core.soft_state().leader {
+            Some(leader) if leader != host.id => Some(pinged(leader)),
+            _ => self.others().filter(|node| host.liveness(*node) != Liveness::Silent).map(pinged).max(),
+        }
+    }
+
+    /// See [`Health::is_loaded`](crate::Health::is_loaded).
+    pub(in crate::node) fn is_loaded(&self) -> bool {
+        let may_lack_entries =
+            self.applier.applied() < self.standings.recovered && self.standings.contact.is_none();
+        self.applier.applied() > LogIndex::ZERO && !self.is_loading() && !may_lack_entries
+    }
+}
+
+impl Node {
+    /// See [`NodeHandle::set_priority`](crate::NodeHandle::set_priority).
+    pub fn set_priority(&mut self, group: GroupId, priority: u8) {
+        self.host.priorities.remove(&group);
+        self.host.priorities.extend((priority != DEFAULT_PRIORITY).then_some((group, priority)));
+        if let Some(open) = self.groups.get_mut(&group) {
+            open.standings.priority = priority;
+            self.ready.insert(group);
+        }
+    }
+
+    /// Lets the replica on a node, perhaps this one, follow its group without a vote. Delivery is not confirmed.
+    pub fn observe(&mut self, group: GroupId, node: NodeId) {
+        if node != self.me.node {
+            self.host.send_note(group, node, &Note::Observe);
+        } else if let Some(open) = self.groups.get_mut(&group) {
+            open.standings.is_observer = true;
+            self.host.unpublished.insert(group);
+            self.ready.insert(group);
+        }
+    }
+
+    /// Repeats what is unusual about the replicas here, and forgets what others have not repeated.
+    pub(in crate::node) fn renew_standings(&mut self, now: Time) {
+        for (id, group) in &mut self.groups {
+            group.update_standing(&mut self.host, now, true);
+            if !group.standings.others.is_empty() {
+                group.expire_standings(&mut self.host, now);
+                group.drain(&mut self.host, now, Vec::new());
+                self.ready.insert(*id);
+            }
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! Opening, closing and removing groups.
+
+use std::time::Duration;
+
+use raft_core::{Configuration, GroupId, LogId};
+use raft_wal::DiskRequest;
+use tokio::sync::oneshot;
+
+use crate::disk_machine::DiskMachine;
+use crate::node::OpenGroupError;
+use crate::runtime::disk_group::DiskGroup;
+use crate::runtime::group::Group;
+use crate::runtime::handle::{FoundLog, NodeHandle};
+use crate::runtime::inbox::Request;
+use crate::runtime::opening::{Beginning, open};
+use crate::runtime::remote::Remote;
+use crate::schema;
+use crate::state_machine::StateMachine;
+
+/// # Groups
+///
+/// A node hosts any number of groups beside the root group. Do not cancel a call that opens one: the group may open all the same,
+/// and you have no handle.
+impl NodeHandle {
+    /// Reopens, founds or joins a group, whichever this disk calls for. Make the same call on each node that should have a replica,
+    /// after each start.
+    ///
+    /// `first_voters` are those that the group was founded with. Make them once from [`Self::peers`], and keep them in the root
+    /// group. Those disks found the group, each with the same `state`. Any other one joins it: it gets the state from the leader, and
+    /// follows without a vote until [`Self::add_voter`]. So does a first voter that has removed its replica. For a group that has
+    /// begun with [`Self::open_group_from`], pass [`Configuration::none`].
+    ///
+    /// # Errors
+    /// See [`OpenGroupError`]. Nothing has changed then.
+    pub async fn host_group<M: StateMachine>(
+        &self,
+        group: GroupId,
+        first_voters: &Configuration,
+        state: M,
+    ) -> Result<Group<M>, OpenGroupError> {
+        let (unopened, finish) = Group::prepare(state);
+        open(self, group, Beginning::Hosted(first_voters.clone()), unopened).await.map(finish)
+    }
+
+    /// Founds a group that begins with existing data, such as a [backup](crate::read_backup) or half of a shard. This node is its
+    /// only voter, and others [join](Self::host_group) it. Returns when `state` is on disk, as the group's first snapshot. From then
+    /// on, any way to open the group finds it there, and so does this one.
+    ///
+    /// # Errors
+    /// See [`OpenGroupError`]. After an error or a crash, repeat this call: the other ways refuse the group until it has succeeded.
+    pub async fn open_group_from<M: StateMachine>(
+        &self,
+        group: GroupId,
+        state: M,
+    ) -> Result<Group<M>, OpenGroupError> {
+        let (unopened, finish) = Group::prepare(state);
+        open(self, group, Beginning::Adopted, unopened).await.map(finish)
+    }
+
+    /// Opens a group with a typed state: from its log on disk, or as a new group. `genesis` names the first voters of a
+    /// new group, as in [`GroupSpec::genesis`](crate::GroupSpec::genesis).
+    ///
+    /// Call it on each of these nodes, with the same `genesis` and the same `state`: it tells no other node. To agree on
+    /// `genesis`, let one node make it from [`Self::peers`], and submit it to the root group.
+    ///
+    /// After a restart, call it again, with `None` or the `genesis` that this disk was given first. A node that joins the
+    /// group later, or with a new disk, passes `Some(Configuration::none())`. It gets the state from the leader, whatever
+    /// `state` is, and has no vote until [`Self::add_voter`]. [`Self::host_group`] chooses among these for you.
+    ///
+    /// # Errors
+    /// See [`OpenGroupError`]. Nothing has changed then.
+    pub async fn open_group<M: StateMachine>(
+        &self,
+        group: GroupId,
+        genesis: Option<Configuration>,
+        state: M,
+    ) -> Result<Group<M>, OpenGroupError> {
+        let (unopened, finish) = Group::prepare(state);
+        open(self, group, Beginning::Genesis(genesis), unopened).await.map(finish)
+    }
+
+    /// A way to submit commands to a group that has its replicas on other nodes, or on this one. The node finds its leader.
+    pub fn remote<M: StateMachine>(&self, group: GroupId) -> Remote<M::Command, M::Answer> {
+        Remote::new(self.clone(), group, crate::state_machine::commands::<M>(), M::downgrade_command)
+    }
+
+    /// Like [`NodeHandle::host_group`], for a state on disk.
+    ///
+    /// # Errors
+    /// See [`OpenGroupError`]. Nothing has changed then.
+    pub async fn host_group_on_disk<M: DiskMachine>(
+        &self,
+        group: GroupId,
+        first_voters: &Configuration,
+        machine: M,
+    ) -> Result<DiskGroup<M>, OpenGroupError> {
+        let (unopened, finish) = DiskGroup::prepare(machine, false);
+        open(self, group, Beginning::Hosted(first_voters.clone()), unopened).await.map(finish)
+    }
+
+    /// Like [`NodeHandle::open_group_from`], for a state on disk. That may have the checkpoint of another replica, as a copy or a
+    /// [backup](crate::restore_backup) does.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn open_group_from_disk<M: DiskMachine>(
+        &self,
+        group: GroupId,
+        machine: M,
+    ) -> Result<DiskGroup<M>, OpenGroupError> {
+        let (unopened, finish) = DiskGroup::prepare(machine, true);
+        open(self, group, Beginning::Adopted, unopened).await.map(finish)
+    }
+
+    /// Like [`NodeHandle::open_group`], for a state on disk. After [`remove_group`](Self::remove_group), delete that state
+    /// yourself.
+    ///
+    /// # Errors
+    /// See [`OpenGroupError`]. Nothing has changed then.
+    pub async fn open_group_on_disk<M: DiskMachine>(
+        &self,
+        group: GroupId,
+        genesis: Option<Configuration>,
+        machine: M,
+    ) -> Result<DiskGroup<M>, OpenGroupError> {
+        let (unopened, finish) = DiskGroup::prepare(machine, false);
+        open(self, group, Beginning::Genesis(genesis), unopened).await.map(finish)
+    }
+
+    /// Like [`NodeHandle::remote`], for a group whose state is on disk.
+    pub fn remote_on_disk<M: DiskMachine>(&self, group: GroupId) -> Remote<M::Command, M::Answer> {
+        Remote::new(self.clone(), group, crate::disk_machine::commands::<M>(), M::downgrade_command)
+    }
+
+    /// Closes a group on this node and keeps its log, as a restart of the node would. Returns when its machine has been dropped.
+    /// Pending requests end as refused or unknown.
+    ///
+    /// Use it to repair or replace a machine, for example one that is fenced. Then open the group again, with
+    /// [`open_group`](Self::open_group) or its like. That holds for the root group, too.
+    pub async fn close_group(&self, group: GroupId) {
+        self.look(move |node, now| node.close_group(now, group)).await;
+        self.wait_while(Duration::MAX, move |node| node.is_closing(group)).await;
+    }
+
+    /// Removes a group and its log from this node. Durable on return, unless the node is stopping: then the next start
+    /// finds the log again. A typed machine has been dropped on return, so you can delete its files.
+    ///
+    /// The root group, [`GroupId::new(0, 0)`](GroupId::ROOT), cannot be removed. The call then logs an error and does nothing.
+    ///
+    /// Call it only after the deletion of exactly this group is committed, or after [`Self::remove_voter`] of this node: a
+    /// majority of removed replicas loses the group.
+    ///
+    /// The disk remembers that it has lost these entries, so a new group with the same id would elect no leader. Give that
+    /// one another incarnation ([`GroupId::new`]).
+    pub async fn remove_group(&self, group: GroupId) {
+        if group == GroupId::ROOT {
+            return tracing::error!(
+                "the root group cannot be removed: give your other groups an incarnation above 0"
+            );
+        }
+        let _claim = self.claims.claim(group).await;
+        let (answer, removed) = oneshot::channel();
+        if self.inbox.send(Request::Remove { group, answer }).await.is_ok() {
+            let _ = removed.await;
+            self.remove_schema(group).await;
+            self.wait_while(Duration::MAX, move |node| node.is_closing(group)).await;
+        }
+    }
+
+    /// Removes the log of an open group that goes on without this node. Returns whether it is gone.
+    ///
+    /// `committed` has the term and the commit index of a leader whose [members](crate::Progress::members) are others. If the log
+    /// here has a later entry, that answer is out of date: the group may have added this node again. Then the log stays.
+    pub async fn remove_replica(&self, group: GroupId, committed: LogId) -> bool {
+        if group == GroupId::ROOT {
+            return false;
+        }
+        let _claim = self.claims.claim(group).await;
+        let (answer, removed) = oneshot::channel();
+        let is_sent = self.inbox.send(Request::RemoveReplica { group, committed, answer }).await.is_ok();
+        let is_removed = is_sent && removed.await.is_ok();
+        self.remove_schema(group).await;
+        self.wait_while(Duration::MAX, move |node| node.is_closing(group)).await;
+        is_removed
+    }
+
+    /// Removes the schema file of a group that is gone. One that is left behind does no harm.
+    async fn remove_schema(&self, group: GroupId) {
+        let fs = self.fs.clone();
+        let removal = self.look(move |node, _| {
+            let path = schema::path(node.wal_mut().dir(), group);
+            let remove = move || {
+                fs.len(&path).and_then(|_| fs.execute(&DiskRequest::RemoveFile { path: path.into() }))
+            };
+            (!node.wal_mut().contains(group)).then(|| tokio::task::spawn_blocking(remove))
+        });
+        if let Some(removal) = removal.await.flatten() {
+            let _ = removal.await;
+        }
+    }
+
+    /// The groups that were on the disk when this node started, without the root group. To take part in them, open them
+    /// again.
+    pub fn found_on_disk(&self) -> &[FoundLog] {
+        &self.found
+    }
+
+    /// Lets a group on this node take a snapshot of what it has applied, however short its log is. Normally it does so by
+    /// itself as the log grows ([`NodeBuilder::snapshot_interval`](crate::NodeBuilder::snapshot_interval)).
+    /// [`GroupStatus::snapshot`](crate::GroupStatus::snapshot) shows when the snapshot is there.
+    pub async fn take_snapshot(&self, group: GroupId) {
+        self.look(move |node, _| node.take_snapshot(group)).await;
+    }
+}

@@ -1,0 +1,188 @@
+//! Requests in bytes, and the care of a log that is data.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::GroupId;
+use raft_wal::LogReader;
+use tokio::sync::oneshot;
+
+use crate::node::{GroupSpec, Node, OpenGroupError};
+use crate::outcome::{Consistency, Outcome, Refusal, UnknownReason};
+use crate::runtime::handle::NodeHandle;
+use crate::runtime::inbox::{Request, Write};
+use crate::runtime::proposal::{INLINE_BYTES, Proposal, ProposeOptions};
+
+/// # Logs as data
+///
+/// For a [`LogMachine`](crate::LogMachine), whose requests and responses are bytes.
+impl NodeHandle {
+    /// Opens a group whose state machine sees the whole log: from its log on disk, or as a new group with the first
+    /// voters `spec.genesis`. Returns a reader of its log.
+    ///
+    /// # Errors
+    /// See [`OpenGroupError`]. Nothing has changed then.
+    pub async fn open_log(&self, spec: GroupSpec) -> Result<LogReader, OpenGroupError> {
+        let (answer, opened) = oneshot::channel();
+        match self.inbox.send(Request::Open { spec, answer }).await {
+            Ok(()) => opened.await.unwrap_or(Err(OpenGroupError::Stopping)),
+            Err(_) => Err(OpenGroupError::Stopping),
+        }
+    }
+
+    /// Replicates a command and returns the response of the state machine on this node.
+    ///
+    /// Any member or learner of the group takes it and forwards it to the leader. If there is none, or if the leader
+    /// changes, the node tries again until `timeout`. The command is applied at most once.
+    ///
+    /// While the cluster forms, a command for the root group waits. If the cluster does not form within `timeout`,
+    /// [`Refusal::Forming`] names the founders that are missing.
+    pub async fn submit(&self, group: GroupId, command: Bytes, timeout: Duration) -> Outcome {
+        self.submit_to(group, command, timeout, false).await
+    }
+
+    pub(in crate::runtime) async fn submit_to(
+        &self,
+        group: GroupId,
+        command: Bytes,
+        timeout: Duration,
+        is_remote: bool,
+    ) -> Outcome {
+        let timeout = match self.wait_until_formed(group, timeout).await {
+            Ok(rest) => rest,
+            Err(refusal) => return Outcome::Refused(refusal),
+        };
+        let bytes = command.len();
+        let write = move |shares, timeout, answer| {
+            Request::Submit(Write {
+                group,
+                payload: command,
+                timeout,
+                answer,
+                guard: None,
+                is_remote,
+                _shares: shares,
+            })
+        };
+        if let Some(shares) = self.inbox.try_reserve(bytes) {
+            return self.request(|answer| write(shares, timeout, answer)).await;
+        }
+        let node = self.clone();
+        let waiting = self.inbox.wait(async move {
+            match node.inbox.reserve(bytes, timeout).await {
+                Ok((shares, timeout)) => node.request(|answer| write(shares, timeout, answer)).await,
+                Err(refusal) => Outcome::Refused(refusal),
+            }
+        });
+        waiting.await.unwrap_or(Outcome::Unknown(UnknownReason::Stopped))
+    }
+
+    /// Replicates a record batch. Only the leader takes it; other nodes refuse it and name the leader. A
+    /// [`StateMachine`](crate::StateMachine) takes no batches: use [`Group::submit`](crate::Group::submit) for it.
+    ///
+    /// The node does not retry it. A client may, because a batch carries its own producer id and sequence number.
+    pub async fn propose(&self, group: GroupId, batch: Bytes, timeout: Duration) -> Outcome {
+        self.start_propose(group, batch, timeout).await.outcome().await
+    }
+
+    /// Like [`NodeHandle::propose`], but returns as soon as the batch has its place in the node. Batches are appended
+    /// in the order in which these calls return.
+    pub async fn start_propose(&self, group: GroupId, batch: Bytes, timeout: Duration) -> Proposal {
+        self.start_propose_with(group, batch, timeout, ProposeOptions::default()).await
+    }
+
+    /// Like [`NodeHandle::start_propose`], with options.
+    pub async fn start_propose_with(
+        &self,
+        group: GroupId,
+        batch: Bytes,
+        timeout: Duration,
+        options: ProposeOptions,
+    ) -> Proposal {
+        let is_inline = options.is_inline && batch.len() <= INLINE_BYTES;
+        let (shares, timeout) = match self.inbox.reserve(batch.len(), timeout).await {
+            Ok(room) => room,
+            Err(refusal) => return Proposal(Err(refusal)),
+        };
+        let (answer, outcome) = oneshot::channel();
+        let write = Write {
+            group,
+            payload: batch,
+            timeout,
+            answer,
+            guard: options.guard,
+            is_remote: false,
+            _shares: shares,
+        };
+        let queued = if is_inline { self.inline.propose(write) } else { Some(write) };
+        let Some(write) = queued else { return Proposal(Ok(outcome)) };
+        let sent = self.inbox.send(Request::Propose(write)).await;
+        Proposal(sent.map(|()| outcome).map_err(|_| Refusal::Stopping))
+    }
+
+    /// Reads the state machine on this node. With [`Consistency::Linearizable`], the leader first confirms that its
+    /// state is new enough. A query of the root group waits while the cluster forms, as in [`NodeHandle::submit`].
+    pub async fn query(
+        &self,
+        group: GroupId,
+        query: Bytes,
+        consistency: Consistency,
+        timeout: Duration,
+    ) -> Outcome {
+        let timeout = match self.wait_until_formed(group, timeout).await {
+            Ok(rest) => rest,
+            Err(refusal) => return Outcome::Refused(refusal),
+        };
+        self.request(|answer| Request::Query { group, query, consistency, timeout, answer }).await
+    }
+
+    /// Takes a step towards dropping the whole log of a group on this node, with its segment files: the first call takes a
+    /// snapshot, and a later one drops the log before it. Repeat the call until
+    /// [`GroupStatus::start`](crate::GroupStatus::start) has advanced. The group then has only that one snapshot.
+    ///
+    /// Does nothing while an entry is not applied, or while a follower or a reader
+    /// ([`LogMachine::needs_from`](crate::LogMachine::needs_from)) needs one.
+    pub async fn discard_log(&self, group: GroupId) {
+        self.look(move |node, _| node.discard_log(group)).await;
+    }
+
+    /// Lets the next entry of a group on this node begin a new segment file: see [`raft_wal::Wal::roll_segment`].
+    pub async fn roll_segment(&self, group: GroupId) {
+        self.look(move |node, _| node.wal_mut().roll_segment(group)).await;
+    }
+
+    /// Chooses the size at which a group on this node begins a new segment file, in bytes. `None` means that of the log's
+    /// options. The node forgets the choice when it stops.
+    pub async fn set_segment_bytes(&self, group: GroupId, bytes: Option<u64>) {
+        self.look(move |node, _| node.wal_mut().set_segment_bytes(group, bytes)).await;
+    }
+
+    /// Keeps the log of an open group on this node short, in segment files of at most `segment_bytes`. The log then holds about
+    /// one segment more than its readers ([`LogMachine::needs_from`](crate::LogMachine::needs_from)) need, or three segments if
+    /// they need only the state. That costs a snapshot for each segment, unless those would take more space than they free.
+    /// Segments end earlier as the disk fills. The node forgets the choice when the group is removed or the node stops.
+    pub async fn trim_log(&self, group: GroupId, segment_bytes: u64) {
+        self.look(move |node, _| node.trim_log(group, segment_bytes)).await;
+    }
+
+    /// Keeps so many free bytes, besides the disk's reserve, for batches that [make room](crate::LogMachine::makes_room). Leaders
+    /// on this node refuse other batches that would need them. Replaces the amount of an earlier call.
+    /// Returns the same as [`space_left`](Self::space_left).
+    pub async fn set_aside(&self, bytes: u64) -> Option<crate::Space> {
+        let set = move |node: &mut Node, _| {
+            node.set_aside(bytes);
+            node.space_left()
+        };
+        self.look(set).await?
+    }
+
+    /// The space on the disk once all that this node has taken is written. `None` if it is unknown, or the node has stopped.
+    pub async fn space_left(&self) -> Option<crate::Space> {
+        self.look(|node, _| node.space_left()).await?
+    }
+
+    /// The most bytes of commands and batches that wait for the node: see [`NodeBuilder::queue_bytes`](crate::NodeBuilder::queue_bytes).
+    pub fn queue_bytes(&self) -> usize {
+        self.inbox.bytes()
+    }
+}

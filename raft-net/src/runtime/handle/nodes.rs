@@ -1,0 +1,119 @@
+//! The other nodes, and the end of this one.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::NodeId;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::address::HostPort;
+use crate::node::Node;
+use crate::outcome::{Refusal, RequestError, UnknownReason};
+use crate::runtime::calls::{CALLS, CallError, IncomingCall, MAX_BYTES, REQUEST, RESPONSE};
+use crate::runtime::cuts::Cut;
+use crate::runtime::handle::NodeHandle;
+use crate::runtime::inbox::Request;
+
+/// # Nodes
+impl NodeHandle {
+    /// Stops the node as soon as its pending writes are on disk. Its directory and its port are free on return.
+    pub async fn stop(&self) {
+        let (answer, stopped) = oneshot::channel();
+        if self.inbox.send(Request::Stop { answer }).await.is_ok() {
+            let _ = stopped.await;
+        }
+        self.ended().await; // A node that is closing its log already takes no request.
+    }
+
+    /// Waits until the node has ended, because of [`NodeHandle::stop`] or because its disk has failed, or after a
+    /// panic of a task that the node needs. Its directory and its port
+    /// are free then.
+    pub async fn ended(&self) {
+        self.ended.cancelled().await;
+    }
+
+    /// Tells the cluster where this node is reached from now on. Returns when a majority of the root group's voters has stored
+    /// that.
+    ///
+    /// To move a node, start it at its new address with its data directory. It calls the others, and they learn the address
+    /// that it [advertises by default](crate::NodeBuilder::advertised_address). Call this if that is the wrong one, for example
+    /// on a founder whose list still has its old address. It holds after a restart, until the configured address changes.
+    ///
+    /// # Errors
+    /// *Refused* if the node has no address book, or is stopping. *Unknown* after `timeout`: the node goes on advertising it.
+    pub async fn advertise(&self, address: HostPort, timeout: Duration) -> Result<(), RequestError> {
+        let (answer, stored) = oneshot::channel();
+        self.inbox.send(Request::Advertise { address, answer }).await.map_err(|_| Refusal::Stopping)?;
+        let stored =
+            tokio::time::timeout(timeout, stored).await.map_err(|_| UnknownReason::TimedOut(timeout))?;
+        Ok(stored.map_err(|_| UnknownReason::Stopped)??)
+    }
+
+    /// Takes a node that is gone for good out of the address books of all nodes, so that they stop calling it. If it still runs
+    /// or returns, it enters itself again. An address in [`NodeConfig::founders`](crate::NodeConfig::founders) stays in use.
+    pub async fn forget_peer(&self, node: NodeId) {
+        let _ = self.inbox.send(Request::ForgetPeer { node }).await;
+    }
+
+    /// Tells the node where another one listens, until it stops. The two then stay connected. With another address
+    /// for the same node, it no longer calls the former one.
+    ///
+    /// Nodes find each other by themselves, unless you turn their [address book](crate::NodeBuilder::address_book) off. Then,
+    /// for two nodes that are no founders and share a group, call this on both, after each start. Only the one with the lower
+    /// id connects.
+    pub async fn add_peer(&self, node: NodeId, address: HostPort) {
+        let _ = self.inbox.send(Request::AddPeer { node, address }).await;
+    }
+
+    /// Sends a request to the program on another node, and waits for its response. That program takes it from
+    /// [`incoming_calls`](Self::incoming_calls). The request is delivered at most once. Each direction takes up to 128 KiB.
+    ///
+    /// Use it to reach the leader of a group that this node has no replica of.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn call(&self, to: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+        if request.len() > MAX_BYTES {
+            return Err(CallError::TooLarge);
+        }
+        let (waiting, response) = self.calls.begin(to).ok_or(CallError::NotConnected)?;
+        let calling = async {
+            self.send_call(to, REQUEST, waiting.number, &request).await?;
+            response.await.ok()
+        };
+        tokio::time::timeout(timeout, calling).await.ok().flatten().ok_or(CallError::NoResponse)
+    }
+
+    /// The [calls](Self::call) of other nodes from now on. Answer each with [`respond`](Self::respond). Calls are dropped
+    /// while 1,024 wait here. Only the newest receiver gets any.
+    pub fn incoming_calls(&self) -> mpsc::Receiver<IncomingCall> {
+        self.calls.listen()
+    }
+
+    /// Answers a call. Delivery is not confirmed.
+    pub async fn respond(&self, call: IncomingCall, response: Bytes) {
+        self.send_call(call.from, RESPONSE, call.number, &response).await;
+    }
+
+    /// `None` if the node has stopped.
+    async fn send_call(&self, to: NodeId, direction: u8, number: u64, content: &[u8]) -> Option<()> {
+        let command = Bytes::from([&[direction][..], &number.to_le_bytes(), content].concat());
+        let send = Box::new(move |node: &mut Node, _| node.send_untracked(CALLS, to, command));
+        self.inbox.send(Request::Look(send)).await.ok()
+    }
+}
+
+/// # Faults for tests
+impl NodeHandle {
+    /// Loses messages between this node and another one from now on, or none if `cut` is `None`: for tests, and for people
+    /// who want to see what a partition does. The cut ends with the process.
+    pub async fn cut(&self, node: NodeId, cut: Option<Cut>) {
+        let _ = self.inbox.send(Request::Cut { node, cut }).await;
+    }
+
+    /// Lets the node do nothing for a while, like a process that is stopped or a machine that swaps: for tests, and for
+    /// people who want to see what that does. Requests wait, also [`NodeHandle::stop`].
+    pub async fn pause(&self, time: Duration) {
+        let _ = self.inbox.send(Request::Pause { time }).await;
+    }
+}

@@ -1,0 +1,97 @@
+//! What a program needs that keeps its own registry of nodes and replicas.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use raft_core::{DiskId, GroupId, NodeId, ReplicaId};
+
+use crate::node::Node;
+use crate::older_copy::LOST;
+use crate::progress::Progress;
+use crate::runtime::handle::NodeHandle;
+use crate::runtime::inbox::Request;
+use crate::runtime::reports::REPORTS;
+
+/// # Placing replicas
+///
+/// For a program that keeps its own registry of nodes, and moves replicas by itself.
+impl NodeHandle {
+    /// Asks replicas of any groups how far they are, also of groups that this node does not hold. Waits until all
+    /// connected ones have answered, but at most `timeout`, and returns the answers. A node that does not hold the group
+    /// never answers. At most 64 calls wait at a time; a further one ends the first, which then returns nothing.
+    pub async fn ask_replicas(
+        &self,
+        replicas: Vec<(GroupId, NodeId)>,
+        timeout: Duration,
+    ) -> BTreeMap<(GroupId, NodeId), Progress> {
+        let Some(question) = self.look(move |node, _| node.ask_replicas(&replicas)).await else {
+            return BTreeMap::new();
+        };
+        self.wait_while(timeout, move |node| node.awaits_answers(question)).await;
+        self.look(move |node, _| node.take_answers(question)).await.unwrap_or_default()
+    }
+
+    /// Names the nodes that should become members of groups. While this node leads such a group, it lists them as
+    /// [behind](crate::NodeStatus::behind) until they are members. Replaces the names of an earlier call.
+    pub async fn expect_members(&self, members: BTreeMap<GroupId, Vec<NodeId>>) {
+        let _ = self.inbox.send(Request::Expect { members }).await;
+    }
+
+    /// Limits how fast this node, as a leader, sends entries to learners. An entry waits until all throttles that cover it
+    /// allow it. Replaces the throttles of an earlier call, and is forgotten at a restart.
+    pub async fn throttle_learners(&self, throttles: Vec<crate::Throttle>) {
+        self.look(move |node, now| node.throttle_learners(now, throttles)).await;
+    }
+
+    /// Names the right disks of nodes that do not vote in the root group. Replaces the names of an earlier call.
+    ///
+    /// Of two processes with one id, a node keeps the one that connected first. A process with the right disk takes its place.
+    /// A node that is connected to another disk asks its address once a second whether the right one answers there.
+    pub async fn prefer_disks(&self, replicas: Vec<ReplicaId>) {
+        let _ = self.inbox.send(Request::Prefer { replicas }).await;
+    }
+
+    /// The groups that had been removed from the disk when this node started, and had not returned. Sorted.
+    ///
+    /// The disk has never held a group that is neither here nor in [`Self::found_on_disk`]. So it has given no vote there,
+    /// and may begin that log as one of its first voters, however late. This does not hold for a restored backup.
+    pub fn removed_from_disk(&self) -> &[GroupId] {
+        &self.removed
+    }
+
+    /// The disks of other nodes that an operator has given up with [`recover_log`](crate::recover_log) on this disk. Empty if
+    /// the node has stopped.
+    pub async fn lost_disks(&self) -> BTreeSet<DiskId> {
+        let lost = |node: &mut Node, _| {
+            let peers = node.wal_mut().peers().filter(|(_, marks)| *marks == LOST);
+            peers.map(|(disk, _)| disk).collect()
+        };
+        self.look(lost).await.unwrap_or_default()
+    }
+
+    /// Whether a node is among the [founders](crate::NodeConfig::founders), with or without a vote.
+    pub fn is_founder(&self, node: NodeId) -> bool {
+        self.founders.contains(&node)
+    }
+
+    /// The nodes of other clusters that this one has refused in the last 10 seconds, sorted. At most 16.
+    pub fn foreign_nodes(&self) -> Vec<NodeId> {
+        self.foreign.nodes(Instant::now())
+    }
+
+    /// Sends a report about this node to the connected founders, where it replaces the previous one. Delivery is not
+    /// confirmed, so repeat it every second while it holds. Founders drop a report of more than 64 KiB.
+    pub async fn report_to_founders(&self, report: Bytes) {
+        let founders = self.founders.clone();
+        let send = move |node: &mut crate::node::Node, _| {
+            founders.iter().for_each(|to| node.send_untracked(REPORTS, *to, report.clone()));
+        };
+        self.look(send).await;
+    }
+
+    /// The latest [report](Self::report_to_founders) of each peer that has sent one in the last 5 seconds. Never waits.
+    pub fn peer_reports(&self) -> BTreeMap<NodeId, Bytes> {
+        self.reports.current().iter().map(|(node, (_, report))| (*node, report.clone())).collect()
+    }
+}

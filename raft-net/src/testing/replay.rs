@@ -1,0 +1,166 @@
+//! Applies the log on machines that meet no fault, and so finds the mistakes of the machine itself.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use raft_core::{GroupId, LogId, LogIndex, Term};
+use raft_wal::Entry;
+
+use super::host::replica_id;
+use super::program::{Program, Replica};
+use super::violation::Violation;
+use crate::machine::checkpoint::Owner;
+use crate::machine::dedup::{Dedup, body_of};
+use crate::machine::worker::Runner;
+use crate::machine::{Body, CannotApply, WriteState, catch_panic};
+use crate::versions::Stored;
+
+/// The machines and kinds of commands that have passed a replay in a later second, in this process.
+static WITHOUT_CLOCK: Mutex<BTreeSet<(&str, u8)>> = Mutex::new(BTreeSet::new());
+/// Where the snapshots of a replay end. No log of a test gets there.
+const RESTORED: LogId = LogId::new(Term::new(1 << 40), LogIndex::new(1 << 40));
+
+pub(super) fn differ<T: PartialEq + Debug>(found: &T, expected: &T) -> Option<String> {
+    (found != expected).then(|| format!("{found:?} in place of {expected:?}"))
+}
+
+/// The log, applied by a machine that meets no fault.
+pub(super) struct Replay<V> {
+    /// The first state, and the one after each entry.
+    pub(super) states: Vec<V>,
+    pub(super) answers: Vec<Bytes>,
+}
+
+impl<V: PartialEq + Debug> Replay<V> {
+    /// Applies the log twice, and takes two snapshots before each entry. One is written at once, the other after the entry.
+    pub(super) fn of(log: &[Entry], program: &Program<V>) -> Result<Self, Violation> {
+        let [mut main, mut twin, mut early, mut late] = [(); 4].map(|()| Machine::new(program));
+        let mut replay = Self { states: Vec::new(), answers: Vec::new() };
+        for index in 0.. {
+            let failed = |why: CannotApply| Violation::ApplyFailed { index: index + 1, why: why.0 };
+            let lost = |difference: String| Violation::SnapshotLosesState { index, difference };
+            let state = main.view().map_err(failed)?;
+            let other = twin.view().map_err(failed)?;
+            differ(&other, &state)
+                .map_or(Ok(()), |difference| Err(Violation::NotDeterministic { index, difference }))?;
+            let restored =
+                main.snapshot().and_then(|write| early.restore(write)).map_err(|why| lost(why.0))?;
+            differ(&restored, &state).map_or(Ok(()), |difference| Err(lost(difference)))?;
+            early.check_checkpoint()?;
+            replay.states.push(state);
+
+            let Some(entry) = log.get(index as usize) else { break };
+            let (index, pending) = (index + 1, main.snapshot());
+            let request = body_of(entry).and_then(|(_, request)| request);
+            let is_new = request.is_some_and(|request| main.runner.dedup().answer(request).is_none());
+            let answer = main.apply(entry).map_err(failed)?;
+            if let Some(difference) = differ(&twin.apply(entry).map_err(failed)?, &answer) {
+                return Err(Violation::NotDeterministic {
+                    index,
+                    difference: format!("the answer {difference}"),
+                });
+            }
+            let written_late = pending.and_then(|write| late.restore(write)).map_err(|why| lost(why.0))?;
+            differ(&written_late, &restored)
+                .map_or(Ok(()), |difference| Err(Violation::SnapshotChanges { index, difference }))?;
+            if is_new {
+                (program.check_answer)(program.version, &answer)
+                    .map_err(|why| Violation::AnswerLost { index, why: why.to_string() })?;
+            }
+            replay.answers.push(answer);
+        }
+        replay.repeat_later(log, program)?;
+        Ok(replay)
+    }
+
+    /// Applies the log again in the next second of the real clock, if it has a kind of command that has not passed that yet.
+    fn repeat_later(&self, log: &[Entry], program: &Program<V>) -> Result<(), Violation> {
+        let has_variants = program.types.has_variants();
+        let variant =
+            |command: Bytes| Stored::open(&command).bytes().first().copied().filter(|_| has_variants);
+        let kinds: BTreeSet<_> = log
+            .iter()
+            .filter_map(command_of)
+            .map(|command| (program.name, variant(command).unwrap_or(0)))
+            .collect();
+        let passed = || WITHOUT_CLOCK.lock().unwrap_or_else(PoisonError::into_inner);
+        if passed().is_superset(&kinds) {
+            return Ok(());
+        }
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        std::thread::sleep(Duration::from_secs(now.as_secs() + 1) - now);
+        let mut later = Machine::new(program);
+        for (index, entry) in (1..).zip(log) {
+            let failed = |why: CannotApply| Violation::ApplyFailed { index, why: why.0 };
+            let (answer, state) = (later.apply(entry).map_err(failed)?, later.view().map_err(failed)?);
+            let difference = differ(&state, &self.states[index as usize]).or_else(|| {
+                Some(format!("the answer {}", differ(&answer, &self.answers[index as usize - 1])?))
+            });
+            if let Some(difference) = difference {
+                return Err(Violation::NotDeterministic {
+                    index,
+                    difference: format!("{difference}, a second later"),
+                });
+            }
+        }
+        passed().extend(kinds);
+        Ok(())
+    }
+}
+
+fn command_of(entry: &Entry) -> Option<Bytes> {
+    if let Some((Body::Command(command), _)) = body_of(entry) { Some(command) } else { None }
+}
+
+/// A replica without a node.
+struct Machine<V> {
+    replica: Box<dyn Replica<V>>,
+    runner: Runner,
+}
+
+impl<V> Machine<V> {
+    fn new(program: &Program<V>) -> Self {
+        let mut replica = (program.new_replica)(None);
+        let worker = replica.boot().worker().expect("typed machines have workers");
+        Self {
+            replica,
+            runner: Runner::new(worker, Owner { disk: replica_id(0, 0).disk, group: GroupId::ROOT }),
+        }
+    }
+
+    fn view(&self) -> Result<V, CannotApply> {
+        self.replica.view().ok_or_else(|| CannotApply("the state machine panicked".into()))
+    }
+
+    fn apply(&mut self, entry: &Entry) -> Result<Bytes, CannotApply> {
+        self.runner.push(vec![entry.clone()]);
+        let mut ran = self.runner.apply(&mut || false);
+        ran.failure.map_or_else(|| Ok(ran.applied.remove(0).response), |(_, why)| Err(why))
+    }
+
+    fn snapshot(&mut self) -> Result<WriteState, CannotApply> {
+        Ok(self.runner.snapshot(false)?.1)
+    }
+
+    /// Writes a snapshot, restores it here, and returns the state.
+    fn restore(&mut self, write: WriteState) -> Result<V, CannotApply> {
+        let mut bytes = Vec::new();
+        catch_panic(|| write(&mut bytes).map_err(|error| CannotApply(error.to_string())))?;
+        self.runner.restore(RESTORED, Dedup::default(), &mut bytes.as_slice())?;
+        self.view()
+    }
+
+    /// Makes sure that a machine on disk has the checkpoint of its last [`restore`](Self::restore).
+    fn check_checkpoint(&mut self) -> Result<(), Violation> {
+        let found = match self.runner.is_on_disk().then(|| self.runner.resume(false)) {
+            None | Some(Ok(RESTORED)) => return Ok(()),
+            Some(Ok(LogId::ZERO)) => "it has none".to_owned(),
+            Some(Ok(last)) => format!("it has that of entry {}", last.index),
+            Some(Err(why)) => why.0,
+        };
+        Err(Violation::WrongCheckpoint { found })
+    }
+}

@@ -1,0 +1,128 @@
+//! What a replica applies, how it is, and closing it.
+
+use futures_util::StreamExt;
+use raft_core::LogIndex;
+use raft_net::{Applied, Cut, Refusal};
+
+use super::*;
+
+#[tokio::test]
+async fn each_replica_streams_the_same_commands_and_a_newcomer_begins_with_a_snapshot() {
+    let cluster = Cluster::new(3);
+    let groups = three_sums(&cluster).await;
+    let streams: Vec<_> = groups.iter().map(Group::applied).collect();
+    for (group, number) in groups.iter().zip([1, 2, 3]) {
+        group.submit(number).await.unwrap();
+    }
+    let seen =
+        futures_util::future::join_all(streams.into_iter().map(|it| it.take(3).collect::<Vec<_>>())).await;
+    assert!(seen[0] == seen[1] && seen[1] == seen[2]);
+    let Applied::Command { at, command: 3, answer: 6 } = seen[0][2] else { panic!("{seen:?}") };
+    groups[0].wait_applied(at.index).await.unwrap();
+    assert_eq!(groups[0].read_local(|sum| sum.0), Ok(6));
+    assert_eq!(
+        groups[0].with_timeout(BRIEFLY).wait_applied(LogIndex::new(99)).await,
+        Err(Refusal::Behind(ROOT).into())
+    );
+
+    let db = Db::default();
+    groups[0].node().open_group_from_disk(SHARD, Db::with_sum(5)).await.unwrap();
+    db.restoring.set_closed(true);
+    let newcomer =
+        groups[1].node().host_group_on_disk(SHARD, &Configuration::none(), db.clone()).await.unwrap();
+    let mut applied = newcomer.applied();
+    db.restoring.set_closed(false);
+    assert!(matches!(applied.recv().await, Some(Applied::Restored { .. })));
+    newcomer.submit(1).await.unwrap();
+    assert!(matches!(applied.recv().await, Some(Applied::Command { command: 1, answer: 6, .. })));
+    stop(groups.iter().map(Group::node)).await;
+    assert_eq!(applied.recv().await, None);
+}
+
+#[tokio::test]
+async fn a_fenced_replica_says_why_and_goes_on_once_it_is_closed_and_opened_again() {
+    let cluster = Cluster::new(3);
+    let (dbs, groups) = three_dbs(&cluster, 256).await;
+    for _ in 0..20 {
+        groups[0].submit(1).await.unwrap();
+    }
+    let (node, mut applied, mut changes) = (groups[0].node(), groups[0].applied(), groups[0].changes());
+    dbs[0].with(|storage| storage.fails_to_apply = true);
+    assert_eq!(groups[1].submit(1).await, Ok(21));
+    let why = until_fenced(node, ROOT).await;
+    assert!(why.contains("the database is locked"), "{why}");
+    assert_eq!(applied.recv().await, None, "the transaction has failed");
+    changes.changed().await.unwrap();
+    assert_eq!(groups[0].wait_applied(LogIndex::new(99)).await, Err(Refusal::Fenced(ROOT).into()));
+
+    node.close_group(ROOT).await;
+    assert_eq!(Arc::strong_count(&dbs[0].storage), 1, "the machine is dropped");
+    dbs[0].with(|storage| storage.fails_to_apply = false);
+    let again = node.open_group_on_disk(ROOT, None, dbs[0].clone()).await.unwrap().with_timeout(DEADLINE);
+    assert_eq!(again.submit(1).await, Ok(22));
+    assert_eq!(groups[0].submit(1).await, Err(Refusal::NoSuchGroup(ROOT).into()));
+    stop(groups.iter().map(DiskGroup::node)).await;
+}
+
+#[tokio::test]
+async fn a_group_that_is_closed_under_load_keeps_its_log() {
+    let cluster = Cluster::new(1);
+    let (node, _) = builder(&cluster, 1).snapshot_interval(256).start(Sum(0)).await.unwrap();
+    let (mut done, mut refused) = (0, 0);
+    for round in 0..10 {
+        let shard = node.host_group(SHARD, &voters(&[&node]), Sum(0)).await.unwrap();
+        let sum = shard.read(|sum| sum.0).await.unwrap();
+        assert!((done..=20 * round - refused).contains(&sum), "{sum} after {done}");
+        let submitted: Vec<_> = (0..20).map(|_| tokio::spawn(shard.submit(1))).collect();
+        shard.changes().changed().await.unwrap();
+        node.close_group(SHARD).await;
+        for outcome in futures_util::future::try_join_all(submitted).await.unwrap() {
+            done += u64::from(outcome.is_ok());
+            refused += u64::from(outcome.is_err_and(|error| error.is_refused()));
+        }
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn health_tells_whether_a_local_read_is_loaded_and_recent() {
+    let cluster = Cluster::new(3);
+    let (_, groups) = three_dbs(&cluster, 1 << 20).await;
+    groups[2].submit(1).await.unwrap();
+    let health = groups[2].health().await.unwrap();
+    assert!(health.is_loaded && health.last_contact.is_some() && health.fenced.is_none(), "{health:?}");
+    for other in [1, 2] {
+        groups[2].node().cut(id(other), Some(Cut::Incoming)).await;
+    }
+    let cut = std::time::Instant::now();
+    groups[2].with_timeout(3 * BRIEFLY).read_barrier().await.unwrap_err();
+    let since_cut = cut.elapsed();
+    assert!(groups[2].health().await.unwrap().last_contact.unwrap() >= since_cut / 2);
+    stop(groups.iter().map(DiskGroup::node)).await;
+
+    let cluster = Cluster::new(3);
+    let groups = three_sums(&cluster).await;
+    groups[0].submit(1).await.unwrap();
+    stop(groups.iter().map(Group::node)).await;
+    let alone = in_memory(&cluster, 1, Sum(0)).await;
+    let health = alone.health().await.unwrap();
+    assert_eq!((health.is_loaded, health.last_contact), (false, None));
+    alone.node().stop().await;
+}
+
+#[tokio::test]
+async fn the_log_of_a_typed_group_can_be_discarded() {
+    let cluster = Cluster::new(1);
+    let group = in_memory(&cluster, 1, Sum(0)).await;
+    group.submit(7).await.unwrap();
+    let discarding = async {
+        while group.status().unwrap().start < group.status().unwrap().applied {
+            group.node().discard_log(ROOT).await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, discarding).await.unwrap();
+    group.node().stop().await;
+    let again = in_memory(&cluster, 1, Sum(0)).await;
+    assert_eq!(again.submit(1).await, Ok(8));
+    again.node().stop().await;
+}
