@@ -110,4 +110,5 @@ examples() {
     for name in three_replicas replace_a_replica kv seats database; do
         "$target/debug/examples/$name" || return
     done
+    timeout 600 python3 .ci/examples.d/kills.py "$target/debug/examples"
 }

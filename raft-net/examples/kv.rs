@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use raft_core::{LogId, NodeId};
-use raft_net::{Founders, Group, NodeConfig, StartError, StateMachine, start};
+use raft_net::{Founders, Group, NodeBuilder, NodeConfig, StartError, StateMachine};
 use raft_wal::OpenError;
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +44,7 @@ async fn run(id: NodeId, home: &Path, founders: &Founders) -> Result<Group<Store
     let config = NodeConfig::founder(id.as_u64(), home.join(format!("node-{id}")), founders.clone());
     let began = Instant::now();
     loop {
-        match start(config.clone(), Store::default()).await {
+        match NodeBuilder::new(config.clone()).start(Store::default()).await {
             Ok((_, store)) => return Ok(store),
             Err(StartError::Log(OpenError::Locked { .. }) | StartError::Bind { .. })
                 if began.elapsed() < PATIENCE =>

@@ -9,7 +9,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use raft_core::LogId;
-use raft_net::{Founders, NodeConfig, RequestError, StateMachine};
+use raft_net::{Founders, NodeBuilder, NodeConfig, RequestError, StateMachine};
 use serde::{Deserialize, Serialize};
 
 /// The guest on each seat that is sold.
@@ -40,7 +40,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let founders: Founders = addresses.parse()?; // "1=HOST:PORT,2=HOST:PORT,3=HOST:PORT"
     let start = |id: u64| {
         let config = NodeConfig::founder(id, home.path().join(id.to_string()), founders.clone());
-        raft_net::start(config, Seats::default())
+        NodeBuilder::new(config).start(Seats::default())
     };
     let (node_1, seats_1) = start(1).await?;
     let (node_2, seats_2) = start(2).await?;
