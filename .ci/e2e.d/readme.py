@@ -129,7 +129,7 @@ def prebuilt(command: str) -> str:
     command = re.sub(r"cargo build --release((?: --bin \w+)+)", exist, command)
     command = re.sub(r"cargo run --release --bin (\w+) --", r"target/release/\1", command)
     command = command.replace("cargo run --release --", "target/release/flotilla")
-    command = re.sub(r"cargo run -p [\w-]+ --example (\w+)", r"target/debug/examples/\1", command)
+    command = re.sub(r"cargo run -p [\w-]+ --example (\w+)(?: --)?", r"target/debug/examples/\1", command)
     if re.search(r"\bcargo ", command):
         raise ValueError(f"`{command}` would compile: add it to STEPS, or to prebuilt()")
     return command

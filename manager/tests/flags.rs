@@ -158,7 +158,7 @@ fn log_verify_refuses_a_directory_that_is_none_of_ours() {
     let output =
         manager(&["log", "verify", dir.path().to_str().expect("temporary directories have plain names")]);
     assert_eq!(output.status.code(), Some(2));
-    assert!(stderr(&output).contains("--data"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("was started with"), "{}", stderr(&output));
 }
 
 #[test]

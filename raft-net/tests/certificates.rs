@@ -204,7 +204,7 @@ fn a_missing_or_wrong_file_is_named() {
     let dir = certificates.path();
     let error = |node| Certificates::load(dir, id(node)).unwrap_err().to_string();
     assert!(
-        error(3).contains("node-3.pem: No such file") && error(3).contains("flotilla certs"),
+        error(3).contains("node-3.pem: No such file") && error(3).contains("`Authority` makes it"),
         "{}",
         error(3)
     );

@@ -3,6 +3,7 @@
 /// A fault of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(not(feature = "testing"), expect(unreachable_pub, reason = "only the kit exports it"))]
 pub enum Mutant {
     /// A replica that joins replays the log on its own first state.
     JoinsWithoutState,
