@@ -250,6 +250,10 @@ impl<M> Local<M> {
         self.shared.state.read().ok()
     }
 
+    pub(crate) fn try_read(&self) -> Option<RwLockReadGuard<'_, M>> {
+        self.shared.state.try_read().ok()
+    }
+
     /// Like [`Local::read`], but waits for a command without blocking the thread.
     ///
     /// It holds no place in any queue, because the caller may keep the future and not poll it. It tries again after each change.

@@ -130,6 +130,7 @@ impl Feed {
         changes
     }
 
+    #[inline]
     pub(crate) fn is_closed(&self) -> bool {
         self.subscribers.is_closed.load(Ordering::Relaxed)
     }

@@ -94,10 +94,12 @@ impl<M: StateMachine> Group<M> {
     pub async fn read<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, RequestError> {
         let began = std::time::Instant::now();
         self.read_barrier().await?;
-        let read = tokio::time::timeout(
-            self.member.timeout.saturating_sub(began.elapsed()),
-            self.local.read_async(read),
-        );
+        if let Some(state) = self.local.try_read() {
+            return Ok(read(&state));
+        }
+        // Boxed, so that the timer does not enlarge the future of every read.
+        let rest = self.member.timeout.saturating_sub(began.elapsed());
+        let read = Box::pin(tokio::time::timeout(rest, self.local.read_async(read)));
         Ok(read.await.map_err(|_| Refusal::Behind(self.id()))?.ok_or(Refusal::Fenced(self.id()))?)
     }
 
@@ -124,10 +126,11 @@ impl<M: StateMachine> Group<M> {
     /// [`Refusal::NoSuchGroup`] if the group was closed or removed.
     pub fn read_local<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, RequestError> {
         self.member.check_open()?;
-        let has_failed_to_load = self.status().is_some_and(|status| {
-            let is_loaded = self.local.last() > LogId::ZERO
-                && status.applied >= status.snapshot.max(self.member.recovered);
-            status.fenced.is_some() && !is_loaded
+        let has_failed_to_load = self.node().read_status(|node| {
+            node.groups.get(&self.member.id).filter(|status| status.fenced.is_some()).is_some_and(|status| {
+                self.local.last() == LogId::ZERO
+                    || status.applied < status.snapshot.max(self.member.recovered)
+            })
         });
         let state = self.local.read().filter(|_| !has_failed_to_load).ok_or(Refusal::Fenced(self.id()))?;
         Ok(read(&state))

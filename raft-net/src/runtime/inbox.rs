@@ -100,7 +100,7 @@ impl Inbox {
             Err(TrySendError::Closed(_)) => Err(Stopped),
             Err(TrySendError::Full(request)) => {
                 let requests = self.requests.clone();
-                self.wait(async move { requests.send(request).await.ok() }).await?.ok_or(Stopped)
+                Box::pin(self.wait(async move { requests.send(request).await.ok() })).await?.ok_or(Stopped)
             }
         }
     }

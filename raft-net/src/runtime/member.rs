@@ -39,9 +39,9 @@ impl Member {
     }
 
     /// Refuses a group that was closed or removed: its state no longer follows the log.
+    #[inline]
     pub(super) fn check_open(&self) -> Result<(), Refusal> {
-        let is_removed = self.log.as_ref().is_some_and(|log| log.last().is_none());
-        if is_removed || self.feed.is_closed() { Err(Refusal::NoSuchGroup(self.id)) } else { Ok(()) }
+        check_open(self.id, self.log.as_ref(), &self.feed)
     }
 
     /// Submits a command through this member.
@@ -51,9 +51,10 @@ impl Member {
         command: &C,
     ) -> impl Future<Output = Result<A, RequestError>> + Send + use<C, A> {
         (group.timeout, group.is_local) = (self.timeout, true);
-        let (member, submitted) = (self.clone(), group.submit_once(command));
+        let (id, log, feed) = (self.id, self.log.clone(), self.feed.clone());
+        let submitted = group.submit_once(command);
         async move {
-            member.check_open()?;
+            check_open(id, log.as_ref(), &feed)?;
             submitted.await
         }
     }
@@ -89,6 +90,12 @@ impl std::fmt::Debug for Member {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Member").field("id", &self.id).field("timeout", &self.timeout).finish_non_exhaustive()
     }
+}
+
+#[inline]
+fn check_open(id: GroupId, log: Option<&LogReader>, feed: &Feed) -> Result<(), Refusal> {
+    let is_removed = log.is_some_and(|log| log.last().is_none());
+    if is_removed || feed.is_closed() { Err(Refusal::NoSuchGroup(id)) } else { Ok(()) }
 }
 
 /// Runs work that may block, and passes its panic on to the caller.

@@ -115,12 +115,12 @@ impl NodeHandle {
         group: GroupId,
         timeout: Duration,
     ) -> Result<Duration, Refusal> {
-        if group != GroupId::ROOT {
+        if group != GroupId::ROOT || *self.is_formed.borrow() {
             return Ok(timeout);
         }
         let began = Instant::now();
         let mut is_formed = self.is_formed.clone();
-        match tokio::time::timeout(timeout, is_formed.wait_for(|is_formed| *is_formed)).await {
+        match Box::pin(tokio::time::timeout(timeout, is_formed.wait_for(|is_formed| *is_formed))).await {
             Ok(Ok(_)) => Ok(timeout.saturating_sub(began.elapsed())),
             Ok(Err(_)) => Err(Refusal::Stopping),
             Err(_) => Err(Refusal::Forming { waiting_for: self.waiting_for() }),
