@@ -9,6 +9,8 @@
 
 pub(crate) mod balance;
 pub(crate) mod cleaner;
+#[cfg(test)]
+mod loading_tests;
 pub(crate) mod markers;
 pub(crate) mod members;
 mod moved;
