@@ -5,7 +5,7 @@
 //! batch, without the network and the log:
 //!
 //! ```
-//! use broker::client::batch::{NewRecord, Sequence, encode};
+//! use broker::record::builder::{NewRecord, Sequence, encode};
 //! use broker::record::{Batches, CheckedBatch, LeaderEpoch, MAX_BATCH_BYTES, Offset, contents, patch};
 //!
 //! let record = NewRecord::of("hello");
@@ -24,12 +24,14 @@
 //!
 //! # Where to read
 //!
-//! The programs `flotilla` and `broker` share this crate: the commands in [`cli`], the local cluster in [`dev`], and the small Kafka [`client`] that the
-//! commands use. The broker itself is three crates below it, which this one re-exports:
+//! The programs `flotilla` and `broker` share this crate: the commands in [`cli`], and the local cluster in [`dev`]. The
+//! broker itself is in the crates below it:
 //!
 //! | crate | holds |
 //! |---|---|
-//! | [`broker_server`] | one running broker: start and stop, its replicas, the HTTP gateway |
+//! | [`broker_server`] | one running broker: start and stop, its replicas, its transactions and share groups |
+//! | `broker_gateway` | the queue over HTTP |
+//! | [`broker_client`] | the Kafka client of the commands and the gateway |
 //! | [`broker_kafka`] | Kafka's protocol, one file per API |
 //! | [`broker_coordinators`] | the coordinators of groups and transactions |
 //! | [`broker_core`] | record batches, partitions, and the [`service`] traits between the protocol and the server |
@@ -37,10 +39,9 @@
 
 pub mod allocator;
 pub mod cli;
-pub mod client;
 pub mod dev;
 mod migrate;
 
 pub use broker_coordinators::group;
 pub use broker_core::{partition, record, service};
-pub use {broker_kafka as kafka, broker_server as cluster};
+pub use {broker_client as client, broker_kafka as kafka, broker_server as cluster};

@@ -222,7 +222,7 @@ fn groups_work_on_one_broker_and_their_offsets_gain_replicas_as_brokers_join() {
     let coordinator = |cluster: &Cluster, via| {
         let find = FindCoordinatorRequest::default().with_key(group().0);
         let found = client(&cluster.kafka(via)).call(&find, 1).ok().filter(|it| it.error_code == 0)?;
-        broker::client::Client::connect(&cluster.kafka(found.node_id.0), support::TIMEOUT).ok()
+        support::Client::connect(&cluster.kafka(found.node_id.0)).ok()
     };
     assert_eq!(create_topic(&cluster.kafka(1), "lines", 1, 1), 0);
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(7);

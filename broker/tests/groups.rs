@@ -1,6 +1,5 @@
 //! Tests consumer groups in a whole cluster in this process. `.ci/e2e groups` does that with real clients.
 
-use broker::client::Client;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -52,7 +51,7 @@ fn committed(bootstrap: &str) -> Vec<i64> {
     until("the coordinator reads its store", || {
         let (_, address) = coordinator(bootstrap);
         // A broker may name a coordinator that has just stopped.
-        let mut coordinator = Client::connect(&address, support::TIMEOUT).ok()?;
+        let mut coordinator = support::Client::connect(&address).ok()?;
         let response = coordinator.call(&request, 7).ok()?;
         let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         (response.error_code == 0).then(|| partitions.map(|found| found.committed_offset).collect())

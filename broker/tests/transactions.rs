@@ -1,7 +1,5 @@
 //! Transactions on a whole cluster in this process. The tests with real clients are in `.ci/e2e.d`.
 
-use std::time::Duration;
-
 use broker_core::record::{Offset, now_ms};
 use broker_core::service::{Partitions, ReadLimit};
 use broker_core::testing::sample::{self, Sample};
@@ -21,15 +19,17 @@ const ID: StrBytes = StrBytes::from_static_str("payments");
 const RETRIABLE: [i16; 8] = [3, 6, 7, 14, 15, 16, 19, 51];
 
 /// Asks the coordinator, whichever broker that is, until the answer is final.
-fn ask<R: Request>(bootstrap: &str, request: &R, version: i16, code: fn(&R::Response) -> i16) -> R::Response {
+fn ask<R: Request + Sync>(
+    bootstrap: &str,
+    request: &R,
+    version: i16,
+    code: fn(&R::Response) -> i16,
+) -> R::Response {
     until("an answer of the coordinator", || {
         let find = FindCoordinatorRequest::default().with_key(ID).with_key_type(1);
         let found = client(bootstrap).call(&find, 3).ok().filter(|found| found.error_code == 0)?;
-        let mut coordinator = broker::client::Client::connect(
-            &format!("{}:{}", found.host, found.port),
-            Duration::from_secs(20),
-        )
-        .ok()?;
+        let mut coordinator =
+            crate::support::Client::connect(&format!("{}:{}", found.host, found.port)).ok()?;
         coordinator.call(request, version).ok().filter(|response| !RETRIABLE.contains(&code(response)))
     })
 }

@@ -3,13 +3,11 @@
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use broker::client::security::Security;
-use broker::client::{Client, ClientError};
-use broker_kafka::sasl::client::{Credentials, LoginError};
-use kafka_protocol::messages::MetadataRequest;
+use broker::client::ErrorKind;
+use broker::client::security::{Credentials, Login, LoginError, Security};
 use manager_metadata::access::{AccessChange, UserName};
 
-use crate::support::{Cluster, TIMEOUT, until};
+use crate::support::{Cluster, until};
 
 /// Runs a command of `broker`.
 fn run(address: &str, line: &str) -> Output {
@@ -75,15 +73,16 @@ fn a_user_logs_in_at_every_broker_once_the_cluster_asks_for_it() {
 
     let ann = |password| Credentials::new("ann", password);
     let ask = |id, login: Option<Credentials>| {
-        let security = Security { login, ..Security::default() };
-        let mut client = Client::connect_as(&cluster.kafka(id), TIMEOUT, &security)?;
-        client.call(&MetadataRequest::default().with_topics(None), 9)
+        crate::support::brokers_seen(
+            &cluster.kafka(id),
+            Security { login: login.map(Login::Scram), tls: None },
+        )
     };
     for id in 1..=3 {
         until("the broker knows that it must ask for a login", || ask(id, None).is_err().then_some(()));
-        assert_eq!(ask(id, Some(ann("secret"))).expect("an answer").brokers.len(), 3);
+        assert_eq!(ask(id, Some(ann("secret"))).expect("an answer"), 3);
         let refused = ask(id, Some(ann("wrong"))).expect_err("the password is wrong");
-        assert!(matches!(refused, ClientError::Login { why: LoginError::Refused(_), .. }), "{refused}");
+        assert!(matches!(refused.kind, ErrorKind::Login { why: LoginError::Refused(_), .. }), "{refused}");
     }
 
     let with = |file: &str| format!("topic list --user ann --password-file {file}");

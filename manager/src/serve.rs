@@ -5,6 +5,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -64,6 +65,8 @@ pub struct ManagerConfig {
     pub broker_http: Vec<HostPort>,
     /// Whether the console reads and changes data through those brokers while clients need not log in.
     pub console_data: bool,
+    /// The console and the HTTP API also accept requests for these host names.
+    pub allowed_hosts: Vec<AllowedHost>,
     /// Whom the manager takes for a node of the cluster. With certificates, HTTP is encrypted, too.
     pub trust: Trust,
     /// The timeouts and windows of the managers' group.
@@ -149,8 +152,8 @@ impl ServeError {
 ///
 /// # Errors
 /// See [`ServeError`]. Nothing is running then.
-pub async fn run(config: ManagerConfig) -> Result<Manager, ServeError> {
-    run_with_hosts(config, Vec::new(), None).await
+pub fn run(config: ManagerConfig) -> Starting {
+    Box::pin(start(config, None))
 }
 
 /// Like [`run`], for a manager of `flotilla dev`. Its HTTP clients can also break and repair nodes: see
@@ -158,19 +161,14 @@ pub async fn run(config: ManagerConfig) -> Result<Manager, ServeError> {
 ///
 /// # Errors
 /// See [`ServeError`]. Nothing is running then.
-pub async fn run_in_dev(config: ManagerConfig, control: DevControl) -> Result<Manager, ServeError> {
-    run_with_hosts(config, Vec::new(), Some(control)).await
+pub fn run_in_dev(config: ManagerConfig, control: DevControl) -> Starting {
+    Box::pin(start(config, Some(control)))
 }
 
-/// Like [`run`], or [`run_in_dev`] if there is a `control`. The console and the HTTP API also accept requests for `hosts`.
-///
-/// # Errors
-/// See [`ServeError`]. Nothing is running then.
-pub async fn run_with_hosts(
-    config: ManagerConfig,
-    hosts: Vec<AllowedHost>,
-    control: Option<DevControl>,
-) -> Result<Manager, ServeError> {
+/// The start of a manager. It is boxed, because an `async fn` is compiled in the crate that polls it.
+pub type Starting = Pin<Box<dyn Future<Output = Result<Manager, ServeError>> + Send>>;
+
+async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Manager, ServeError> {
     let ManagerConfig {
         id,
         listen,
@@ -182,6 +180,7 @@ pub async fn run_with_hosts(
         token_file,
         broker_http,
         console_data,
+        allowed_hosts: hosts,
         trust,
         raft,
     } = config;

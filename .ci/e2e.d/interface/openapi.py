@@ -8,7 +8,7 @@ from typing import Any
 import pages
 import yaml
 
-FILES = {"broker": "broker/server/src/http/openapi.yaml", "manager": "manager/src/admin/openapi.yaml"}
+FILES = {"broker": "broker/gateway/src/openapi.yaml", "manager": "manager/src/admin/openapi.yaml"}
 Node = dict[str, Any]
 
 

@@ -10,6 +10,7 @@
 //! - [`partition`]: the state machine of a partition, and its reader.
 #![forbid(unsafe_code)]
 
+pub mod clock;
 pub mod participant;
 pub mod partition;
 pub mod record;

@@ -28,7 +28,7 @@ const SINGLE_NODE_JOURNAL_BYTES: u64 = 8 << 20;
 pub(crate) struct Plan {
     pub(crate) broker: Option<(ServeArgs, raft_wal::Options)>,
     pub(crate) manager: Option<ManagerConfig>,
-    pub(crate) allowed_hosts: Vec<AllowedHost>,
+    allowed_hosts: Vec<AllowedHost>,
     pub(crate) log: (LogFormat, Option<LogLevel>),
     pub(crate) machine: Machine,
     managers: Founders,
@@ -163,6 +163,7 @@ impl Plan {
             token_file: settings.token_file.clone(),
             broker_http,
             console_data: settings.console_data,
+            allowed_hosts: self.allowed_hosts.clone(),
             trust: check_trust(settings, id, &[listen, http])?,
             raft: raft_core::Options::default(),
         })

@@ -11,7 +11,7 @@ use broker::cli::serve::{self as broker_node, as_server};
 use broker_server::Broker;
 use flotilla_ops::note;
 use flotilla_ops::process::{ReloadSignal, StopSignals};
-use manager::serve::{Manager, run_with_hosts};
+use manager::serve::Manager;
 
 use crate::plan::Plan;
 use crate::reload::Reloader;
@@ -56,7 +56,7 @@ async fn serve(
         let scheme = if config.trust.certificates().is_some() { "https" } else { "http" };
         addresses.push(format!("console on {scheme}://{}", plan.machine.reach(config.http)));
         addresses.push(format!("manager {} in {}", config.id, config.dir.display()));
-        let started = run_with_hosts(config, plan.allowed_hosts, None).await;
+        let started = manager::serve::run(config).await;
         *manager = Some(started.map_err(|why| Failure::new(why.to_string()))?);
     }
     if let Some((args, wal)) = plan.broker {

@@ -7,7 +7,7 @@ use manager_metadata::access::UserName;
 
 /// Whose share a connection uses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Principal {
+pub enum Principal {
     /// An authenticated user, from any address.
     User(UserName),
     /// The nodes of the cluster, by their certificates.
@@ -18,7 +18,7 @@ pub(crate) enum Principal {
 
 impl Principal {
     /// The principal of an unauthenticated client. A host can choose any address of its /64 network.
-    pub(crate) fn of_address(address: IpAddr) -> Self {
+    pub fn of_address(address: IpAddr) -> Self {
         Self::Address(match address.to_canonical() {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
             address => address,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use broker_core::service::Backend;
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::task;
+use futures_util::future::BoxFuture;
 use manager_metadata::MetadataView;
 use manager_metadata::access::QuotaKind;
 use manager_metadata::alerts::Offender;
@@ -66,8 +67,14 @@ impl Port {
     /// Serves clients on `listeners` until `stop` is cancelled. Then it reads no more requests, has
     /// `limits.unfinished` to answer those in flight, and closes all connections. Dropping the future closes them at once.
     /// Batches that the backend has accepted are still committed, but not answered.
-    pub async fn serve(self, listeners: impl Into<Listeners>, stop: CancellationToken) {
-        let Listeners { inside, outside, certificates } = listeners.into();
+    ///
+    /// The future is boxed, because an `async fn` is compiled in the crate that polls it, with all handlers below it.
+    pub fn serve(self, listeners: Listeners, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(self.accept(listeners, stop))
+    }
+
+    async fn accept(self, listeners: Listeners, stop: CancellationToken) {
+        let Listeners { inside, outside, certificates } = listeners;
         let mut server = Server { port: self, certificates, stop: stop.clone(), connections: JoinSet::new() };
         loop {
             tokio::select! {
@@ -82,7 +89,7 @@ impl Port {
 
     /// A connection of this broker to its own port at `address`. It takes no descriptor, and counts against no limit on
     /// connections. On an encrypted port it has the rights of a node, as it would with its certificate.
-    pub(crate) fn connect_locally(&self, address: SocketAddr, is_encrypted: bool) -> DuplexStream {
+    pub fn connect_locally(&self, address: SocketAddr, is_encrypted: bool) -> DuplexStream {
         let session = Session::new(address, address).with_encryption(is_encrypted);
         let session = Arc::new(session.with_certificate(is_encrypted.then_some(Owner::Node)));
         let (client, server) = tokio::io::duplex(LOCAL_BUFFER_BYTES);

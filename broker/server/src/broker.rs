@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use axum::Router;
 use broker_core::partition::MAX_STEP_BYTES;
-use broker_kafka::peer_client::Peers;
+use broker_gateway::Gateway;
 use broker_kafka::{Listeners, Port};
 use flotilla_ops::http::HttpServer;
 use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::log_level;
-use flotilla_ops::memory::Memory;
 use flotilla_ops::task::{self, BackgroundTasks};
+use futures_util::future::BoxFuture;
 use manager_metadata::configs::ConfigValues;
 use manager_metadata::join::follow_log_level;
 use manager_metadata::{
@@ -32,12 +32,11 @@ use crate::backend::{ClusterBackend, reassignments, remote_leaders};
 use crate::capacity::Capacity;
 use crate::config::{BrokerConfig, OutsideListener, StartBrokerError};
 use crate::health::{self, Monitor};
-use crate::http::{self, Gateway};
 use crate::replicas::cleaner::Cleaner;
 use crate::replicas::reconcile::Reconciler;
 use crate::replicas::registry::Registry;
 use crate::replicas::{balance, members, retention};
-use crate::{config_file, join};
+use crate::{calls, config_file, join, transactions};
 
 /// How long a stopping broker may take to answer its last requests.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
@@ -68,44 +67,27 @@ impl Broker {
     ///
     /// # Errors
     /// See [`StartBrokerError`]. Nothing is left running.
-    pub async fn start(config: BrokerConfig) -> Result<Self, StartBrokerError> {
-        Self::start_with_hosts(config, Vec::new()).await
+    pub fn start(config: BrokerConfig) -> BoxFuture<'static, Result<Self, StartBrokerError>> {
+        // Boxed, because an `async fn` is compiled in the crate that polls it, with all the tasks that it starts.
+        Box::pin(Self::assemble(config))
     }
 
-    /// Like [`Broker::start`]. The HTTP API also accepts requests for these host names.
-    ///
-    /// # Errors
-    /// See [`StartBrokerError`]. Nothing is left running.
-    pub async fn start_with_hosts(
-        config: BrokerConfig,
-        hosts: Vec<AllowedHost>,
-    ) -> Result<Self, StartBrokerError> {
-        Self::start_within(config, hosts, Memory::detect()).await
-    }
-
-    /// Like [`Broker::start_with_hosts`]. `memory` sizes its pools.
-    ///
-    /// # Errors
-    /// See [`StartBrokerError`]. Nothing is left running.
-    pub async fn start_within(
-        config: BrokerConfig,
-        hosts: Vec<AllowedHost>,
-        memory: Memory,
-    ) -> Result<Self, StartBrokerError> {
-        let capacity = Capacity::new(memory, open_files::limit());
+    async fn assemble(config: BrokerConfig) -> Result<Self, StartBrokerError> {
+        let capacity = Capacity::new(config.memory, open_files::limit());
         let (listeners, kafka) = listen(&config)?;
         let (client, registration) = start_node(&config, kafka, &capacity).await?;
         capacity.announce();
         let certificates = config.trust.certificates().cloned();
         let registry = Arc::new(Registry::default());
-        let backend = Arc::new(ClusterBackend::new(
+        let backend = ClusterBackend::new(
             client.clone(),
             registry.clone(),
             config.defaults,
             config.described(&listeners, &registration),
             &config.managers,
             certificates.is_some(),
-        ));
+            listeners.certificates.clone(),
+        );
 
         let (refused_sender, refused) = watch::channel(None);
         let (serving_sender, is_serving) = watch::channel(false);
@@ -119,10 +101,9 @@ impl Broker {
             is_serving.clone(),
             capacity.http(),
         ));
-        backend.set_peers(Peers::new(config.id, kafka, listeners.certificates.clone()));
-        let peers = Peers::new(config.id, kafka, listeners.certificates.clone());
         let cleaner =
             Arc::new(Cleaner::new(client.clone(), registry.clone()).with_map_keys(capacity.cleaner_keys()));
+        cleaner.set_rate(config.cleaner_rate);
         let probes = health::routes(Monitor {
             capacity,
             cleaner: cleaner.clone(),
@@ -132,7 +113,9 @@ impl Broker {
             refused: refused.clone(),
             is_serving: is_serving.clone(),
         });
-        let http = match serve_http(config.http, gateway.clone(), probes, certificates, hosts).await {
+        let http = match serve_http(config.http, gateway.clone(), probes, certificates, config.allowed_hosts)
+            .await
+        {
             Ok(http) => http,
             Err(error) => {
                 client.handle().stop().await;
@@ -140,8 +123,7 @@ impl Broker {
             }
         };
         let stopping = CancellationToken::new();
-        let reconciler =
-            Reconciler::new(client.clone(), registry.clone(), config.groups, config.transactions);
+        let reconciler = Reconciler::new(backend.clone(), config.groups, config.transactions);
         let serving = serve_once_known(
             client.clone(),
             (registration.clone(), config.cluster_configs.clone()),
@@ -153,8 +135,8 @@ impl Broker {
         );
         let tasks = BackgroundTasks::default();
         tasks.spawn("reconciler", reconciler.run());
-        tasks.spawn("open transactions", crate::replicas::transaction_metrics::watch(registry.clone()));
-        tasks.spawn("calls of brokers", backend.clone().serve_calls());
+        tasks.spawn("open transactions", transactions::metrics::watch(registry.clone()));
+        tasks.spawn("calls of brokers", calls::serve::run(backend.clone()));
         tasks.spawn("retention", retention::run(client.clone(), registry));
         tasks.spawn("share-partitions", backend.clone().keep_share_partitions());
         tasks.spawn("log cleaner", cleaner.clone().run());
@@ -162,7 +144,7 @@ impl Broker {
         tasks.spawn("membership changes", members::run(client.clone()));
         tasks.spawn("reassignments", reassignments::complete(client.clone()));
         tasks.spawn("leader balance", balance::run(client.clone()));
-        tasks.spawn("uncommitted groups", gateway.clone().watch_uncommitted());
+        tasks.spawn("uncommitted groups", gateway.clone().run());
         tasks.spawn(
             "alerts",
             health::send_alerts(backend.clone(), port.clone(), cleaner.clone(), gateway, capacity),
@@ -173,7 +155,7 @@ impl Broker {
             flotilla_ops::unlisted::warn_of_unlisted_managers(client.handle().clone()),
         );
         tasks.spawn("deleted users", port.revoke_deleted_users(client.view().clone()));
-        tasks.spawn("remote leaders", remote_leaders::run(backend.clone(), peers));
+        tasks.spawn("remote leaders", remote_leaders::run(backend.clone()));
         tasks.spawn("registered disks", manager_metadata::join::prefer_registered_disks(client.clone()));
         tasks.spawn("daily snapshots", manager_metadata::snapshots::take_daily(client.clone()));
         tasks.spawn("recoveries", join::confirm_recoveries(client.clone()));
@@ -237,8 +219,7 @@ impl Broker {
         self.backend.registry()
     }
 
-    /// Limits how many bytes the log cleaner copies in a second. Four bytes that it reads count as one. 0 means no limit, and
-    /// the default is [`DEFAULT_CLEANER_RATE`](crate::DEFAULT_CLEANER_RATE).
+    /// Replaces [`BrokerConfig::cleaner_rate`].
     pub fn set_cleaner_rate(&self, bytes_per_second: u64) {
         self.cleaner.set_rate(bytes_per_second);
     }
@@ -345,7 +326,7 @@ async fn serve_http(
     hosts: Vec<AllowedHost>,
 ) -> Result<Option<HttpServer>, StartBrokerError> {
     let Some(address) = address else { return Ok(None) };
-    let server = http::serve(address, gateway, probes, certificates, hosts).await;
+    let server = broker_gateway::serve(address, gateway, probes, certificates, hosts).await;
     server.map(Some).map_err(|why| StartBrokerError::Http { address, why })
 }
 

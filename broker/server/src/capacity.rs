@@ -4,11 +4,10 @@
 //! this, so nothing here may decide what a replicated entry does. `docs/operate/deploy.md` has the same numbers as a table.
 
 use broker_core::partition::cleaner::Tuning;
+use broker_gateway::HttpLimits;
 use broker_kafka::Limits;
 use flotilla_ops::memory::{self, Memory};
 use flotilla_ops::metrics::MetricsText;
-
-use crate::http::HttpLimits;
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;

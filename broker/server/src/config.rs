@@ -7,6 +7,8 @@ use std::sync::Arc;
 use broker_coordinators::group::Settings;
 use broker_core::service::{BrokerSettings, Listener};
 use broker_kafka::{Listeners, OutsideAddresses, Tokens};
+use flotilla_ops::http::guard::AllowedHost;
+use flotilla_ops::memory::Memory;
 use manager_metadata::configs::ConfigValues;
 use manager_metadata::{BrokerRegistration, Rack};
 use raft_core::NodeId;
@@ -55,6 +57,12 @@ pub struct BrokerConfig {
     pub plain_kafka: bool,
     /// Accepts tokens of an identity provider in place of passwords.
     pub tokens: Option<Arc<Tokens>>,
+    /// The HTTP API also accepts requests for these host names.
+    pub allowed_hosts: Vec<AllowedHost>,
+    /// Sizes its pools.
+    pub memory: Memory,
+    /// How many bytes the log cleaner copies in a second. Four bytes that it reads count as one. 0 means no limit.
+    pub cleaner_rate: u64,
     /// Raft timeouts and limits, for all Raft groups.
     pub raft: raft_core::Options,
     /// Sizes of the log.

@@ -1,13 +1,14 @@
 //! Collects what the parts of a broker have to say in the status: their problems, and how much of their limits they use.
 
+use broker_gateway::Gateway;
 use broker_kafka::Port;
 use flotilla_ops::expiry::CertificateFindings;
 use manager_metadata::usage::Usage;
 
 use crate::backend::ClusterBackend;
-use crate::http::Gateway;
 use crate::replicas::cleaner::Cleaner;
-use crate::replicas::{retention, transaction_metrics};
+use crate::replicas::retention;
+use crate::transactions;
 
 /// Each text continues "broker 1 ", and ends with what to do.
 #[derive(Debug, Default)]
@@ -29,7 +30,7 @@ impl Findings {
     ) -> Self {
         let (metadata, registry, mut findings) = (backend.metadata(), backend.registry(), Self::default());
         findings.usage.push(retention::producer_usage(&metadata, registry));
-        findings.usage.extend(transaction_metrics::usage(registry));
+        findings.usage.extend(transactions::metrics::usage(registry));
         findings.usage.extend(backend.group_usage());
         findings.usage.extend(port.usage().into_iter().chain(gateway.usage()));
         let certificates = CertificateFindings::of(backend.handle());
@@ -38,7 +39,7 @@ impl Findings {
         findings.problems.extend(cleaner.problems());
         findings.notices.extend(certificates.notices);
         findings.notices.extend(registry.stalls.notice(&metadata));
-        findings.notices.extend(gateway.uncommitted.notice());
+        findings.notices.extend(gateway.notice());
         port.add_refusals(&mut findings.problems, &mut findings.notices);
         findings.problems.extend(findings.usage.iter().filter_map(Usage::problem));
         findings.notices.extend(findings.usage.iter().filter_map(Usage::notice));

@@ -9,6 +9,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use broker_gateway::Gateway;
 use broker_kafka::Port;
 use flotilla_ops::expiry::CertificateFindings;
 use flotilla_ops::http::guard;
@@ -24,9 +25,8 @@ use tokio::sync::watch;
 use crate::backend::ClusterBackend;
 use crate::capacity::Capacity;
 use crate::findings::Findings;
-use crate::http::Gateway;
 use crate::replicas::cleaner::Cleaner;
-use crate::replicas::transaction_metrics;
+use crate::transactions;
 
 /// What the pages are made from.
 pub(super) struct Monitor {
@@ -175,10 +175,10 @@ impl Monitor {
             "Consumer groups that this broker coordinates.",
             registry.consumer_groups() as u64,
         );
-        transaction_metrics::add(registry, &mut page);
+        transactions::metrics::add(registry, &mut page);
         let findings = Findings::gather(&self.backend, &self.port, &self.cleaner, &self.gateway);
         page.limits(findings.usage.iter().map(|usage| (usage.name, usage.used, usage.max)));
-        self.gateway.add_named_metrics(&mut page, &self.port, request).await;
+        self.gateway.add_named_metrics(&mut page, request).await;
         page
     }
 

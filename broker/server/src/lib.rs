@@ -6,26 +6,26 @@
 //! - `broker` starts and stops everything, `capacity` divides its memory, and `health` serves the probes and the metrics.
 //! - `backend` serves requests: it implements the traits of [`broker_core::service`].
 //! - `replicas` works in the background: it opens, moves, trims and removes replicas.
-//! - `http` is the queue over HTTP. It shares [`group_view`] and [`shorter_retention`] with the command line.
+//! - `transactions` and `share` have all that this broker does for transactions and for share groups.
+//! - `calls` talks to the other brokers.
 #![forbid(unsafe_code)]
 
 mod backend;
 mod broker;
+mod calls;
 mod capacity;
 mod config;
 mod config_file;
 mod findings;
-pub mod group_view;
 mod health;
-mod http;
 mod join;
 mod leaders;
-mod links;
 mod overdue;
 mod replicas;
-pub mod shorter_retention;
+mod share;
 #[cfg(test)]
 mod testing;
+mod transactions;
 
 pub use backend::ClusterBackend;
 pub use backend::topic_defaults::{DEFAULT_COORDINATORS, DEFAULT_REPLICAS, TopicDefaults};

@@ -126,7 +126,7 @@ impl<K: Eq + Hash> Waiting<K> {
 }
 
 /// Names a partition and its last known leader, as in "partition 0 of 'orders' on broker 2".
-pub(crate) fn place(metadata: &Metadata, handle: &NodeHandle, group: GroupId) -> String {
+pub(crate) fn describe_partition(metadata: &Metadata, handle: &NodeHandle, group: GroupId) -> String {
     let partition = match metadata.partition_of(group) {
         Some((topic, number)) => format!("partition {} of '{}'", number.as_u32(), topic.name),
         None => format!("the partition with Raft group {group}"),

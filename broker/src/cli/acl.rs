@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
+use broker_client::Client;
 use broker_kafka::acl::{ANY, Acl, AclError, operation_name};
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
@@ -15,13 +16,9 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::args::{AclCommand, Bootstrap, RightArgs};
-use super::connect::{check, connect};
+use super::connect::{Wait, check, client};
 use super::failure::Failure;
 use super::{acl_names, principal};
-use crate::client::Client;
-
-/// The version of the requests.
-const VERSION: i16 = 3;
 
 /// Runs one of the commands of `flotilla acl`.
 pub(super) fn run(command: AclCommand, out: &mut impl Write) -> Result<(), Failure> {
@@ -72,7 +69,7 @@ fn understood(acl: &Acl) -> Result<AclBinding, Failure> {
 }
 
 /// The ACLs of one principal, or all, sorted.
-pub(super) fn describe(who: Option<&Who>, client: &mut Client) -> Result<Vec<AclBinding>, Failure> {
+pub(super) fn describe(who: Option<&Who>, client: &Client) -> Result<Vec<AclBinding>, Failure> {
     let all = DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
         .with_resource_name_filter(None)
@@ -81,7 +78,7 @@ pub(super) fn describe(who: Option<&Who>, client: &mut Client) -> Result<Vec<Acl
         .with_host_filter(None)
         .with_operation(ANY)
         .with_permission_type(ANY);
-    let response = client.call(&all, VERSION)?;
+    let response = client.call_any(&all).wait()?;
     check("cannot list the rules", response.error_code, response.error_message.as_deref())?;
     let mut rules = Vec::new();
     for resource in &response.resources {
@@ -102,7 +99,7 @@ pub(super) fn describe(who: Option<&Who>, client: &mut Client) -> Result<Vec<Acl
 }
 
 fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let rules = describe(None, &mut connect(at)?)?;
+    let rules = describe(None, &client(at))?;
     for flaw in rules.iter().filter_map(acl_names::flaw).collect::<BTreeSet<_>>() {
         note!("Warning: {flaw}");
     }
@@ -120,9 +117,9 @@ fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
 fn add(rights: &RightArgs, effect: Effect, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     let resources: Vec<_> = resources(rights).iter().flat_map(|typed| meant(typed, rights)).collect();
     check_matches(rights, &resources, effect)?;
-    let mut client = connect(at)?;
+    let client = client(at);
     let who = match &rights.who {
-        Who::User(typed) if !rights.literal => principal::resolve_checked(typed, &mut client)?,
+        Who::User(typed) if !rights.literal => principal::resolve_checked(typed, &client)?,
         who => who.clone(),
     };
     let mut rules = rules(&who, &resources, rights, effect);
@@ -139,7 +136,7 @@ fn add(rights: &RightArgs, effect: Effect, at: &Bootstrap, out: &mut impl Write)
             .with_permission_type(acl.permission_type)
     });
     let request = CreateAclsRequest::default().with_creations(creations.collect());
-    for result in client.call(&request, VERSION)?.results {
+    for result in client.call_any(&request).wait()?.results {
         check("cannot add the rules", result.error_code, result.error_message.as_deref())?;
     }
     print_changed("added", &rules, at, out)
@@ -178,13 +175,13 @@ fn remove(rights: &RightArgs, at: &Bootstrap, out: &mut impl Write) -> Result<()
         }
         who => who.clone(),
     };
-    let mut client = connect(at)?;
+    let client = client(at);
     let (mut removed, mut absent) = (Vec::new(), Vec::new());
     for typed in rules(&rights.who, &resources(rights), rights, Effect::Allow) {
         let with = |resource| AclBinding { who: who.clone(), resource, ..typed.clone() };
         let mut meant: Vec<AclBinding> = meant(&typed.resource, rights).into_iter().map(with).collect();
         if meant != [typed.clone()] {
-            let found = delete(&typed, &mut client)?;
+            let found = delete(&typed, &client)?;
             if !found.is_empty() {
                 note!(
                     "Note: an ACL was stored with these names exactly as typed, and only that one is removed."
@@ -194,10 +191,10 @@ fn remove(rights: &RightArgs, at: &Bootstrap, out: &mut impl Write) -> Result<()
             }
         }
         for rule in meant {
-            let mut found = delete(&rule, &mut client)?;
+            let mut found = delete(&rule, &client)?;
             if let Some(resource) = acl_names::with_literal_star(&rule.resource).filter(|_| found.is_empty())
             {
-                found = delete(&with(resource), &mut client)?;
+                found = delete(&with(resource), &client)?;
             }
             absent.extend(found.is_empty().then_some(rule));
             removed.extend(found);
@@ -215,7 +212,7 @@ fn remove(rights: &RightArgs, at: &Bootstrap, out: &mut impl Write) -> Result<()
 }
 
 /// Deletes an ACL, whether it allows or denies. Returns those that existed.
-fn delete(rule: &AclBinding, client: &mut Client) -> Result<Vec<AclBinding>, Failure> {
+fn delete(rule: &AclBinding, client: &Client) -> Result<Vec<AclBinding>, Failure> {
     let acl = Acl::from(rule);
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(acl.resource_type)
@@ -227,7 +224,7 @@ fn delete(rule: &AclBinding, client: &mut Client) -> Result<Vec<AclBinding>, Fai
         .with_permission_type(ANY);
     let request = DeleteAclsRequest::default().with_filters(vec![filter]);
     let mut removed = Vec::new();
-    for result in client.call(&request, VERSION)?.filter_results {
+    for result in client.call_any(&request).wait()?.filter_results {
         check("cannot remove the rules", result.error_code, result.error_message.as_deref())?;
         for acl in result.matching_acls {
             removed.push(understood(&Acl {

@@ -1,42 +1,89 @@
-//! Connects to a cluster, for the commands that are Kafka clients.
+//! The Kafka client of the commands, and what they say when it fails.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
+use broker_client::retry::RetryPolicy;
+use broker_client::topic::Topic;
+use broker_client::{Client, Error, ErrorKind, IfAbsent};
+use flotilla_ops::note;
+use flotilla_ops::table::is_hidden;
 use kafka_protocol::ResponseError;
 use manager_metadata::TopicName;
+use tokio::runtime::{Builder, Runtime};
 
 use super::args::Bootstrap;
-use super::failure::Failure;
-use crate::client::consumer::ConsumeError;
-use crate::client::retry::RetryPolicy;
-use crate::client::topic::{IfAbsent, Topic, TopicError};
-use crate::client::{Client, ClientError};
+use super::failure::{Failure, printable};
 
 /// How long the broker may take for a request.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// How much longer the client waits for the response.
 const GRACE: Duration = Duration::from_secs(5);
-/// How long a broker may be silent until the next one in the list is tried.
-const PROBE: Duration = Duration::from_secs(3);
+/// How long a leader may take to look up offsets.
+const OFFSETS_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the commands for records try again while a partition has no leader.
+pub(super) const RECORDS_RETRY: RetryPolicy = retry_for(Duration::from_secs(60));
+/// What to say about a wait if all brokers answer.
+const NO_CAUSE: &str =
+    "a majority of brokers or managers may be down, or disks may be full. See: flotilla cluster status";
 
-/// Connects to the first broker in the list that answers.
-pub(super) fn connect(at: &Bootstrap) -> Result<Client, Failure> {
-    let (others, last) = at.bootstrap.rsplit_once(',').unwrap_or(("", &at.bootstrap));
-    let connected = others
-        .split_terminator(',')
-        .filter(|address| Client::answers(address, PROBE, &at.security()))
-        .find_map(|address| connect_to(address, at).ok());
-    Ok(connected.map_or_else(|| connect_to(last, at), Ok)?)
+/// Lets a command, which reads and prints with blocking calls, wait for the client.
+pub(super) trait Wait: Future + Sized {
+    fn wait(self) -> Self::Output {
+        static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+            let built = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+            built.unwrap_or_else(|why| {
+                Failure::new(format!("cannot start threads: {why}")).report();
+                std::process::exit(1)
+            })
+        });
+        RUNTIME.block_on(self)
+    }
 }
 
-/// How long the commands for records try again while a partition has no leader.
-pub(super) const PATIENCE: RetryPolicy = RetryPolicy::For(Duration::from_secs(60));
+impl<F: Future> Wait for F {}
+
+/// After a few seconds, it tells the person at the terminal what it waits for.
+pub(super) const fn retry_for(time: Duration) -> RetryPolicy {
+    // A broker has chosen the address in it.
+    RetryPolicy::within(time)
+        .with_notice(|cause| note!("waiting: {}", cause.unwrap_or(NO_CAUSE).replace(is_hidden, "?")))
+}
+
+/// A client of the cluster, as the user that `at` names. It has not connected yet.
+pub(super) fn client(at: &Bootstrap) -> Client {
+    let client = Client::new(at.bootstrap.split(',').map(str::to_owned), at.security());
+    client.with_timeout(TIMEOUT + GRACE).with_retry(retry_for(TIMEOUT))
+}
+
+/// A client that knows all brokers and topics. If no broker can be reached, it fails at once.
+pub(super) fn connect(at: &Bootstrap) -> Result<Client, Failure> {
+    let client = client(at);
+    client.metadata(None).wait()?;
+    Ok(client)
+}
+
+/// The same client, for looking up offsets.
+pub(super) fn for_offsets(client: &Client, retry: RetryPolicy) -> Client {
+    client.with_timeout(OFFSETS_TIMEOUT).with_retry(retry)
+}
+
+/// The same for a description. It waits long enough for a leader to hand over. After that, a gap helps more than nothing.
+pub(super) fn for_display(client: &Client) -> Client {
+    for_offsets(client, retry_for(Duration::from_secs(2)))
+}
+
+/// Says why a description has a gap, if a broker's address is the cause.
+pub(super) fn hint_at_gap(failure: Option<Error>) {
+    if let Some(ErrorKind::LeaderUnreachable { why, .. }) = failure.map(|error| error.kind) {
+        note!("Hint: {}", printable(&why));
+    }
+}
 
 /// Finds a topic through the first broker in the list that answers.
 pub(super) fn find_topic(name: &str, if_absent: IfAbsent, at: &Bootstrap) -> Result<Topic, Failure> {
     check_topic_name(name)?;
-    let bootstrap: Vec<String> = at.bootstrap.split(',').map(str::to_owned).collect();
-    Ok(Topic::find(&bootstrap, at.security(), name, if_absent, &PATIENCE)?)
+    Ok(client(at).with_retry(RECORDS_RETRY).topic(name, if_absent).wait()?)
 }
 
 /// Fails with the part of Kafka's rule for names that this one breaks.
@@ -53,16 +100,15 @@ pub(super) fn check_partition(topic: &Topic, partition: i32) -> Result<(), Failu
         .hint(format!("choose one from 0 to {}", topic.partitions().last().unwrap_or(0))))
 }
 
-/// Connects to one broker, as the user that `at` names.
-pub(super) fn connect_to(address: &str, at: &Bootstrap) -> Result<Client, ClientError> {
-    Client::connect_as(address, TIMEOUT + GRACE, &at.security())
-}
-
 /// Fails if a response has an error: with the broker's message, or else with the name of the error.
 pub(super) fn check(what: &str, code: i16, message: Option<&str>) -> Result<(), Failure> {
-    let Some(error) = ResponseError::try_from_code(code) else { return Ok(()) };
+    ResponseError::try_from_code(code).map_or(Ok(()), |error| Err(refused(what, error, message)))
+}
+
+/// The failure for an error in a response.
+pub(super) fn refused(what: &str, error: ResponseError, message: Option<&str>) -> Failure {
     let failure = Failure::new(format!("{what}: {}", reason(error, message)));
-    Err(if error.is_retriable() { failure.hint("try again in a moment") } else { failure })
+    if error.is_retriable() { failure.hint("try again in a moment") } else { failure }
 }
 
 /// The broker's message or, without one, what the error means.
@@ -85,53 +131,38 @@ pub(super) fn reason(error: ResponseError, message: Option<&str>) -> String {
     message.filter(|message| !message.is_empty()).unwrap_or(meaning).to_owned()
 }
 
-impl From<ClientError> for Failure {
-    fn from(error: ClientError) -> Self {
-        let hint = match &error {
-            ClientError::Unreachable { .. } => {
-                "start a broker with `flotilla dev`, or choose another one with --bootstrap HOST:PORT"
-            }
-            ClientError::Broken { .. } => {
-                "choose another broker with --bootstrap. If this was a change, it may have been made: check first"
-            }
-            ClientError::LoginRequired { .. } => "add --user NAME --password-file FILE",
-            ClientError::Login { .. } => "`flotilla user create NAME` gives a user another password",
-            ClientError::InvalidResponse { .. } => {
-                "--bootstrap must be the Kafka port of a broker, not its peer or HTTP port"
-            }
-        };
-        Failure::new(error.to_string()).hint(hint)
+/// The failure of a request to a coordinator, whose address the user has not chosen.
+pub(super) fn at_coordinator(error: Error) -> Failure {
+    match error.kind {
+        ErrorKind::Unreachable { .. } => Failure::new(error.at_advertised_address()),
+        _ => error.into(),
     }
 }
 
-impl From<TopicError> for Failure {
-    fn from(error: TopicError) -> Self {
-        let text = error.to_string();
-        match error {
-            TopicError::Client(error) => error.into(),
-            TopicError::Absent { topic } => {
-                Failure::new(text).hint(format!("create it with `flotilla topic create {topic}`"))
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let failure = Failure::new(error.to_string());
+        match error.kind {
+            ErrorKind::Unreachable { .. } => {
+                failure.hint("start a broker with `flotilla dev`, or choose another one with --bootstrap HOST:PORT")
             }
-            TopicError::LeaderUnreachable { .. } => Failure::new(text),
-            TopicError::Leaderless { .. } => {
-                Failure::new(text).hint("start the missing brokers: a majority of its replicas must run")
+            ErrorKind::Broken { .. } => {
+                failure.hint("choose another broker with --bootstrap. If this was a change, it may have been made: check first")
             }
-            TopicError::Refused { topic, why: ResponseError::TopicAuthorizationFailed } => {
+            ErrorKind::LoginRequired { .. } => failure.hint("add --user NAME --password-file FILE"),
+            ErrorKind::Login { .. } => failure.hint("`flotilla user create NAME` gives a user another password"),
+            ErrorKind::InvalidResponse { .. } => {
+                failure.hint("--bootstrap must be the Kafka port of a broker, not its peer or HTTP port")
+            }
+            ErrorKind::Unsupported { .. } => failure.hint("upgrade all managers and brokers"),
+            ErrorKind::UnknownTopic { topic } => failure.hint(format!("create it with `flotilla topic create {topic}`")),
+            ErrorKind::NoLeader { .. } => failure.hint("start the missing brokers: a majority of its replicas must run"),
+            ErrorKind::TopicRefused { topic, error: ResponseError::TopicAuthorizationFailed } => {
                 Failure::new(format!("you lack the right to do this with topic '{topic}'"))
                     .hint("a superuser gives it to you with `flotilla acl allow`")
             }
-            TopicError::Refused { topic, why } => {
-                Failure::new(format!("topic '{topic}': {}", reason(why, None)))
-            }
-        }
-    }
-}
-
-impl From<ConsumeError> for Failure {
-    fn from(error: ConsumeError) -> Self {
-        match error {
-            ConsumeError::Topic(error) => error.into(),
-            damaged => Failure::new(damaged.to_string()),
+            ErrorKind::TopicRefused { topic, error } => Failure::new(format!("topic '{topic}': {}", reason(error, None))),
+            _ => failure,
         }
     }
 }

@@ -8,19 +8,20 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use broker_client::consumer::{Consumer, Fetched};
+use broker_client::groups::{Membership, Standing};
+use broker_client::{Error, IfAbsent};
 use broker_core::record::Isolation;
 use flotilla_ops::note;
 use flotilla_ops::process::StopSignals;
 
 use super::args::ConsumeArgs;
-use super::connect::{PATIENCE, find_topic};
+use super::connect::{RECORDS_RETRY, Wait, client, find_topic};
 use super::failure::Failure;
 use super::format::write_json;
-use super::group::{Member, Standing};
+use super::group::refusal;
 use super::held_back::{HeldBack, StallWatch};
 use super::start::Range;
-use crate::client::consumer::{Consumer, Fetched};
-use crate::client::topic::IfAbsent;
 
 /// How often to commit the offsets of a group.
 const COMMIT_EVERY: Duration = Duration::from_secs(1);
@@ -58,15 +59,19 @@ fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result
     let Range { mut positions, ends } = Range::of(args, &mut topic)?;
     let is_follower = ends.is_empty();
     let (format, is_terminal) = (args.format.clone().unwrap_or_default(), io::stdout().is_terminal());
-    let mut share = match &args.group {
-        Some(group) => Some(Share::join(Member::new(group, &args.topic, &args.at), &mut positions)?),
+    let refused = |error| refusal(args.group.as_deref().unwrap_or_default(), error);
+    let mut assignment = match &args.group {
+        Some(group) => {
+            let member = Membership::new(client(&args.at).with_retry(RECORDS_RETRY), group, &args.topic);
+            Some(Assignment::join(member, &mut positions).map_err(refused)?)
+        }
         None => None,
     };
     if is_follower && io::stderr().is_terminal() {
         note!("Waiting for new records. Ctrl-C ends.");
     }
     let mut left = args.count.unwrap_or(u64::MAX);
-    let mut consumer = Consumer::new(topic, positions, PATIENCE).with_isolation(args.isolation);
+    let mut consumer = Consumer::new(topic, positions).with_isolation(args.isolation);
     let (is_committed, mut stalls) = (args.isolation == Isolation::ReadCommitted, StallWatch::new());
     while !is_stopping.load(Relaxed) {
         for (partition, end) in &ends {
@@ -78,9 +83,9 @@ fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result
             break;
         }
         if is_follower && is_committed {
-            stalls.look(consumer.topic(), &args.at);
+            stalls.look(consumer.topic());
         }
-        for fetched in consumer.poll()? {
+        for fetched in consumer.poll().wait()? {
             let batch = match fetched {
                 Fetched::Batch(batch) => batch,
                 Fetched::Deleted { partition, offsets } => {
@@ -101,42 +106,42 @@ fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result
                     false => format.write(&mut out, is_terminal, (&args.topic, batch.partition), &record),
                 };
                 if let Err(why) = written {
-                    return Err(abandon(share, why));
+                    return Err(abandon(assignment, why));
                 }
                 left -= 1;
-                if let Some(share) = &mut share {
-                    share.read.insert(batch.partition, record.offset.as_i64() + 1);
+                if let Some(assignment) = &mut assignment {
+                    assignment.read.insert(batch.partition, record.offset.as_i64() + 1);
                 }
             }
             // Otherwise markers and aborted records would count as the group's lag.
-            if let Some(share) = share.as_mut().filter(|_| left > 0) {
-                share.read.insert(batch.partition, batch.end());
+            if let Some(assignment) = assignment.as_mut().filter(|_| left > 0) {
+                assignment.read.insert(batch.partition, batch.end());
             }
         }
         if let Err(why) = out.flush() {
-            return Err(abandon(share, why));
+            return Err(abandon(assignment, why));
         }
-        if let Some(share) = &mut share {
-            share.keep(&mut consumer)?;
+        if let Some(assignment) = &mut assignment {
+            assignment.keep(&mut consumer).map_err(refused)?;
         }
     }
-    share.map_or(Ok(()), Share::leave)?;
+    assignment.map_or(Ok(()), Assignment::leave).map_err(refused)?;
     if is_committed && !is_follower && left > 0 && !is_stopping.load(Relaxed) {
-        HeldBack::of(consumer.topic()).tell(&args.topic, &args.at);
+        HeldBack::of(consumer.topic()).tell(&args.topic, consumer.topic().client());
     }
     Ok(())
 }
 
 /// Leaves the group without a commit, because the last records may not have reached the reader.
-fn abandon(share: Option<Share>, why: io::Error) -> Failure {
+fn abandon(assignment: Option<Assignment>, why: io::Error) -> Failure {
     // If this fails, the group notices after the session timeout.
-    let _ = share.map(|share| share.member.leave());
+    let _ = assignment.map(|assignment| assignment.member.leave().wait());
     why.into()
 }
 
 /// The partitions that a group has given to this process.
-struct Share {
-    member: Member,
+struct Assignment {
+    member: Membership,
     /// The first offset of each partition of the topic.
     starts: BTreeMap<i32, i64>,
     /// The next offset of each partition with records that were printed and are not committed.
@@ -144,30 +149,30 @@ struct Share {
     committed_at: Instant,
 }
 
-impl Share {
+impl Assignment {
     /// Joins the group. Leaves only its own partitions in `positions`, at the offsets where the group continues.
-    fn join(member: Member, positions: &mut BTreeMap<i32, i64>) -> Result<Self, Failure> {
+    fn join(member: Membership, positions: &mut BTreeMap<i32, i64>) -> Result<Self, Error> {
         let starts = positions.clone();
-        let mut share = Self { member, starts, read: BTreeMap::new(), committed_at: Instant::now() };
-        *positions = share.positions()?;
-        Ok(share)
+        let mut assignment = Self { member, starts, read: BTreeMap::new(), committed_at: Instant::now() };
+        *positions = assignment.positions()?;
+        Ok(assignment)
     }
 
     fn start(&self, partition: i32) -> i64 {
         self.starts.get(&partition).copied().unwrap_or(0)
     }
 
-    fn positions(&mut self) -> Result<BTreeMap<i32, i64>, Failure> {
-        let partitions = self.member.join()?;
-        let committed = self.member.committed()?;
+    fn positions(&mut self) -> Result<BTreeMap<i32, i64>, Error> {
+        let partitions = self.member.join().wait()?;
+        let committed = self.member.committed().wait()?;
         let position =
             |partition| committed.get(&partition).copied().unwrap_or_else(|| self.start(partition));
         Ok(partitions.into_iter().map(|partition| (partition, position(partition))).collect())
     }
 
     /// Commits once a second. If the group shares out its partitions again, it joins again.
-    fn keep(&mut self, consumer: &mut Consumer) -> Result<(), Failure> {
-        let mut standing = self.member.beat()?;
+    fn keep(&mut self, consumer: &mut Consumer) -> Result<(), Error> {
+        let mut standing = self.member.beat().wait()?;
         if (standing == Standing::Rejoin || self.committed_at.elapsed() >= COMMIT_EVERY)
             && self.commit()? == Standing::Rejoin
         {
@@ -179,14 +184,14 @@ impl Share {
         Ok(())
     }
 
-    fn commit(&mut self) -> Result<Standing, Failure> {
+    fn commit(&mut self) -> Result<Standing, Error> {
         self.committed_at = Instant::now();
         let read = take(&mut self.read);
-        if read.is_empty() { Ok(Standing::Member) } else { self.member.commit(&read) }
+        if read.is_empty() { Ok(Standing::Member) } else { self.member.commit(&read).wait() }
     }
 
-    fn leave(mut self) -> Result<(), Failure> {
+    fn leave(mut self) -> Result<(), Error> {
         self.commit()?;
-        self.member.leave()
+        self.member.leave().wait()
     }
 }

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
-use broker_core::record::Isolation::{ReadCommitted, ReadUncommitted};
+use broker_client::offsets::OffsetSpec;
+use broker_client::retry::RetryPolicy;
+use broker_client::{Client, Error, text};
 use broker_core::service::COMPACTION_TAG;
 use flotilla_ops::input::units::show_size;
 use flotilla_ops::note;
 use flotilla_ops::table::Table;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -20,31 +21,27 @@ use serde_json::json;
 
 use super::args::Bootstrap;
 use super::compaction::{self, Compaction};
-use super::connect::{check_topic_name, connect};
+use super::connect::{Wait, check_topic_name, client, for_offsets};
 use super::failure::Failure;
-use super::group::{Cluster, EARLIEST, LATEST};
 use super::held_back::HeldBack;
-use super::metadata::{METADATA, metadata, metadata_request, topic_name};
 use super::topic::{CHOSEN_FOR_TOPIC, configs, refusal};
-use crate::client::{Client, ClientError};
 
 /// How long each broker may take to report on its replicas.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) fn run(name: &str, all: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     check_topic_name(name)?;
-    let mut client = connect(at)?;
-    let MetadataResponse { brokers, topics, .. } = metadata(Some(vec![name]), &mut client)?;
+    let client = client(at);
+    let MetadataResponse { brokers, topics, .. } = client.metadata(Some(&[name])).wait()?;
     let Some(topic) = topics.into_iter().next() else {
         return Err(Failure::new("the broker's response does not mention the topic"));
     };
     if let Some(failure) = refusal(&format!("cannot describe topic '{name}'"), topic.error_code, None) {
         return Err(failure);
     }
-    // A broker that is cut off from most others closes the connection after that answer.
-    let settings = settings(name, all, &mut connect(at)?)?;
-    let mut reports = Reports::collect(name, &topic, &brokers, at);
-    reports.measure(name, at);
+    let settings = settings(name, all, &client)?;
+    let mut reports = Reports::collect(name, &topic, &brokers, &client.with_timeout(REPORT_TIMEOUT));
+    reports.measure(name, &for_offsets(&client, RetryPolicy::ONCE));
     let live = brokers.iter().map(|broker| broker.node_id.0).collect();
     let mut partitions: Vec<Described> =
         topic.partitions.iter().map(|partition| Described::of(partition, &live, &reports)).collect();
@@ -91,7 +88,7 @@ pub(super) fn run(name: &str, all: bool, at: &Bootstrap, out: &mut impl Write) -
         ]);
     }
     write!(out, "{table}")?;
-    HeldBack::between(&reports.last_stable, &reports.ends).tell(name, at);
+    HeldBack::between(&reports.last_stable, &reports.ends).tell(name, &client);
     if !reports.compaction.is_empty() {
         write!(out, "\n{}", compaction::table(reports.compaction.into_iter()))?;
     }
@@ -187,22 +184,21 @@ impl Reports {
         name: &str,
         topic: &MetadataResponseTopic,
         brokers: &[MetadataResponseBroker],
-        at: &Bootstrap,
+        client: &Client,
     ) -> Self {
         let holds = |broker: &&MetadataResponseBroker| {
             topic.partitions.iter().any(|partition| partition.replica_nodes.contains(&broker.node_id))
         };
-        let request =
-            metadata_request(Some(vec![name])).with_unknown_tagged_field(COMPACTION_TAG, Default::default());
+        let request = Client::metadata_request(Some(&[name]))
+            .with_unknown_tagged_field(COMPACTION_TAG, Default::default());
         let numbers = topic.partitions.iter().map(|partition| partition.partition_index).collect();
-        let sizes = DescribableLogDirTopic::default().with_topic(topic_name(name)).with_partitions(numbers);
+        let sizes = DescribableLogDirTopic::default().with_topic(text(name).into()).with_partitions(numbers);
         let sizes = DescribeLogDirsRequest::default().with_topics(Some(vec![sizes]));
-        let (security, mut reports) = (at.security(), Self::default());
+        let mut reports = Self::default();
         for broker in brokers.iter().filter(holds) {
-            let address = format!("{}:{}", broker.host, broker.port);
-            let Ok(mut client) = Client::connect_as(&address, REPORT_TIMEOUT, &security) else { continue };
-            let Ok(answer) = client.call(&request, METADATA) else { continue };
-            let dirs = client.call(&sizes, 4).into_iter().flat_map(|answer| answer.results);
+            let Ok(answer) = client.call(broker.node_id, &request).wait() else { continue };
+            let dirs =
+                client.call(broker.node_id, &sizes).wait().into_iter().flat_map(|answer| answer.results);
             for partition in dirs.flat_map(|dir| dir.topics).flat_map(|topic| topic.partitions) {
                 reports
                     .bytes
@@ -221,19 +217,17 @@ impl Reports {
     }
 
     /// Asks the leaders for their offsets. The description is most needed when some do not answer.
-    fn measure(&mut self, name: &str, at: &Bootstrap) {
-        let Ok(cluster) = Cluster::connect(at) else { return };
-        let ask = |which, isolation| {
-            cluster.known_offsets(name, &ListOffsetsPartition::default().with_timestamp(which), isolation)
-        };
-        self.starts = ask(EARLIEST, ReadUncommitted);
-        self.ends = ask(LATEST, ReadUncommitted);
-        self.last_stable = ask(LATEST, ReadCommitted);
+    fn measure(&mut self, name: &str, client: &Client) {
+        let partitions = client.partitions_of(name);
+        let ask = |spec| client.offsets(&partitions, spec).wait().by_number();
+        self.starts = ask(OffsetSpec::Start);
+        self.ends = ask(OffsetSpec::End);
+        self.last_stable = ask(OffsetSpec::LastStable);
     }
 }
 
 /// The configs that were chosen for a topic, or `all`.
-fn settings(name: &str, all: bool, client: &mut Client) -> Result<BTreeMap<String, String>, ClientError> {
+fn settings(name: &str, all: bool, client: &Client) -> Result<BTreeMap<String, String>, Error> {
     let chosen =
         configs(name, client)?.into_iter().filter(|config| all || config.config_source == CHOSEN_FOR_TOPIC);
     Ok(chosen.map(|config| (config.name.to_string(), config.value.unwrap_or_default().to_string())).collect())

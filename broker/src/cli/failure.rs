@@ -14,25 +14,17 @@ pub struct Failure {
     what: String,
     hint: Option<String>,
     quiet: bool,
-    /// Whether another attempt fails, too.
-    pub(crate) is_lasting: bool,
 }
 
 impl Failure {
     /// `what` says what happened and why, in one sentence without a full stop.
     pub fn new(what: impl Into<String>) -> Self {
-        Self { what: what.into(), hint: None, quiet: false, is_lasting: false }
+        Self { what: what.into(), hint: None, quiet: false }
     }
 
     /// Adds what to do about it.
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
-        self
-    }
-
-    /// Another attempt would fail, too.
-    pub(crate) fn lasting(mut self) -> Self {
-        self.is_lasting = true;
         self
     }
 
@@ -65,7 +57,7 @@ impl From<io::Error> for Failure {
     /// enough.
     fn from(error: io::Error) -> Self {
         let quiet = error.kind() == io::ErrorKind::BrokenPipe;
-        Self { what: format!("cannot write the result: {error}"), hint: None, quiet, is_lasting: true }
+        Self { what: format!("cannot write the result: {error}"), hint: None, quiet }
     }
 }
 

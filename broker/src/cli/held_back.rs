@@ -3,25 +3,21 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use broker_client::Client;
+use broker_client::offsets::OffsetSpec;
+use broker_client::retry::RetryPolicy;
+use broker_client::topic::Topic;
 use broker_core::record::now_ms;
-use broker_core::service::transaction::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
 use flotilla_ops::note;
 use flotilla_ops::table::{count, printable};
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
-use kafka_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
-use kafka_protocol::protocol::StrBytes;
 
-use super::args::Bootstrap;
-use super::group::Cluster;
-use crate::client::Client;
-use crate::client::retry::RetryPolicy;
-use crate::client::topic::{OffsetSpec, Topic};
+use super::connect::Wait;
 
 /// How long a coordinator may take to name its transactions.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a consumer that follows a topic looks for a stall.
 const INTERVAL: Duration = Duration::from_secs(3);
-const ONCE: RetryPolicy = RetryPolicy::For(Duration::ZERO);
 
 /// The last stable offset of each partition that holds records back, and their number.
 #[derive(Debug, Default)]
@@ -37,20 +33,21 @@ impl HeldBack {
     }
 
     /// Empty if a leader does not answer.
-    pub(super) fn of(topic: &mut Topic) -> Self {
-        let Ok(ends) = topic.offsets(OffsetSpec::End, &ONCE) else { return Self::default() };
-        Self::between(&topic.offsets(OffsetSpec::LastStable, &ONCE).unwrap_or_default(), &ends)
+    pub(super) fn of(topic: &Topic) -> Self {
+        let topic = topic.with_retry(RetryPolicy::ONCE);
+        let Ok(ends) = topic.offsets(OffsetSpec::End).wait() else { return Self::default() };
+        Self::between(&topic.offsets(OffsetSpec::LastStable).wait().unwrap_or_default(), &ends)
     }
 
     /// Says on standard error how many records wait, and for which transaction.
-    pub(super) fn tell(&self, topic: &str, at: &Bootstrap) {
+    pub(super) fn tell(&self, topic: &str, client: &Client) {
         let Some(first) = self.0.keys().next() else { return };
         let records: i64 = self.0.values().map(|(_, records)| records).sum();
         let place = match self.0.len() {
             1 => format!("partition {first}"),
             partitions => count(partitions, "partition"),
         };
-        let which = self.oldest_transaction(topic, at).map_or(
+        let which = self.oldest_transaction(topic, client).map_or(
             "See `flotilla transaction list --open`".to_owned(),
             |it| {
                 let seconds = now_ms().saturating_sub(it.transaction_start_time_ms).max(0) / 1000;
@@ -62,29 +59,20 @@ impl HeldBack {
     }
 
     /// Among those that the user may see.
-    fn oldest_transaction(&self, topic: &str, at: &Bootstrap) -> Option<TransactionState> {
+    fn oldest_transaction(&self, topic: &str, client: &Client) -> Option<TransactionState> {
         let holds = |transaction: &TransactionState| {
             let mut topics = transaction.topics.iter().filter(|it| it.topic.as_str() == topic);
             topics.any(|it| it.partitions.iter().any(|number| self.0.contains_key(number)))
         };
-        let brokers = Cluster::connect(at).ok()?.brokers;
-        let open = brokers.values().filter_map(|address| open_transactions(address, at)).flatten();
-        open.filter(holds).min_by_key(|it| it.transaction_start_time_ms)
+        let client = client.with_timeout(TIMEOUT);
+        let open = client
+            .brokers()
+            .into_iter()
+            .flat_map(|broker| client.open_transactions(broker, usize::MAX).wait());
+        open.flat_map(|(transactions, _)| transactions)
+            .filter(holds)
+            .min_by_key(|it| it.transaction_start_time_ms)
     }
-}
-
-fn open_transactions(coordinator: &str, at: &Bootstrap) -> Option<Vec<TransactionState>> {
-    let mut client = Client::connect_as(coordinator, TIMEOUT, &at.security()).ok()?;
-    let states = [Ongoing, PrepareCommit, PrepareAbort].map(|state| StrBytes::from(state.name()));
-    let listed =
-        client.call(&ListTransactionsRequest::default().with_state_filters(states.to_vec()), 0).ok()?;
-    let ids = listed.transaction_states.into_iter().map(|it| it.transactional_id).collect();
-    Some(
-        client
-            .call(&DescribeTransactionsRequest::default().with_transactional_ids(ids), 0)
-            .ok()?
-            .transaction_states,
-    )
 }
 
 /// Tells a consumer that follows a topic once of each transaction that stays open.
@@ -100,9 +88,9 @@ impl StallWatch {
     }
 
     /// Asks the leaders only every few seconds.
-    pub(super) fn look(&mut self, topic: &mut Topic, at: &Bootstrap) {
+    pub(super) fn look(&mut self, topic: &Topic) {
         if self.looked_at.elapsed() >= INTERVAL {
-            self.new_stalls(HeldBack::of(topic)).tell(topic.name(), at);
+            self.new_stalls(HeldBack::of(topic)).tell(topic.name(), topic.client());
             self.looked_at = Instant::now();
         }
     }

@@ -18,7 +18,6 @@ mod format;
 mod group;
 mod held_back;
 mod lines;
-mod metadata;
 mod password;
 mod principal;
 mod produce;
@@ -44,8 +43,7 @@ use flotilla_ops::task::ServerRuntime;
 pub use args::{
     AclCommand, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, ClusterArgs, Command, ConsumeArgs, DevArgs,
     DevCommand, DevNodeArgs, GroupCommand, LogCommand, ProduceArgs, QueueCommand, QuotaCommand, ResetArgs,
-    RightArgs, ServeArgs, Start, Target, TokenArgs, TopicCommand, TransactionCommand, UserCommand,
-    VerifyArgs, WhoseArgs,
+    RightArgs, ServeArgs, TokenArgs, TopicCommand, TransactionCommand, UserCommand, VerifyArgs, WhoseArgs,
 };
 pub use failure::Failure;
 pub use password::{Password, PasswordError};

@@ -2,12 +2,12 @@
 //!
 //! `User:ann` and `ann ` stand for `ann`, unless a user with exactly the typed name exists. Such a user stays manageable.
 
+use broker_client::Client;
 use flotilla_ops::input::{check_user, user_of};
 use manager_metadata::access::{UserName, Who};
 
 use super::failure::Failure;
 use super::user::exists;
-use crate::client::Client;
 
 /// The user without `User:` and surrounding spaces, or everyone for `User:*`.
 pub(super) fn normalized(typed: &UserName) -> Result<Who, Failure> {
@@ -18,7 +18,7 @@ pub(super) fn normalized(typed: &UserName) -> Result<Who, Failure> {
 }
 
 /// The same, unless a user has exactly the typed name.
-pub(super) fn resolve(typed: &UserName, client: &mut Client) -> Result<Who, Failure> {
+pub(super) fn resolve(typed: &UserName, client: &Client) -> Result<Who, Failure> {
     if user_of(typed.as_str()) != typed.as_str() && exists(typed, client)? {
         return Ok(Who::User(typed.clone()));
     }
@@ -26,7 +26,7 @@ pub(super) fn resolve(typed: &UserName, client: &mut Client) -> Result<Who, Fail
 }
 
 /// Like [`resolve`], for a new ACL or quota. Refuses a name that looks like a list or a pattern, unless such a user exists.
-pub(super) fn resolve_checked(typed: &UserName, client: &mut Client) -> Result<Who, Failure> {
+pub(super) fn resolve_checked(typed: &UserName, client: &Client) -> Result<Who, Failure> {
     let who = resolve(typed, client)?;
     if let Who::User(user) = &who
         && let Err(ambiguous) = check_user(user.as_str())

@@ -9,6 +9,8 @@ use std::io::{self, IsTerminal, Write};
 use std::mem::take;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
+use broker_client::IfAbsent;
+use broker_client::producer::{Outcome, Producer};
 use broker_core::record::MAX_BATCH_BYTES;
 use broker_core::record::builder::{MAX_BATCH_SIZE, NewRecord};
 use broker_core::record::partitioner::partition_of;
@@ -18,12 +20,10 @@ use kafka_protocol::ResponseError;
 use serde_json::json;
 
 use super::args::ProduceArgs;
-use super::connect::{PATIENCE, check_partition, find_topic, reason};
+use super::connect::{Wait, check_partition, find_topic, reason};
 use super::failure::Failure;
 use super::lines::{Line, LineError, Lines, Syntax};
 use super::topic::max_message_bytes;
-use crate::client::producer::{Outcome, Producer};
-use crate::client::topic::IfAbsent;
 
 /// How many batches may wait to be sent.
 const WAITING: usize = 4;
@@ -39,7 +39,7 @@ pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Fai
     let mut sender = Sender {
         args: &args,
         partitions: (topic.partitions().count() as u32).max(1),
-        producer: Producer::new(topic, PATIENCE),
+        producer: Producer::new(topic),
         random: uuid::Uuid::new_v4().as_fields().0,
         most: usize::MAX,
         stored: BTreeMap::new(),
@@ -112,7 +112,7 @@ impl Sender<'_> {
     fn send_once(&mut self, unsent: &mut BTreeMap<i32, VecDeque<Line>>) -> Result<(), Failure> {
         let batches = unsent.iter().map(|(partition, lines)| (*partition, fitting(lines, self.most)));
         let mut failure = None;
-        for delivery in self.producer.send(batches.collect()) {
+        for delivery in self.producer.send(batches.collect()).wait() {
             let Some(lines) = unsent.get_mut(&delivery.partition) else { continue };
             let first = lines.front().map_or(0, |line| line.number);
             match delivery.outcome {

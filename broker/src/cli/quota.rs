@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use broker_client::Client;
 use broker_kafka::client_quota::{CLIENT, USER, parts, to_wire};
 use flotilla_ops::input::{check_single, trim};
 use flotilla_ops::note;
@@ -15,31 +16,27 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::args::{Bootstrap, QuotaCommand, WhoseArgs};
-use super::connect::{check, connect};
+use super::connect::{Wait, check, client};
 use super::failure::Failure;
 use super::principal;
-use crate::client::Client;
-
-/// The version of the requests.
-const VERSION: i16 = 1;
 
 /// Runs one of the commands of `flotilla quota`.
 pub(super) fn run(command: QuotaCommand, out: &mut impl Write) -> Result<(), Failure> {
     match command {
         QuotaCommand::List { at } => {
-            let quotas = list(&mut connect(&at)?)?;
+            let quotas = list(&client(&at))?;
             print(&quotas, &at, out)
         }
         QuotaCommand::Set { whose, write, read, at } => {
             let changes = [(QuotaKind::Produce, write), (QuotaKind::Fetch, read)];
             let changes = changes.into_iter().filter(|(_, rate)| rate.is_some());
-            let mut client = connect(&at)?;
-            change(&to_limit(whose, &mut client)?, changes, &mut client, &at, out)
+            let client = client(&at);
+            change(&to_limit(whose, &client)?, changes, &client, &at, out)
         }
         QuotaCommand::Remove { whose, at } => {
-            let mut client = connect(&at)?;
+            let client = client(&at);
             let changes = QuotaKind::ALL.into_iter().map(|kind| (kind, None));
-            change(&to_remove(whose, &mut client)?, changes, &mut client, &at, out)
+            change(&to_remove(whose, &client)?, changes, &client, &at, out)
         }
     }
 }
@@ -49,7 +46,7 @@ fn typed(whose: WhoseArgs) -> Result<QuotaEntity, Failure> {
 }
 
 /// The entity of a new quota. Refuses names that would limit no one.
-fn to_limit(whose: WhoseArgs, client: &mut Client) -> Result<QuotaEntity, Failure> {
+fn to_limit(whose: WhoseArgs, client: &Client) -> Result<QuotaEntity, Failure> {
     if whose.literal {
         return typed(whose);
     }
@@ -63,7 +60,7 @@ fn to_limit(whose: WhoseArgs, client: &mut Client) -> Result<QuotaEntity, Failur
 }
 
 /// The entity of an existing quota. One that is stored with the names exactly as typed comes first.
-fn to_remove(whose: WhoseArgs, client: &mut Client) -> Result<QuotaEntity, Failure> {
+fn to_remove(whose: WhoseArgs, client: &Client) -> Result<QuotaEntity, Failure> {
     catch_up("cannot change the quota", client)?;
     let is_literal = whose.literal;
     let mut entity = typed(whose)?;
@@ -100,11 +97,11 @@ fn normalized(
 }
 
 /// Whether there is a quota for exactly this entity.
-pub(super) fn exists(entity: &QuotaEntity, client: &mut Client) -> Result<bool, Failure> {
+pub(super) fn exists(entity: &QuotaEntity, client: &Client) -> Result<bool, Failure> {
     Ok(!quotas_of(entity, client)?.is_empty())
 }
 
-fn quotas_of(entity: &QuotaEntity, client: &mut Client) -> Result<Vec<Quota>, Failure> {
+fn quotas_of(entity: &QuotaEntity, client: &Client) -> Result<Vec<Quota>, Failure> {
     let wanted = Quota::of(parts(entity).into_iter().map(|(kind, name)| (kind, name.map(str::to_owned))));
     Ok(list(client)?.into_iter().filter(|quota| quota.is_for_the_same(&wanted)).collect())
 }
@@ -113,7 +110,7 @@ fn quotas_of(entity: &QuotaEntity, client: &mut Client) -> Result<Vec<Quota>, Fa
 fn change(
     entity: &QuotaEntity,
     changes: impl Iterator<Item = (QuotaKind, Option<ByteRate>)>,
-    client: &mut Client,
+    client: &Client,
     at: &Bootstrap,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
@@ -126,7 +123,7 @@ fn change(
     let parts = parts.map(|(kind, name)| EntityData::default().with_entity_type(kind).with_entity_name(name));
     let entry = EntryData::default().with_entity(parts.collect()).with_ops(changes);
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    for result in client.call(&request, VERSION)?.entries {
+    for result in client.call_any(&request).wait()?.entries {
         check("cannot change the quota", result.error_code, result.error_message.as_deref())?;
     }
     let quotas = quotas_of(entity, client)?;
@@ -140,17 +137,17 @@ fn change(
 /// Returns once the broker knows all users and quotas. One that is cut off lacks the newest, and fails with `what`.
 ///
 /// Kafka has no request for that. But a broker catches up before it checks a change, and this one changes nothing.
-pub(super) fn catch_up(what: &str, client: &mut Client) -> Result<(), Failure> {
+pub(super) fn catch_up(what: &str, client: &Client) -> Result<(), Failure> {
     let anyone =
         EntityData::default().with_entity_type(StrBytes::from_static_str(USER)).with_entity_name(None);
     let entry = EntryData::default().with_entity(vec![anyone]);
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]).with_validate_only(true);
-    let results = client.call(&request, VERSION)?.entries;
+    let results = client.call_any(&request).wait()?.entries;
     results.iter().try_for_each(|result| check(what, result.error_code, result.error_message.as_deref()))
 }
 
-fn list(client: &mut Client) -> Result<Vec<Quota>, Failure> {
-    let response = client.call(&DescribeClientQuotasRequest::default(), VERSION)?;
+fn list(client: &Client) -> Result<Vec<Quota>, Failure> {
+    let response = client.call_any(&DescribeClientQuotasRequest::default()).wait()?;
     check("cannot list the quotas", response.error_code, response.error_message.as_deref())?;
     let quotas = response.entries.unwrap_or_default().into_iter().map(|entry| {
         let parts = entry.entity.iter();

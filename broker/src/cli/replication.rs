@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use broker_client::text;
 use flotilla_ops::table::count;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -12,9 +13,8 @@ use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId};
 use serde_json::json;
 
 use super::args::Bootstrap;
-use super::connect::{TIMEOUT, check_topic_name, connect};
+use super::connect::{TIMEOUT, Wait, check_topic_name, client};
 use super::failure::Failure;
-use super::metadata::{metadata, topic_name};
 use super::topic::refusal;
 
 /// The live brokers with their racks.
@@ -27,8 +27,8 @@ pub(super) fn set_factor(
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     check_topic_name(name)?;
-    let mut client = connect(at)?;
-    let known = metadata(Some(vec![name]), &mut client)?;
+    let client = client(at);
+    let known = client.metadata(Some(&[name])).wait()?;
     let check =
         |code, message| refusal(&format!("cannot alter topic '{name}'"), code, message).map_or(Ok(()), Err);
     known.topics.iter().try_for_each(|topic| check(topic.error_code, None))?;
@@ -44,9 +44,9 @@ pub(super) fn set_factor(
     let changed = plan(&partitions, factor, &racks).into_iter().map(|(partition, replicas)| {
         ReassignablePartition::default().with_partition_index(partition).with_replicas(Some(replicas))
     });
-    let topic = ReassignableTopic::default().with_name(topic_name(name)).with_partitions(changed.collect());
+    let topic = ReassignableTopic::default().with_name(text(name).into()).with_partitions(changed.collect());
     let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(TIMEOUT.as_millis() as i32);
-    let response = client.call(&request.with_topics(vec![topic]), 0)?;
+    let response = client.call_any(&request.with_topics(vec![topic])).wait()?;
     check(response.error_code, response.error_message.as_deref())?;
     for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
         check(partition.error_code, partition.error_message.as_deref())?;

@@ -50,10 +50,7 @@ pub async fn start(args: ServeArgs, wal: raft_wal::Options) -> Result<Broker, Fa
     let data = args.data.display().to_string();
     let trust = args.trust.load(NodeId::new(args.id)).map_err(|why| Failure::new(why.to_string()))?;
     let tokens = args.options.tokens.load().map_err(|why| Failure::new(why.to_string()))?;
-    let (hosts, cleaner_rate) = (args.options.allow_host.clone(), args.options.cleaner_rate);
-    let memory = Memory::chosen(args.options.memory);
-    let broker = Broker::start_within(config(args, trust, tokens, wal), hosts, memory).await?;
-    broker.set_cleaner_rate(cleaner_rate);
+    let broker = Broker::start(config(args, trust, tokens, wal)).await?;
     tracing::info!(
         id = %broker.handle().id(), kafka = %broker.kafka(), peer = %broker.peer(), data, "serve: started, joining"
     );
@@ -130,6 +127,9 @@ fn config(
         trust,
         plain_kafka: options.plain_kafka,
         tokens,
+        allowed_hosts: options.allow_host,
+        memory: Memory::chosen(options.memory),
+        cleaner_rate: options.cleaner_rate,
         raft: raft_core::Options::default(),
         wal: raft_wal::Options { moved: args.moved, ..wal },
     }

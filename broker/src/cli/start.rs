@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use broker_client::consumer::{Consumer, Fetched};
+use broker_client::offsets::{Bounds, OffsetSpec, Target, by_number};
+use broker_client::topic::Topic;
 use broker_core::record::Isolation;
 use flotilla_ops::note;
 
-use super::args::{ConsumeArgs, Start, Target};
-use super::connect::{PATIENCE, check_partition};
+use super::args::ConsumeArgs;
+use super::connect::{Wait, check_partition};
 use super::failure::Failure;
-use crate::client::consumer::{Consumer, Fetched};
-use crate::client::topic::{OffsetSpec, Topic};
 
 /// An offset for each partition.
 type Offsets = BTreeMap<i32, i64>;
@@ -27,36 +28,27 @@ impl Range {
         if !args.partition.is_empty() {
             topic.select(&args.partition);
         }
-        let is_committed = args.isolation == Isolation::ReadCommitted;
-        let firsts = topic.offsets(OffsetSpec::Start, &PATIENCE)?;
-        let ends =
-            topic.offsets(if is_committed { OffsetSpec::LastStable } else { OffsetSpec::End }, &PATIENCE)?;
+        let firsts = topic.offsets(OffsetSpec::Start).wait()?;
+        let ends = topic.offsets(OffsetSpec::end(args.isolation)).wait()?;
         let usual =
             if args.from_beginning || args.group.is_some() { Target::Earliest } else { Target::Latest };
-        let start = args.offset.unwrap_or(Start::At(args.since.map_or(usual, Target::Time)));
-        let within = |wanted: &dyn Fn(i32, i64) -> i64| -> Offsets {
-            let first = |partition| firsts.get(&partition).copied().unwrap_or(0);
-            ends.iter().map(|(&at, &end)| (at, wanted(at, end).min(end).max(first(at)))).collect()
+        let start = args.offset.unwrap_or(args.since.map_or(usual, Target::Time));
+        if let (None, Target::Offset(offset)) = (args.last, start)
+            && let Some(end) = ends.values().max().filter(|end| **end < offset)
+        {
+            note!("No partition has offset {offset} yet, so this begins at the end, which is {end} at most.");
+        }
+        let bounds = ends.iter().map(|(&number, &end)| {
+            (
+                (topic.name().to_owned(), number),
+                Bounds { start: firsts.get(&number).copied().unwrap_or(0), end },
+            )
+        });
+        let positions = match args.last {
+            Some(count) => newest(topic, args.isolation, count as usize, &firsts, &ends)?,
+            None => by_number(topic.client().seek(&bounds.collect(), start).wait()?),
         };
-        let positions = match (args.last, start) {
-            (Some(count), _) => newest(topic, args.isolation, count as usize, &firsts, &ends)?,
-            (_, Start::At(Target::Earliest)) => firsts.clone(),
-            (_, Start::At(Target::Latest | Target::Shift(_))) => ends.clone(),
-            (_, Start::At(Target::Offset(offset))) => {
-                if let Some(end) = ends.values().max().filter(|end| **end < offset) {
-                    note!(
-                        "No partition has offset {offset} yet, so this begins at the end, which is {end} at most."
-                    );
-                }
-                within(&|_, _| offset)
-            }
-            (_, Start::At(Target::Time(time))) => {
-                let found = topic.offsets(OffsetSpec::Time(time), &PATIENCE)?;
-                within(&|at, end| found.get(&at).copied().filter(|offset| *offset >= 0).unwrap_or(end))
-            }
-            (_, Start::BeforeEnd(count)) => within(&|_, end| end.saturating_sub(count)),
-        };
-        let follows = args.follow || args.last.is_none() && start == Start::At(Target::Latest);
+        let follows = args.follow || args.last.is_none() && start == Target::Latest;
         Ok(Self { positions, ends: if follows { Offsets::new() } else { ends } })
     }
 }
@@ -82,7 +74,7 @@ fn newest(
         let from: Offsets =
             until.iter().map(|(at, until)| (*at, until.saturating_sub(window).max(first(at)))).collect();
         read_from.extend(&from);
-        let consumer = Consumer::new(topic.another(), from, PATIENCE).with_isolation(isolation);
+        let consumer = Consumer::new(topic.clone(), from).with_isolation(isolation);
         for (partition, mut earlier) in scan(consumer, &until, count)? {
             earlier.extend(tails.remove(&partition).unwrap_or_default());
             tails.insert(partition, earlier);
@@ -119,7 +111,7 @@ fn scan(
             return Ok(tails);
         }
         consumer.assign(positions);
-        for fetched in consumer.poll()? {
+        for fetched in consumer.poll().wait()? {
             let Fetched::Batch(batch) = fetched else { continue };
             let tail = tails.entry(batch.partition).or_default();
             for record in batch.records()? {

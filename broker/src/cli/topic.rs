@@ -2,6 +2,8 @@
 
 use std::io::{IsTerminal, Write};
 
+use broker_client::text;
+use broker_client::{Client, Error};
 use flotilla_ops::confirm::{confirmed, say_in_words};
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
@@ -20,12 +22,10 @@ use manager_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use serde_json::json;
 
 use super::args::{Bootstrap, TopicCommand};
-use super::connect::{TIMEOUT, connect, reason};
+use super::connect::{TIMEOUT, Wait, client, reason};
 use super::failure::Failure;
-use super::metadata::{metadata, name_of, topic_name};
 use super::topic_configs::Alteration;
 use super::{consume, describe, produce, replication};
-use crate::client::{Client, ClientError};
 
 /// Kafka's number for settings of a topic, as opposed to those of a broker.
 pub(super) const TOPIC_RESOURCE: i8 = 2;
@@ -41,7 +41,7 @@ pub(super) fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), Fai
                 CreatableTopicConfig::default().with_name(name).with_value(Some(value))
             });
             let topic = CreatableTopic::default()
-                .with_name(topic_name(&name))
+                .with_name(text(&name).into())
                 .with_num_partitions(partitions.map_or(-1, |n| i32::try_from(n).unwrap_or(i32::MAX)))
                 .with_replication_factor(replicas.map_or(-1, |n| i16::try_from(n).unwrap_or(i16::MAX)))
                 .with_configs(configs.collect());
@@ -100,7 +100,7 @@ pub(super) fn new_name(test: &str) -> String {
 /// Creates a topic for a test, with the broker's default number of replicas.
 pub(super) fn create_new(name: &str, partitions: i32, at: &Bootstrap) -> Result<(), Failure> {
     let topic = CreatableTopic::default()
-        .with_name(topic_name(name))
+        .with_name(text(name).into())
         .with_num_partitions(partitions)
         .with_replication_factor(-1);
     request_new(name, topic, at).map(drop)
@@ -116,7 +116,7 @@ pub(super) fn delete_quietly(name: &str, at: &Bootstrap) {
 fn request_new(name: &str, topic: CreatableTopic, at: &Bootstrap) -> Result<CreatableTopicResult, Failure> {
     let request =
         CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT.as_millis() as i32);
-    let response = connect(at)?.call(&request, 7)?;
+    let response = client(at).call_any(&request).wait()?;
     let Some(result) = response.topics.into_iter().next() else {
         return Err(Failure::new("the broker's response does not mention the topic"));
     };
@@ -152,13 +152,13 @@ fn create(name: &str, topic: CreatableTopic, at: &Bootstrap, out: &mut impl Writ
 
 fn grow(name: &str, partitions: u32, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     let topic = CreatePartitionsTopic::default()
-        .with_name(topic_name(name))
+        .with_name(text(name).into())
         .with_count(i32::try_from(partitions).unwrap_or(i32::MAX))
         .with_assignments(None);
     let request = CreatePartitionsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(TIMEOUT.as_millis() as i32);
-    let response = connect(at)?.call(&request, 3)?;
+    let response = client(at).call_any(&request).wait()?;
     let Some(result) = response.results.first() else {
         return Err(Failure::new("the broker's response does not mention the topic"));
     };
@@ -175,23 +175,24 @@ fn grow(name: &str, partitions: u32, at: &Bootstrap, out: &mut impl Write) -> Re
 }
 
 /// All configs of a topic. Empty if the user may not see them.
-pub(super) fn configs(
-    name: &str,
-    client: &mut Client,
-) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
+pub(super) fn configs(name: &str, client: &Client) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
     let topic = DescribeConfigsResource::default()
         .with_resource_type(TOPIC_RESOURCE)
         .with_resource_name(StrBytes::from_string(name.to_owned()))
         .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![topic]).with_include_synonyms(true);
-    let response = client.call(&request, 4)?;
+    let response = client.call_any(&request).wait()?;
     Ok(response.results.into_iter().flat_map(|result| result.configs).collect())
 }
 
 /// The topic's `max.message.bytes`, if it can be found out.
 pub(super) fn max_message_bytes(name: &str, at: &Bootstrap) -> Option<usize> {
-    let configs = configs(name, &mut connect(at).ok()?).ok()?;
+    let configs = configs(name, &client(at)).ok()?;
     configs.into_iter().find(|config| config.name.as_str() == "max.message.bytes")?.value?.trim().parse().ok()
+}
+
+fn name_of(topic: &MetadataResponseTopic) -> &str {
+    topic.name.as_ref().map_or("", |name| name.as_str())
 }
 
 fn replicas_of(topic: &MetadataResponseTopic) -> usize {
@@ -199,7 +200,7 @@ fn replicas_of(topic: &MetadataResponseTopic) -> usize {
 }
 
 fn list(internal: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let mut topics = metadata(None, &mut connect(at)?)?.topics;
+    let mut topics = client(at).metadata(None).wait()?.topics;
     topics.retain(|topic| internal || !topic.is_internal);
     topics.sort_by(|a, b| name_of(a).cmp(name_of(b)));
     if at.json {
@@ -256,9 +257,9 @@ fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result
 
 fn request_deletion(name: &str, at: &Bootstrap) -> Result<(), Failure> {
     let request = DeleteTopicsRequest::default()
-        .with_topic_names(vec![topic_name(name)])
+        .with_topic_names(vec![text(name).into()])
         .with_timeout_ms(TIMEOUT.as_millis() as i32);
-    let response = connect(at)?.call(&request, 5)?;
+    let response = client(at).call_any(&request).wait()?;
     let Some(result) = response.responses.first() else {
         return Err(Failure::new("the broker's response does not mention the topic"));
     };

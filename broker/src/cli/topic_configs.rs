@@ -3,24 +3,20 @@
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 
-use broker_core::record::Isolation::ReadUncommitted;
-use broker_core::record::now_ms;
-use broker_server::group_view::lag::Bounds;
-use broker_server::shorter_retention::{Deletion, Limits};
+use broker_client::retention::{Deletion, Limits};
+use broker_client::retry::RetryPolicy;
 use flotilla_ops::confirm::{confirmed, say_in_words};
 use flotilla_ops::input::units::config_value;
 use flotilla_ops::note;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use kafka_protocol::protocol::StrBytes;
 use serde_json::json;
 
 use super::args::Bootstrap;
-use super::connect::connect;
+use super::connect::{Wait, client, connect, for_offsets};
 use super::failure::Failure;
-use super::group::{Cluster, EARLIEST, LATEST};
 use super::topic::{CHOSEN_FOR_TOPIC, TOPIC_RESOURCE, configs, refusal};
 
 /// Kafka's number for a change that chooses a value.
@@ -90,7 +86,7 @@ impl Alteration<'_> {
     }
 
     fn send(&self, request: &IncrementalAlterConfigsRequest) -> Result<(), Failure> {
-        let response = connect(self.at)?.call(request, 1)?;
+        let response = client(self.at).call_any(request).wait()?;
         let Some(result) = response.responses.first() else {
             return Err(Failure::new("the broker's response does not mention the topic"));
         };
@@ -100,7 +96,8 @@ impl Alteration<'_> {
 
     /// What the changes delete. `None` if they shorten no retention.
     fn deletion(&self) -> Result<Option<Deletion>, Failure> {
-        let current = configs(self.name, &mut connect(self.at)?)?;
+        let client = connect(self.at)?;
+        let current = configs(self.name, &client)?;
         let config = |name: &str| current.iter().find(|it| it.name.as_str() == name);
         let before = |name: &str| Some(config(name)?.value.as_ref()?.to_string());
         let after = |name: &str| match self.config.iter().find(|(chosen, _)| chosen == name) {
@@ -108,21 +105,9 @@ impl Alteration<'_> {
             None if self.reset.iter().any(|reset| reset == name) => default_of(config(name)?),
             None => before(name),
         };
-        let questions = Limits::of(after).questions(Limits::of(before), now_ms());
-        if questions.is_empty() {
-            return Ok(None);
-        }
-        let cluster = Cluster::connect(self.at)?;
-        let ask = |wanted: &ListOffsetsPartition| cluster.known_offsets(self.name, wanted, ReadUncommitted);
-        let [starts, ends] =
-            [EARLIEST, LATEST].map(|which| ask(&ListOffsetsPartition::default().with_timestamp(which)));
-        let bounds = starts
-            .into_iter()
-            .filter_map(|(number, start)| Some((number, Bounds { start, end: *ends.get(&number)? })));
-        let answers: Vec<_> = questions.iter().map(ask).collect();
-        // A user who may not describe the topic sees none of its partitions.
-        let partitions = cluster.partitions_of(self.name).count().max(1);
-        Ok(Some(Deletion::count(partitions, &bounds.collect(), &answers)))
+        Ok(for_offsets(&client, RetryPolicy::ONCE)
+            .deletion(self.name, Limits::of(before), Limits::of(after))
+            .wait())
     }
 }
 

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use broker_client::transactions::open_states;
+use broker_client::{Client, CoordinatorType, Error};
 use broker_core::record::now_ms;
-use broker_core::service::transaction::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
+use broker_core::service::transaction::TransactionState::Ongoing;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, printable};
 use kafka_protocol::ResponseError;
@@ -13,15 +15,12 @@ use kafka_protocol::messages::{
     DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest, TransactionalId,
 };
 use kafka_protocol::protocol::StrBytes;
+use manager_metadata::TRANSACTION_STATE;
 use serde_json::json;
 
 use super::args::{Bootstrap, TransactionCommand};
-use super::connect::{connect_to, reason};
+use super::connect::{Wait, at_coordinator, connect, reason};
 use super::failure::Failure;
-use super::group::Cluster;
-
-/// The key type of FindCoordinator for a transactional id.
-const TRANSACTION: i8 = 1;
 
 /// Runs one of the commands of `flotilla transaction`.
 pub(super) fn run(command: TransactionCommand, out: &mut impl Write) -> Result<(), Failure> {
@@ -38,25 +37,25 @@ fn list(only_open: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fai
         Failure::new(format!("cannot list all transactions: {why}"))
             .hint("try again in a moment. `flotilla cluster status` says whether brokers must be started")
     };
-    let states = [Ongoing, PrepareCommit, PrepareAbort].map(|state| StrBytes::from(state.name()));
     let request = ListTransactionsRequest::default().with_state_filters(if only_open {
-        states.to_vec()
+        open_states()
     } else {
         Vec::new()
     });
-    let (cluster, mut rows) = (Cluster::connect(at)?, BTreeMap::new());
-    if cluster.transaction_coordinators.iter().any(|id| !cluster.brokers.contains_key(id)) {
+    let (client, mut rows) = (connect(at)?, BTreeMap::new());
+    let (brokers, coordinators) = (client.brokers(), client.leaders(TRANSACTION_STATE).unwrap_or_default());
+    if coordinators.iter().any(|leader| leader.is_none_or(|id| !brokers.contains(&id))) {
         return Err(unknown("some have no coordinator".to_owned()));
     }
-    for (id, address) in &cluster.brokers {
-        match connect_to(address, at).and_then(|mut broker| broker.call(&request, 0)) {
+    for id in brokers {
+        match client.call(id, &request).wait() {
             Ok(answer) if answer.error_code != 0 => {
                 return Err(unknown(format!("broker {} still loads some", id.0)));
             }
             Ok(answer) => rows.extend(
                 answer.transaction_states.into_iter().map(|it| (it.transactional_id.to_string(), it)),
             ),
-            Err(error) if cluster.transaction_coordinators.contains(id) => {
+            Err(error) if coordinators.contains(&Some(id)) => {
                 return Err(unknown(error.to_string()));
             }
             Err(why) => {
@@ -86,17 +85,17 @@ fn wire_id(id: &str) -> TransactionalId {
     StrBytes::from_string(id.to_owned()).into()
 }
 
-fn described(id: &str, cluster: &mut Cluster) -> Result<TransactionState, Failure> {
+fn described(id: &str, client: &Client) -> Result<TransactionState, Failure> {
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![wire_id(id)]);
-    let answer = cluster.ask_coordinator(TRANSACTION, id, &request, 0, |it| {
+    let answer = client.call_coordinator(CoordinatorType::Transaction, id, &request, |it| {
         it.transaction_states.first().map_or(0, |it| it.error_code)
-    })?;
-    let found = answer.map_err(|code| refusal(id, code))?.transaction_states.pop();
+    });
+    let found = answer.wait().map_err(|error| refusal(id, error))?.transaction_states.pop();
     found.ok_or_else(|| Failure::new("the broker's response does not mention the transactional id"))
 }
 
 fn describe(id: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let found = described(id, &mut Cluster::connect(at)?)?;
+    let found = described(id, &connect(at)?)?;
     let begun = Some(found.transaction_start_time_ms).filter(|ms| *ms >= 0);
     let partitions =
         found.topics.iter().flat_map(|it| it.partitions.iter().map(|number| (it.topic.as_str(), *number)));
@@ -137,8 +136,8 @@ fn describe(id: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failur
 
 /// Bumps the producer's epoch, as a restart would. The coordinator then aborts the transaction in all its partitions.
 fn abort(id: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let mut cluster = Cluster::connect(at)?;
-    let found = described(id, &mut cluster)?;
+    let client = connect(at)?;
+    let found = described(id, &client)?;
     if found.transaction_state.as_str() != Ongoing.name() {
         return Err(Failure::new(format!(
             "transactional id '{id}' has no open transaction: its state is {}",
@@ -150,9 +149,8 @@ fn abort(id: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> 
         .with_transaction_timeout_ms(found.transaction_timeout_ms)
         .with_producer_id(found.producer_id)
         .with_producer_epoch(found.producer_epoch);
-    cluster
-        .ask_coordinator(TRANSACTION, id, &request, 4, |it| it.error_code)?
-        .map_err(|code| refusal(id, code))?;
+    let aborting = client.call_coordinator(CoordinatorType::Transaction, id, &request, |it| it.error_code);
+    aborting.wait().map_err(|error| refusal(id, error))?;
     match at.json {
         true => writeln!(out, "{}", json!({"transactional-id": id, "aborted": true}))?,
         false => writeln!(out, "Aborted the transaction of {}.", printable(id))?,
@@ -160,8 +158,9 @@ fn abort(id: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> 
     Ok(())
 }
 
-fn refusal(id: &str, code: i16) -> Failure {
-    match ResponseError::try_from_code(code).unwrap_or(ResponseError::UnknownServerError) {
+fn refusal(id: &str, error: Error) -> Failure {
+    let Some(error) = error.code() else { return at_coordinator(error) };
+    match error {
         ResponseError::TransactionalIdNotFound => {
             Failure::new(format!("transactional id '{id}' does not exist")).hint("`flotilla transaction list` shows all of them")
         }

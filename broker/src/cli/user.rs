@@ -2,7 +2,8 @@
 
 use std::io::{IsTerminal, Write};
 
-use broker_kafka::sasl::client::Credentials;
+use broker_client::security::Credentials;
+use broker_client::{Client, Error};
 use flotilla_ops::confirm::confirmed;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
@@ -16,12 +17,11 @@ use manager_metadata::auth::scram::mechanism_in_kafka;
 use serde_json::json;
 
 use super::args::{Bootstrap, UserCommand};
-use super::connect::{check, connect};
+use super::connect::{Wait, check, client};
 use super::failure::Failure;
 use super::password::{self, Password};
 use super::quota::{self, catch_up};
 use super::{acl, principal};
-use crate::client::{Client, ClientError};
 
 /// Runs one of the commands of `flotilla user`.
 pub(super) fn run(command: UserCommand, out: &mut impl Write) -> Result<(), Failure> {
@@ -44,15 +44,15 @@ fn create(
     at: &Bootstrap,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let mut client = connect(at)?;
-    let name = &one_user(typed, &mut client)?;
-    let is_new = mechanisms(name, &mut client)?.is_empty();
+    let client = client(at);
+    let name = &one_user(typed, &client)?;
+    let is_new = mechanisms(name, &client)?.is_empty();
     // With one for each mechanism, the user can log in with any client.
     let credentials = Credentials::new(name.as_str(), password.as_str());
     let upsertions = Mechanism::ALL.into_iter().map(|mechanism| credentials.upsertion(mechanism));
     let upsertions = upsertions.collect::<Result<_, _>>().map_err(|why| Failure::new(why.to_string()))?;
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(upsertions);
-    alter(name, &request, &mut client)?;
+    alter(name, &request, &client)?;
     if at.json {
         writeln!(out, "{}", json!({"user": name.as_str(), "created": is_new}))?;
     } else if is_new {
@@ -67,22 +67,22 @@ fn delete(typed: &UserName, yes: bool, at: &Bootstrap, out: &mut impl Write) -> 
     if !yes && std::io::stdin().is_terminal() && !confirmed(&format!("user {typed}"))? {
         return Err(Failure::new("nothing was deleted"));
     }
-    let mut client = connect(at)?;
-    catch_up(&format!("cannot change user '{typed}'"), &mut client)?;
-    let name = &one_user(typed, &mut client)?;
-    let mechanisms = mechanisms(name, &mut client)?;
+    let client = client(at);
+    catch_up(&format!("cannot change user '{typed}'"), &client)?;
+    let name = &one_user(typed, &client)?;
+    let mechanisms = mechanisms(name, &client)?;
     if mechanisms.is_empty() {
         return Err(
             Failure::new(format!("there is no user '{name}'")).hint("`flotilla user list` shows all users")
         );
     }
     // A user that deletes itself may not be able to ask afterwards.
-    let left_behind = left_behind(name, &mut client);
+    let left_behind = left_behind(name, &client);
     let deletion =
         |mechanism| ScramCredentialDeletion::default().with_name(wire(name)).with_mechanism(mechanism);
     let request = AlterUserScramCredentialsRequest::default()
         .with_deletions(mechanisms.into_iter().map(deletion).collect());
-    alter(name, &request, &mut client)?;
+    alter(name, &request, &client)?;
     for line in left_behind {
         note!("Note: {line}");
     }
@@ -95,7 +95,7 @@ fn delete(typed: &UserName, yes: bool, at: &Bootstrap, out: &mut impl Write) -> 
 }
 
 /// What still applies to a deleted user's name, and to a later user with it. Leaves out what this client may not see.
-fn left_behind(name: &UserName, client: &mut Client) -> Vec<String> {
+fn left_behind(name: &UserName, client: &Client) -> Vec<String> {
     let acls = acl::describe(Some(&Who::User(name.clone())), client).map_or(0, |acls| acls.len());
     let has_quota =
         quota::exists(&QuotaEntity::User(EntityName::Exactly(name.clone())), client).unwrap_or(false);
@@ -111,7 +111,7 @@ fn left_behind(name: &UserName, client: &mut Client) -> Vec<String> {
         .collect()
 }
 
-fn one_user(typed: &UserName, client: &mut Client) -> Result<UserName, Failure> {
+fn one_user(typed: &UserName, client: &Client) -> Result<UserName, Failure> {
     match principal::resolve(typed, client)? {
         Who::User(name) => Ok(name),
         Who::Everyone => Err(Failure::new("'*' stands for everyone: name one user")),
@@ -119,8 +119,8 @@ fn one_user(typed: &UserName, client: &mut Client) -> Result<UserName, Failure> 
 }
 
 /// Whether a user with exactly this name has a password. `false` also if this client may not know.
-pub(super) fn exists(name: &UserName, client: &mut Client) -> Result<bool, ClientError> {
-    let response = client.call(&describing(Some(name)), 0)?;
+pub(super) fn exists(name: &UserName, client: &Client) -> Result<bool, Error> {
+    let response = client.call_any(&describing(Some(name))).wait()?;
     Ok(response.results.iter().any(|user| !user.credential_infos.is_empty()))
 }
 
@@ -130,7 +130,7 @@ fn describing(name: Option<&UserName>) -> DescribeUserScramCredentialsRequest {
 }
 
 fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let users = describe(None, &mut connect(at)?)?;
+    let users = describe(None, &client(at))?;
     let mechanisms = |user: &DescribeUserScramCredentialsResult| {
         let numbers = user.credential_infos.iter().map(|info| info.mechanism);
         numbers.filter_map(mechanism_in_kafka).map(Mechanism::name).collect::<Vec<_>>()
@@ -157,7 +157,7 @@ fn wire(name: &UserName) -> StrBytes {
 }
 
 /// Kafka's numbers of the mechanisms for which a user has a password. None if there is no such user.
-fn mechanisms(name: &UserName, client: &mut Client) -> Result<Vec<i8>, Failure> {
+fn mechanisms(name: &UserName, client: &Client) -> Result<Vec<i8>, Failure> {
     let users = describe(Some(name), client)?;
     Ok(users.iter().flat_map(|user| &user.credential_infos).map(|info| info.mechanism).collect())
 }
@@ -165,9 +165,9 @@ fn mechanisms(name: &UserName, client: &mut Client) -> Result<Vec<i8>, Failure> 
 /// One user, or all.
 fn describe(
     name: Option<&UserName>,
-    client: &mut Client,
+    client: &Client,
 ) -> Result<Vec<DescribeUserScramCredentialsResult>, Failure> {
-    let response = client.call(&describing(name), 0)?;
+    let response = client.call_any(&describing(name)).wait()?;
     check("cannot list users", response.error_code, response.error_message.as_deref())?;
     Ok(response.results)
 }
@@ -175,9 +175,9 @@ fn describe(
 fn alter(
     name: &UserName,
     request: &AlterUserScramCredentialsRequest,
-    client: &mut Client,
+    client: &Client,
 ) -> Result<(), Failure> {
-    let response = client.call(request, 0)?;
+    let response = client.call_any(request).wait()?;
     let Some(result) = response.results.first() else {
         return Err(Failure::new("the broker's response does not mention the user"));
     };

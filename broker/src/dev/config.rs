@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use broker_coordinators::group::Settings;
+use broker_server::DEFAULT_CLEANER_RATE;
 use broker_server::{BrokerConfig, DEFAULT_REPLICAS, TopicDefaults};
+use flotilla_ops::memory::Memory;
 use manager::admin::dev::Role;
 use manager::serve::ManagerConfig;
 use raft_core::NodeId;
@@ -85,6 +87,7 @@ impl DevConfig {
                 .filter_map(|ports| HostPort::try_from(local(ports.http)).ok())
                 .collect(),
             console_data: true,
+            allowed_hosts: Vec::new(),
             trust: Trust::default(),
             raft: raft_core::Options::default(),
         })
@@ -117,6 +120,9 @@ impl DevConfig {
             trust: Trust::default(),
             plain_kafka: false,
             tokens: None,
+            allowed_hosts: Vec::new(),
+            memory: Memory::detect(),
+            cleaner_rate: DEFAULT_CLEANER_RATE,
             raft: raft_core::Options::default(),
             wal: raft_wal::Options { moved: true, ..raft_wal::Options::default() },
         })

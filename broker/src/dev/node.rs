@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::AsFd;
 
-use broker_server::Broker;
+use broker_server::{Broker, BrokerConfig};
 use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::process::StopSignals;
 use manager::admin::dev::{Asked, DevAnswer, DevControl, Role};
-use manager::serve::Manager;
+use manager::serve::{Manager, ManagerConfig};
 use raft_core::NodeId;
 use raft_net::{Cut, NodeHandle};
 use tokio::sync::{mpsc, oneshot};
@@ -34,8 +34,8 @@ pub(crate) async fn run(config: &DevConfig, id: NodeId, hosts: Vec<AllowedHost>)
     let node = match role {
         Role::Broker => Node::Broker(start_broker(config, position, hosts).await?),
         Role::Manager => {
-            let started =
-                manager::serve::run_with_hosts(config.manager(position)?, hosts, Some(control.clone())).await;
+            let config = ManagerConfig { allowed_hosts: hosts, ..config.manager(position)? };
+            let started = manager::serve::run_in_dev(config, control.clone()).await;
             Node::Manager(started.map_err(|why| DevError::Manager { id: id.as_u64(), why })?)
         }
     };
@@ -50,9 +50,9 @@ pub(super) async fn start_broker(
     position: usize,
     hosts: Vec<AllowedHost>,
 ) -> Result<Broker, DevError> {
-    let config = config.broker(position)?;
+    let config = BrokerConfig { allowed_hosts: hosts, ..config.broker(position)? };
     let id = config.id.as_u64();
-    Broker::start_with_hosts(config, hosts).await.map_err(|why| DevError::Broker { id, why })
+    Broker::start(config).await.map_err(|why| DevError::Broker { id, why })
 }
 
 /// Waits until a node is connected to all of these.

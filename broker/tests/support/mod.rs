@@ -9,7 +9,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use broker::client::Client;
+use broker::client::security::Security;
+use broker::client::{Connection, Error};
 use broker::dev::{DevCluster, DevConfig, DevError, DevPorts};
 use broker_coordinators::group::Settings;
 use broker_server::{Broker, BrokerConfig, TopicDefaults};
@@ -217,6 +218,9 @@ impl Cluster {
             trust: raft_net::Trust::default(),
             plain_kafka: false,
             tokens: None,
+            allowed_hosts: Vec::new(),
+            memory: flotilla_ops::memory::Memory::detect(),
+            cleaner_rate: broker_server::DEFAULT_CLEANER_RATE,
             raft: raft_core::Options::default(),
             wal: raft_wal::Options::default(),
         }
@@ -248,8 +252,37 @@ pub fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     }
 }
 
+/// One connection, with the version of each request as the test says.
+pub struct Client(Connection);
+
+fn wait<T>(work: impl Future<Output = T>) -> T {
+    static RUNTIME: std::sync::LazyLock<tokio::runtime::Runtime> = std::sync::LazyLock::new(|| {
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("threads")
+    });
+    RUNTIME.block_on(work)
+}
+
+impl Client {
+    pub fn connect(address: &str) -> Result<Self, Error> {
+        wait(Connection::open(address, &Security::default(), TIMEOUT)).map(Self)
+    }
+
+    pub fn call<R: kafka_protocol::protocol::Request + Sync>(
+        &mut self,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, Error> {
+        wait(self.0.call(request, version, TIMEOUT))
+    }
+}
+
+/// The number of brokers that a broker lists for this client.
+pub fn brokers_seen(address: &str, security: Security) -> Result<usize, Error> {
+    Ok(wait(broker::client::Client::new([address.to_owned()], security).metadata(None))?.brokers.len())
+}
+
 pub fn client(address: &str) -> Client {
-    Client::connect(address, TIMEOUT).expect("a broker answers")
+    Client::connect(address).expect("a broker answers")
 }
 
 fn name(topic: &str) -> TopicName {
@@ -377,7 +410,7 @@ pub fn produce_to_leader(bootstrap: &str, topic: &str, partition: i32, batch: &B
         let shown = metadata(bootstrap, Some(&[topic]), false);
         let leader = shown.brokers.iter().find(|broker| broker.node_id.0 == leader)?;
         let address = format!("{}:{}", leader.host, leader.port);
-        if Client::connect(&address, TIMEOUT).is_err() {
+        if Client::connect(&address).is_err() {
             return None;
         }
         match produce(&address, topic, partition, batch.clone()) {

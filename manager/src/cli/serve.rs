@@ -119,11 +119,12 @@ async fn run(flags: Serve) -> anyhow::Result<()> {
         token_file,
         broker_http,
         console_data,
+        allowed_hosts: allow_host,
         trust,
         raft,
     };
     let manager = tokio::select! {
-        started = serve::run_with_hosts(config, allow_host, None) => started?,
+        started = serve::run(config) => started?,
         () = stop.next() => return Ok(()),
     };
     let Manager { peer_addr, http_addr, .. } = &manager;

@@ -3,9 +3,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use broker_core::participant::Begin;
 use broker_core::service::group::*;
-use broker_core::service::transaction::Marker;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
@@ -142,17 +140,8 @@ impl GroupRuntime {
         self.committed(Request::CommitOffsets(request)).await
     }
 
-    /// Returns once the offsets of a transaction are in the log, as pending ones.
-    pub async fn commit_txn_offsets(&self, request: CommitOffsets, begin: Begin) -> Result<(), GroupError> {
-        self.committed(Request::CommitTxnOffsets(request, begin)).await
-    }
-
-    /// Returns once the marker is committed in the log.
-    pub async fn end_txn(&self, marker: Marker) -> Result<(), GroupError> {
-        self.committed(Request::EndTxn(marker)).await
-    }
-
-    async fn committed(&self, request: Request) -> Result<(), GroupError> {
+    /// Passes on offsets or a marker, and returns once that is committed in the log.
+    pub async fn committed(&self, request: Request) -> Result<(), GroupError> {
         let reply = self.handle(request).await?;
         if let Reply::Committed(committed) = reply { committed } else { Err(GroupError::NotCoordinator) }
     }

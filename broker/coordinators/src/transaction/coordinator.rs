@@ -10,7 +10,7 @@ use broker_core::service::ProducerIdentity;
 use broker_core::service::transaction::{Marker, TransactionError, TransactionalId, Txn, TxnProducer};
 use raft_core::{GroupId, Time};
 
-use super::calls::Join;
+use super::join::Join;
 use super::progress::{Due, Tracker};
 use super::store::{Applied, Command, Granted, Refusal, TransactionStore};
 use crate::coordinator::{self, Coordinator, NotReplicated, ProposalId, Ticket};
@@ -88,18 +88,18 @@ struct Purpose {
 }
 
 /// Coordinates the transactional ids of one partition of the internal topic, as long as this broker leads it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct TransactionCoordinator {
     settings: Settings,
     tracker: Tracker,
     parked: BTreeMap<TransactionalId, VecDeque<(Ticket, Parked)>>,
     /// When each parked request gives up, the earliest first. Some are no longer parked.
-    patience: VecDeque<(Time, TransactionalId, Ticket)>,
+    parked_deadlines: VecDeque<(Time, TransactionalId, Ticket)>,
     /// The transactions for the next [`Command::Completed`], and when that is due.
     completed: Option<(Time, Vec<(TransactionalId, Txn)>)>,
     deliveries: Vec<Delivery>,
     /// The [`Request::Markers`] that waits.
-    courier: Option<Ticket>,
+    marker_request: Option<Ticket>,
     in_flight: BTreeMap<ProposalId, Purpose>,
     last_proposal: u64,
     outputs: VecDeque<Output>,
@@ -113,20 +113,7 @@ impl Coordinator for TransactionCoordinator {
 
     /// Asks the store about its transactions through the log, which brings this leader's wall clock to their timeouts.
     fn load(settings: Settings, _: LeaderEpoch, _: Time, store: &TransactionStore) -> Self {
-        let (tracker, parked, patience, completed, deliveries, courier, in_flight, last_proposal, outputs) =
-            Default::default();
-        let mut coordinator = Self {
-            settings,
-            tracker,
-            parked,
-            patience,
-            completed,
-            deliveries,
-            courier,
-            in_flight,
-            last_proposal,
-            outputs,
-        };
+        let mut coordinator = Self { settings, ..Self::default() };
         coordinator.inspect(&store.active().cloned().collect::<Vec<_>>());
         coordinator
     }
@@ -161,7 +148,7 @@ impl Coordinator for TransactionCoordinator {
                 self.propose(Command::End { producer, commit, spare }, Some(ticket))
             }
             Request::Markers => {
-                if let Some(replaced) = self.courier.replace(ticket) {
+                if let Some(replaced) = self.marker_request.replace(ticket) {
                     self.outputs
                         .push_back(Output::Answer { ticket: replaced, reply: Reply::Markers(Vec::new()) });
                 }
@@ -186,7 +173,7 @@ impl Coordinator for TransactionCoordinator {
             self.flush_completed();
         }
         self.give_up(now);
-        if let Some(ticket) = self.courier.take_if(|_| !self.deliveries.is_empty()) {
+        if let Some(ticket) = self.marker_request.take_if(|_| !self.deliveries.is_empty()) {
             let reply = Reply::Markers(std::mem::take(&mut self.deliveries));
             self.outputs.push_back(Output::Answer { ticket, reply });
         }
@@ -227,8 +214,12 @@ impl Coordinator for TransactionCoordinator {
     fn resign(mut self) -> impl Iterator<Item = Output> {
         self.outputs.retain(|output| matches!(output, Output::Answer { .. }));
         let parked = self.parked.values().flatten().map(|(ticket, _)| *ticket);
-        let waiting =
-            self.in_flight.values().filter_map(|purpose| purpose.ticket).chain(parked).chain(self.courier);
+        let waiting = self
+            .in_flight
+            .values()
+            .filter_map(|purpose| purpose.ticket)
+            .chain(parked)
+            .chain(self.marker_request);
         for ticket in waiting.collect::<Vec<_>>() {
             self.refuse(ticket, TransactionError::NotCoordinator);
         }
@@ -240,9 +231,9 @@ impl Coordinator for TransactionCoordinator {
     }
 
     fn next_deadline(&self) -> Option<Time> {
-        let (patience, completed) =
-            (self.patience.front().map(|it| it.0), self.completed.as_ref().map(|it| it.0));
-        [self.tracker.next_deadline(), patience, completed].into_iter().flatten().min()
+        let (parked, completed) =
+            (self.parked_deadlines.front().map(|it| it.0), self.completed.as_ref().map(|it| it.0));
+        [self.tracker.next_deadline(), parked, completed].into_iter().flatten().min()
     }
 }
 
@@ -284,7 +275,7 @@ impl TransactionCoordinator {
         if self.tracker.marking(&id).is_none() {
             return self.resume(ticket, parked);
         }
-        self.patience.push_back((now.after(WAIT_MAX), id.clone(), ticket));
+        self.parked_deadlines.push_back((now.after(WAIT_MAX), id.clone(), ticket));
         self.parked.entry(id).or_default().push_back((ticket, parked));
     }
 
@@ -299,7 +290,7 @@ impl TransactionCoordinator {
 
     /// Refuses the parked requests whose time is over.
     fn give_up(&mut self, now: Time) {
-        while let Some((until, id, ticket)) = self.patience.front().cloned() {
+        while let Some((until, id, ticket)) = self.parked_deadlines.front().cloned() {
             if let Some(parked) =
                 self.parked.get_mut(&id).filter(|it| it.front().is_some_and(|it| it.0 == ticket))
             {
@@ -312,7 +303,7 @@ impl TransactionCoordinator {
                 }
                 self.refuse(ticket, TransactionError::Concurrent);
             }
-            self.patience.pop_front();
+            self.parked_deadlines.pop_front();
         }
     }
 

@@ -9,7 +9,8 @@ use broker_core::testing::edits::edited;
 use raft_core::{GroupId, Time};
 
 use super::store::{Command, Entry};
-use super::{Call, Join, Response, Settings, TransactionCoordinator, TransactionStore};
+use super::{Join, Settings, TransactionCoordinator, TransactionStore};
+use crate::calls::{Call, Receiver};
 use crate::coordinator::{Coordinator, LogTime, Output, Store};
 
 /// Feeds a store with entries and snapshots: for each one a number for its kind, and edits of something valid.
@@ -50,15 +51,17 @@ pub fn transactions(input: &[u8]) {
                 Entry { epoch, at: LogTime::from_millis(u64::from(*kind) * 10), command }.to_bytes().to_vec()
             }
             None if kind % 8 == 6 => snapshot(&store),
-            None => Call::Join(join.clone()).to_bytes().to_vec(),
+            None => Call::Join(join.clone()).to_bytes(Receiver::Leader).to_vec(),
         };
         rest = edited(&mut bytes, edits);
         match kind % 8 {
             6 => store = TransactionStore::restore(&bytes).unwrap_or(store),
             7 => {
-                let (call, response) = (Call::from_bytes(&bytes), Response::from_bytes(&bytes));
-                assert_eq!(call.as_ref().and_then(|call| Call::from_bytes(&call.to_bytes())), call);
-                assert_eq!(response.as_ref().and_then(|it| Response::from_bytes(&it.to_bytes())), response);
+                if let Some((call, receiver)) = Call::from_bytes(&bytes) {
+                    let response = call.response(&bytes);
+                    assert_eq!(response.as_ref().and_then(|it| call.response(&it.to_bytes())), response);
+                    assert_eq!(Call::from_bytes(&call.to_bytes(receiver)), Some((call, receiver)));
+                }
             }
             _ => drop(Entry::from_bytes(&bytes).map(|entry| store.apply(epoch, entry))),
         }

@@ -11,24 +11,28 @@
 //! The transactional ids are spread over the partitions of an internal topic. Each has a [`TransactionStore`] as its state
 //! machine, which judges every request. One committed entry decides a transaction. The leader runs a
 //! [`TransactionCoordinator`], which aborts transactions at their timeout, and repeats each marker until its participant has
-//! committed it. Both do no I/O: the [coordinator runtime](crate::coordinator) runs them, and the host makes the [`Call`]s.
+//! committed it. Both do no I/O: the [coordinator runtime](crate::coordinator) runs them.
+//!
+//! The arrows are in [`requests`], [`participant`] and [`markers`]. They leave their I/O to a [`TransactionHost`].
 //!
 //! The sources are Kafka's protocol and KIP-98, 360, 447, 664 and 890. `docs/transactions.md` explains the design.
 
-mod calls;
 mod coordinator;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
+mod host;
+mod join;
+pub mod markers;
+pub mod participant;
 mod progress;
-mod requests;
-mod routes;
+pub mod requests;
 pub mod store;
 #[cfg(test)]
 mod tests;
 
-pub use calls::{Call, ConfirmedConfigs, Join, Joined, PARTICIPANTS_PER_CALL, ProgressQuestion, Response};
 pub use coordinator::{Delivery, Reply, Request, Settings, TransactionCoordinator};
-pub use routes::Routes;
+pub use host::TransactionHost;
+pub use join::{Join, Joined, PARTICIPANTS_PER_CALL};
 pub use store::TransactionStore;
 
 use crate::coordinator::{CoordinatorPartition, Runtime, StoreMachine, StoreReader};

@@ -1,54 +1,71 @@
-//! The requests of transactions as typed calls on the runtime. [`TransactionError`] explains their errors.
+//! What the coordinator's broker does with the requests of producers and participants. [`TransactionError`] explains their errors.
+
+use core::time::Duration;
 
 use broker_core::service::ProducerIdentity;
-use broker_core::service::transaction::{Protocol, TransactionError};
+use broker_core::service::transaction::{Protocol, TransactionError, TransactionalId, TxnProducer};
 
-use super::calls::{Join, Joined};
-use super::coordinator::{Delivery, Reply, Request};
+use super::coordinator::{Reply, Request};
+use super::host::TransactionHost;
+use super::join::{Join, Joined};
 use super::store::{Granted, Refusal};
-use super::{TransactionPartition, TransactionRuntime};
 use crate::coordinator::CoordinatorError;
 
-impl TransactionRuntime {
-    /// Passes on [`Request::Init`] or [`Request::End`], and returns the identity for the next transaction.
-    pub async fn identity(&self, request: Request) -> Result<ProducerIdentity, Refusal> {
-        match self.submit(request).await? {
-            Granted::Producer(identity) => Ok(identity),
-            _ => Err(TransactionError::Unavailable.into()),
-        }
-    }
+/// InitProducerId.
+pub async fn init(
+    host: &dyn TransactionHost,
+    id: &TransactionalId,
+    timeout: Duration,
+    expected: Option<ProducerIdentity>,
+) -> Result<ProducerIdentity, TransactionError> {
+    let needs_id = host.needs_producer_id(id).await?;
+    identity(host, id, needs_id, |spare| Request::Init { id: id.clone(), timeout, expected, spare }).await
+}
 
-    /// Adds participants to a producer's transaction.
-    pub async fn add(&self, join: Join) -> Result<Joined, TransactionError> {
-        match self.submit(Request::Add(join)).await {
-            Ok(Granted::Member(txn)) => Ok(Joined { txn, outside: Vec::new() }),
-            Err(Refusal::Error(error)) => Err(error),
-            _ => Err(TransactionError::Unavailable),
-        }
-    }
+/// EndTxn. Returns the identity for the next transaction.
+pub async fn end(
+    host: &dyn TransactionHost,
+    producer: &TxnProducer,
+    commit: bool,
+) -> Result<ProducerIdentity, TransactionError> {
+    identity(host, &producer.id, false, |spare| Request::End { producer: producer.clone(), commit, spare })
+        .await
+}
 
-    /// Waits for markers to deliver.
-    pub async fn markers(&self) -> Result<Vec<Delivery>, CoordinatorError> {
-        match self.handle(Request::Markers).await? {
-            Reply::Markers(deliveries) => Ok(deliveries),
-            Reply::Result(_) => Err(CoordinatorError::NotCoordinator),
-        }
-    }
-
-    async fn submit(&self, request: Request) -> Result<Granted, Refusal> {
-        match self.handle(request).await.map_err(TransactionError::from)? {
-            Reply::Result(result) => result,
-            Reply::Markers(_) => Err(TransactionError::Unavailable.into()),
-        }
+/// AddPartitionsToTxn and AddOffsetsToTxn.
+pub async fn add(host: &dyn TransactionHost, join: Join) -> Result<Joined, TransactionError> {
+    match host.ask_coordinator(&join.producer.id.clone(), Request::Add(join)).await? {
+        Reply::Result(Ok(Granted::Member(txn))) => Ok(Joined { txn, outside: Vec::new() }),
+        Reply::Result(Err(Refusal::Error(error))) => Err(error),
+        _ => Err(TransactionError::Unavailable),
     }
 }
 
-impl TransactionPartition {
-    /// Answers a participant. Without the read barrier, a deposed coordinator would vouch for a transaction that has ended.
-    pub async fn join(&self, join: Join) -> Result<Joined, TransactionError> {
-        match join.producer.protocol {
-            Protocol::V1 => self.read(|store| store.verify(&join)).await?,
-            Protocol::V2 => self.runtime()?.add(join).await,
+/// Answers a participant.
+pub(super) async fn join(host: &dyn TransactionHost, join: Join) -> Result<Joined, TransactionError> {
+    match join.producer.protocol {
+        Protocol::V1 => host.verify(&join).await,
+        Protocol::V2 => add(host, join).await,
+    }
+}
+
+/// Passes on a request that may need a new producer id, and takes one only then.
+async fn identity(
+    host: &dyn TransactionHost,
+    id: &TransactionalId,
+    mut needs_id: bool,
+    request: impl Fn(Option<i64>) -> Request,
+) -> Result<ProducerIdentity, TransactionError> {
+    loop {
+        let spare = match needs_id {
+            true => Some(host.allocate_producer_id().await.ok_or(TransactionError::Loading)?),
+            false => None,
+        };
+        match host.ask_coordinator(id, request(spare)).await? {
+            Reply::Result(Ok(Granted::Producer(identity))) => return Ok(identity),
+            Reply::Result(Err(Refusal::Error(error))) => return Err(error),
+            Reply::Result(Err(Refusal::NeedsProducerId)) => needs_id = true,
+            _ => return Err(TransactionError::Unavailable),
         }
     }
 }

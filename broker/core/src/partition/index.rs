@@ -11,7 +11,7 @@ use std::sync::Arc;
 use raft_core::LogIndex;
 use serde::{Deserialize, Serialize};
 
-use super::retention::Block;
+use super::retention::policy::Block;
 use crate::record::Offset;
 
 /// Size of the batches between two marks. A lookup reads at most about this many bytes too many.
@@ -23,11 +23,11 @@ const RECENT: usize = 1024;
 
 /// The position of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct BatchPosition {
+pub(crate) struct BatchPosition {
     /// Offset of its first record.
-    pub(super) base_offset: Offset,
+    pub(crate) base_offset: Offset,
     /// Index of its log entry.
-    pub(super) index: LogIndex,
+    pub(crate) index: LogIndex,
 }
 
 /// The position of a batch, and the size of all committed batches before it.
@@ -39,15 +39,15 @@ struct Counted {
 
 /// The largest timestamp of some batches, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Latest {
-    pub(super) timestamp: i64,
+pub(crate) struct Latest {
+    pub(crate) timestamp: i64,
     /// Offset of the first batch that has it.
-    pub(super) base_offset: Offset,
+    pub(crate) base_offset: Offset,
 }
 
 impl Latest {
     /// That of these batches and of later ones.
-    pub(super) fn or(self, later: Self) -> Self {
+    pub(crate) fn or(self, later: Self) -> Self {
         if later.timestamp > self.timestamp { later } else { self }
     }
 }
@@ -68,7 +68,7 @@ struct Page {
 
 /// The committed batches of a partition, by offset and by timestamp. A clone shares the marks.
 #[derive(Clone, Debug, Default)]
-pub(super) struct BatchIndex {
+pub(crate) struct BatchIndex {
     pages: VecDeque<Arc<Page>>,
     recent: VecDeque<Counted>,
     /// Size of all batches that were ever committed.
@@ -78,7 +78,7 @@ pub(super) struct BatchIndex {
 
 /// An index as it is in a snapshot.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct StoredIndex {
+pub(crate) struct StoredIndex {
     marks: Vec<Mark>,
     recent: VecDeque<Counted>,
     bytes: u64,
@@ -87,7 +87,7 @@ pub(super) struct StoredIndex {
 
 impl StoredIndex {
     /// Whether its positions increase, up to the newest one. Otherwise the index does not come from a partition.
-    pub(super) fn is_sound(&self) -> bool {
+    pub(crate) fn is_sound(&self) -> bool {
         let increases = |one: &Counted, next: &Counted| {
             one.place.base_offset < next.place.base_offset
                 && one.place.index < next.place.index
@@ -108,7 +108,7 @@ impl StoredIndex {
 
 impl BatchIndex {
     /// Adds the next committed batch, which has `bytes` bytes. With `begins_block`, it gets a mark.
-    pub(super) fn note(&mut self, place: BatchPosition, bytes: u64, max_timestamp: i64, begins_block: bool) {
+    pub(crate) fn note(&mut self, place: BatchPosition, bytes: u64, max_timestamp: i64, begins_block: bool) {
         let at = Counted { place, bytes_before: self.bytes };
         let latest = Latest { timestamp: max_timestamp, base_offset: place.base_offset };
         let last = self.pages.back().and_then(|page| page.marks.last());
@@ -139,7 +139,7 @@ impl BatchIndex {
     }
 
     /// Forgets the batches before the one that contains `offset`, as far as marks separate them.
-    pub(super) fn start_at(&mut self, offset: Offset) {
+    pub(crate) fn start_at(&mut self, offset: Offset) {
         let marks_before =
             |page: &Page| page.marks.partition_point(|mark| mark.at.place.base_offset <= offset);
         while self.pages.get(1).is_some_and(|next| marks_before(next) > 0) {
@@ -157,12 +157,12 @@ impl BatchIndex {
     }
 
     /// Forgets all batches.
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = Self { bytes: self.bytes, ..Self::default() };
     }
 
     /// The first batch that it knows. No lookup finds an earlier one.
-    pub(super) fn first(&self) -> Option<BatchPosition> {
+    pub(crate) fn first(&self) -> Option<BatchPosition> {
         self.marks().next().map(|mark| mark.at.place)
     }
 
@@ -171,7 +171,7 @@ impl BatchIndex {
     }
 
     /// The batches between marks, oldest first. `end` is the offset after the last one.
-    pub(super) fn blocks(&self, end: Offset) -> impl Iterator<Item = Block> {
+    pub(crate) fn blocks(&self, end: Offset) -> impl Iterator<Item = Block> {
         let next = self.marks().skip(1).map(|mark| (mark.at.place.base_offset, mark.at.bytes_before));
         self.marks().zip(next.chain([(end, self.bytes)])).map(|(mark, (end, bytes_before_end))| Block {
             end,
@@ -181,7 +181,7 @@ impl BatchIndex {
     }
 
     /// Whether a block with a record at `offset` or later has no timestamp. `offset` must be below the high watermark.
-    pub(super) fn has_undated(&self, offset: Offset) -> bool {
+    pub(crate) fn has_undated(&self, offset: Offset) -> bool {
         let first = self.mark_before(offset).map_or(offset, |mark| mark.at.place.base_offset);
         let mut later = self.marks().rev().take_while(|mark| mark.at.place.base_offset >= first);
         later.any(|mark| mark.latest.timestamp < 0)
@@ -189,7 +189,7 @@ impl BatchIndex {
 
     /// The first block with a record at `from` or later whose largest timestamp is at least `timestamp`. `end` is the
     /// high watermark.
-    pub(super) fn block_from(&self, from: Offset, timestamp: i64, end: Offset) -> Option<Range<Offset>> {
+    pub(crate) fn block_from(&self, from: Offset, timestamp: i64, end: Offset) -> Option<Range<Offset>> {
         let first = self.mark_before(from).filter(|_| from < end)?.at.place.base_offset;
         let base = |mark: &Mark| mark.at.place.base_offset;
         let pages = self.pages.iter().skip_while(|page| page.marks.last().is_some_and(|it| base(it) < first));
@@ -201,7 +201,7 @@ impl BatchIndex {
     }
 
     /// Like [`latest`](Self::latest), but ignores each block whose newest batch begins before `from`.
-    pub(super) fn latest_from(&self, from: Offset) -> Option<Latest> {
+    pub(crate) fn latest_from(&self, from: Offset) -> Option<Latest> {
         let counts = |latest: &Latest| latest.base_offset >= from;
         let of_page = |page: &Arc<Page>| {
             let of_marks = || page.marks.iter().map(|mark| mark.latest).filter(counts).reduce(Latest::or);
@@ -211,24 +211,24 @@ impl BatchIndex {
     }
 
     /// The newest committed batch.
-    pub(super) fn newest(&self) -> Option<BatchPosition> {
+    pub(crate) fn newest(&self) -> Option<BatchPosition> {
         self.newest
     }
 
     /// The batch with the largest timestamp, or the first of several.
-    pub(super) fn latest(&self) -> Option<Latest> {
+    pub(crate) fn latest(&self) -> Option<Latest> {
         self.pages.iter().map(|page| page.latest).reduce(Latest::or)
     }
 
     /// Where to start reading to find the batch that contains `offset`: at this batch or a little before it. `None` if
     /// no batch is committed.
-    pub(super) fn before_offset(&self, offset: Offset) -> Option<BatchPosition> {
+    pub(crate) fn before_offset(&self, offset: Offset) -> Option<BatchPosition> {
         self.counted_before(offset).map(|at| at.place)
     }
 
     /// Size of all committed batches from the one that contains `offset`. Exact for the newest batches. For older ones
     /// the result may be too large by [`MARK_EVERY_BYTES`] and one batch.
-    pub(super) fn bytes_from(&self, offset: Offset) -> u64 {
+    pub(crate) fn bytes_from(&self, offset: Offset) -> u64 {
         self.counted_before(offset).map_or(0, |at| self.bytes - at.bytes_before)
     }
 
@@ -250,13 +250,13 @@ impl BatchIndex {
     }
 
     /// The content for a snapshot.
-    pub(super) fn store(&self) -> StoredIndex {
+    pub(crate) fn store(&self) -> StoredIndex {
         let Self { recent, bytes, newest, .. } = self.clone();
         StoredIndex { marks: self.marks().copied().collect(), recent, bytes, newest }
     }
 
     /// The index from a snapshot.
-    pub(super) fn restore(stored: StoredIndex) -> Self {
+    pub(crate) fn restore(stored: StoredIndex) -> Self {
         let StoredIndex { marks, recent, bytes, newest } = stored;
         let mut index = Self { recent, bytes, newest, ..Self::default() };
         marks.into_iter().for_each(|mark| index.push(mark));

@@ -23,23 +23,22 @@ use raft_core::{LogId, LogIndex, RoleKind, SoftState, Term};
 use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};
 use tokio::sync::watch;
 
-use super::ages::Ages;
 use super::answer::{Answer, BatchRefusal};
-use super::command::{AgeProducers, AnyCommand};
-use super::early::{EarlyBatches, INSISTS, UNKNOWN_INSISTS};
-use super::gate::Gate;
+use super::command::Command;
 use super::index::BatchIndex;
-use super::producers::{
+use super::producers::ages::Ages;
+use super::producers::early::{EarlyBatches, INSISTS, UNKNOWN_INSISTS};
+use super::producers::table::{
     NO_EPOCH, ProducerId, ProducerSequence, ProducerTable, Remembered, Verdict, WINDOW, Window,
 };
 use super::snapshot::Stored;
 use super::state::{Inner, PartitionState};
 use super::step::{Step, is_step};
 use super::summary::{BatchKind, BatchSummary, Placed};
-use super::transactions::TxnEvent;
+use super::transactions::open::TxnEvent;
+use super::transactions::validator::TransactionValidator;
 use crate::record::{LeaderEpoch, Offset, patch};
 use crate::service::{ActiveProducer, Leadership, OpenTransaction, PartitionView};
-use crate::share::Settle;
 
 /// The replicated state of one partition: its next offset, its producers, its leader epochs and the positions of its
 /// batches.
@@ -57,7 +56,7 @@ pub struct PartitionMachine {
     /// The batches of `uncommitted` that have a sequence, by producer.
     in_flight: HashMap<ProducerId, VecDeque<(i16, Remembered)>>,
     early: EarlyBatches,
-    gate: Gate,
+    validator: TransactionValidator,
     soft: SoftState,
     applied: LogId,
     state: Arc<PartitionState>,
@@ -66,7 +65,7 @@ pub struct PartitionMachine {
 
 impl PartitionMachine {
     /// The state machine of an empty partition. It remembers at most `producers_max` producers, until an
-    /// [`AgeProducers`] says otherwise. All replicas must use the same number.
+    /// [`AgeProducers`](super::AgeProducers) says otherwise. All replicas must use the same number.
     pub fn new(producers_max: usize) -> Self {
         let state = Arc::new(PartitionState::default());
         state.producers.lock().table = ProducerTable::new(producers_max);
@@ -78,7 +77,7 @@ impl PartitionMachine {
             uncommitted: VecDeque::new(),
             in_flight: HashMap::new(),
             early: EarlyBatches::default(),
-            gate: Gate::new(state.clone()),
+            validator: TransactionValidator::new(state.clone()),
             soft: SoftState { role: RoleKind::Follower, term: Term::ZERO, leader: None },
             applied: LogId::ZERO,
             state,
@@ -198,6 +197,27 @@ impl PartitionMachine {
         self.committed_end = batch.summary.end();
     }
 
+    /// Passes a command to its section. The leader of `epoch` has appended it.
+    fn execute(&mut self, command: Command, epoch: LeaderEpoch) -> Bytes {
+        match command {
+            Command::StartAt(offset) => return self.start_at(offset),
+            Command::Settle(settle) => return self.state.settle(&settle, epoch),
+            Command::Seal(seal) => self.state.seal(seal.time_ms),
+            Command::BeginPass(pass) => self.state.begin_pass(pass),
+            Command::UseTransactions(command) => {
+                if self.state.use_transactions(command.closed_max) {
+                    self.validator.rebuild();
+                }
+            }
+            Command::AgeProducers(command) => {
+                if self.state.age_producers(command) {
+                    self.validator.rebuild();
+                }
+            }
+        }
+        Bytes::new()
+    }
+
     /// Forgets the records before `offset`. Returns the offset at which the partition starts now.
     fn start_at(&mut self, offset: Offset) -> Bytes {
         if offset > self.start {
@@ -208,17 +228,6 @@ impl PartitionMachine {
             self.first_needed = self.state.start_at(self.start);
         }
         Bytes::from(self.start.to_string())
-    }
-
-    fn age_producers(&mut self, command: AgeProducers) {
-        let command = AgeProducers { end: command.end.min(self.committed_end), ..command };
-        let mut producers = self.state.producers.lock();
-        if producers.age(command, |producer| self.state.is_pinned(producer)) {
-            let is_known = |id| ProducerId::new(id).is_some_and(|id| producers.table.window(id).is_some());
-            self.state.retain_markers(is_known);
-            self.gate.rebuild();
-        }
-        self.state.forget_empty_epochs();
     }
 
     /// The producers that have written last, and all others with an open transaction.
@@ -285,8 +294,8 @@ impl LogMachine for PartitionMachine {
                 Some((Step::Keep(_), _)) if self.state.with(|inner| inner.base.is_some()) => {
                     Prepared::Append(batch)
                 }
-                Some((Step::Begin(begin), _)) => self.gate.prepare_begin(begin),
-                Some((Step::End { marker, time_ms }, _)) => self.gate.prepare_end(
+                Some((Step::Begin(begin), _)) => self.validator.prepare_begin(begin),
+                Some((Step::End { marker, time_ms }, _)) => self.validator.prepare_end(
                     marker,
                     time_ms,
                     self.appended_end(),
@@ -295,7 +304,7 @@ impl LogMachine for PartitionMachine {
                 Some((Step::Keep(_), _)) | None => refused(BatchRefusal::NoBatch),
             };
         };
-        if let Err(why) = self.gate.check(&summary) {
+        if let Err(why) = self.validator.check(&summary) {
             return refused(why);
         }
         if let Some(numbered) = &summary.numbered {
@@ -305,7 +314,7 @@ impl LogMachine for PartitionMachine {
                 // Its first copy may be aborted.
                 Verdict::Duplicate(first)
                     if summary.kind == BatchKind::Transactional
-                        && !self.gate.includes(producer, first.base_offset) =>
+                        && !self.validator.includes(producer, first.base_offset) =>
                 {
                     return refused(BatchRefusal::OutsideTransaction);
                 }
@@ -341,11 +350,11 @@ impl LogMachine for PartitionMachine {
         let Body::Batch(bytes) = body else { return };
         if is_step(bytes) {
             return self
-                .gate
+                .validator
                 .appended(id.index, Step::decode(bytes).and_then(|(step, _)| TxnEvent::of_step(step)));
         }
         let Some(summary) = Self::facts_at(self.appended_end(), id, bytes) else { return };
-        self.gate.appended(id.index, TxnEvent::of(&summary));
+        self.validator.appended(id.index, TxnEvent::of(&summary));
         if let Some(numbered) = &summary.numbered {
             let batch = Remembered::of(numbered, summary.base_offset, id.index);
             self.in_flight.entry(numbered.producer).or_default().push_back((numbered.epoch, batch));
@@ -354,7 +363,7 @@ impl LogMachine for PartitionMachine {
     }
 
     fn truncated(&mut self, after: LogIndex) {
-        self.gate.truncated(after);
+        self.validator.truncated(after);
         let keep = self.uncommitted.partition_point(|batch| batch.index <= after);
         for lost in self.uncommitted.split_off(keep) {
             if let Some(numbered) = &lost.summary.numbered {
@@ -368,12 +377,12 @@ impl LogMachine for PartitionMachine {
     }
 
     fn knows(&self, command: &[u8]) -> bool {
-        AnyCommand::from_bytes(command).is_some()
+        Command::from_bytes(command).is_some()
     }
 
     fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
         let command = match body {
-            Body::Command(command) => Some(AnyCommand::from_bytes(command).ok_or_else(newer)?),
+            Body::Command(command) => Some(Command::from_bytes(command).ok_or_else(newer)?),
             Body::Noop | Body::Batch(_) => None,
         };
         let step = match body {
@@ -383,7 +392,10 @@ impl LogMachine for PartitionMachine {
         self.applied = id;
         self.state.note_epoch(LeaderEpoch::from_term(id.term));
         self.state.followed.note_entry();
-        self.gate.applied(id.index);
+        self.validator.applied(id.index);
+        if let Some(command) = command {
+            return Ok(self.execute(command, LeaderEpoch::from_term(id.term)));
+        }
         if let Some((Step::Keep(keep), chunk)) = step {
             self.first_needed = self.state.keep(keep, chunk, id.index);
             return Ok(Bytes::new());
@@ -405,37 +417,8 @@ impl LogMachine for PartitionMachine {
             (None, Body::Batch(_)) => Answer::Refused(BatchRefusal::NoBatch).to_bytes(),
             (None, Body::Noop | Body::Command(_)) => Bytes::new(),
         };
-        match command {
-            Some(AnyCommand::StartAt(offset)) => Ok(self.start_at(offset)),
-            Some(AnyCommand::Seal(seal)) => {
-                self.state.seal(seal.time_ms);
-                Ok(answer)
-            }
-            Some(AnyCommand::BeginPass(pass)) => {
-                self.state.begin_pass(pass);
-                Ok(answer)
-            }
-            Some(AnyCommand::UseTransactions(it)) => {
-                if self.state.use_transactions(it.closed_max) {
-                    self.gate.rebuild();
-                }
-                Ok(answer)
-            }
-            Some(AnyCommand::Settle(settle)) => {
-                match self.state.settle(&settle, LeaderEpoch::from_term(id.term)) {
-                    true => Ok(Bytes::from_static(Settle::APPLIED)),
-                    false => Ok(answer),
-                }
-            }
-            Some(AnyCommand::AgeProducers(command)) => {
-                self.age_producers(command);
-                Ok(answer)
-            }
-            None => {
-                self.publish();
-                Ok(answer)
-            }
-        }
+        self.publish();
+        Ok(answer)
     }
 
     fn needs_from(&self) -> Option<LogIndex> {
@@ -501,7 +484,7 @@ impl LogMachine for PartitionMachine {
         self.in_flight.clear();
         self.early = EarlyBatches::default();
         self.state.restore(inner);
-        self.gate = Gate::new(self.state.clone());
+        self.validator = TransactionValidator::new(self.state.clone());
         self.publish();
         Ok(())
     }

@@ -9,23 +9,18 @@
 //!
 //! Readers see the records below the high watermark. That is the commit index, expressed as an offset. With
 //! `read_committed` they stop earlier, at the first record of an open transaction.
+//!
+//! Each feature is a *section* with a folder: `producers`, `retention`, `compaction`, `transactions` and `share`. It has the
+//! feature's state, its entries, and its part of the snapshot.
 
-mod aborted;
-mod ages;
 mod answer;
-mod base;
-pub mod cleaner;
 mod command;
-mod deliveries;
-mod early;
+mod compaction;
 mod ends;
 mod epochs;
-mod expiry;
 mod followed;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
-mod gate;
-mod history;
 mod index;
 mod machine;
 mod membership;
@@ -33,8 +28,8 @@ mod producers;
 mod read;
 mod reader;
 mod retention;
-mod rows;
-mod seals;
+mod section;
+mod share;
 mod snapshot;
 mod state;
 mod step;
@@ -42,21 +37,25 @@ mod summary;
 #[cfg(test)]
 mod tests;
 mod transactions;
-mod upkeep;
 
-pub use ages::{Aging, ProducerPolicy};
 pub use answer::{Answer, BatchRefusal};
-pub use command::{AgeProducers, BeginPass, Command, Seal, UseTransactions};
+pub use command::Command;
+pub use compaction::cleaner;
+pub use compaction::entries::{BeginPass, Keep};
 pub use epochs::EpochTable;
-pub use expiry::{Expired, Expiry};
 pub use followed::Followed;
-pub use history::{HISTORY_TAG, ProducerHistory};
 pub use machine::{PartitionMachine, producers_of};
 pub use membership::next_change;
-pub use producers::{PRODUCERS_MAX, WINDOW};
+pub use producers::ages::AgeProducers;
+pub use producers::aging::{Aging, ProducerPolicy};
+pub use producers::history::{HISTORY_TAG, ProducerHistory};
+pub use producers::table::{PRODUCERS_MAX, WINDOW};
 pub use read::{BatchRead, MissingRecords, WantedEntries};
 pub use reader::PartitionReader;
-pub use retention::Retention;
+pub use retention::expiry::{Expired, Expiry};
+pub use retention::policy::Retention;
+pub use retention::seals::Seal;
+pub use retention::upkeep::{LogBounds, Periods, Steps, Upkeep};
 pub use state::PartitionState;
-pub use step::{Keep, MAX_STEP_BYTES, Step};
-pub use upkeep::{LogBounds, Periods, Steps, Upkeep};
+pub use step::{MAX_STEP_BYTES, Step};
+pub use transactions::open::UseTransactions;

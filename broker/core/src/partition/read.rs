@@ -7,10 +7,11 @@ use bytes::Bytes;
 use raft_core::LogIndex;
 use raft_wal::{Entry, EntryKind};
 
+use super::compaction::entries::Keep;
+use super::compaction::rows::Row;
 use super::index::BatchPosition;
-use super::rows::Row;
-use super::state::{LogRange, PartitionState, Place};
-use super::step::{Keep, is_step};
+use super::state::{LogRange, PartitionState, Source};
+use super::step::is_step;
 use super::summary::BatchSummary;
 use crate::record::{Batches, Offset};
 use crate::service::{CommittedRead, ReadLimit};
@@ -46,7 +47,7 @@ pub struct BatchRead<'a> {
     until: Offset,
     limit: ReadLimit,
     /// Where to go on. `None` once the read is complete.
-    place: Option<Place>,
+    place: Option<Source>,
     batches: Vec<Bytes>,
     bytes: usize,
     /// The place after the last batch, if that is dirty.
@@ -63,8 +64,8 @@ impl<'a> BatchRead<'a> {
     /// The entries to pass to [`take`](Self::take) next. `None` once the read is complete.
     pub fn wanted(&self) -> Option<WantedEntries> {
         Some(match self.place? {
-            Place::Chunk(row) => WantedEntries { first: row.index, last: row.index, bytes: row.bytes },
-            Place::Dirty(LogRange { from, last, .. }) => {
+            Source::Chunk(row) => WantedEntries { first: row.index, last: row.index, bytes: row.bytes },
+            Source::Dirty(LogRange { from, last, .. }) => {
                 WantedEntries { first: from.index, last, bytes: self.piece() as u64 }
             }
         })
@@ -78,8 +79,8 @@ impl<'a> BatchRead<'a> {
         let Some(place) = self.place else { return Ok(()) };
         let missing = MissingRecords(self.from);
         self.place = match (place, entries.first().map(|entry| entry.id.index)) {
-            (Place::Chunk(row), Some(index)) if index == row.index => self.take_chunk(row, &entries[0])?,
-            (Place::Dirty(range), Some(index)) if index == range.from.index => {
+            (Source::Chunk(row), Some(index)) if index == row.index => self.take_chunk(row, &entries[0])?,
+            (Source::Dirty(range), Some(index)) if index == range.from.index => {
                 self.take_dirty(range, entries)?
             }
             _ => return Err(missing),
@@ -92,8 +93,8 @@ impl<'a> BatchRead<'a> {
     pub fn relocate(&mut self) -> bool {
         let found = self.state.locate(self.from);
         let has_moved = match (self.place, found) {
-            (Some(Place::Chunk(old)), Some(Place::Chunk(new))) => new.index != old.index,
-            (Some(Place::Dirty(old)), Some(Place::Dirty(new))) => new.from.index > old.from.index,
+            (Some(Source::Chunk(old)), Some(Source::Chunk(new))) => new.index != old.index,
+            (Some(Source::Dirty(old)), Some(Source::Dirty(new))) => new.from.index > old.from.index,
             _ => true,
         };
         self.place = found.filter(|_| self.batches.is_empty());
@@ -124,7 +125,7 @@ impl<'a> BatchRead<'a> {
         Some(CommittedRead { batches: self.finish(), aborted })
     }
 
-    fn take_chunk(&mut self, row: Row, entry: &Entry) -> Result<Option<Place>, MissingRecords> {
+    fn take_chunk(&mut self, row: Row, entry: &Entry) -> Result<Option<Source>, MissingRecords> {
         let payload = entry.payload.clone().into_bytes();
         let (_, chunk) = Keep::decode(&payload).ok_or(MissingRecords(self.from))?;
         self.from = self.from.max(row.from);
@@ -141,14 +142,14 @@ impl<'a> BatchRead<'a> {
             return Err(MissingRecords(self.from));
         }
         let next = self.state.locate(self.from);
-        Ok(next.filter(|next| matches!(next, Place::Chunk(row) if self.fits(row.bytes as usize))))
+        Ok(next.filter(|next| matches!(next, Source::Chunk(row) if self.fits(row.bytes as usize))))
     }
 
     fn take_dirty(
         &mut self,
         mut range: LogRange,
         entries: &[Entry],
-    ) -> Result<Option<Place>, MissingRecords> {
+    ) -> Result<Option<Source>, MissingRecords> {
         let (piece, mut read, mut has_passed) = (self.piece(), 0, false);
         self.from = self.from.max(range.dirty_from);
         for entry in entries {
@@ -174,12 +175,12 @@ impl<'a> BatchRead<'a> {
             return if self.batches.is_empty() { Err(MissingRecords(self.from)) } else { Ok(None) };
         }
         // Gigabytes of chunks or acknowledgements may follow. The next batch then begins a block, so the index knows its entry.
-        if has_passed && let Some(Place::Dirty(next)) = self.state.locate(self.from) {
+        if has_passed && let Some(Source::Dirty(next)) = self.state.locate(self.from) {
             let is_further = next.from.index > range.from.index;
-            return Ok(Some(Place::Dirty(if is_further { next } else { range })));
+            return Ok(Some(Source::Dirty(if is_further { next } else { range })));
         }
         // The next entry has more bytes than were left. If it cannot fit, do not read it only to drop it.
-        Ok(self.fits(piece.saturating_sub(read) + 1).then_some(Place::Dirty(range)))
+        Ok(self.fits(piece.saturating_sub(read) + 1).then_some(Source::Dirty(range)))
     }
 
     fn push(&mut self, batch: Bytes, end: Offset) {

@@ -47,7 +47,7 @@ impl PartitionReader {
     }
 
     /// The state that the state machine shares.
-    pub fn state(&self) -> &PartitionState {
+    pub fn state(&self) -> &Arc<PartitionState> {
         &self.state
     }
 

@@ -2,32 +2,33 @@
 
 use std::io;
 
+use bytes::Bytes;
 use raft_core::LogId;
 use serde::{Deserialize, Serialize};
 
-use super::ages::Ages;
-use super::base::Base;
-use super::deliveries::Deliveries;
+use super::compaction::base::Base;
 use super::epochs::EpochTable;
 use super::index::StoredIndex;
-use super::producers::{self, ProducerId, Window};
-use super::seals::Seals;
-use super::transactions::Transactions;
+use super::producers::ages::Ages;
+use super::producers::table::{self, ProducerId, Window};
+use super::retention::seals::Seals;
+use super::section::Section;
+use super::share::deliveries::Deliveries;
+use super::transactions::open::Transactions;
 use crate::record::Offset;
 
-/// The first byte of a snapshot. A later format gets another one.
+/// The first byte of a snapshot is its format. Only the log chooses it, never the feature level, which replicas learn at different
+/// times. In this one, a list of tagged [`Section`]s follows the other fields. A new feature adds a tag, and no format.
+const FORMAT_WITH_SECTIONS: u8 = 6;
+/// The formats that feature level 9 reads. Each adds one section to those before it, which become optional.
 const FORMAT: u8 = 1;
-/// The format of a partition that has had a seal, and so is at feature level 5: the seals follow the other fields.
 const FORMAT_WITH_SEALS: u8 = 2;
-/// The format of a partition that has had a [`BeginPass`](super::BeginPass): optional seals and the base follow. Only the log
-/// chooses a format, never the feature level, which replicas learn at different times.
 const FORMAT_WITH_BASE: u8 = 3;
-/// The format after [`UseTransactions`](super::UseTransactions): optional seals, an optional base and the transactions follow.
 const FORMAT_WITH_TRANSACTIONS: u8 = 4;
-/// The format after a [`Settle`](crate::share::Settle): those three follow, each optional, and then the deliveries.
 const FORMAT_WITH_DELIVERIES: u8 = 5;
-/// The format after [`AgeProducers`](super::AgeProducers): those four follow, each optional, and then the ages.
-const FORMAT_WITH_AGES: u8 = 6;
+
+/// The tag and the encoding of a section.
+type Tagged<B> = (u8, B);
 
 /// The state after the entry `applied`.
 #[derive(Debug, Serialize, Deserialize)]
@@ -53,23 +54,9 @@ pub(super) struct Stored {
 
 impl Stored {
     pub(super) fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
-        let written = match (&self.seals, &self.base, &self.transactions) {
-            (seals, base, transactions) if self.ages.is_some() => postcard::to_io(
-                &(FORMAT_WITH_AGES, self, seals, base, transactions, &self.deliveries, &self.ages),
-                out,
-            ),
-            (seals, base, transactions) if self.deliveries.is_some() => postcard::to_io(
-                &(FORMAT_WITH_DELIVERIES, self, seals, base, transactions, &self.deliveries),
-                out,
-            ),
-            (None, None, None) => postcard::to_io(&(FORMAT, self), out),
-            (Some(seals), None, None) => postcard::to_io(&(FORMAT_WITH_SEALS, self, seals), out),
-            (seals, Some(base), None) => postcard::to_io(&(FORMAT_WITH_BASE, self, seals, base), out),
-            (seals, base, Some(transactions)) => {
-                postcard::to_io(&(FORMAT_WITH_TRANSACTIONS, self, seals, base, transactions), out)
-            }
-        };
-        written.map(drop).map_err(io::Error::other)
+        let written =
+            if self.ages.is_some() { self.write_sections(out) } else { self.write_for_level_9(out) };
+        written.map_err(io::Error::other)
     }
 
     /// Reads a snapshot. `Ok(None)` if a newer version wrote it.
@@ -79,37 +66,10 @@ impl Stored {
     pub(super) fn read(state: &mut dyn io::Read) -> io::Result<Option<Self>> {
         let mut bytes = Vec::new();
         state.read_to_end(&mut bytes)?;
-        let stored: Option<Self> = match bytes.split_first() {
-            Some((&FORMAT, content)) => postcard::from_bytes(content).ok(),
-            Some((&FORMAT_WITH_SEALS, content)) => postcard::from_bytes::<(Self, Seals)>(content)
-                .ok()
-                .map(|(stored, seals)| Self { seals: Some(seals), ..stored }),
-            Some((&FORMAT_WITH_BASE, content)) => {
-                postcard::from_bytes::<(Self, Option<Seals>, Base)>(content)
-                    .ok()
-                    .map(|(stored, seals, base)| Self { seals, base: Some(base), ..stored })
-            }
-            Some((&FORMAT_WITH_TRANSACTIONS, content)) => {
-                postcard::from_bytes::<(Self, Option<Seals>, Option<Base>, Transactions)>(content)
-                    .ok()
-                    .map(|(stored, seals, base, it)| Self { seals, base, transactions: Some(it), ..stored })
-            }
-            Some((&FORMAT_WITH_DELIVERIES, content)) => {
-                postcard::from_bytes(content).ok().map(|(stored, seals, base, transactions, deliveries)| {
-                    Self { seals, base, transactions, deliveries, ..stored }
-                })
-            }
-            Some((&FORMAT_WITH_AGES, content)) => postcard::from_bytes(content).ok().map(
-                |(stored, seals, base, transactions, deliveries, ages)| Self {
-                    seals,
-                    base,
-                    transactions,
-                    deliveries,
-                    ages,
-                    ..stored
-                },
-            ),
-            _ => None,
+        let stored = match bytes.split_first() {
+            Some((&FORMAT_WITH_SECTIONS, content)) => Self::read_sections(content),
+            Some((&format, content)) => Self::read_of_level_9(format, content),
+            None => None,
         };
         if stored.as_ref().is_some_and(|stored| !stored.is_sound()) {
             return Err(io::Error::new(
@@ -120,15 +80,96 @@ impl Stored {
         Ok(stored)
     }
 
+    fn write_sections(&self, out: &mut dyn io::Write) -> postcard::Result<()> {
+        let sections = [
+            tagged(&self.seals),
+            tagged(&self.base),
+            tagged(&self.transactions),
+            tagged(&self.deliveries),
+            tagged(&self.ages),
+        ];
+        let sections: Vec<_> = sections.into_iter().flatten().collect::<postcard::Result<_>>()?;
+        postcard::to_io(&(FORMAT_WITH_SECTIONS, self, sections), out).map(drop)
+    }
+
+    /// Stops at a section that it does not know: a replica without that state would differ from the others.
+    fn read_sections(content: &[u8]) -> Option<Self> {
+        let (mut stored, sections): (Self, Vec<Tagged<&[u8]>>) = decode(content)?;
+        for (tag, bytes) in sections {
+            match tag {
+                Seals::TAG => stored.seals = Some(decode(bytes)?),
+                Base::TAG => stored.base = Some(decode(bytes)?),
+                Transactions::TAG => stored.transactions = Some(decode(bytes)?),
+                Deliveries::TAG => stored.deliveries = Some(decode(bytes)?),
+                Ages::TAG => stored.ages = Some(decode(bytes)?),
+                _ => return None,
+            }
+        }
+        Some(stored)
+    }
+
+    fn write_for_level_9(&self, out: &mut dyn io::Write) -> postcard::Result<()> {
+        let written = match (&self.seals, &self.base, &self.transactions, &self.deliveries) {
+            (None, None, None, None) => postcard::to_io(&(FORMAT, self), out),
+            (Some(seals), None, None, None) => postcard::to_io(&(FORMAT_WITH_SEALS, self, seals), out),
+            (seals, Some(base), None, None) => postcard::to_io(&(FORMAT_WITH_BASE, self, seals, base), out),
+            (seals, base, Some(transactions), None) => {
+                postcard::to_io(&(FORMAT_WITH_TRANSACTIONS, self, seals, base, transactions), out)
+            }
+            (seals, base, transactions, deliveries) => {
+                postcard::to_io(&(FORMAT_WITH_DELIVERIES, self, seals, base, transactions, deliveries), out)
+            }
+        };
+        written.map(drop)
+    }
+
+    fn read_of_level_9(format: u8, content: &[u8]) -> Option<Self> {
+        match format {
+            FORMAT => decode(content),
+            FORMAT_WITH_SEALS => decode(content).map(|(stored, seals)| Self { seals: Some(seals), ..stored }),
+            FORMAT_WITH_BASE => {
+                decode(content).map(|(stored, seals, base)| Self { seals, base: Some(base), ..stored })
+            }
+            FORMAT_WITH_TRANSACTIONS => decode(content).map(|(stored, seals, base, it)| Self {
+                seals,
+                base,
+                transactions: Some(it),
+                ..stored
+            }),
+            FORMAT_WITH_DELIVERIES => {
+                decode(content).map(|(stored, seals, base, transactions, deliveries)| Self {
+                    seals,
+                    base,
+                    transactions,
+                    deliveries,
+                    ..stored
+                })
+            }
+            _ => None,
+        }
+    }
+
     fn is_sound(&self) -> bool {
         self.start <= self.end
             && self.epochs.is_sound()
-            && producers::are_sound(&self.producers)
+            && table::are_sound(&self.producers)
             && self.index.is_sound()
-            && self.seals.as_ref().is_none_or(|seals| seals.is_sound() && seals.last <= self.end)
-            && self.base.as_ref().is_none_or(|base| base.is_sound(self.start, self.end))
-            && self.transactions.as_ref().is_none_or(|transactions| transactions.is_sound(self.end))
-            && self.deliveries.as_ref().is_none_or(|deliveries| deliveries.ledger.is_sound())
-            && self.ages.as_ref().is_none_or(|ages| ages.is_sound(self.end))
+            && self.agrees_with(&self.seals)
+            && self.agrees_with(&self.base)
+            && self.agrees_with(&self.transactions)
+            && self.agrees_with(&self.deliveries)
+            && self.agrees_with(&self.ages)
     }
+
+    fn agrees_with(&self, section: &Option<impl Section>) -> bool {
+        section.as_ref().is_none_or(|section| section.fits(&(self.start..self.end)))
+    }
+}
+
+fn tagged<S: Section>(section: &Option<S>) -> Option<postcard::Result<Tagged<Bytes>>> {
+    Some(postcard::to_allocvec(section.as_ref()?).map(|bytes| (S::TAG, bytes.into())))
+}
+
+fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
+    postcard::from_bytes(bytes).ok()
 }

@@ -7,33 +7,15 @@
 use bytes::{BufMut, Bytes};
 use serde::{Deserialize, Serialize};
 
+use super::compaction::entries::Keep;
 use crate::participant::Begin;
-use crate::record::{MAX_BATCH_BYTES, Offset};
+use crate::record::MAX_BATCH_BYTES;
 use crate::service::transaction::Marker;
 
 const MARK: [u8; 17] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x80];
 
 /// The largest step, in bytes: it can carry the largest batch.
 pub const MAX_STEP_BYTES: usize = MAX_BATCH_BYTES + (64 << 10);
-
-/// Says that of the offsets `from..to`, exactly the records of its chunk are left.
-///
-/// It takes effect only if `pass` is running and has come to `from`. So a repeated or late one changes nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Keep {
-    /// The number of its pass.
-    pub pass: u64,
-    /// The first offset that it covers.
-    pub from: Offset,
-    /// The end of the last batch that it covers. At the limit of the pass, that is finished.
-    pub to: Offset,
-    /// The leader's clock, in milliseconds since 1970.
-    pub time_ms: i64,
-    /// The size of the batches that it replaces.
-    pub source_bytes: u64,
-    /// The size of the tombstones in the chunk that no earlier pass has counted.
-    pub tombstone_bytes: u64,
-}
 
 /// Any step. The log has its postcard encoding, so never reorder variants or fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,6 +74,6 @@ impl Keep {
 }
 
 /// Whether an entry is a step, even one that this version does not know.
-pub(super) fn is_step(entry: &[u8]) -> bool {
+pub(crate) fn is_step(entry: &[u8]) -> bool {
     entry.starts_with(&MARK)
 }

@@ -2,28 +2,28 @@
 
 use raft_core::LogIndex;
 
-use super::producers::{NO_EPOCH, ProducerId, ProducerSequence, sequence_plus};
+use super::producers::table::{NO_EPOCH, ProducerId, ProducerSequence, sequence_plus};
 use crate::record::{BatchHeader, ControlBatch, Offset};
 
 /// A summary of a batch in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BatchSummary {
+pub(crate) struct BatchSummary {
     /// Offset of its first record.
-    pub(super) base_offset: Offset,
+    pub(crate) base_offset: Offset,
     /// Number of offsets that it takes; at least 1.
-    pub(super) records: u32,
+    pub(crate) records: u32,
     /// Its size in bytes.
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
     /// The largest timestamp of its records, in milliseconds.
-    pub(super) max_timestamp: i64,
+    pub(crate) max_timestamp: i64,
     /// Producer and sequences; `None` if the producer is not idempotent, and for a control batch.
-    pub(super) numbered: Option<ProducerSequence>,
-    pub(super) kind: BatchKind,
+    pub(crate) numbered: Option<ProducerSequence>,
+    pub(crate) kind: BatchKind,
 }
 
 /// What a batch has to do with transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BatchKind {
+pub(crate) enum BatchKind {
     Plain,
     Transactional,
     Control { producer: i64, commit: bool },
@@ -31,7 +31,7 @@ pub(super) enum BatchKind {
 
 impl BatchSummary {
     /// Reads the header of a batch. `None` if the bytes are not exactly one batch with valid numbers.
-    pub(super) fn of(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn of(bytes: &[u8]) -> Option<Self> {
         let header = BatchHeader::parse(bytes).ok()?;
         if header.size() != bytes.len() as u64 || header.base_offset < 0 {
             return None;
@@ -67,16 +67,16 @@ impl BatchSummary {
     }
 
     /// Offset after its last record.
-    pub(super) fn end(&self) -> Offset {
+    pub(crate) fn end(&self) -> Offset {
         self.base_offset.plus(self.records)
     }
 }
 
 /// A batch, and its place in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Placed {
+pub(crate) struct Placed {
     /// Index of its entry.
-    pub(super) index: LogIndex,
+    pub(crate) index: LogIndex,
     /// The summary of the batch.
-    pub(super) summary: BatchSummary,
+    pub(crate) summary: BatchSummary,
 }

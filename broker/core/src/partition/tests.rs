@@ -8,10 +8,11 @@ use raft_core::{LogId, LogIndex, NodeId, RoleKind, SoftState, Term};
 use raft_net::{Body, LogMachine, Prepared};
 
 use super::answer::{Answer, BatchRefusal};
-use super::command::{Command, Seal};
+use super::command::Command;
 use super::machine::PartitionMachine;
-use super::producers::{is_after, sequence_plus};
-use super::retention::Retention;
+use super::producers::table::{is_after, sequence_plus};
+use super::retention::policy::Retention;
+use super::retention::seals::Seal;
 use crate::record::{BatchHeader, LeaderEpoch, Offset};
 use crate::service::Leadership;
 use crate::testing::sample::{self, Sample};

@@ -5,8 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use manager_metadata::groups::{AutoOffsetReset, GroupConfigs, ShareStart, StartAt};
-use raft_core::LogIndex;
+use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
 
 use super::offer::Offer;
 use super::queue::SharePolicy;
@@ -31,18 +30,16 @@ struct Handle {
 }
 
 impl ShareRuntime {
-    /// The partition for the group with this number, as the metadata of version `as_of` describes that.
+    /// The partition for the group with this number, as this broker's metadata describes that.
     pub fn open(
         self: &Arc<Self>,
         group: u64,
         start: ShareStart,
-        configs: &GroupConfigs,
-        as_of: LogIndex,
+        policy: SharePolicy,
+        auto_offset_reset: AutoOffsetReset,
     ) -> Box<dyn SharePartition> {
-        let (of, policy) =
-            (Subscription { group, reset: start.reset }, SharePolicy { as_of, ..configs.into() });
+        let of = Subscription { group, reset: start.reset };
         self.lock().configure(group, policy);
-        let auto_offset_reset = configs.auto_offset_reset;
         Box::new(Handle { runtime: self.clone(), of, start: start.at, auto_offset_reset, policy })
     }
 }
@@ -149,6 +146,7 @@ impl SharePartition for Handle {
                 return;
             }
             tokio::select! {
+                biased;
                 () = has_records => {}
                 changed = view.changed() => if changed.is_err() { return self.runtime.ended().await },
             }

@@ -18,9 +18,12 @@
 //! a newer config would change, and that cannot be undone: it archives a record without a letter or for its delivery count, or
 //! delivers one that `read_committed` would hide. While it gets no answer, only such records wait.
 //!
-//! [`ShareRuntime`] runs a [`ShareLeader`] with a clock and a log; all else does no I/O. Decision 47 explains the design.
+//! [`ShareRuntime`] runs a [`ShareLeader`], and leaves all I/O and time to a [`ShareHost`]: the broker, or the simulator.
+//! Decision 47 explains the design.
 
+mod dead_letters;
 mod handle;
+mod host;
 mod leader;
 mod ledger;
 mod letter;
@@ -31,10 +34,11 @@ mod settle;
 #[cfg(test)]
 mod tests;
 
+pub use host::{ShareConfigs, ShareHost, Work};
 pub use leader::{Question, ShareLeader};
 pub use ledger::{GroupLedger, Ledger, RecordState};
 pub use letter::{Archiving, DeadLetters};
 pub use offer::Offer;
 pub use queue::{ARCHIVING_RANGES_MAX, SharePolicy};
-pub use runtime::{ShareLog, ShareRuntime};
+pub use runtime::ShareRuntime;
 pub use settle::{Cause, Change, Outcome, Settle, Subscription, Transition};

@@ -1,36 +1,26 @@
 //! Runs a [`ShareLeader`] for one epoch: gives it the time, replicates its changes, asks its questions, and wakes the requests that wait.
 
 use std::future::pending;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use raft_core::Time;
 use tokio::sync::{Notify, Semaphore, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::host::{ShareHost, Work};
 use super::leader::ShareLeader;
-use super::letter::Archiving;
-use super::queue::SharePolicy;
 use super::settle::{Outcome, Settle, Transition};
+use crate::clock::within;
 use crate::record::LeaderEpoch;
 use crate::service::{Leadership, PartitionError, PartitionRead, PartitionView};
 
 /// How long an answer waits for its commit. Kafka's default for a write of share state.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before a command is repeated.
-const PAUSE: Duration = Duration::from_millis(50);
+const SETTLE_BACKOFF: Duration = Duration::from_millis(50);
 /// The pause before a question is repeated.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
-
-/// The log of the partition, and the way to the managers.
-pub trait ShareLog: Send + Sync + 'static {
-    /// Replicates a command. Returns whether it is known to be applied in its epoch, after a bounded time.
-    fn settle(&self, settle: &Settle) -> impl Future<Output = bool> + Send;
-
-    /// The configs of these groups at some moment after the call. `None` if the managers do not confirm any within a bounded
-    /// time.
-    fn confirm(&self, groups: &[u64]) -> impl Future<Output = Option<Vec<(u64, SharePolicy)>>> + Send;
-}
 
 /// A running [`ShareLeader`].
 pub struct ShareRuntime {
@@ -40,54 +30,63 @@ pub struct ShareRuntime {
     pub(super) view: watch::Receiver<PartitionView>,
     /// Limits how many threads decompress batches.
     pub(super) turns: Arc<Semaphore>,
-    started: Instant,
+    pub(super) host: Box<dyn ShareHost>,
     /// See [`ShareLeader::committed`]. `None` once the leadership has ended.
     committed: watch::Sender<Option<u64>>,
     /// There are changes, or there is an earlier deadline.
     has_work: Notify,
     /// A commit has made records available.
     pub(super) has_records: Notify,
-    has_letters: Notify,
+    pub(super) has_letters: Notify,
     has_question: Notify,
     /// The number of the last question that has ended.
     answered: watch::Sender<u64>,
 }
 
 impl ShareRuntime {
-    /// Runs a leader until the partition is no longer served in `epoch`.
-    pub fn start(
+    /// A leader for `epoch`. Its host must poll [`run`](Self::run).
+    pub fn new(
         leader: ShareLeader,
         epoch: LeaderEpoch,
         partition: Box<dyn PartitionRead>,
         turns: Arc<Semaphore>,
-        log: impl ShareLog,
+        host: Box<dyn ShareHost>,
     ) -> Arc<Self> {
-        let runtime = Arc::new(Self {
+        Arc::new(Self {
             leader: Mutex::new(leader),
             epoch,
             view: partition.watch(),
             partition,
             turns,
-            started: Instant::now(),
+            host,
             committed: watch::Sender::new(Some(0)),
             has_work: Notify::new(),
             has_records: Notify::new(),
             has_letters: Notify::new(),
             has_question: Notify::new(),
             answered: watch::Sender::new(0),
-        });
-        tokio::spawn(runtime.clone().run(log));
-        runtime
+        })
+    }
+
+    /// Ends when the partition is no longer served in its epoch.
+    pub fn run(self: Arc<Self>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(async move {
+            let mut view = self.view.clone();
+            tokio::select! {
+                biased;
+                () = self.replicate() => {}
+                () = self.ask() => {}
+                () = self.send_dead_letters() => {}
+                _ = view.wait_for(|view| view.leadership != Leadership::Serving(self.epoch)) => {}
+            }
+            self.committed.send_replace(None);
+            self.has_records.notify_waiters();
+        })
     }
 
     /// The epoch in which it leads.
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
-    }
-
-    /// The partition's records.
-    pub fn partition(&self) -> &dyn PartitionRead {
-        &*self.partition
     }
 
     /// Uses the leader. What that changes is replicated.
@@ -102,17 +101,6 @@ impl ShareRuntime {
             self.has_work.notify_one();
         }
         result
-    }
-
-    /// Waits until records wait for dead-letter topics: see [`ShareLeader::archiving`].
-    pub async fn archiving(&self, most: usize) -> Vec<Archiving> {
-        loop {
-            let waiting = self.lock().archiving(most);
-            if !waiting.is_empty() {
-                return waiting;
-            }
-            self.has_letters.notified().await;
-        }
     }
 
     /// Whether the leadership has ended.
@@ -136,7 +124,7 @@ impl ShareRuntime {
     pub(super) async fn commit_of(&self, number: u64) -> Result<(), PartitionError> {
         let mut committed = self.committed.subscribe();
         let waiting = committed.wait_for(|committed| committed.is_none_or(|committed| committed >= number));
-        let _ = timeout(COMMIT_TIMEOUT, async { waiting.await.map(drop) }).await;
+        let _ = within(self.host.clock(), COMMIT_TIMEOUT, async { waiting.await.map(drop) }).await;
         if self.lock().committed() >= number { Ok(()) } else { Err(PartitionError::Unknown) }
     }
 
@@ -147,6 +135,7 @@ impl ShareRuntime {
         };
         let mut answered = self.answered.subscribe();
         tokio::select! {
+            biased;
             _ = answered.wait_for(|answered| *answered >= number) => {}
             () = self.ended() => return false,
         }
@@ -158,22 +147,10 @@ impl ShareRuntime {
     }
 
     fn now(&self) -> Time {
-        Time::ZERO.after(self.started.elapsed())
+        self.host.clock().now()
     }
 
-    async fn run(self: Arc<Self>, log: impl ShareLog) {
-        let mut view = self.view.clone();
-        tokio::select! {
-            biased;
-            () = self.replicate(&log) => {}
-            () = self.ask(&log) => {}
-            _ = view.wait_for(|view| view.leadership != Leadership::Serving(self.epoch)) => {}
-        }
-        self.committed.send_replace(None);
-        self.has_records.notify_waiters();
-    }
-
-    async fn replicate(&self, log: &impl ShareLog) {
+    async fn replicate(&self) {
         loop {
             // The panic of a client's task only closes its connection. That of this task ends the broker, whose locks can no
             // longer be trusted.
@@ -185,8 +162,8 @@ impl ShareRuntime {
                 (leader.next_settle(), leader.next_deadline())
             };
             match settle {
-                Some(settle) if log.settle(&settle).await => self.settled(&settle),
-                Some(_) => sleep(PAUSE).await,
+                Some(settle) if self.host.settle(&settle).await => self.settled(&settle),
+                Some(_) => self.host.clock().sleep(SETTLE_BACKOFF).await,
                 None => tokio::select! {
                     biased;
                     () = self.has_work.notified() => {}
@@ -196,15 +173,20 @@ impl ShareRuntime {
         }
     }
 
-    async fn ask(&self, log: &impl ShareLog) {
+    async fn ask(&self) {
         loop {
             let question = self.lock().next_question();
             let Some(question) = question else {
                 self.has_question.notified().await;
                 continue;
             };
-            let (number, policies) = (question.number, log.confirm(&question.groups).await);
-            let is_answered = policies.is_some();
+            let (number, confirmed) = (question.number, self.host.confirm(&question.groups).await);
+            let is_answered = confirmed.is_some();
+            let outcome =
+                if is_answered { Ok(()) } else { Err("the managers do not confirm the group configs") };
+            self.host.report(Work::Question, outcome);
+            let policies = confirmed
+                .map(|all| question.groups.iter().copied().zip(all.iter().map(|it| it.policy)).collect());
             let was_in_doubt = self.with(|leader, _| {
                 let was_in_doubt = leader.is_in_doubt();
                 leader.answered(question, policies);
@@ -215,7 +197,7 @@ impl ShareRuntime {
                 self.has_records.notify_waiters();
             }
             if !is_answered {
-                sleep(ASK_AGAIN).await;
+                self.host.clock().sleep(ASK_AGAIN).await;
             }
         }
     }
@@ -248,7 +230,7 @@ impl ShareRuntime {
 
     async fn until(&self, deadline: Option<Time>) {
         match deadline {
-            Some(deadline) => sleep_until(self.started + deadline.since(Time::ZERO)).await,
+            Some(deadline) => self.host.clock().sleep(deadline.since(self.now())).await,
             None => pending().await,
         }
     }

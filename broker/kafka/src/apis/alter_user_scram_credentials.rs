@@ -18,12 +18,12 @@ use manager_metadata::AccessRefused;
 use manager_metadata::access::{
     AccessChange, CredentialError, Mechanism, Operation, ScramCredential, UserName, UserNameError,
 };
-use manager_metadata::auth::scram::{SaltedPassword, mechanism_in_kafka};
+use manager_metadata::auth::scram::{DEFAULT_ITERATIONS, SaltedPassword, mechanism_in_kafka, salt};
+use ring::rand::{SystemRandom, generate};
 
 use super::call::{ADMIN_TIMEOUT, CHANGED_AT_ONCE, Call, CallError};
 use crate::need::Need;
 use crate::response_budget::Response;
-use crate::sasl::client::Credentials;
 use crate::session::Session;
 use crate::wire::{Api, Field, Shape, text};
 use crate::{error_code, gather};
@@ -108,12 +108,20 @@ pub async fn set_password(
 ) -> Result<(), (String, Option<SecurityError>)> {
     let mut changes = Ok(Changes::new());
     for mechanism in Mechanism::ALL {
-        let change =
-            match password.map(|password| Credentials::new(user.as_str(), password).upsertion(mechanism)) {
-                Some(request) => upsertion(&request.map_err(|why| (why.to_string(), None))?),
-                None if backend.access().credential(user, mechanism).is_some() => Ok((mechanism, None)),
-                None => continue,
-            };
+        let change = match password {
+            Some(password) => {
+                let random = generate(&SystemRandom::new())
+                    .map_err(|_| ("the system has no random numbers".to_owned(), None))?;
+                let salt = salt(random.expose());
+                let salted = SaltedPassword::new(mechanism, password, &salt, DEFAULT_ITERATIONS);
+                salted
+                    .credential(salt, DEFAULT_ITERATIONS.get())
+                    .map(|it| (mechanism, Some(it)))
+                    .map_err(Refused::from)
+            }
+            None if backend.access().credential(user, mechanism).is_some() => Ok((mechanism, None)),
+            None => continue,
+        };
         add(&mut changes, change).map_err(|why| (why.to_string(), None))?;
     }
     change(backend, session, user.as_str(), changes).await.map_err(|why| match why {

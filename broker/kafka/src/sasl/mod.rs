@@ -7,7 +7,6 @@
 //! The requests SaslHandshake and SaslAuthenticate carry these messages. `SaslState` is what a connection remembers
 //! between them.
 
-pub mod client;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 mod scram;

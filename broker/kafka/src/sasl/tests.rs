@@ -1,5 +1,6 @@
 //! What attackers try, and the example of RFC 7677.
 
+use broker_client::security::scram::{Credentials, ScramLogin};
 use manager_metadata::access::{Access, Mechanism, ScramCredential, UserName};
 use manager_metadata::auth::MAX_MESSAGE_BYTES;
 use manager_metadata::auth::scram::{
@@ -7,7 +8,6 @@ use manager_metadata::auth::scram::{
 };
 use proptest::prelude::*;
 
-use super::client::{Credentials, ScramLogin};
 use super::*;
 
 const SHA256: Mechanism = Mechanism::ScramSha256;

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use broker_core::clock::{Clock, TokioClock};
 use broker_core::service::share::{LockOwner, ShareError, SharePartition, SharePartitions};
 use broker_core::service::{PartitionRead, TopicKey};
-use broker_core::share::{Ledger, Settle, ShareLeader, ShareLog, SharePolicy, ShareRuntime};
+use broker_core::share::{
+    Archiving, Ledger, Settle, ShareConfigs, ShareHost, ShareLeader, SharePolicy, ShareRuntime,
+};
 use manager_metadata::TopicId;
 use manager_metadata::groups::{ShareStart, StartAt};
 use tokio::sync::Semaphore;
@@ -17,15 +20,35 @@ use super::broker::{FakeBroker, lock};
 /// A runtime for each group and partition.
 pub(crate) type FakeShareRuntimes = BTreeMap<(String, TopicId, i32), Arc<ShareRuntime>>;
 
-struct AtOnce;
+/// A host whose group configs never change, and that has no dead-letter topics.
+#[derive(Default)]
+struct AtOnce(TokioClock);
 
-impl ShareLog for AtOnce {
+#[async_trait]
+impl ShareHost for AtOnce {
+    fn clock(&self) -> &dyn Clock {
+        &self.0
+    }
+
     async fn settle(&self, _: &Settle) -> bool {
         true
     }
 
-    async fn confirm(&self, _: &[u64]) -> Option<Vec<(u64, SharePolicy)>> {
+    async fn confirm(&self, _: &[u64]) -> Option<Vec<ShareConfigs>> {
         Some(Vec::new())
+    }
+
+    fn known_configs(&self, _: u64) -> Option<ShareConfigs> {
+        None
+    }
+
+    async fn write_letters(
+        &self,
+        _: &str,
+        _: Option<&dyn PartitionRead>,
+        _: &mut Archiving,
+    ) -> Result<(), String> {
+        Err("there is no such topic".to_owned())
     }
 }
 
@@ -45,13 +68,16 @@ impl SharePartitions for FakeBroker {
         runtimes.retain(|_, runtime| !runtime.has_ended());
         let runtime = runtimes.entry((group.to_owned(), topic, index)).or_insert_with(|| {
             let leader = ShareLeader::load(epoch, &Ledger::default(), |_| SharePolicy::from(&configs));
-            ShareRuntime::start(leader, epoch, Box::new(partition), Arc::new(Semaphore::new(1)), AtOnce)
+            let (turns, host) = (Arc::new(Semaphore::new(1)), Box::new(AtOnce::default()));
+            let runtime = ShareRuntime::new(leader, epoch, Box::new(partition), turns, host);
+            tokio::spawn(runtime.clone().run());
+            runtime
         });
         Ok(runtime.open(
             1,
             ShareStart { reset: 1, at: StartAt::Earliest },
-            &configs,
-            raft_core::LogIndex::ZERO,
+            SharePolicy::from(&configs),
+            configs.auto_offset_reset,
         ))
     }
 

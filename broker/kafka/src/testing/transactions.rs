@@ -5,8 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker_coordinators::transaction::store::Refusal;
-use broker_coordinators::transaction::{Join, Request, Settings, TransactionRuntime, TransactionStore};
+use broker_coordinators::transaction::store::{Granted, Refusal};
+use broker_coordinators::transaction::{
+    Join, Reply, Request, Settings, TransactionRuntime, TransactionStore,
+};
 use broker_core::service::group::{CommitOffsets, GroupError, GroupName};
 use broker_core::service::transaction::*;
 use broker_core::service::{Admin, PartitionError, ProducerIdentity};
@@ -33,11 +35,11 @@ impl Default for FakeTransactions {
             &TransactionStore::default(),
             FakeLog(store.clone()),
         );
-        let courier = runtime.clone();
+        let sender = runtime.clone();
         tokio::spawn(async move {
-            while let Ok(deliveries) = courier.markers().await {
+            while let Ok(Reply::Markers(deliveries)) = sender.handle(Request::Markers).await {
                 for it in deliveries {
-                    let _ = courier.with(|coordinator, now| {
+                    let _ = sender.with(|coordinator, now| {
                         coordinator.marked(now, it.id, it.marker.txn, &it.participants)
                     });
                 }
@@ -52,18 +54,29 @@ impl FakeBroker {
         self.transactions.get_or_init(FakeTransactions::default)
     }
 
+    async fn ask(&self, request: Request) -> Result<Granted, TransactionError> {
+        match self.transactions().runtime.handle(request).await? {
+            Reply::Result(Ok(granted)) => Ok(granted),
+            Reply::Result(Err(Refusal::Error(error))) => Err(error),
+            _ => Err(TransactionError::Loading),
+        }
+    }
+
     async fn identity(&self, request: Request) -> Result<ProducerIdentity, TransactionError> {
-        self.transactions().runtime.identity(request).await.map_err(|refusal| match refusal {
-            Refusal::Error(error) => error,
-            Refusal::NeedsProducerId => TransactionError::Loading,
-        })
+        match self.ask(request).await? {
+            Granted::Producer(identity) => Ok(identity),
+            _ => Err(TransactionError::Unavailable),
+        }
     }
 
     async fn join(&self, producer: TxnProducer, may_add: bool) -> Result<(), TransactionError> {
-        let (FakeTransactions { runtime, store }, is_v2) =
-            (self.transactions(), producer.protocol == Protocol::V2);
+        let is_v2 = producer.protocol == Protocol::V2;
         let join = Join { producer, participants: vec![PARTICIPANT] };
-        if may_add || is_v2 { runtime.add(join).await.map(drop) } else { lock(store).verify(&join).map(drop) }
+        if may_add || is_v2 {
+            self.ask(Request::Add(join)).await.map(drop)
+        } else {
+            lock(&self.transactions().store).verify(&join).map(drop)
+        }
     }
 }
 

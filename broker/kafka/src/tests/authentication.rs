@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_client::security::scram::{Credentials, ScramLogin};
 use broker_core::service::Security;
 use bytes::Bytes;
 use kafka_protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
@@ -22,7 +23,6 @@ use crate::Limits;
 use crate::apis::SERVED;
 use crate::connection::{Closed, serve};
 use crate::context::ServerContext;
-use crate::sasl::client::{Credentials, ScramLogin};
 use crate::sasl::token::Tokens;
 use crate::sasl::token::tests::Provider;
 use crate::session::Session;
@@ -46,7 +46,7 @@ enum Wire {
 }
 
 /// A broker with the user `ann`, whose password is `secret`. It asks for a login.
-async fn broker() -> Arc<FakeBroker> {
+pub(super) async fn broker() -> Arc<FakeBroker> {
     let broker = FakeBroker::with_lines(Commits::AtOnce);
     let user = UserName::new("ann").unwrap();
     for mechanism in Mechanism::ALL {

@@ -14,6 +14,7 @@ mod followers;
 mod groups;
 mod late;
 mod outside;
+mod own_client;
 mod producing;
 mod quorum;
 mod quotas;

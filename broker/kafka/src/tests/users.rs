@@ -1,5 +1,6 @@
 //! AlterUserScramCredentials and DescribeUserScramCredentials over a TCP connection.
 
+use broker_client::security::scram::Credentials;
 use broker_core::service::Security;
 use bytes::Bytes;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
@@ -13,7 +14,6 @@ use manager_metadata::access::{self, Mechanism};
 use manager_metadata::auth::scram::SaltedPassword;
 
 use super::{Client, Server};
-use crate::sasl::client::Credentials;
 use crate::testing::broker::{Commits, FakeBroker};
 use crate::wire::text;
 

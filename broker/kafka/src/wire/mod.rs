@@ -12,7 +12,6 @@
 //! `cursor` reads single numbers and strings for all of them.
 
 mod api;
-pub mod client;
 mod codec;
 mod cursor;
 mod errors;

@@ -106,7 +106,7 @@ impl Admin for ClusterBackend {
     }
 
     async fn wait_for_preferred_leaders(&self, partitions: &[(Arc<str>, i32)], timeout: Duration) {
-        placement::wait_for_preferred_leaders(&self.client, partitions, timeout).await;
+        placement::wait_for_preferred_leaders(self, partitions, timeout).await;
     }
 
     async fn data_dir(&self) -> DataDir {

@@ -8,12 +8,12 @@ use crate::leaders;
 
 impl ClusterBackend {
     /// The Raft group that coordinates `key`. `None` until the internal topic exists.
-    pub(super) fn coordinating_group(&self, topic: InternalTopic, key: &str) -> Option<GroupId> {
+    pub(crate) fn coordinating_group(&self, topic: InternalTopic, key: &str) -> Option<GroupId> {
         Some(partition_of(self.metadata().internal_topic(topic)?, key)?.group)
     }
 
     /// The broker that coordinates `key`, if there is one now. Starts to create the internal topic if it is missing.
-    pub(super) fn find_coordinator(&self, topic: InternalTopic, key: &str) -> Option<NodeId> {
+    pub(crate) fn find_coordinator(&self, topic: InternalTopic, key: &str) -> Option<NodeId> {
         let metadata = self.metadata();
         let Some(found) = metadata.internal_topic(topic) else {
             self.topic_changes.create_internal(topic);
@@ -29,7 +29,7 @@ impl ClusterBackend {
 }
 
 /// Never changes, because an internal topic always keeps its number of partitions.
-pub(super) fn partition_of<'a>(topic: &'a Topic, key: &str) -> Option<&'a Partition> {
+pub(crate) fn partition_of<'a>(topic: &'a Topic, key: &str) -> Option<&'a Partition> {
     topic.partitions.get(hash(key) as usize % topic.partitions.len().max(1))
 }
 

@@ -18,7 +18,7 @@ use super::ClusterBackend;
 const READ_TIME: Duration = Duration::from_secs(1);
 
 impl ClusterBackend {
-    pub(super) fn coordinator_partition(&self, group: &GroupName) -> Result<Arc<GroupPartition>, GroupError> {
+    pub(crate) fn coordinator_partition(&self, group: &GroupName) -> Result<Arc<GroupPartition>, GroupError> {
         let found = self.coordinating_group(InternalTopic::ConsumerOffsets, group.as_str());
         found.and_then(|found| self.registry().group_partition(found)).ok_or(GroupError::NotCoordinator)
     }
@@ -49,11 +49,11 @@ impl ClusterBackend {
             self.registry().group_partitions().into_iter().filter_map(of_partition).flatten().collect();
         all.sort_by_key(|usage| usage.used);
         let fullest: BTreeMap<_, _> = all.into_iter().map(|usage| (usage.name, usage)).collect();
-        fullest.into_values().chain(self.share_coordinator.usage(self)).collect()
+        fullest.into_values().chain(self.shares.coordinator.usage(self)).collect()
     }
 
     /// Share groups are in the metadata, so the coordinator does not know that their names are taken.
-    pub(super) fn refuse_share_group(&self, group: &GroupName) -> Result<(), GroupError> {
+    pub(crate) fn refuse_share_group(&self, group: &GroupName) -> Result<(), GroupError> {
         match self.metadata().share_group(group.as_str()) {
             Some(_) => Err(GroupError::OtherType(GroupType::Share)),
             None => Ok(()),

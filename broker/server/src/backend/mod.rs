@@ -4,15 +4,12 @@ mod admin;
 mod assignment;
 mod catalog;
 mod configs;
-mod coordinators;
-mod dead_letters;
+pub(crate) mod coordinators;
 mod first_use;
 mod followers;
-mod forward;
 mod groups;
 mod history;
-mod participation;
-mod partitions;
+pub(crate) mod partitions;
 mod placement;
 mod produce;
 mod producer_ages;
@@ -20,24 +17,16 @@ mod producer_ids;
 mod quorum;
 pub(crate) mod reassignments;
 pub(crate) mod remote_leaders;
-mod share_configs;
-mod share_expiry;
-mod share_groups;
-mod share_lag;
-mod share_partitions;
-mod share_upkeep;
 mod topic_changes;
 pub(crate) mod topic_defaults;
 mod topic_errors;
-mod transactions;
 mod unknown_producer;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker_coordinators::share::{RecentUses, ShareCoordinator};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::{
     BrokerSettings, Catalog, ClusterInfo, Security, SecurityError, TopicInfo, TopicKey,
@@ -47,20 +36,21 @@ use manager_metadata::access::{Access, AccessChange};
 use manager_metadata::client::RequestError;
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata, PartitionId, Topic, TopicId};
 use raft_core::{GroupId, NodeId};
-use raft_net::{Founders, GroupStatus, HostPort, NodeHandle, Queue};
+use raft_net::{Certificates, Founders, GroupStatus, HostPort, NodeHandle, Queue};
 use tokio::time::{Instant, sleep, timeout};
 
-use self::forward::Transfers;
 use self::history::History;
 use self::produce::Producing;
 use self::producer_ids::ProducerIdPool;
 use self::remote_leaders::RemoteLeaders;
-use self::share_partitions::ShareRuntimes;
 use self::topic_changes::TopicChanges;
 use self::topic_defaults::TopicDefaults;
+use crate::calls::kafka_port::KafkaPorts;
+use crate::calls::links::Links;
+use crate::calls::transfers::Transfers;
 use crate::leaders;
-use crate::replicas::markers::Courier;
 use crate::replicas::registry::Registry;
+use crate::share::state::Shares;
 
 /// How long clients of a broker that has just started wait for its first answers, at most.
 const CATCH_UP: Duration = Duration::from_secs(1);
@@ -69,53 +59,53 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The broker behind the Kafka edge.
 pub struct ClusterBackend {
-    client: ManagerClient,
+    /// For the parts that it owns, and that call it from tasks of their own.
+    pub(crate) this: Weak<Self>,
+    pub(crate) client: ManagerClient,
     registry: Arc<Registry>,
-    courier: Courier,
+    pub(crate) links: Links,
+    kafka_ports: KafkaPorts,
+    pub(crate) transfers: Transfers,
     remote_leaders: RemoteLeaders,
     history: Mutex<History>,
     producing: Producing,
-    producer_ids: ProducerIdPool,
-    share_runtimes: ShareRuntimes,
-    transfers: Transfers,
-    topic_changes: TopicChanges,
-    share_coordinator: ShareCoordinator,
-    recent_uses: Mutex<RecentUses>,
+    pub(crate) producer_ids: ProducerIdPool,
+    pub(crate) topic_changes: TopicChanges,
+    pub(crate) shares: Shares,
     settings: BrokerSettings,
-    managers: Vec<(NodeId, HostPort)>,
+    pub(crate) managers: Vec<(NodeId, HostPort)>,
     /// Whether strangers may reach this broker, so that clients may have to log in.
     has_strangers: bool,
 }
 
 impl ClusterBackend {
     /// The services of the node behind `client`, whose partitions are in `registry`.
-    pub fn new(
+    pub(crate) fn new(
         client: ManagerClient,
         registry: Arc<Registry>,
         defaults: TopicDefaults,
         settings: BrokerSettings,
         managers: &Founders,
         has_strangers: bool,
-    ) -> Self {
-        let producing = Producing::new(client.handle().clone());
-        let topic_changes = TopicChanges::new(client.clone(), defaults);
-        Self {
-            courier: Courier { client: client.clone(), registry: registry.clone() },
-            client,
+        kafka_certificates: Option<Arc<Certificates>>,
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|this: &Weak<Self>| Self {
+            this: this.clone(),
             registry,
+            links: Links::new(client.clone()),
+            kafka_ports: KafkaPorts::new(settings.id, this.clone(), kafka_certificates),
+            transfers: Transfers::default(),
             remote_leaders: RemoteLeaders::default(),
             history: Mutex::default(),
-            producing,
+            producing: Producing::new(client.handle().clone()),
             producer_ids: ProducerIdPool::default(),
-            share_runtimes: ShareRuntimes::new(),
-            transfers: Transfers::default(),
-            topic_changes,
-            share_coordinator: ShareCoordinator::default(),
-            recent_uses: Mutex::default(),
+            topic_changes: TopicChanges::new(client.clone(), defaults),
+            shares: Shares::new(),
             settings,
             managers: managers.iter().map(|(id, address)| (id, address.clone())).collect(),
             has_strangers,
-        }
+            client,
+        })
     }
 
     /// Fetches a block of producer ids, so that producers can start while the managers are away. Tries until it has

@@ -30,7 +30,7 @@ const BARRIER: Bytes = Bytes::from_static(b"barrier");
 
 /// What a request does to a partition.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Usage {
+pub(crate) enum Usage {
     Read,
     Write,
 }
@@ -46,7 +46,7 @@ impl ClusterBackend {
 
     /// The group of a partition, and its reader if this broker hosts it. To readers, a partition of an internal topic is
     /// one without records.
-    pub(super) fn hosted(
+    pub(crate) fn hosted(
         &self,
         topic: TopicKey<'_>,
         partition: i32,
@@ -81,7 +81,7 @@ impl ClusterBackend {
     }
 
     /// See [`Partitions::confirm_leader`].
-    pub(super) async fn confirm(
+    pub(crate) async fn confirm(
         &self,
         group: GroupId,
         reader: &PartitionReader,

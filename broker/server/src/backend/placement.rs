@@ -6,17 +6,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use flotilla_ops::task;
+use broker_coordinators::calls::{self, Call};
+use futures_util::future::join_all;
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata, PartitionId};
 use raft_core::{GroupId, NodeId};
-use tokio::task::JoinSet;
 
+use super::ClusterBackend;
 use crate::leaders;
 use crate::replicas::balance::{hand_over_now, is_draining};
 
-/// The first byte of a call that asks a leader to hand partitions over. Their Raft groups follow. The response is empty.
-pub(super) const HAND_OVER: u8 = 80;
 /// So many groups fit into a call. The next one has the rest.
 const GROUPS_PER_CALL: usize = 10_000;
 /// How long a leader may take to answer.
@@ -26,22 +24,18 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// See [`Admin::wait_for_preferred_leaders`](broker_core::service::Admin::wait_for_preferred_leaders).
 pub(super) async fn wait_for_preferred_leaders(
-    client: &ManagerClient,
+    backend: &ClusterBackend,
     partitions: &[(Arc<str>, i32)],
     timeout: Duration,
 ) {
     let electing = async {
         loop {
-            let misled = misled(client, partitions);
+            let misled = misled(&backend.client, partitions);
             if misled.is_empty() {
                 return;
             }
-            let mut asking = JoinSet::new();
-            for (leader, groups) in misled.into_iter().filter_map(|(leader, groups)| Some((leader?, groups)))
-            {
-                asking.spawn(task::named("elections", ask(client.clone(), leader, groups)));
-            }
-            while asking.join_next().await.is_some() {}
+            let known = misled.into_iter().filter_map(|(leader, groups)| Some((leader?, groups)));
+            join_all(known.map(|(leader, groups)| ask(backend, leader, groups))).await;
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
     };
@@ -66,23 +60,14 @@ fn misled(client: &ManagerClient, partitions: &[(Arc<str>, i32)]) -> BTreeMap<Op
 }
 
 /// A leader that does not get the call hands over by itself, some seconds later.
-async fn ask(client: ManagerClient, leader: NodeId, mut groups: Vec<GroupId>) {
+async fn ask(backend: &ClusterBackend, leader: NodeId, mut groups: Vec<GroupId>) {
+    let client = &backend.client;
     groups.truncate(GROUPS_PER_CALL);
     if leader == client.handle().id() {
-        hand_over_now(&client, &groups).await;
-    } else if client.view().current().level() >= FeatureLevel::CLUSTER_CONFIGS {
-        // Numbers are written into a growing vector, which cannot fail.
-        let call = postcard::to_allocvec(&(HAND_OVER, groups)).unwrap_or_default();
-        let _ = client.handle().call(leader, call.into(), ANSWER_TIME).await;
-    }
-}
-
-/// Answers a call that begins with [`HAND_OVER`].
-pub(super) async fn hand_over_here(client: &ManagerClient, call: &[u8]) -> Bytes {
-    if let Ok((_, groups)) = postcard::from_bytes::<(u8, Vec<GroupId>)>(call) {
         hand_over_now(client, &groups).await;
+    } else if client.view().current().level() >= FeatureLevel::CLUSTER_CONFIGS {
+        calls::ask(&backend.links, leader, &Call::HandOver(groups), ANSWER_TIME).await;
     }
-    Bytes::new()
 }
 
 /// Whether leaders hand partitions over to this broker. `live` is sorted.

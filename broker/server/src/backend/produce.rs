@@ -6,14 +6,13 @@
 //! At most [`IN_FLIGHT_MAX`] batches are in flight on this broker, with three quarters of what its node's queue holds. Further
 //! batches wait until there is room or their timeout is over.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker_core::partition::{Answer, BatchRefusal};
 use broker_core::record::Offset;
 use broker_core::service::transaction::TransactionError;
 use broker_core::service::{PartitionError, PartitionView, Pending, Produced};
-use broker_kafka::peer_client::Peers;
 use bytes::Bytes;
 use raft_core::GroupId;
 use raft_net::{NodeHandle, Outcome, ProposeOptions, Queue, Refusal};
@@ -28,8 +27,6 @@ const PERMIT_BYTES: usize = 1024;
 pub(super) struct Producing {
     handle: NodeHandle,
     in_flight: InFlight,
-    /// The other brokers, which may remember a producer that this one does not know.
-    pub(super) peers: OnceLock<Peers>,
 }
 
 /// Limits the batches in flight.
@@ -74,7 +71,7 @@ impl InFlight {
 
 impl Producing {
     pub(super) fn new(handle: NodeHandle) -> Self {
-        Self { in_flight: InFlight::new(handle.queue_bytes() / 4 * 3), handle, peers: OnceLock::new() }
+        Self { in_flight: InFlight::new(handle.queue_bytes() / 4 * 3), handle }
     }
 
     /// The batches in flight.

@@ -18,14 +18,14 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// The block of this broker.
 #[derive(Default)]
-pub(super) struct ProducerIdPool {
+pub(crate) struct ProducerIdPool {
     /// Locked while the broker waits for a new block, so that many clients at once cause a single request.
     block: Mutex<Range<i64>>,
 }
 
 impl ProducerIdPool {
     /// Returns the next id.
-    pub(super) async fn next(&self, client: &ManagerClient) -> Result<ProducerIdentity, ProducerIdError> {
+    pub(crate) async fn next(&self, client: &ManagerClient) -> Result<ProducerIdentity, ProducerIdError> {
         let next = async {
             let mut block = self.filled(client).await?;
             block.next().map(|id| ProducerIdentity { id, epoch: 0 }).ok_or(ProducerIdError::NoManagers)

@@ -41,7 +41,7 @@ fn logged(name: &str, created: CreatedTopic) -> CreatedTopic {
 }
 
 /// Creates, changes and deletes topics.
-pub(super) struct TopicChanges {
+pub(crate) struct TopicChanges {
     client: ManagerClient,
     defaults: TopicDefaults,
     first_use: FirstUse,
@@ -71,7 +71,7 @@ impl TopicChanges {
     }
 
     /// Starts to create an internal topic, whether or not this broker creates others on first use.
-    pub(super) fn create_internal(&self, topic: InternalTopic) {
+    pub(crate) fn create_internal(&self, topic: InternalTopic) {
         match self.client.view().current().free_name(topic) {
             Some(name) => self.first_use.create(name, Some(topic)),
             None => self

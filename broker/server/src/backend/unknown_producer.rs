@@ -5,13 +5,11 @@
 
 use std::time::Duration;
 
-use broker_core::partition::{HISTORY_TAG, WINDOW};
+use broker_coordinators::calls::{self, Call, Response};
+use broker_core::partition::WINDOW;
 use broker_core::record::BatchHeader;
 use broker_core::service::{ActiveProducer, Partitions};
-use broker_kafka::peer_client::Peers;
-use bytes::Bytes;
-use kafka_protocol::messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
-use kafka_protocol::protocol::StrBytes;
+use manager_metadata::FeatureLevel;
 
 use super::ClusterBackend;
 use crate::leaders;
@@ -20,11 +18,6 @@ use crate::leaders;
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
 impl ClusterBackend {
-    /// Tells this broker how to reach the others.
-    pub(crate) fn set_peers(&self, peers: Peers) {
-        self.producing.peers.get_or_init(|| peers);
-    }
-
     /// Whether `batch` may be the first of its producer in a partition. `false` if that is not clear within `timeout`.
     pub(super) async fn may_begin(
         &self,
@@ -57,29 +50,22 @@ impl ClusterBackend {
 
     /// Whether another broker has committed all earlier batches, in a topic of this name that is deleted by now.
     async fn continues_elsewhere(&self, topic: &str, partition: i32, batch: &BatchHeader) -> bool {
-        let Some(peers) = self.producing.peers.get() else { return false };
-        let wanted = TopicRequest::default()
-            .with_name(StrBytes::from_string(topic.to_owned()).into())
-            .with_partition_indexes(vec![partition]);
-        let request = DescribeProducersRequest::default()
-            .with_topics(vec![wanted])
-            .with_unknown_tagged_field(HISTORY_TAG, Bytes::copy_from_slice(&batch.producer_id.to_be_bytes()));
         let (metadata, live) = (self.metadata(), leaders::live(self.handle()));
         let others = metadata.brokers().map(|broker| broker.id());
         let others: Vec<_> = others.filter(|id| *id != self.handle().id() && live.contains(id)).collect();
         for broker in others {
-            let Ok(response) = peers.call(self, broker, &request, 0, ANSWER_TIME).await else { continue };
-            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            let mut history = partitions.flat_map(|it| &it.active_producers).filter_map(|it| {
-                let epoch = it.producer_epoch.try_into().ok()?;
-                Some(ActiveProducer {
-                    id: it.producer_id.0,
-                    epoch,
-                    last_sequence: it.last_sequence,
-                    transaction: None,
-                })
-            });
-            if history.any(|last| continues(batch, &last)) {
+            let history = if metadata.level() >= FeatureLevel::CLUSTER_CONFIGS {
+                let call = Call::ProducerHistory(topic.to_owned(), partition, batch.producer_id);
+                let Some(Response::ProducerHistory(history)) =
+                    calls::ask(&self.links, broker, &call, ANSWER_TIME).await
+                else {
+                    continue;
+                };
+                history
+            } else {
+                self.kafka_ports.producer_history(broker, topic, partition, batch.producer_id).await
+            };
+            if history.iter().any(|last| continues(batch, last)) {
                 return true;
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! When the metadata changes, `plan` says what is missing, and `reconcile` does it. `members` changes who votes in the
 //! partitions that this broker leads, and `balance` transfers leadership to the preferred leaders. `retention` deletes old
-//! records, and `cleaner` replaced ones. `markers` ends transactions in their participants.
+//! records, and `cleaner` replaced ones.
 //!
 //! A broker removes the data of a partition only after a committed delete of its topic, or once the partition has
 //! committed that it goes on with other brokers (`moved`).
@@ -11,7 +11,6 @@ pub(crate) mod balance;
 pub(crate) mod cleaner;
 #[cfg(test)]
 mod loading_tests;
-pub(crate) mod markers;
 pub(crate) mod members;
 mod moved;
 mod offset_cleanup;
@@ -21,8 +20,5 @@ mod recovered;
 pub(crate) mod registry;
 pub(crate) mod retention;
 mod segments;
-mod stalls;
 pub(crate) mod throttles;
-mod transaction_limits;
-pub(crate) mod transaction_metrics;
 mod uncleanable;

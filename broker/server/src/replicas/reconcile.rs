@@ -29,11 +29,12 @@ use raft_wal::LogReader;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::markers::Courier;
 use super::plan::{Disk, PartitionLog, Plan};
-use super::registry::{Hosted, Registry};
+use super::registry::Hosted;
 use super::segments::SegmentSizes;
 use super::{moved, offset_cleanup, recovered};
+use crate::backend::ClusterBackend;
+use crate::transactions::markers;
 
 /// The pause before the next attempt, if a group could not be opened.
 const RETRY: Duration = Duration::from_secs(5);
@@ -55,7 +56,7 @@ pub(crate) struct Reconciler {
     me: ReplicaId,
     client: ManagerClient,
     view: MetadataView,
-    registry: Arc<Registry>,
+    backend: Arc<ClusterBackend>,
     settings: (Settings, transaction::Settings),
     peers: BTreeMap<NodeId, HostPort>,
     disk: Disk,
@@ -79,11 +80,11 @@ enum Round {
 
 impl Reconciler {
     pub(crate) fn new(
-        client: ManagerClient,
-        registry: Arc<Registry>,
+        backend: Arc<ClusterBackend>,
         groups: Settings,
         transactions: transaction::Settings,
     ) -> Self {
+        let client = backend.client.clone();
         let (me, view) = (client.handle().replica(), client.view().clone());
         let on_disk = client.handle().found_on_disk().iter();
         let found = on_disk.clone().map(|log| log.group).collect();
@@ -93,7 +94,7 @@ impl Reconciler {
             me,
             client,
             view,
-            registry,
+            backend,
             settings: (groups, transactions),
             peers: BTreeMap::new(),
             disk: Disk { found, removed, is_recovered: false },
@@ -117,7 +118,7 @@ impl Reconciler {
             };
             let moving = self.remove_moved(&metadata).await;
             let retry = retry.or(moving);
-            self.segments.adapt(&metadata, &self.registry, self.client.handle()).await;
+            self.segments.adapt(&metadata, self.backend.registry(), self.client.handle()).await;
             let changed = self.view.changed();
             let closed = match retry {
                 None => changed.await.is_err(),
@@ -150,7 +151,7 @@ impl Reconciler {
     }
 
     fn plan(&self, metadata: &Metadata) -> Plan {
-        Plan::new(metadata, self.me, &self.disk, &self.registry.groups())
+        Plan::new(metadata, self.me, &self.disk, &self.backend.registry().groups())
     }
 
     async fn connect(&mut self, metadata: &Metadata) {
@@ -189,7 +190,7 @@ impl Reconciler {
 
     /// Removes the logs that [`moved::released`] allows. Returns when to look again, if a partition is moving away.
     async fn remove_moved(&mut self, metadata: &Metadata) -> Option<Duration> {
-        let mut groups = self.registry.groups();
+        let mut groups = self.backend.registry().groups();
         let questions = moved::questions(metadata, self.me, &groups);
         if questions.is_empty() {
             return None;
@@ -228,7 +229,7 @@ impl Reconciler {
 
     /// If the partition returns, it begins with a new log.
     fn forget(&mut self, group: GroupId) {
-        self.registry.remove(group);
+        self.backend.registry().remove(group);
         self.disk.found.remove(&group);
         self.recovered.remove(&group);
         self.disk.removed.insert(group);
@@ -243,7 +244,7 @@ impl Reconciler {
             }
             openings.spawn(task::named(
                 "reconciler",
-                open(self.client.clone(), self.registry.clone(), self.settings.clone(), partition),
+                open(self.backend.clone(), self.settings.clone(), partition),
             ));
         }
         while let Some(ended) = openings.join_next().await {
@@ -280,11 +281,11 @@ async fn make_room<T: 'static>(tasks: &mut JoinSet<T>) -> Option<T> {
 
 /// Opens the Raft group of one partition.
 async fn open(
-    client: ManagerClient,
-    registry: Arc<Registry>,
+    backend: Arc<ClusterBackend>,
     (settings, of_transactions): (Settings, transaction::Settings),
     partition: PartitionLog,
 ) -> Round {
+    let (client, registry) = (backend.client.clone(), backend.registry());
     let (group, label) = (partition.group, partition.label.clone());
     let opened = match partition.internal() {
         Some(InternalTopic::ConsumerOffsets) => {
@@ -297,8 +298,8 @@ async fn open(
         Some(InternalTopic::TransactionState) => {
             let (machine, reader) = TransactionMachine::new();
             let opened = open_log(client.handle(), partition, Box::new(machine)).await;
-            let (handle, courier) = (client.handle().clone(), Courier { client, registry: registry.clone() });
-            let deliver = move |runtime, reader| courier.clone().run(runtime, reader);
+            let (handle, backend) = (client.handle().clone(), backend.clone());
+            let deliver = move |runtime, reader| markers::run(backend.clone(), runtime, reader);
             opened.map(|_| {
                 Hosted::Transactions(TransactionPartition::start(
                     handle,

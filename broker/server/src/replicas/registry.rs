@@ -11,8 +11,8 @@ use broker_core::partition::{PartitionReader, ProducerHistory};
 use broker_core::service::PartitionRead;
 use raft_core::GroupId;
 
-use crate::links::Links;
 use crate::overdue::Overdue;
+use crate::transactions::stalls::Stalls;
 
 /// All hosted partitions, by Raft group.
 #[derive(Default)]
@@ -21,10 +21,8 @@ pub struct Registry {
     /// The producers of these partitions, and of recently removed ones.
     pub(crate) producers: ProducerHistory,
     /// Those of these partitions in which an open transaction holds records back.
-    pub(crate) stalls: super::stalls::Stalls,
-    /// The ways on which their leaders call other leaders.
-    pub(crate) links: Links,
-    /// What those leaders cannot get done.
+    pub(crate) stalls: Stalls,
+    /// What their leaders cannot get done.
     pub(crate) overdue: Overdue,
 }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use broker_kafka::sasl::client::Credentials;
+use broker_client::security::{Credentials, Login, Security};
 use clap::Args;
 use flotilla_ops::input::address::{self, AddressError, KAFKA_PORT};
 use manager_metadata::access::UserName;
@@ -11,7 +11,6 @@ use raft_net::{CertificateError, HostPort, client_config};
 use tokio_rustls::rustls::ClientConfig;
 
 use crate::cli::password::Password;
-use crate::client::security::Security;
 
 /// The broker to connect to, and the output format.
 #[derive(Clone, Debug, Args)]
@@ -38,7 +37,8 @@ impl Bootstrap {
     /// How to connect to the brokers.
     pub(in crate::cli) fn security(&self) -> Security {
         let login = self.user.as_ref().zip(self.password_file.as_ref());
-        let login = login.map(|(user, password)| Credentials::new(user.as_str(), password.as_str()));
+        let login =
+            login.map(|(user, password)| Login::Scram(Credentials::new(user.as_str(), password.as_str())));
         Security { tls: self.certs.clone(), login }
     }
 

@@ -1,7 +1,7 @@
 //! The commands about consumer groups and share groups.
 
-use std::str::FromStr;
-
+use broker_client::groups::Move;
+use broker_client::offsets::Target;
 use clap::{ArgGroup, Args, Subcommand};
 use flotilla_ops::input::{time, trim};
 
@@ -86,7 +86,7 @@ pub struct ResetArgs {
     pub name: String,
     /// Where to continue: also at a time such as 2026-03-01T14:30 (UTC), or 1h for an hour ago. An offset that a partition does
     /// not have becomes its nearest one. Takes effect at once, unless you add --dry-run.
-    #[arg(long, value_name = "earliest|latest|OFFSET", group = "target")]
+    #[arg(long, value_name = "earliest|latest|OFFSET", group = "target", value_parser = target)]
     to: Option<Target>,
     /// Move by this many records, as in -100. As in Kafka, this and the next flags change nothing without --execute.
     #[arg(long, value_name = "N", group = "target", allow_negative_numbers = true)]
@@ -125,14 +125,10 @@ pub struct ResetArgs {
 
 impl ResetArgs {
     /// Where the group continues.
-    pub fn target(&self) -> Target {
+    pub fn to(&self) -> Move {
         let edge = if self.to_earliest { Target::Earliest } else { Target::Latest };
-        let numbers = [
-            self.shift_by.map(Target::Shift),
-            self.to_offset.map(Target::Offset),
-            self.to_datetime.map(Target::Time),
-        ];
-        numbers.into_iter().flatten().chain(self.to).next().unwrap_or(edge)
+        let target = self.to_offset.map(Target::Offset).or(self.to_datetime.map(Target::Time)).or(self.to);
+        self.shift_by.map_or(Move::To(target.unwrap_or(edge)), Move::By)
     }
 
     /// Whether to change nothing.
@@ -141,35 +137,17 @@ impl ResetArgs {
     }
 }
 
-/// Where a group continues to read a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Target {
-    /// At its first record.
-    Earliest,
-    /// After its last record.
-    Latest,
-    /// At this offset.
-    Offset(i64),
-    /// At the first record with this timestamp or a later one.
-    Time(i64),
-    /// This far from its committed offset.
-    Shift(i64),
-}
-
-impl FromStr for Target {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const USAGE: &str = "use earliest, latest, an offset from 0, a time such as 2026-03-01T14:30, 5min or 6mo, or @UNIX_TIME. \
+/// Reads where a reader continues in a partition.
+pub(super) fn target(text: &str) -> Result<Target, &'static str> {
+    const USAGE: &str = "use earliest, latest, an offset from 0, a time such as 2026-03-01T14:30, 5min or 6mo, or @UNIX_TIME. \
                              To move by a number of records, use --shift-by";
-        match trim(text).to_ascii_lowercase().as_str() {
-            "earliest" | "start" | "beginning" => Ok(Self::Earliest),
-            "latest" | "end" => Ok(Self::Latest),
-            lower => match lower.parse() {
-                Ok(offset) if offset >= 0 && !lower.starts_with('+') => Ok(Self::Offset(offset)),
-                Ok(_) => Err(USAGE),
-                Err(_) => time::parse(text).map(Self::Time).map_err(|_| USAGE),
-            },
-        }
+    match trim(text).to_ascii_lowercase().as_str() {
+        "earliest" | "start" | "beginning" => Ok(Target::Earliest),
+        "latest" | "end" => Ok(Target::Latest),
+        lower => match lower.parse() {
+            Ok(offset) if offset >= 0 && !lower.starts_with('+') => Ok(Target::Offset(offset)),
+            Ok(_) => Err(USAGE),
+            Err(_) => time::parse(text).map(Target::Time).map_err(|_| USAGE),
+        },
     }
 }

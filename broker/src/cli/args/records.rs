@@ -1,12 +1,12 @@
 //! The flags of the commands that send and read records.
 
-use std::str::FromStr;
-
+use broker_client::offsets::Target;
 use broker_core::record::builder::Header;
 use clap::Args;
 use flotilla_ops::input::{time, trim};
 
-use super::{Bootstrap, Target};
+use super::Bootstrap;
+use super::groups::target;
 use crate::cli::format::{Format, unescape};
 
 /// The flags of `flotilla produce`.
@@ -59,8 +59,8 @@ pub struct ConsumeArgs {
         group = "start",
         conflicts_with = "group",
         allow_negative_numbers = true
-    )]
-    pub offset: Option<Start>,
+    , value_parser = start)]
+    pub offset: Option<Target>,
     /// Print the records from this time on, and end: 2026-03-01T14:30 (UTC), or 1h for an hour ago.
     #[arg(long, value_name = "TIME", group = "start", conflicts_with = "group", allow_hyphen_values = true,
           value_parser = time::parse)]
@@ -96,23 +96,11 @@ pub struct ConsumeArgs {
     pub at: Bootstrap,
 }
 
-/// Where a consumer begins in each partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
-    /// At an edge, an offset or a time.
-    At(Target),
-    /// This many offsets before the end.
-    BeforeEnd(i64),
-}
-
-impl FromStr for Start {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match trim(text).parse::<i64>() {
-            Ok(number) if number < 0 => Ok(Self::BeforeEnd(number.saturating_neg())),
-            _ => text.parse().map(Self::At).map_err(|_| "use an offset, start, end, -N, or @TIME"),
-        }
+/// Reads where a consumer begins in each partition.
+fn start(text: &str) -> Result<Target, &'static str> {
+    match trim(text).parse::<i64>() {
+        Ok(number) if number < 0 => Ok(Target::BeforeEnd(number.saturating_neg())),
+        _ => target(text).map_err(|_| "use an offset, start, end, -N, or @TIME"),
     }
 }
 

@@ -13,6 +13,9 @@ use std::sync::{Arc, Barrier};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use broker_client::IfAbsent;
+use broker_client::producer::{Outcome, Producer};
+use broker_client::topic::Topic;
 use broker_core::record::builder::NewRecord;
 use flotilla_ops::process::StopSignals;
 use flotilla_ops::progress;
@@ -20,11 +23,9 @@ use serde_json::json;
 
 use self::latencies::Latencies;
 use super::args::{BenchArgs, Bootstrap};
-use super::connect::{PATIENCE, find_topic, reason};
+use super::connect::{Wait, find_topic, reason};
 use super::failure::Failure;
 use super::topic::{create_new, delete_quietly, new_name};
-use crate::client::producer::{Outcome, Producer};
-use crate::client::topic::{IfAbsent, Topic};
 
 /// The size of a batch, unless a single record is larger.
 const BATCH_BYTES: usize = 64 << 10;
@@ -98,7 +99,7 @@ impl Senders {
         let ready = Arc::new(Barrier::new(topic.partitions().count() + 1));
         let mut threads = Vec::new();
         for partition in topic.partitions() {
-            let (topic, batch, ready) = (topic.another(), batch.clone(), ready.clone());
+            let (topic, batch, ready) = (topic.clone(), batch.clone(), ready.clone());
             let (is_stopping, acknowledged) = (is_stopping.clone(), acknowledged.clone());
             threads.push(std::thread::spawn(move || {
                 let mut sender = Sender::new(topic, partition, batch);
@@ -142,14 +143,14 @@ struct Sender {
 
 impl Sender {
     fn new(topic: Topic, partition: i32, batch: Vec<NewRecord>) -> Self {
-        Self { producer: Producer::new(topic, PATIENCE), partition, batch }
+        Self { producer: Producer::new(topic), partition, batch }
     }
 
     /// Sends a batch. Returns its number of records, and how long they took.
     fn send(&mut self) -> Result<(u64, Duration), Failure> {
         let batch = BTreeMap::from([(self.partition, self.batch.clone())]);
         let began = Instant::now();
-        match self.producer.send(batch).first().map(|delivery| delivery.outcome) {
+        match self.producer.send(batch).wait().first().map(|delivery| delivery.outcome) {
             Some(Outcome::Acknowledged { .. }) => Ok((self.batch.len() as u64, began.elapsed())),
             Some(Outcome::Refused(why)) => Err(Failure::new(format!(
                 "the brokers refuse the records: {}",

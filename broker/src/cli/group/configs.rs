@@ -3,24 +3,21 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use broker_server::group_view::configs::{
-    ALTER_VERSION, DESCRIBE_VERSION, alter_request, describe_request, is_default,
-};
+use broker_client::groups::configs::is_default;
+use broker_client::{Error, ErrorKind};
 use flotilla_ops::confirm::say_in_words;
 use flotilla_ops::table::{Table, printable};
 use kafka_protocol::ResponseError;
 use serde_json::json;
 
 use crate::cli::args::Bootstrap;
-use crate::cli::connect::{check, connect};
+use crate::cli::connect::{Wait, client, refused};
 use crate::cli::failure::Failure;
 
 pub(super) fn show(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let result = connect(at)?.call(&describe_request(name), DESCRIBE_VERSION)?.results.pop();
-    let result = result.ok_or_else(|| Failure::new("the broker's response does not mention the group"))?;
-    refusal("describe", name, result.error_code, result.error_message.as_deref())?;
+    let configs = client(at).group_configs(name).wait().map_err(|error| refusal("describe", name, error))?;
     let mut configs: Vec<_> =
-        result.configs.iter().map(|it| (it.name.as_str(), it.value.as_deref(), is_default(it))).collect();
+        configs.iter().map(|it| (it.name.as_str(), it.value.as_deref(), is_default(it))).collect();
     configs.sort_unstable();
     if at.json {
         let configs = configs
@@ -46,9 +43,7 @@ pub(super) fn alter(
 ) -> Result<(), Failure> {
     let chosen = config.iter().map(|(name, value)| (name.as_str(), Some(value.clone())));
     let changes: Vec<_> = chosen.chain(reset.iter().map(|name| (name.as_str(), None))).collect();
-    let result = connect(at)?.call(&alter_request(name, &changes), ALTER_VERSION)?.responses.pop();
-    let result = result.ok_or_else(|| Failure::new("the broker's response does not mention the group"))?;
-    refusal("alter", name, result.error_code, result.error_message.as_deref())?;
+    client(at).alter_group_configs(name, &changes).wait().map_err(|error| refusal("alter", name, error))?;
     say_in_words(config);
     if at.json {
         let chosen: BTreeMap<_, _> = config.iter().cloned().collect();
@@ -62,13 +57,14 @@ pub(super) fn alter(
     Ok(writeln!(out, "altered group {}: {}", printable(name), printable(&changes))?)
 }
 
-fn refusal(verb: &str, name: &str, code: i16, message: Option<&str>) -> Result<(), Failure> {
+fn refusal(verb: &str, name: &str, error: Error) -> Failure {
     let what = format!("cannot {verb} the configs of group '{name}'");
-    match ResponseError::try_from_code(code) {
-        Some(ResponseError::GroupAuthorizationFailed) => Err(Failure::new(format!(
+    match error.kind {
+        ErrorKind::Response { error: ResponseError::GroupAuthorizationFailed, .. } => Failure::new(format!(
             "{what}: this user has no right to do that"
         ))
-        .hint(format!("an admin can give it: flotilla acl allow USER {verb}-configs --group '{name}'"))),
-        _ => check(&what, code, message),
+        .hint(format!("an admin can give it: flotilla acl allow USER {verb}-configs --group '{name}'")),
+        ErrorKind::Response { error, message } => refused(&what, error, message.as_deref()),
+        _ => error.into(),
     }
 }

@@ -1,19 +1,19 @@
 //! `group describe`: the members of a group, and how far it has come in each partition.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use broker_client::Client;
+use broker_client::groups::{GroupView, PartitionLag, share};
 use broker_core::service::group::GroupType;
 use broker_core::service::share::ShareProgress;
-use broker_server::group_view::{GroupView, Place, share};
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count, printable};
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
-use super::requests::{Cluster, absent};
-use super::{DESCRIBE_PATIENCE, committed, described, share_progress, start_offsets};
+use super::refusal::{absent, refusal};
 use crate::cli::args::Bootstrap;
+use crate::cli::connect::{Wait, connect, for_display, hint_at_gap};
 use crate::cli::failure::Failure;
 
 /// A partition of a group in the output. The field names are those in JSON, which scripts use: add new ones, and don't
@@ -43,10 +43,14 @@ fn counts<S: Serializer>(records: &Option<ShareProgress>, serializer: S) -> Resu
 }
 
 pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let mut cluster = Cluster::connect(at)?;
-    let group = described(name, &mut cluster)?.ok_or_else(|| absent(name))?;
+    let client = connect(at)?;
+    let group = client
+        .describe_group(name)
+        .wait()
+        .map_err(|error| refusal(name, error))?
+        .ok_or_else(|| absent(name))?;
     let is_share = group.group_type == GroupType::Share;
-    let partitions = partitions(&group, &mut cluster)?;
+    let partitions = partitions(&group, &client)?;
     let lag: i64 = partitions.iter().filter_map(|partition| partition.lag).sum();
     let is_complete = partitions.iter().all(|it| if is_share { it.lag.is_some() } else { it.end.is_some() });
     if at.json {
@@ -80,34 +84,17 @@ pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<()
     Ok(())
 }
 
-/// The partitions that have an offset or a member. For a consumer group, also the others of their topics.
-fn partitions(group: &GroupView, cluster: &mut Cluster) -> Result<Vec<Progress>, Failure> {
-    let is_share = group.group_type == GroupType::Share;
-    let shared = if is_share { share_progress(&group.name, cluster)? } else { share::Progress::new() };
-    let committed = if is_share { start_offsets(&shared) } else { committed(&group.name, cluster)? };
-    let mut readers: BTreeMap<Place, Vec<String>> = BTreeMap::new();
-    for (member, topic, numbers) in group.assignments() {
-        for number in numbers {
-            readers.entry((topic.to_owned(), *number)).or_default().push(member.to_owned());
-        }
-    }
-    let mut places: BTreeSet<Place> = committed.keys().chain(readers.keys()).cloned().collect();
-    if !is_share {
-        let topics: BTreeSet<String> = places.iter().map(|(topic, _)| topic.clone()).collect();
-        places.extend(topics.iter().flat_map(|topic| cluster.partitions_of(topic)).cloned());
-    }
-    let bounds = cluster.bounds(&places, &DESCRIBE_PATIENCE)?;
-    let partitions = places.into_iter().map(|place| {
-        let (committed, bounds) = (committed.get(&place).copied().flatten(), bounds.get(&place));
-        let (records, members) =
-            (shared.get(&place).copied().flatten(), readers.remove(&place).unwrap_or_default());
-        let (end, behind) = bounds.map(|it| (it.end, it.lag(committed.unwrap_or(0)))).unzip();
-        let (lag, member) = if is_share {
-            (records.map(|it| it.lag as i64), None)
-        } else {
-            (behind, members.last().cloned())
-        };
-        Progress { topic: place.0, partition: place.1, committed, end, lag, member, members, records }
+fn partitions(group: &GroupView, client: &Client) -> Result<Vec<Progress>, Failure> {
+    let offsets = client
+        .group_offsets(&group.name, group.group_type)
+        .wait()
+        .map_err(|error| refusal(&group.name, error))?;
+    let found = for_display(client).partition_lags(group, &offsets, |_| true).wait();
+    hint_at_gap(found.failure);
+    let partitions = found.known.into_iter().map(|((topic, partition), lag)| {
+        let PartitionLag { committed, end, lag, members, records } = lag;
+        let member = members.last().filter(|_| group.group_type != GroupType::Share).cloned();
+        Progress { topic, partition, committed, end, lag, member, members, records }
     });
     Ok(partitions.collect())
 }

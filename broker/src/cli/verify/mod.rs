@@ -15,6 +15,12 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use broker_client::IfAbsent;
+use broker_client::consumer::{Consumer, Fetched};
+use broker_client::offsets::OffsetSpec;
+use broker_client::producer::{Outcome, Producer};
+use broker_client::retry::RetryPolicy;
+use broker_client::topic::Topic;
 use broker_core::record::builder::NewRecord;
 use flotilla_ops::note;
 use flotilla_ops::process::StopSignals;
@@ -23,13 +29,9 @@ use serde_json::{Value, json};
 
 use self::ledger::{Ledger, Report};
 use super::args::{Bootstrap, VerifyArgs};
-use super::connect::{PATIENCE, find_topic};
+use super::connect::{Wait, find_topic};
 use super::failure::Failure;
 use super::topic::{create_new, delete_quietly, new_name};
-use crate::client::consumer::{Consumer, Fetched};
-use crate::client::producer::{Outcome, Producer};
-use crate::client::retry::RetryPolicy;
-use crate::client::topic::{IfAbsent, OffsetSpec, Topic};
 
 pub(super) use self::beside::Beside;
 
@@ -142,7 +144,7 @@ impl Run {
     }
 
     fn retry(&self) -> RetryPolicy {
-        RetryPolicy::Until(self.give_up.clone())
+        RetryPolicy::until(self.give_up.clone())
     }
 
     fn value(&self, partition: i32, number: u64) -> String {
@@ -158,12 +160,12 @@ impl Run {
 
     /// Sends numbered records until the run ends. Returns what went wrong.
     fn send(&self, partition: i32, topic: Topic) -> Option<String> {
-        let mut producer = Producer::new(topic, self.retry());
+        let mut producer = Producer::new(topic.with_retry(self.retry()));
         let mut next = 0;
         while !self.is_stopping.load(Relaxed) {
             let record = |number| NewRecord::of(self.value(partition, number));
             let batch = BTreeMap::from([(partition, (next..next + BATCH).map(record).collect())]);
-            match producer.send(batch).first().map(|delivery| delivery.outcome) {
+            match producer.send(batch).wait().first().map(|delivery| delivery.outcome) {
                 Some(Outcome::Acknowledged { offset }) => {
                     let now = self.began.elapsed();
                     self.with(partition, |ledger| ledger.acknowledge(BATCH, offset, now));
@@ -185,7 +187,7 @@ impl Run {
         let mut ends = None;
         loop {
             if ends.is_none() && have_senders_ended.load(Relaxed) {
-                ends = Some(consumer.topic().offsets(OffsetSpec::End, &self.retry())?);
+                ends = Some(consumer.topic().offsets(OffsetSpec::End).wait()?);
             }
             if let Some(ends) = &ends {
                 let is_read = |(partition, position): (&i32, &i64)| {
@@ -196,7 +198,7 @@ impl Run {
                     return Ok(());
                 }
             }
-            for fetched in consumer.poll()? {
+            for fetched in consumer.poll().wait()? {
                 let Fetched::Batch(batch) = fetched else { continue };
                 let records: Vec<_> = batch.records()?.collect::<Result<_, _>>()?;
                 let numbers =
@@ -219,8 +221,8 @@ impl Threads {
         if is_new {
             create_new(name, PARTITIONS, at)?;
         }
-        let mut topic = find_topic(name, IfAbsent::Create, at)?;
-        let mut positions = topic.offsets(OffsetSpec::End, &PATIENCE)?;
+        let topic = find_topic(name, IfAbsent::Create, at)?;
+        let mut positions = topic.offsets(OffsetSpec::End).wait()?;
         positions.retain(|partition, _| (*partition as usize) < PARTITIONS_MAX);
         let run = Arc::new(Run {
             id: uuid::Uuid::new_v4().simple().to_string(),
@@ -231,13 +233,13 @@ impl Threads {
         });
         let mut senders = Vec::new();
         for partition in positions.keys().copied() {
-            let (run, topic) = (run.clone(), topic.another());
+            let (run, topic) = (run.clone(), topic.clone());
             senders.push(std::thread::spawn(move || run.send(partition, topic)));
         }
         let have_senders_ended = Arc::new(AtomicBool::new(false));
         let reader = std::thread::spawn({
             let (run, have_senders_ended) = (run.clone(), have_senders_ended.clone());
-            let consumer = Consumer::new(topic, positions, run.retry());
+            let consumer = Consumer::new(topic.with_retry(run.retry()), positions);
             move || run.read(consumer, &have_senders_ended)
         });
         Ok(Self { run, senders, reader, have_senders_ended })

@@ -1,25 +1,48 @@
-//! A lasting cut between two brokers, and the calls that go around it by the real [`Routes`].
+//! The links between brokers, on which the real [`Caller`](broker_coordinators::calls::Caller) makes its calls.
 //!
-//! The cut stays when all other faults have ended. It loses every call between the two, and no frame of Raft: both ends would go on
-//! leading with a third replica anyway. This mirrors `links.rs` of `broker-server`.
+//! A lasting cut stays when all other faults have ended. It loses every call between two brokers, and no frame of Raft: both ends
+//! would go on leading with a third replica anyway.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
-use broker_coordinators::transaction::Routes;
-use raft_core::{GroupId, NodeId, Time};
+use async_trait::async_trait;
+use broker_coordinators::calls::{self, Connections, Network, Receiver, Routes};
+use broker_core::clock::Clock;
+use bytes::Bytes;
+use raft_core::{GroupId, NodeId};
+use raft_net::CallError;
 
 use super::Cluster;
-use super::tasks::{Call, Then};
+use super::executor::Io;
+use super::tasks::{Call, Place, Then};
 use crate::full::mutant::Mutant;
 use crate::full::plan::Micros;
 use crate::invariant::Checked;
 use crate::rng::mix;
 
+/// Answers a call on a host.
+pub(super) type Serve = fn(&mut Cluster, usize, calls::Call, Receiver, Then<Bytes>) -> Checked;
+
 #[derive(Default)]
 pub(super) struct Links {
-    /// A number that chooses the two hosts. `None` in three of four histories, whose brokers use no relay.
+    /// A number that chooses the two hosts of the lasting cut. `None` in three of four histories, whose brokers use no relay.
     cut: Option<u64>,
-    routes: BTreeMap<usize, Routes>,
+    routes: BTreeMap<usize, (Place, Arc<Mutex<Routes>>)>,
+    /// Whom the future that is being polled takes for the leader of each group.
+    leaders: Arc<Mutex<BTreeMap<GroupId, NodeId>>>,
+}
+
+/// The links of one broker.
+pub(super) struct Peers {
+    pub(super) io: Io,
+    pub(super) host: usize,
+    ids: Vec<NodeId>,
+    has_relays: bool,
+    routes: Arc<Mutex<Routes>>,
+    leaders: Arc<Mutex<BTreeMap<GroupId, NodeId>>>,
+    serve: Serve,
 }
 
 impl Links {
@@ -29,63 +52,75 @@ impl Links {
     }
 }
 
-impl Cluster {
-    /// Lets `serve` run on the host that is taken for the leader of a group. `then` gets the answer, if one arrives.
-    pub(super) fn call_leader<T: 'static>(
-        &mut self,
-        call: Call,
-        (host, group): (usize, GroupId),
-        serve: impl FnOnce(&mut Self, usize, Then<T>) -> Checked + Clone + 'static,
-        then: impl FnOnce(&mut Self, Option<T>) -> Checked + 'static,
-    ) {
-        let (leader, time) = (self.route(group), self.transactions.habits.call_time);
-        if self.lasting_cut().is_none() || self.mutant == Some(Mutant::M175) {
-            return self.over_link(call, (host, leader), time, serve, then);
-        }
-        let of_relay = serve.clone();
-        let pass_on = move |it: &mut Self, relay: usize, respond: Then<Option<T>>| {
-            let leader = it.route(group);
-            it.over_link(call, (relay, leader), time, of_relay, respond);
-            Ok(())
-        };
-        let or_relay = move |it: &mut Self, answer: Option<T>| {
-            let (now, others) = (Time::from_micros(it.now), it.others(host));
-            match answer.is_none().then(|| it.routes(host).relay(now, others)).flatten() {
-                Some(relay) => {
-                    let relay = it.hosts.iter().position(|host| host.id() == relay).expect("it is a host");
-                    it.over_link(call, (host, relay), 2 * time, pass_on, |it, answer| {
-                        then(it, answer.flatten())
-                    });
-                    Ok(())
-                }
-                None => then(it, answer),
-            }
-        };
-        let (now, id, others) = (Time::from_micros(self.now), self.hosts[leader].id(), self.others(host));
-        if self.routes(host).is_direct(now, id, others) {
-            self.over_link(call, (host, leader), time, serve, or_relay);
-        } else {
-            self.soon(self.place(host), |it| or_relay(it, None));
-        }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("a panic ends the history")
+}
+
+#[async_trait]
+impl Network for Peers {
+    fn id(&self) -> NodeId {
+        self.ids[self.host]
     }
 
-    fn over_link<T: 'static>(
-        &mut self,
-        call: Call,
-        (from, to): (usize, usize),
-        timeout: Micros,
-        serve: impl FnOnce(&mut Self, usize, Then<T>) -> Checked + Clone + 'static,
-        then: impl FnOnce(&mut Self, Option<T>) -> Checked + 'static,
-    ) {
-        let is_cut = self.lasting_cut().is_some_and(|cut| cut == (from, to) || cut == (to, from));
-        let serve = move |it: &mut Self, respond| if is_cut { Ok(()) } else { serve(it, to, respond) };
-        self.remote(call, (self.place(from), to), timeout, serve, move |it, answer| {
-            if answer.is_none() && from != to {
-                let (now, id) = (Time::from_micros(it.now), it.hosts[to].id());
-                it.routes(from).missed(now, id);
-            }
-            then(it, answer)
+    fn clock(&self) -> &dyn Clock {
+        &self.io
+    }
+
+    fn connections(&self) -> Connections {
+        let relays = self.ids.iter().copied().filter(|id| self.has_relays && *id != self.id()).collect();
+        Connections { live: self.ids.clone(), relays }
+    }
+
+    fn leaders(&self, groups: &[GroupId]) -> Vec<Option<NodeId>> {
+        groups.iter().map(|group| lock(&self.leaders).get(group).copied()).collect()
+    }
+
+    fn routes(&self) -> &Mutex<Routes> {
+        &self.routes
+    }
+
+    /// The timeouts are those of the history, which is shorter than the real ones.
+    async fn call(&self, to: NodeId, call: Bytes, _: Duration) -> Result<Bytes, CallError> {
+        let (from, serve) = (self.host, self.serve);
+        let to = self.ids.iter().position(|id| *id == to).expect("it is a host");
+        let (call, receiver) = calls::Call::from_bytes(&call).expect("a call of this version");
+        let response = self.io.ask(move |it, respond| {
+            let kind = if matches!(call, calls::Call::Join(_)) { Call::Join } else { Call::Mark };
+            let timeout = it.transactions.habits.call_time * (1 + Micros::from(receiver == Receiver::Relay));
+            let is_cut = it.lasting_cut().is_some_and(|cut| cut == (from, to) || cut == (to, from));
+            let serve = move |it: &mut Cluster, respond| {
+                if is_cut { Ok(()) } else { serve(it, to, call, receiver, respond) }
+            };
+            it.remote(kind, (it.place(from), to), timeout, serve, respond);
+            Ok(())
         });
+        response.await.ok_or(CallError::NoResponse)
+    }
+}
+
+impl Cluster {
+    /// The links of the process on a host. `serve` answers its calls at the other end.
+    pub(super) fn peers(&mut self, host: usize, serve: Serve) -> Peers {
+        let has_relays = self.lasting_cut().is_some() && self.mutant != Some(Mutant::M175);
+        let (io, place, links) = (self.io(host), self.place(host), &mut self.transactions.links);
+        let (process, routes) = links.routes.entry(host).or_insert_with(|| (place, Arc::default()));
+        if std::mem::replace(process, place) != place {
+            *routes = Arc::default();
+        }
+        let ids = self.hosts.iter().map(|host| host.id()).collect();
+        Peers { io, host, ids, has_relays, routes: routes.clone(), leaders: links.leaders.clone(), serve }
+    }
+
+    /// A future is about to be polled.
+    pub(super) fn show_leaders(&mut self) {
+        if !self.plan.has_transactions() {
+            return;
+        }
+        for at in 0..self.plan.groups.len() {
+            let group = self.plan.groups[at].group;
+            let leader = self.route(group);
+            lock(&self.transactions.links.leaders).insert(group, self.hosts[leader].id());
+        }
     }
 
     /// Two neighbours, if there is a third host.
@@ -93,14 +128,5 @@ impl Cluster {
         let hosts = self.hosts.len();
         let first = (self.transactions.links.cut.filter(|_| hosts >= 3)? % hosts as u64) as usize;
         Some((first, (first + 1) % hosts))
-    }
-
-    fn routes(&mut self, host: usize) -> &mut Routes {
-        self.transactions.links.routes.entry(host).or_default()
-    }
-
-    fn others(&self, host: usize) -> std::vec::IntoIter<NodeId> {
-        let others = (0..self.hosts.len()).filter(|other| *other != host);
-        others.map(|other| self.hosts[other].id()).collect::<Vec<_>>().into_iter()
     }
 }

@@ -11,6 +11,7 @@ mod consumers;
 mod coordinators;
 mod disks;
 mod events;
+mod executor;
 mod faults;
 mod fetchers;
 mod healing;
@@ -18,21 +19,21 @@ mod instances;
 mod links;
 mod managers;
 mod members;
-mod participants;
 mod processes;
 mod producers;
 mod runtimes;
 mod share_expiry;
-mod share_leaders;
-mod share_requests;
+mod share_host;
+mod share_steps;
 mod share_workers;
 mod shares;
 mod subscriber_requests;
 mod subscribers;
 mod tasks;
 mod transactions;
-mod txn_coordinator;
+mod txn_host;
 mod txn_requests;
+mod txn_steps;
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -57,6 +58,7 @@ use cleaners::Cleaners;
 use clients::What;
 use coordinators::Groups;
 use events::Event;
+use executor::Executor;
 use healing::Healing;
 pub use healing::MIN_STEPS;
 use managers::Managers;
@@ -149,6 +151,7 @@ pub(crate) struct Cluster {
     plan: Plan,
     now: Micros,
     queue: Agenda<Event>,
+    executor: Executor,
     hosts: Vec<Host>,
     /// The events for a host that arrived while it was paused.
     deferred: Vec<VecDeque<Event>>,
@@ -212,6 +215,7 @@ impl Cluster {
         Self {
             network: Network::new(plan.nodes, plan.network.clone(), Rng::new(seed, Stream::Network)),
             now: 0,
+            executor: Executor::default(),
             queue: Agenda::new(Rng::new(seed, Stream::Ties)),
             deferred: (0..plan.nodes).map(|_| VecDeque::new()).collect(),
             hosts,
@@ -335,7 +339,9 @@ impl Cluster {
             self.deferred[host].push_back(event);
             return Ok(());
         }
+        self.show_time();
         let checked = self.dispatch(event);
+        self.schedule_woken();
         self.take_upcoming();
         checked
     }

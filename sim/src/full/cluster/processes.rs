@@ -66,6 +66,7 @@ impl Cluster {
         self.note(at, name, None, life, || format!("{death:?}"));
         self.hosts[at].die(death);
         self.deferred[at].clear();
+        self.drop_futures(at);
         self.network.died(self.now, at, is_power_cut);
         self.oracle.died(id, life);
         self.oracle.disk_changed(id, &self.hosts[at].disk)?;

@@ -4,9 +4,9 @@
 //! die or freeze at any point. Then a new instance takes its transactional id, and the old one goes on until it is
 //! fenced. When the faults end, all of them vanish and leave their transactions to the coordinator.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use broker_coordinators::group::Request as GroupRequest;
@@ -21,8 +21,8 @@ use raft_core::GroupId;
 use uuid::Uuid;
 
 use super::Cluster;
-use super::participants::Sender;
 use super::tasks::{Call, Place};
+use super::txn_host::Sender;
 use super::txn_requests::{Answer, Request};
 use crate::full::app::txn_offsets::Input;
 use crate::full::app::{txn_partition, txn_store};
@@ -203,7 +203,7 @@ impl Cluster {
         let identity = me.identity.unwrap_or(ProducerIdentity { id: -1, epoch: -1 });
         let request = self.request_for(&me, identity);
         let producer = TxnProducer { id: txn_store::id(me.id), identity, protocol: me.protocol };
-        let (host, waits) = (self.route(request.group()), Rc::new(Cell::new(true)));
+        let (host, waits) = (self.route(request.group()), Arc::new(AtomicBool::new(true)));
         let (name, group) = (format!("t{}.{}", me.id, me.instance), Some(request.group()));
         self.note(host, "call", group, me.id as u64, || {
             format!("{name} {:?} {identity:?} transaction {} {:?}", me.protocol, me.transaction, me.steps[0])
@@ -215,7 +215,7 @@ impl Cluster {
         let sender = Sender { producer, waits: waits.clone() };
         let serve = move |it: &mut Self, respond| it.serve(host, sender, request, respond);
         self.remote(Call::Request, (Place::Client, host), patience, serve, move |it, answer| {
-            waits.set(false);
+            waits.store(false, Ordering::Relaxed);
             let answer = answer.unwrap_or(Answer::Again);
             it.note(host, "reply", group, me.id as u64, || format!("{name} {answer:?}"));
             it.take_answer(me, answer, is_hasty)

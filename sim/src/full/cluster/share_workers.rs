@@ -6,7 +6,7 @@ use broker_core::record::Offset;
 use broker_core::service::share::{AcknowledgeType, Acknowledgements, AcquireLimit, LockOwner};
 
 use super::Cluster;
-use super::share_requests::Lease;
+use super::share_steps::Lease;
 use super::tasks::{Call, Place};
 use crate::full::app::shares::each;
 use crate::full::plan::Micros;

@@ -3,7 +3,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | `share_workers` | the clients |
-//! | `share_requests`, `share_leaders` | what a broker does around the real [`ShareLeader`](broker_core::share::ShareLeader) |
+//! | `share_steps`, `share_host` | run the real [`ShareRuntime`](broker_core::share::ShareRuntime), and do its I/O |
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use broker_core::share::{Settle, SharePolicy, Subscription};
 use raft_core::{GroupId, LogIndex};
 
 use super::Cluster;
-use super::share_leaders::Running;
+use super::share_steps::Running;
 use super::tasks::Place;
 use crate::full::app::Model;
 use crate::full::app::shares::{Book, BrokenInvariant, SharedPartition};

@@ -3,8 +3,9 @@
 //! | module | what it does |
 //! |---|---|
 //! | `producers`, `fetchers` | the clients |
-//! | `txn_requests`, `txn_coordinator`, `participants` | what a broker does around the real coordinators and partitions |
-//! | `runtimes`, `tasks`, `links` | what that runs on |
+//! | `txn_requests` | what stands for Kafka's protocol |
+//! | `txn_steps`, `txn_host` | run the real steps of a broker, and do their I/O |
+//! | `executor`, `runtimes`, `tasks`, `links` | what that runs on |
 
 use std::collections::BTreeMap;
 

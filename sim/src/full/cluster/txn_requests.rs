@@ -16,8 +16,8 @@ use raft_core::GroupId;
 use uuid::Uuid;
 
 use super::Cluster;
-use super::participants::Sender;
 use super::tasks::Then;
+use super::txn_host::Sender;
 use crate::full::app::txn_offsets::Input;
 use crate::full::marks::Mark;
 use crate::full::plan::{COORDINATOR, OFFSETS};

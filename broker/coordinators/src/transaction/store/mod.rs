@@ -20,7 +20,7 @@ use raft_net::CannotApply;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use self::producer::Producer;
-use super::calls::{Join, Joined};
+use super::join::{Join, Joined};
 use crate::coordinator::{LogTime, Store, newer_version};
 
 pub use command::{Applied, Command, Entry, Granted, Progress, Refusal};

@@ -10,6 +10,7 @@ use raft_core::{LogId, LogIndex, Term};
 use raft_net::{Body, LogMachine, Prepared};
 
 use super::*;
+use crate::calls::{Call, Receiver, Response};
 use crate::group::{self, GroupStore};
 
 const PRODUCER: ProducerIdentity = ProducerIdentity { id: 7, epoch: 0 };
@@ -95,18 +96,15 @@ fn partition() -> Vec<Vec<u8>> {
 }
 
 fn calls() -> Vec<Vec<u8>> {
-    let calls = [Call::Join(join(PRODUCER, &[A])), Call::Mark { marker: MARKER, participants: vec![B] }]
-        .map(|it| it.to_bytes());
+    let calls = [Call::Join(join(PRODUCER, &[A])), Call::Mark(MARKER, vec![B])]
+        .map(|it| it.to_bytes(Receiver::Leader));
     let refusals =
         [NotCoordinator, Loading, Unavailable, Concurrent, Fenced, UnknownProducer, InvalidState, InvalidId];
-    let joined = refusals
-        .into_iter()
-        .map(Err)
-        .chain([Ok(Joined { txn: TXN, outside: vec![A] })])
-        .map(Response::Joined);
+    let joined =
+        refusals.into_iter().map(Err).chain([Ok(Joined { txn: TXN, outside: vec![A] })]).map(Response::Join);
     calls
         .into_iter()
-        .chain(joined.chain([Response::Marked(vec![B])]).map(|it| it.to_bytes()))
+        .chain(joined.chain([Response::Mark(vec![B])]).map(|it| it.to_bytes()))
         .map(Vec::from)
         .collect()
 }

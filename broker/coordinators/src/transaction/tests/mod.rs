@@ -4,6 +4,7 @@ mod ending;
 mod formats;
 mod limits;
 mod protocol;
+mod steps;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};

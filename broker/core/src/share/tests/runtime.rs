@@ -8,6 +8,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::*;
+use crate::clock::{Clock, TokioClock};
 use crate::record::now_ms;
 use crate::service::share::SharePartition;
 use crate::service::transaction::AbortedTxn;
@@ -46,15 +47,69 @@ impl PartitionRead for OneBatch {
 
 type Proposal = (Settle, oneshot::Sender<bool>);
 
-impl ShareLog for mpsc::UnboundedSender<Proposal> {
-    async fn settle(&self, settle: &Settle) -> bool {
-        let (answer, outcome) = oneshot::channel();
-        self.send((settle.clone(), answer)).is_ok() && outcome.await == Ok(true)
+struct Host {
+    clock: TokioClock,
+    /// Gets each command. Without it, they are committed at once.
+    log: Option<mpsc::UnboundedSender<Proposal>>,
+    /// The isolation level that the managers know, if they answer.
+    managers: watch::Receiver<Option<Isolation>>,
+    /// Gets each attempt to write dead letters. Without it, the group has no dead-letter topic.
+    letters: Option<mpsc::UnboundedSender<oneshot::Sender<bool>>>,
+}
+
+#[async_trait]
+impl ShareHost for Host {
+    fn clock(&self) -> &dyn Clock {
+        &self.clock
     }
 
-    async fn confirm(&self, _: &[u64]) -> Option<Vec<(u64, SharePolicy)>> {
-        Some(Vec::new())
+    async fn settle(&self, settle: &Settle) -> bool {
+        let Some(log) = &self.log else { return true };
+        let (answer, outcome) = oneshot::channel();
+        log.send((settle.clone(), answer)).is_ok() && outcome.await == Ok(true)
     }
+
+    async fn confirm(&self, _: &[u64]) -> Option<Vec<ShareConfigs>> {
+        let policy = SharePolicy { isolation: (*self.managers.borrow())?, as_of: LogIndex::new(9), ..POLICY };
+        let dead_letter_topic = self.letters.as_ref().map(|_| "dead".to_owned());
+        let policy = SharePolicy { has_dead_letters: dead_letter_topic.is_some(), ..policy };
+        Some(vec![ShareConfigs { policy, dead_letter_topic, copies_dead_letters: false }])
+    }
+
+    fn known_configs(&self, _: u64) -> Option<ShareConfigs> {
+        None
+    }
+
+    async fn write_letters(
+        &self,
+        _: &str,
+        _: Option<&dyn PartitionRead>,
+        _: &mut Archiving,
+    ) -> Result<(), String> {
+        let (answer, outcome) = oneshot::channel();
+        self.letters.as_ref().expect("a dead-letter topic").send(answer).expect("the test waits");
+        if outcome.await == Ok(true) { Ok(()) } else { Err("it has no leader".to_owned()) }
+    }
+}
+
+fn run(
+    partition: impl PartitionRead,
+    log: Option<mpsc::UnboundedSender<Proposal>>,
+    managers: watch::Receiver<Option<Isolation>>,
+) -> Arc<ShareRuntime> {
+    run_on(partition, Host { clock: TokioClock::default(), log, managers, letters: None })
+}
+
+fn run_on(partition: impl PartitionRead, host: Host) -> Arc<ShareRuntime> {
+    let leader = ShareLeader::load(epoch(1), &Ledger::default(), |_| POLICY);
+    let runtime =
+        ShareRuntime::new(leader, epoch(1), Box::new(partition), Arc::new(Semaphore::new(1)), Box::new(host));
+    tokio::spawn(runtime.clone().run());
+    runtime
+}
+
+fn default_policy() -> SharePolicy {
+    SharePolicy::from(&GroupConfigs::default())
 }
 
 struct Running {
@@ -67,11 +122,8 @@ struct Running {
 async fn begun(at: StartAt, auto_offset_reset: AutoOffsetReset) -> (Running, i64) {
     let (view, watch) = watch::channel(Bench::new(&[3], POLICY).view);
     let (sender, mut log) = mpsc::unbounded_channel::<Proposal>();
-    let leader = ShareLeader::load(epoch(1), &Ledger::default(), |_| POLICY);
-    let runtime =
-        ShareRuntime::start(leader, epoch(1), Box::new(OneBatch(watch)), Arc::new(Semaphore::new(1)), sender);
-    let configs = GroupConfigs { auto_offset_reset, ..GroupConfigs::default() };
-    let partition = runtime.open(7, ShareStart { reset: 1, at }, &configs, LogIndex::ZERO);
+    let runtime = run(OneBatch(watch), Some(sender), watch::channel(Some(Isolation::ReadUncommitted)).1);
+    let partition = runtime.open(7, ShareStart { reset: 1, at }, default_policy(), auto_offset_reset);
     let (result, start) = tokio::join!(partition.begin(), answer(&mut log, true));
     assert_eq!(result, Ok(()));
     let [Transition::Begin(start)] = start[..] else { panic!("{start:?}") };
@@ -133,6 +185,31 @@ async fn an_acknowledgement_without_a_commit_has_an_unknown_outcome() {
     assert_eq!(partition.acknowledge(&second).await, Err(PartitionError::NotLeader { leader: None }.into()));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_rejected_record_is_archived_only_once_its_dead_letter_is_written() {
+    let (_view, watch) = watch::channel(Bench::new(&[3], POLICY).view);
+    let ((commands, mut log), (letters, mut attempts)) =
+        (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+    let managers = watch::channel(Some(Isolation::ReadUncommitted)).1;
+    let host = Host { clock: TokioClock::default(), log: Some(commands), managers, letters: Some(letters) };
+    let policy = SharePolicy { has_dead_letters: true, ..default_policy() };
+    let start = ShareStart { reset: 1, at: StartAt::Earliest };
+    let partition = run_on(OneBatch(watch), host).open(7, start, policy, AutoOffsetReset::Latest);
+    assert_eq!(tokio::join!(partition.begin(), answer(&mut log, true)).0, Ok(()));
+    partition.acquire(ANN, strictly(3)).await.expect("records");
+
+    let rejection = Acknowledgements { ranges: vec![(offsets(0..1), Reject)], ..accepting(0..1) };
+    let (result, changes) = tokio::join!(partition.acknowledge(&rejection), answer(&mut log, true));
+    assert_eq!(result, Ok(()));
+    assert!(matches!(changes[..], [Transition::Records(_, Outcome::Archiving(_))]), "{changes:?}");
+    for is_written in [false, false, true] {
+        let attempt = attempts.recv().await.expect("an attempt");
+        assert!(log.is_empty());
+        attempt.send(is_written).expect("the runtime waits");
+    }
+    assert_eq!(answer(&mut log, true).await, [Transition::Records(offsets(0..1), Outcome::Lettered)]);
+}
+
 /// A plain record, an aborted one, a plain one, and one of an open transaction.
 struct Mixed(watch::Receiver<PartitionView>);
 
@@ -171,29 +248,15 @@ impl PartitionRead for Mixed {
     }
 }
 
-/// Commits at once. The managers know this isolation level, or do not answer.
-impl ShareLog for watch::Receiver<Option<Isolation>> {
-    async fn settle(&self, _: &Settle) -> bool {
-        true
-    }
-
-    async fn confirm(&self, _: &[u64]) -> Option<Vec<(u64, SharePolicy)>> {
-        let isolation = (*self.borrow())?;
-        Some(vec![(7, SharePolicy { isolation, as_of: LogIndex::new(9), ..POLICY })])
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn an_aborted_or_open_record_is_delivered_only_if_the_managers_confirm_read_uncommitted() {
     for (isolation, rest) in [(Isolation::ReadCommitted, (2, 2, 1)), (Isolation::ReadUncommitted, (1, 3, 1))]
     {
         let view = PartitionView { last_stable: Offset::new(3), ..Bench::new(&[4], POLICY).view };
         let ((_view, watch), (managers, log)) = (watch::channel(view), watch::channel(None));
-        let leader = ShareLeader::load(epoch(1), &Ledger::default(), |_| POLICY);
-        let runtime =
-            ShareRuntime::start(leader, epoch(1), Box::new(Mixed(watch)), Arc::new(Semaphore::new(1)), log);
+        let runtime = run(Mixed(watch), None, log);
         let start = ShareStart { reset: 1, at: StartAt::Earliest };
-        let open = || runtime.open(7, start, &GroupConfigs::default(), LogIndex::ZERO);
+        let open = || runtime.open(7, start, default_policy(), AutoOffsetReset::Latest);
         let acquire = async || listed(&open().acquire(ANN, strictly(9)).await.expect("it leads"));
         assert_eq!(acquire().await, [(0, 0, 1)]);
         assert!(!open().is_ready(), "a member waits, and does not read again and again");

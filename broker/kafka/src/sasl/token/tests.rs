@@ -39,12 +39,15 @@ impl Provider {
 
     /// The first message of a client whose token is valid for `seconds`.
     pub(crate) fn message(&self, user: &str, seconds: i64) -> String {
+        format!("n,,\x01auth=Bearer {}\x01\x01", self.token(user, seconds))
+    }
+
+    pub(crate) fn token(&self, user: &str, seconds: i64) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as i64;
         let mut claims = claims();
         claims["sub"] = json!(user);
         claims["exp"] = json!(now + seconds);
-        let token = self.sign(&json!({"alg": "ES256", "kid": self.id}), &claims);
-        format!("n,,\x01auth=Bearer {token}\x01\x01")
+        self.sign(&json!({"alg": "ES256", "kid": self.id}), &claims)
     }
 
     /// A broker's view of this provider, whose keys are in `file`.

@@ -1,0 +1,130 @@
+//! The requests that the client sends, and their versions.
+
+use std::ops::RangeInclusive;
+
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::*;
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+
+/// A topic and the number of one of its partitions.
+pub type TopicPartition = (String, i32);
+
+/// Text for a field of a request.
+pub fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+/// A request that the client can send. It takes the highest version that the broker serves too.
+pub trait Api: Request + Sync {
+    /// Whether it changes nothing, so that it can always be repeated.
+    const IS_READ: bool;
+
+    /// The versions that have all fields which our callers set or read.
+    fn versions(&self) -> RangeInclusive<i16>;
+
+    /// Whether a quota makes the connection's next request wait (KIP-219).
+    fn is_throttled(_response: &Self::Response) -> bool {
+        false
+    }
+}
+
+macro_rules! apis {
+    (is_read: $is_read:literal; $($request:ident $versions:expr $(=> $throttle:ident)?,)*) => {$(
+        impl Api for $request {
+            const IS_READ: bool = $is_read;
+
+            fn versions(&self) -> RangeInclusive<i16> {
+                $versions
+            }
+
+            $(fn is_throttled(response: &Self::Response) -> bool {
+                response.$throttle > 0
+            })?
+        }
+    )*};
+}
+
+apis! {
+    is_read: true;
+    ConsumerGroupDescribeRequest 0..=0,
+    DescribeAclsRequest 1..=3,
+    DescribeClientQuotasRequest 0..=1,
+    DescribeConfigsRequest 3..=4,
+    DescribeGroupsRequest 4..=5,
+    DescribeLogDirsRequest 1..=4,
+    DescribeProducersRequest 0..=0,
+    DescribeShareGroupOffsetsRequest 0..=0,
+    DescribeTransactionsRequest 0..=0,
+    DescribeUserScramCredentialsRequest 0..=0,
+    FetchRequest 10..=11 => throttle_time_ms,
+    FindCoordinatorRequest 1..=3,
+    ListGroupsRequest 4..=5,
+    ListTransactionsRequest 0..=0,
+    MetadataRequest 9..=12,
+    OffsetFetchRequest 8..=8,
+    ShareGroupDescribeRequest 1..=1,
+}
+
+apis! {
+    is_read: false;
+    AlterClientQuotasRequest 0..=1,
+    AlterPartitionReassignmentsRequest 0..=0,
+    AlterShareGroupOffsetsRequest 0..=0,
+    AlterUserScramCredentialsRequest 0..=0,
+    CreateAclsRequest 1..=3,
+    CreatePartitionsRequest 0..=3,
+    CreateTopicsRequest 5..=7,
+    DeleteAclsRequest 1..=3,
+    DeleteGroupsRequest 0..=2,
+    DeleteShareGroupOffsetsRequest 0..=0,
+    DeleteTopicsRequest 1..=5,
+    HeartbeatRequest 0..=3,
+    IncrementalAlterConfigsRequest 0..=1,
+    InitProducerIdRequest 3..=4,
+    JoinGroupRequest 2..=5,
+    LeaveGroupRequest 0..=2,
+    OffsetCommitRequest 5..=7,
+    OffsetDeleteRequest 0..=0,
+    ProduceRequest 8..=9 => throttle_time_ms,
+    ShareAcknowledgeRequest 1..=1,
+    ShareFetchRequest 1..=1 => throttle_time_ms,
+    SyncGroupRequest 0..=3,
+}
+
+impl Api for ListOffsetsRequest {
+    const IS_READ: bool = true;
+
+    /// From version 4 on, a response has leader epochs, for which a leader reads its log. Tagged fields need version 6.
+    fn versions(&self) -> RangeInclusive<i16> {
+        let mut partitions = self.topics.iter().flat_map(|topic| &topic.partitions);
+        if partitions.any(|partition| !partition.unknown_tagged_fields.is_empty()) { 6..=6 } else { 2..=3 }
+    }
+}
+
+/// Any request. With it, the code that sends requests is compiled once.
+pub(crate) trait Encode: Sync {
+    fn key(&self) -> i16;
+
+    /// The request with its header, after four bytes for its length.
+    fn frame(&self, header: RequestHeader) -> Result<BytesMut, String>;
+}
+
+impl<R: Request + Sync> Encode for R {
+    fn key(&self) -> i16 {
+        R::KEY
+    }
+
+    fn frame(&self, header: RequestHeader) -> Result<BytesMut, String> {
+        let (mut frame, version) = (BytesMut::zeroed(4), header.request_api_version);
+        header.encode(&mut frame, R::header_version(version)).map_err(|why| why.to_string())?;
+        self.encode(&mut frame, version).map_err(|why| why.to_string())?;
+        Ok(frame)
+    }
+}
+
+/// Decodes the response to a request, without its length.
+pub(crate) fn decode<R: Request>(mut frame: Bytes, version: i16) -> Result<R::Response, String> {
+    ResponseHeader::decode(&mut frame, R::Response::header_version(version))
+        .map_err(|why| why.to_string())?;
+    R::Response::decode(&mut frame, version).map_err(|why| why.to_string())
+}

@@ -1,0 +1,187 @@
+//! How many records a group has not read.
+//!
+//! A group reads a topic if it has an offset or an assignment in any of its partitions. Where it has committed nothing, all
+//! records count. Otherwise a consumer that hangs before its first commit would look as if it had read everything.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_core::record::Isolation;
+use broker_core::service::share::ShareProgress;
+
+use super::committed::GroupOffsets;
+use super::describe::GroupView;
+use super::list::GroupSummary;
+use super::share;
+use crate::api::TopicPartition;
+use crate::client::Client;
+use crate::offsets::{Bounds, Found};
+
+/// How far a group is behind. A value is `None` if a leader or the coordinator does not answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupLag {
+    /// The records that it has not read, or that a share group has not settled.
+    pub total: Option<i64>,
+    /// The same for each topic that it reads.
+    pub topics: BTreeMap<String, Option<TopicLag>>,
+    /// The records of a share group in each topic. Empty for other groups.
+    pub shared: BTreeMap<String, Option<ShareProgress>>,
+    /// Their sum. `None` also for other groups.
+    pub records: Option<ShareProgress>,
+}
+
+/// How far a group has come in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionLag {
+    /// The offset at which the group continues, if it has one.
+    pub committed: Option<i64>,
+    /// The offset after the last record, if the leader answers.
+    pub end: Option<i64>,
+    /// The records that the group has not read or settled, without those that are deleted.
+    pub lag: Option<i64>,
+    /// The members that read it.
+    pub members: Vec<String>,
+    /// The records of a share group by their state.
+    pub records: Option<ShareProgress>,
+}
+
+impl Client {
+    /// The lag of each of these groups. Each partition is looked up once, however many groups read it.
+    pub async fn lags(&self, groups: &[GroupSummary]) -> Vec<GroupLag> {
+        let mut topics = BTreeSet::new();
+        for group in groups {
+            if let Some(GroupOffsets::Committed(committed)) = &group.offsets {
+                topics.extend(committed.keys().map(String::as_str));
+            }
+        }
+        // The leader of a classic group can assign topics that do not exist.
+        let partitions: Vec<_> = topics.into_iter().flat_map(|topic| self.partitions_of(topic)).collect();
+        let known = self.bounds(&partitions, Isolation::ReadUncommitted).await.known;
+        let bounds = partitions.chunk_by(|one, next| one.0 == next.0).map(|all| {
+            (all[0].0.as_str(), TopicBounds::new(all.iter().map(|it| (it.1, known.get(it).copied()))))
+        });
+        let bounds = bounds.collect();
+        groups
+            .iter()
+            .map(|group| group.offsets.as_ref().map(|it| GroupLag::of(it, &bounds)).unwrap_or_default())
+            .collect()
+    }
+
+    /// The partitions in which a group has an offset or a member, and for a consumer group also the others of their topics.
+    /// All are among the result, also those whose leaders do not answer.
+    pub async fn partition_lags(
+        &self,
+        group: &GroupView,
+        offsets: &GroupOffsets,
+        is_shown: impl Fn(&str) -> bool,
+    ) -> Found<PartitionLag> {
+        let positions = offsets.positions();
+        let mut readers: BTreeMap<TopicPartition, Vec<String>> =
+            positions.keys().map(|it| (it.clone(), Vec::new())).collect();
+        for (member, topic, numbers) in group.assignments() {
+            for number in numbers {
+                readers.entry((topic.to_owned(), *number)).or_default().push(member.to_owned());
+            }
+        }
+        let topics: BTreeSet<String> = readers.keys().map(|(topic, _)| topic.clone()).collect();
+        let shown = topics.iter().filter(|topic| is_shown(topic));
+        let mut partitions: Vec<_> = shown.flat_map(|topic| self.partitions_of(topic)).collect();
+        let shared = if let GroupOffsets::Shared(progress) = offsets { Some(progress) } else { None };
+        partitions.retain(|partition| shared.is_none() || readers.contains_key(partition));
+        let Found { known: bounds, failure } = self.bounds(&partitions, Isolation::ReadUncommitted).await;
+        let known = partitions.into_iter().map(|partition| {
+            let (committed, bounds) = (positions.get(&partition).copied().flatten(), bounds.get(&partition));
+            let records = shared.and_then(|progress| *progress.get(&partition)?);
+            let lag = match shared {
+                Some(_) => records.map(|records| records.lag as i64),
+                None => bounds.map(|bounds| bounds.lag(committed.unwrap_or(0))),
+            };
+            let (end, members) =
+                (bounds.map(|bounds| bounds.end), readers.remove(&partition).unwrap_or_default());
+            (partition, PartitionLag { committed, end, lag, members, records })
+        });
+        Found { known: known.collect(), failure }
+    }
+}
+
+impl GroupLag {
+    fn of(offsets: &GroupOffsets, bounds: &BTreeMap<&str, Option<TopicBounds>>) -> Self {
+        let mut lag = Self::default();
+        match offsets {
+            GroupOffsets::Committed(committed) => {
+                for (topic, offsets) in committed {
+                    let Some(bounds) = bounds.get(topic.as_str()) else { continue };
+                    lag.topics.insert(topic.clone(), bounds.as_ref().map(|bounds| bounds.lag(offsets)));
+                }
+            }
+            GroupOffsets::Shared(partitions) => {
+                lag.shared = share::by_topic(partitions);
+                lag.records = lag.shared.values().copied().collect::<Option<Vec<_>>>().map(share::total);
+                let unsettled =
+                    |records: ShareProgress| TopicLag { records: records.lag as i64, uncommitted: 0 };
+                lag.topics =
+                    lag.shared.iter().map(|(topic, it)| (topic.clone(), it.map(unsettled))).collect();
+            }
+        }
+        lag.total = lag.topics.values().map(|topic| topic.map(|lag| lag.records)).sum();
+        lag
+    }
+}
+
+/// The lag of a group in one topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TopicLag {
+    /// The records that it has not read.
+    pub records: i64,
+    /// The partitions that have records, and in which it has committed nothing.
+    pub uncommitted: u64,
+}
+
+/// The bounds of all partitions of a topic. The work for each group follows the number of its offsets, not of partitions.
+#[derive(Clone, Debug)]
+struct TopicBounds {
+    partitions: BTreeMap<i32, Bounds>,
+    /// The lag of a group without offsets.
+    whole: TopicLag,
+}
+
+impl TopicBounds {
+    /// `None` if the bounds of a partition are unknown.
+    fn new(partitions: impl Iterator<Item = (i32, Option<Bounds>)>) -> Option<Self> {
+        let partitions: BTreeMap<_, _> =
+            partitions.map(|(number, it)| Some((number, it?))).collect::<Option<_>>()?;
+        let filled = || partitions.values().map(Bounds::records).filter(|records| *records > 0);
+        let whole = TopicLag { records: filled().sum(), uncommitted: filled().count() as u64 };
+        Some(Self { partitions, whole })
+    }
+
+    /// The lag of a group with these offsets.
+    fn lag(&self, committed: &BTreeMap<i32, i64>) -> TopicLag {
+        let mut lag = self.whole;
+        let positions = committed.iter().filter(|(_, offset)| **offset >= 0);
+        for (bounds, offset) in positions.filter_map(|(number, it)| Some((self.partitions.get(number)?, it)))
+        {
+            lag.records -= bounds.records() - bounds.lag(*offset);
+            lag.uncommitted -= u64::from(bounds.records() > 0);
+        }
+        lag
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_without_a_commit_lags_by_all_its_records() {
+        let partitions = [(0, 10), (5, 25), (7, 7)].map(|(start, end)| Some(Bounds { start, end }));
+        let topic = TopicBounds::new((0..).zip(partitions)).expect("all are known");
+        let lag = |committed: &[(i32, i64)]| {
+            let TopicLag { records, uncommitted } = topic.lag(&committed.iter().copied().collect());
+            (records, uncommitted)
+        };
+        assert_eq!(lag(&[]), (30, 2));
+        assert_eq!(lag(&[(0, 4), (1, -1)]), (26, 1));
+        assert_eq!(lag(&[(0, 99), (1, 2), (2, 0), (9, 1)]), (20, 0));
+        assert!(TopicBounds::new([(0, partitions[0]), (1, None)].into_iter()).is_none());
+    }
+}

@@ -1,0 +1,103 @@
+//! How far a share group has come, and the reset of its start offsets.
+
+use std::collections::BTreeMap;
+
+use broker_core::service::share::{SHARE_PROGRESS_TAG, ShareProgress};
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest, GroupId,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::api::TopicPartition;
+
+/// The partitions of a share group. `None` if the leader has not answered.
+pub type Progress = BTreeMap<TopicPartition, Option<ShareProgress>>;
+
+/// Asks the coordinator of these groups about all their topics.
+pub(super) fn progress_request(names: impl IntoIterator<Item = GroupId>) -> DescribeShareGroupOffsetsRequest {
+    let all_topics =
+        |name| DescribeShareGroupOffsetsRequestGroup::default().with_group_id(name).with_topics(None);
+    DescribeShareGroupOffsetsRequest::default()
+        .with_groups(names.into_iter().map(all_topics).collect())
+        .with_unknown_tagged_field(SHARE_PROGRESS_TAG, Bytes::new())
+}
+
+/// Reads one group of the response, without the topics that the user may not see.
+pub(super) fn progress(group: &DescribeShareGroupOffsetsResponseGroup) -> Progress {
+    let denied = ResponseError::TopicAuthorizationFailed.code();
+    let partitions = group.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().filter(|it| it.error_code != denied).map(|partition| {
+            let tagged = partition.unknown_tagged_fields.get(&SHARE_PROGRESS_TAG);
+            let at = (topic.topic_name.to_string(), partition.partition_index);
+            (at, tagged.and_then(|json| serde_json::from_slice(json).ok()))
+        })
+    });
+    partitions.collect()
+}
+
+/// The sum of several partitions.
+pub fn total(partitions: impl IntoIterator<Item = ShareProgress>) -> ShareProgress {
+    partitions.into_iter().fold(ShareProgress::default(), |sum, it| ShareProgress {
+        start_offset: None,
+        lag: sum.lag.saturating_add(it.lag),
+        locked: sum.locked.saturating_add(it.locked),
+        retried: sum.retried.saturating_add(it.retried),
+        archived: sum.archived.saturating_add(it.archived),
+        dead_lettered: sum.dead_lettered.saturating_add(it.dead_lettered),
+        archiving: sum.archiving.saturating_add(it.archiving),
+    })
+}
+
+/// The sum of each topic. `None` where a leader has not answered.
+pub(super) fn by_topic(partitions: &Progress) -> BTreeMap<String, Option<ShareProgress>> {
+    let mut topics = BTreeMap::new();
+    for ((topic, _), progress) in partitions {
+        let sum = topics.entry(topic.clone()).or_insert(Some(ShareProgress::default()));
+        *sum = sum.zip(*progress).map(|(sum, progress)| total([sum, progress]));
+    }
+    topics
+}
+
+/// The numbers of records by their names in JSON. `separator` joins the words of a name.
+pub fn counts(progress: &ShareProgress, separator: char) -> BTreeMap<String, u64> {
+    BTreeMap::from([
+        ("waiting".to_owned(), progress.waiting()),
+        ("locked".to_owned(), progress.locked),
+        ("retried".to_owned(), progress.retried),
+        ("archiving".to_owned(), progress.archiving),
+        ("archived".to_owned(), progress.archived),
+        (format!("dead{separator}lettered"), progress.dead_lettered),
+    ])
+}
+
+/// Sets start offsets. The coordinator creates the group if there is none.
+pub(super) fn reset_request(
+    name: GroupId,
+    offsets: &BTreeMap<TopicPartition, i64>,
+) -> AlterShareGroupOffsetsRequest {
+    let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+    for ((topic, number), offset) in offsets {
+        let partition = AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*number);
+        topics.entry(topic).or_default().push(partition.with_start_offset(*offset));
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        AlterShareGroupOffsetsRequestTopic::default()
+            .with_topic_name(StrBytes::from_string(name.to_owned()).into())
+            .with_partitions(partitions)
+    });
+    AlterShareGroupOffsetsRequest::default().with_group_id(name).with_topics(topics.collect())
+}
+
+/// The first error code in the response to a reset, or 0.
+pub(super) fn reset_error(response: &AlterShareGroupOffsetsResponse) -> i16 {
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    let mut codes = [response.error_code].into_iter().chain(partitions.map(|it| it.error_code));
+    codes.find(|code| *code != 0).unwrap_or(0)
+}

@@ -1,0 +1,288 @@
+//! Looks up offsets at the leaders of partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_core::record::Isolation;
+use broker_core::service::KEEP_BYTES_TAG;
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse};
+
+use crate::api::{TopicPartition, text};
+use crate::client::Client;
+use crate::error::{Error, ErrorKind};
+use crate::retry::{Retriable, Retry};
+
+/// The replica ids of ListOffsets. For the second, a leader answers without asking its followers.
+const CONSUMER: BrokerId = BrokerId(-1);
+const DEBUGGING: BrokerId = BrokerId(-2);
+
+/// An offset to look up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetSpec {
+    /// That of the first record.
+    Start,
+    /// The one after the last record.
+    End,
+    /// That of the first record of the oldest open transaction, or else the end.
+    LastStable,
+    /// That of the first record with this timestamp or a later one. It is -1 if there is none.
+    Time(i64),
+    /// The last one from which on the partition has this many bytes. Only Flotilla knows it.
+    KeepingBytes(u64),
+}
+
+impl OffsetSpec {
+    /// Where a partition ends for a consumer.
+    pub fn end(isolation: Isolation) -> Self {
+        if isolation == Isolation::ReadCommitted { Self::LastStable } else { Self::End }
+    }
+
+    fn of(self, partition: i32) -> ListOffsetsPartition {
+        let wanted = ListOffsetsPartition::default().with_partition_index(partition);
+        match self {
+            Self::Start => wanted.with_timestamp(-2),
+            Self::End | Self::LastStable => wanted.with_timestamp(-1),
+            Self::Time(time) => wanted.with_timestamp(time),
+            // A broker that does not know the tag refuses this timestamp.
+            Self::KeepingBytes(bytes) => wanted
+                .with_timestamp(i64::MIN)
+                .with_unknown_tagged_field(KEEP_BYTES_TAG, Bytes::copy_from_slice(&bytes.to_be_bytes())),
+        }
+    }
+}
+
+/// Where a reader continues in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// At its first record.
+    Earliest,
+    /// After its last record.
+    Latest,
+    /// At this offset.
+    Offset(i64),
+    /// This many offsets before its end.
+    BeforeEnd(i64),
+    /// At the first record with this timestamp or a later one.
+    Time(i64),
+}
+
+/// The log start and the end of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bounds {
+    /// The offset of its first record.
+    pub start: i64,
+    /// The offset after its last record.
+    pub end: i64,
+}
+
+impl Bounds {
+    /// The records from an offset on. Retention may have deleted some that a group has not read.
+    pub fn lag(&self, offset: i64) -> i64 {
+        (self.end - offset.max(self.start)).max(0)
+    }
+
+    /// All its records.
+    pub fn records(&self) -> i64 {
+        self.lag(self.start)
+    }
+
+    /// The nearest offset at which a reader can be.
+    pub fn nearest(&self, offset: i64) -> i64 {
+        offset.min(self.end).max(self.start)
+    }
+}
+
+/// What the leaders have said about some partitions.
+#[derive(Debug)]
+pub struct Found<T> {
+    /// For each partition whose leader has answered.
+    pub known: BTreeMap<TopicPartition, T>,
+    /// Why one of the others is missing.
+    pub failure: Option<Error>,
+}
+
+impl<T> Found<T> {
+    /// # Errors
+    /// If a partition is missing.
+    pub fn complete(self) -> Result<BTreeMap<TopicPartition, T>, Error> {
+        self.failure.map_or(Ok(self.known), Err)
+    }
+
+    /// What is known, for the partitions of a single topic.
+    pub fn by_number(self) -> BTreeMap<i32, T> {
+        by_number(self.known)
+    }
+
+    /// Keeps the first failure that may pass, or else the first one.
+    fn fail(&mut self, error: impl Into<Error>) {
+        let error = error.into();
+        if self
+            .failure
+            .as_ref()
+            .is_none_or(|first| first.retry() != Retry::Safe && error.retry() == Retry::Safe)
+        {
+            self.failure = Some(error);
+        }
+    }
+}
+
+/// Names some partitions of a topic.
+pub fn partitions(topic: &str, numbers: impl IntoIterator<Item = i32>) -> Vec<TopicPartition> {
+    numbers.into_iter().map(|number| (topic.to_owned(), number)).collect()
+}
+
+/// The same values, for the partitions of a single topic.
+pub fn by_number<T>(values: BTreeMap<TopicPartition, T>) -> BTreeMap<i32, T> {
+    values.into_iter().map(|((_, number), value)| (number, value)).collect()
+}
+
+/// The partitions that one broker leads, by topic.
+type Led<'a> = BTreeMap<&'a str, Vec<i32>>;
+
+impl Client {
+    /// Finds an offset in each of these partitions. It follows leaders that change, until it is time to give up.
+    pub async fn offsets(&self, partitions: &[TopicPartition], spec: OffsetSpec) -> Found<i64> {
+        let (mut found, mut attempts) = (Found { known: BTreeMap::new(), failure: None }, self.retry.begin());
+        let mut missing: Vec<&TopicPartition> = partitions.iter().collect();
+        loop {
+            self.ask_leaders(&missing, spec, &mut found).await;
+            let Some(failure) = found.failure.as_ref().filter(|it| it.retry() == Retry::Safe) else {
+                return found;
+            };
+            if !attempts.again_after(failure.cause().as_deref()).await {
+                return found;
+            }
+            missing.retain(|partition| !found.known.contains_key(partition));
+            found.failure = None;
+            let topics: BTreeSet<&str> = missing.iter().map(|(topic, _)| topic.as_str()).collect();
+            self.refresh(&Vec::from_iter(topics)).await;
+        }
+    }
+
+    /// Where these partitions begin and end.
+    pub async fn bounds(&self, partitions: &[TopicPartition], isolation: Isolation) -> Found<Bounds> {
+        let (starts, ends) = join(
+            self.offsets(partitions, OffsetSpec::Start),
+            self.offsets(partitions, OffsetSpec::end(isolation)),
+        )
+        .await;
+        let bounds = |(partition, end): (TopicPartition, i64)| {
+            let start = end.min(*starts.known.get(&partition)?);
+            Some((partition, Bounds { start, end }))
+        };
+        Found {
+            known: ends.known.into_iter().filter_map(bounds).collect(),
+            failure: ends.failure.or(starts.failure),
+        }
+    }
+
+    /// The offset of `target` in each of these partitions, or its nearest one.
+    ///
+    /// # Errors
+    /// If a leader does not look up a time.
+    pub async fn seek(
+        &self,
+        bounds: &BTreeMap<TopicPartition, Bounds>,
+        target: Target,
+    ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+        let times = match target {
+            Target::Time(time) => self
+                .offsets(&Vec::from_iter(bounds.keys().cloned()), OffsetSpec::Time(time))
+                .await
+                .complete()?,
+            _ => BTreeMap::new(),
+        };
+        let position = |(partition, bounds): (&TopicPartition, &Bounds)| {
+            let offset = match target {
+                Target::Earliest => bounds.start,
+                Target::Latest => bounds.end,
+                Target::Offset(offset) => offset,
+                Target::BeforeEnd(count) => bounds.end.saturating_sub(count),
+                Target::Time(_) => {
+                    times.get(partition).copied().filter(|offset| *offset >= 0).unwrap_or(bounds.end)
+                }
+            };
+            (partition.clone(), bounds.nearest(offset))
+        };
+        Ok(bounds.iter().map(position).collect())
+    }
+
+    /// Sends each leader one request.
+    async fn ask_leaders(&self, partitions: &[&TopicPartition], spec: OffsetSpec, found: &mut Found<i64>) {
+        let by_leader = self.by_leader(partitions, found);
+        let requests: Vec<_> =
+            by_leader.iter().map(|(leader, led)| (*leader, self.list_offsets(led, spec))).collect();
+        let responses = join_all(requests.iter().map(|(leader, request)| self.call(*leader, request))).await;
+        for (led, response) in by_leader.values().zip(responses) {
+            match response {
+                Ok(response) => take(&response, led, found),
+                Err(error) if error.retry() == Retry::Useless => found.fail(error),
+                Err(error) => {
+                    let Some((topic, numbers)) = led.first_key_value() else { continue };
+                    let (topic, why) = ((*topic).to_owned(), error.at_advertised_address());
+                    found.fail(ErrorKind::LeaderUnreachable { topic, partition: numbers[0], why });
+                }
+            }
+        }
+    }
+
+    fn by_leader<'a>(
+        &self,
+        partitions: &[&'a TopicPartition],
+        found: &mut Found<i64>,
+    ) -> BTreeMap<BrokerId, Led<'a>> {
+        let mut by_leader = BTreeMap::<_, Led<'_>>::new();
+        for of_topic in partitions.chunk_by(|one, next| one.0 == next.0) {
+            let topic = &of_topic[0].0;
+            let Some(leaders) = self.leaders(topic) else {
+                found.fail(ErrorKind::UnknownTopic { topic: topic.clone() });
+                continue;
+            };
+            for &&(_, partition) in of_topic {
+                match usize::try_from(partition).ok().and_then(|at| leaders.get(at)) {
+                    Some(Some(leader)) => {
+                        by_leader.entry(*leader).or_default().entry(topic).or_default().push(partition)
+                    }
+                    Some(None) => found.fail(ErrorKind::NoLeader { topic: topic.clone(), partition }),
+                    None => found.fail(ErrorKind::InvalidRequest(format!(
+                        "topic '{topic}' has no partition {partition}"
+                    ))),
+                }
+            }
+        }
+        by_leader
+    }
+
+    fn list_offsets(&self, led: &Led<'_>, spec: OffsetSpec) -> ListOffsetsRequest {
+        let topics = led.iter().map(|(name, numbers)| {
+            let partitions = numbers.iter().map(|number| spec.of(*number));
+            ListOffsetsTopic::default().with_name(text(name).into()).with_partitions(partitions.collect())
+        });
+        ListOffsetsRequest::default()
+            .with_replica_id(if self.allows_stale_offsets { DEBUGGING } else { CONSUMER })
+            .with_isolation_level((spec == OffsetSpec::LastStable).into())
+            .with_topics(topics.collect())
+    }
+}
+
+/// Takes note of a leader's response.
+fn take(response: &ListOffsetsResponse, led: &Led<'_>, found: &mut Found<i64>) {
+    let answers = response.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|answer| ((topic.name.as_str(), answer.partition_index), answer))
+    });
+    let answers: BTreeMap<_, _> = answers.collect();
+    for (topic, partition) in led.iter().flat_map(|(topic, numbers)| numbers.iter().map(|it| (*topic, *it))) {
+        let answer = answers.get(&(topic, partition));
+        let topic = topic.to_owned();
+        match answer.map(|answer| (ResponseError::try_from_code(answer.error_code), answer.offset)) {
+            Some((None, offset)) => drop(found.known.insert((topic, partition), offset)),
+            Some((Some(error), _)) if !error.is_retriable() => {
+                found.fail(ErrorKind::TopicRefused { topic, error })
+            }
+            _ => found.fail(ErrorKind::NoLeader { topic, partition }),
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! Calls between brokers, over the peer port. [`Call`] lists them all, and `docs/formats/frame.md` has their bytes.
+//!
+//! - `message`: the calls and their responses.
+//! - `caller`: one attempt to reach the leaders of partitions, over a [`Network`].
+//! - `routes`: the direct link, or a third broker as a relay.
+
+mod caller;
+mod message;
+mod routes;
+
+pub use caller::{Caller, Connections, Network, Way, ask};
+pub use message::{BatchPart, Call, KnownLeader, ProgressQuestion, Receiver, Response};
+pub use routes::Routes;

@@ -1,0 +1,9 @@
+//! Deletes old records.
+//!
+//! `policy` says which may go, and `expiry` checks them. `seals` end blocks, and `upkeep` frees their part of the log.
+
+pub(super) mod expiry;
+mod partition;
+pub(super) mod policy;
+pub(super) mod seals;
+pub(super) mod upkeep;

@@ -1,0 +1,58 @@
+//! What a share-partition needs of the broker that leads it, or of the simulator.
+
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+
+use super::letter::Archiving;
+use super::queue::SharePolicy;
+use super::settle::Settle;
+use crate::clock::Clock;
+use crate::service::PartitionRead;
+
+/// The configs of a share group. Brokers exchange the postcard encoding, so never reorder the fields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShareConfigs {
+    /// What the leader of a share-partition works by.
+    pub policy: SharePolicy,
+    /// `errors.deadletterqueue.topic.name`
+    pub dead_letter_topic: Option<String>,
+    /// `errors.deadletterqueue.copy.record.enable`
+    pub copies_dead_letters: bool,
+}
+
+/// Work that is tried without end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    /// A question for the managers.
+    Question,
+    /// The dead letters of the group with this number.
+    DeadLetters(u64),
+}
+
+/// The log of one partition, and the ways to the managers and to dead-letter topics. Each call ends after a bounded time.
+#[async_trait]
+pub trait ShareHost: Send + Sync + 'static {
+    /// Times the locks.
+    fn clock(&self) -> &dyn Clock;
+
+    /// Replicates a command. Returns whether it is known to be applied in its epoch.
+    async fn settle(&self, settle: &Settle) -> bool;
+
+    /// The configs that these groups had at some moment after the call, in their order. `None` if the managers do not answer.
+    async fn confirm(&self, groups: &[u64]) -> Option<Vec<ShareConfigs>>;
+
+    /// The configs of a group in this broker's metadata, which may be old.
+    fn known_configs(&self, group: u64) -> Option<ShareConfigs>;
+
+    /// Writes letters for the first records, and drops the others from `archiving`. Returns once they are committed. They get
+    /// copies of the records of `originals`, if that is set.
+    async fn write_letters(
+        &self,
+        topic: &str,
+        originals: Option<&dyn PartitionRead>,
+        archiving: &mut Archiving,
+    ) -> Result<(), String>;
+
+    /// Takes note of an attempt, for the operator.
+    fn report(&self, _work: Work, _outcome: Result<(), &str>) {}
+}

@@ -1,0 +1,209 @@
+//! Authentication and authorization of HTTP requests. Principals and ACLs are those of Kafka clients.
+//!
+//! The queue asks the brokers as a node, which may do everything. So each page must check here what its user may do.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Request, State};
+use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use broker_kafka::acl::operation_name;
+use broker_kafka::sasl::Authenticator;
+use broker_kafka::session::Session;
+use flotilla_ops::http::Peer;
+use flotilla_ops::http::relay::Caller;
+use manager_metadata::access::{Operation, Resource, UserName};
+use manager_metadata::auth::{Audit, Decoys, FAILED_LOGIN, LoginError, PlainLogin};
+use raft_net::Owner;
+use tokio::time::{Instant, sleep_until};
+
+use crate::error::HttpError;
+use crate::gateway::Gateway;
+use crate::permits::ClientKey;
+
+/// Checks logins, and logs denials.
+#[derive(Debug)]
+pub(crate) struct HttpAuth {
+    authenticator: Authenticator,
+    audit: Audit,
+}
+
+impl HttpAuth {
+    pub(crate) fn new(authenticator: Authenticator) -> Self {
+        Self { authenticator, audit: Audit::default() }
+    }
+}
+
+/// Who sends a request. It holds no rules, because they can change while the request arrives or waits.
+#[derive(Clone, Debug)]
+pub(crate) enum Principal {
+    /// Another node, which may do everything.
+    Node,
+    /// A client. It has no user if it did not have to log in.
+    Client(Arc<Session>),
+}
+
+impl Principal {
+    /// The client for which a manager asks. The manager has authenticated it.
+    fn relayed(Caller { user, from }: Caller) -> Self {
+        let session = Session::new((from, 0).into(), (from, 0).into());
+        if let Some(user) = user.and_then(|user| UserName::new(&user).ok()) {
+            session.log_in(user);
+        }
+        Self::Client(Arc::new(session))
+    }
+
+    /// Whose share of the limits the request uses.
+    pub(crate) fn client(&self) -> ClientKey {
+        let Self::Client(session) = self else { return ClientKey::Node };
+        session.user().cloned().map_or_else(|| ClientKey::of_address(session.peer.ip()), ClientKey::User)
+    }
+}
+
+impl Gateway {
+    /// Whether the user may do this now. Leaves no trace, so it suits lists that show only what the user may see.
+    pub(crate) fn may(&self, principal: &Principal, operation: Operation, resource: &Resource<&str>) -> bool {
+        let Principal::Client(session) = principal else { return true };
+        let access = self.backend.access();
+        !access.is_on()
+            || session.user().is_some_and(|user| access.allows(user, session.peer.ip(), operation, resource))
+    }
+
+    /// Checks a right.
+    ///
+    /// # Errors
+    /// With status 403. The audit log has a line about it.
+    pub(crate) fn check(
+        &self,
+        principal: &Principal,
+        operation: Operation,
+        resource: Resource<&str>,
+    ) -> Result<(), HttpError> {
+        if self.may(principal, operation, &resource) {
+            return Ok(());
+        }
+        if let Principal::Client(session) = principal {
+            self.auth.audit.denied(session.user(), session.peer, operation, &resource);
+        }
+        let kind = match resource {
+            Resource::Cluster => "cluster",
+            Resource::Topic(_) => "topic",
+            Resource::Group(_) => "group",
+            Resource::TransactionalId(_) => "transactional id",
+        };
+        Err(HttpError::new(
+            StatusCode::FORBIDDEN,
+            format!(
+                "you lack the right to do this: it needs an ACL that allows {} on the {kind}",
+                operation_name(operation)
+            ),
+        ))
+    }
+
+    /// Checks the right to a producer id, as InitProducerId does: the right to write to some topic is enough.
+    ///
+    /// # Errors
+    /// As in [`Gateway::check`].
+    pub(crate) fn check_producer(&self, principal: &Principal) -> Result<(), HttpError> {
+        let Principal::Client(session) = principal else { return Ok(()) };
+        let access = self.backend.access();
+        let writes =
+            session.user().is_some_and(|user| access.allows_any(user, session.peer.ip(), Operation::Write));
+        if writes { Ok(()) } else { self.check(principal, Operation::IdempotentWrite, Resource::Cluster) }
+    }
+
+    /// Authenticates a request.
+    pub(crate) async fn principal(
+        &self,
+        headers: &HeaderMap,
+        from: SocketAddr,
+        peer: Peer,
+    ) -> Result<Principal, HttpError> {
+        // Before that, this broker does not know whether clients must log in.
+        self.ready().await?;
+        let access = self.backend.access();
+        if peer.owner == Some(Owner::Node) {
+            return Ok(Principal::Node);
+        }
+        let session = Session::new(from, from).with_certificate(peer.owner);
+        if !access.is_on() {
+            return Ok(Principal::Client(Arc::new(session)));
+        }
+        if !self.is_encrypted {
+            let why = "clients must log in, which needs encryption: start the brokers with --certs, and without --plain-kafka";
+            return Err(HttpError::new(StatusCode::FORBIDDEN, why));
+        }
+        if session.user().is_some() {
+            return Ok(Principal::Client(Arc::new(session)));
+        }
+        let (begun, Authenticator { passwords, tokens }) = (Instant::now(), &self.auth.authenticator);
+        let value = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let checked = match (tokens, value.strip_prefix("Bearer "), PlainLogin::of_header(value)) {
+            (Some(tokens), Some(token), _) => tokens.check_token(token).await.map(|(user, _)| user),
+            (_, _, Some(login)) => {
+                let decoys = Decoys::new(&self.backend.cluster().cluster_id);
+                passwords.check(login, access.clone(), decoys).await
+            }
+            _ => {
+                let why = "log in with a user and its password, as in: curl -u NAME:PASSWORD";
+                return Err(HttpError::new(StatusCode::UNAUTHORIZED, why));
+            }
+        };
+        if let Err(why) = checked {
+            self.auth.audit.no_login(from, why);
+            sleep_until(begun + FAILED_LOGIN).await;
+        }
+        let user = checked.map_err(|why| {
+            let status = if why == LoginError::Unavailable {
+                StatusCode::SERVICE_UNAVAILABLE
+            } else {
+                StatusCode::UNAUTHORIZED
+            };
+            HttpError::new(status, why)
+        })?;
+        session.log_in(user);
+        Ok(Principal::Client(Arc::new(session)))
+    }
+}
+
+/// Finds out who sends a request, before any page sees it.
+pub(crate) async fn identify(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(from): Extension<SocketAddr>,
+    Extension(peer): Extension<Peer>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let accepts_tokens = gateway.auth.authenticator.tokens.is_some();
+    match gateway.principal(request.headers(), from, peer).await {
+        Ok(principal) => {
+            let caller = matches!(principal, Principal::Node).then(|| Caller::take_from(request.uri_mut()));
+            let principal = caller.flatten().map_or(principal, Principal::relayed);
+            // The server limits the connections of each address, but a principal can use many addresses.
+            let client = principal.client();
+            let permit = gateway.requests.try_acquire(&client, 1);
+            if permit.is_none() && matches!(client, ClientKey::User(_)) {
+                let why = "this user has too many open requests on this broker: use another one, or try again later";
+                return HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why).into_response();
+            }
+            request.extensions_mut().insert(principal);
+            next.run(request).await
+        }
+        Err(error) => {
+            let is_unknown = error.status == StatusCode::UNAUTHORIZED;
+            let mut response = error.into_response();
+            if is_unknown {
+                let asks = HeaderValue::from_static("Basic realm=\"Flotilla\", charset=\"UTF-8\"");
+                response.headers_mut().insert(WWW_AUTHENTICATE, asks);
+                if accepts_tokens {
+                    response.headers_mut().append(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+                }
+            }
+            response
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Registering a consumer, plain or shared.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::auth::Principal;
+use crate::error::{HttpError, json};
+use crate::gateway::Gateway;
+use crate::leases::registering::{Settings, Start};
+use crate::offsets::consumer;
+use crate::query::Query;
+
+pub(crate) async fn register(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    uri: Uri,
+    request: Request,
+) -> Result<Response, HttpError> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Wanted {
+        topic: String,
+        consumer: Option<String>,
+        #[serde(default)]
+        shared: bool,
+        start: Option<Start>,
+        lock_ms: Option<u32>,
+        max_deliveries: Option<u32>,
+        dead_letter_topic: Option<String>,
+    }
+    #[derive(Serialize)]
+    struct Registered<'a> {
+        consumer: &'a str,
+        topic: &'a str,
+    }
+    Query::parse(&uri, &[])?;
+    let Wanted { topic, consumer: name, shared, start, lock_ms, max_deliveries, dead_letter_topic } =
+        gateway.receive_json(&principal, request, r#"{"topic": "lines", "consumer": "reader"}"#).await?;
+    let settings = Settings { start, lock_ms, max_deliveries, dead_letter_topic };
+    if !shared && settings != Settings::default() {
+        return Err(HttpError::invalid(
+            r#"start, lock_ms, max_deliveries and dead_letter_topic need "shared": true"#,
+        ));
+    }
+    let name = name.unwrap_or_else(|| Uuid::new_v4().to_string());
+    let name = consumer(Some(&name))?;
+    gateway.check_reader(&principal, &topic, name)?;
+    let topic = gateway.topic(&topic).await?;
+    if shared {
+        gateway.register_shared(&principal, &topic, name, &settings).await?;
+    } else if gateway.committed(&topic.name, name).await?.is_empty() {
+        let positions = (0..topic.partitions.len() as i32).map(|partition| (partition, 0)).collect();
+        gateway.commit(&topic, name, &positions).await?;
+    }
+    Ok(json(StatusCode::CREATED, &Registered { consumer: name, topic: &topic.name }))
+}

@@ -1,0 +1,75 @@
+//! Errors as JSON: a status, and a sentence that says what to do.
+
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use broker_core::service::{SecurityError, TopicError};
+use serde::Serialize;
+
+/// Why a request failed. Nothing has changed, except perhaps after status 504.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct HttpError {
+    pub(crate) status: StatusCode,
+    pub(crate) message: String,
+}
+
+impl HttpError {
+    pub(crate) fn new(status: StatusCode, message: impl ToString) -> Self {
+        Self { status, message: message.to_string() }
+    }
+
+    /// The request is invalid.
+    pub(crate) fn invalid(message: impl ToString) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
+    }
+}
+
+impl IntoResponse for HttpError {
+    fn into_response(self) -> Response {
+        #[derive(Serialize)]
+        struct Body {
+            error: String,
+        }
+        json(self.status, &Body { error: self.message })
+    }
+}
+
+impl From<TopicError> for HttpError {
+    fn from(error: TopicError) -> Self {
+        let status = match error {
+            TopicError::Denied(_) => StatusCode::FORBIDDEN,
+            TopicError::Exists { .. } => StatusCode::CONFLICT,
+            TopicError::Absent { .. } | TopicError::AbsentId { .. } => StatusCode::NOT_FOUND,
+            TopicError::BeingCreated { .. }
+            | TopicError::TooFewBrokers { .. }
+            | TopicError::TooFewLive { .. }
+            | TopicError::NoManagers
+            | TopicError::OutdatedBroker
+            | TopicError::OutdatedNodes
+            | TopicError::Stopping => StatusCode::SERVICE_UNAVAILABLE,
+            TopicError::Unknown { .. } => StatusCode::GATEWAY_TIMEOUT,
+            _ => StatusCode::BAD_REQUEST,
+        };
+        Self::new(status, error)
+    }
+}
+
+impl From<SecurityError> for HttpError {
+    fn from(error: SecurityError) -> Self {
+        let status = match error {
+            SecurityError::Denied(_) => StatusCode::FORBIDDEN,
+            SecurityError::Refused(_) | SecurityError::TooNew(_) => StatusCode::CONFLICT,
+            SecurityError::NoManagers => StatusCode::SERVICE_UNAVAILABLE,
+            SecurityError::Unknown { .. } => StatusCode::GATEWAY_TIMEOUT,
+        };
+        Self::new(status, error)
+    }
+}
+
+/// A JSON response that ends with a line feed, so that the next prompt of a terminal begins a new line.
+pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response {
+    match serde_json::to_string(body) {
+        Ok(text) => (status, [(CONTENT_TYPE, "application/json")], text + "\n").into_response(),
+        Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{why}\n")).into_response(),
+    }
+}

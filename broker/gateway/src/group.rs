@@ -1,0 +1,202 @@
+//! One group: its members and its lag, and changes to its offsets.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use broker_client::groups::{GroupView, Move, PartitionLag, Reset, ResetError, share};
+use broker_client::offsets::by_number;
+use broker_client::{Error, TopicPartition};
+use broker_core::service::TopicInfo;
+use broker_core::service::group::GroupType;
+use kafka_protocol::ResponseError;
+use manager_metadata::access::{Operation, Resource};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::auth::Principal;
+use crate::error::{HttpError, json};
+use crate::failed::{Failed, RETRY_TIMEOUT, retry};
+use crate::gateway::Gateway;
+use crate::offsets::{consumer, target};
+use crate::query::Query;
+
+impl Gateway {
+    /// The group with this name, of whichever type.
+    pub(crate) async fn group_view(&self, name: &str) -> Result<Option<GroupView>, HttpError> {
+        Ok(self.client.describe_group(consumer(Some(name))?).await?)
+    }
+
+    /// Sets the offsets of a group in one topic.
+    async fn set_offsets(
+        &self,
+        topic: &TopicInfo,
+        name: &str,
+        group_type: GroupType,
+        offsets: BTreeMap<TopicPartition, i64>,
+    ) -> Result<(), HttpError> {
+        if group_type != GroupType::Share {
+            return self.commit(topic, name, &by_number(offsets)).await;
+        }
+        // It is not repeated after an unknown outcome, because workers may have settled records since.
+        let client = self.once.with_timeout(RETRY_TIMEOUT);
+        retry(|| async {
+            self.check_same(topic).map_err(Failed::Refused)?;
+            client.set_offsets(name, group_type, &offsets).await.map_err(|error| refusal(name, error))
+        })
+        .await
+    }
+}
+
+/// The error of a reset or a deletion.
+fn refusal(name: &str, error: Error) -> Failed {
+    match error.code() {
+        Some(ResponseError::NonEmptyGroup) => Failed::Refused(has_members(name)),
+        Some(ResponseError::InvalidRequest) => Failed::Refused(letters_wait(name)),
+        _ => error.into(),
+    }
+}
+
+fn absent(name: &str) -> HttpError {
+    HttpError::new(StatusCode::NOT_FOUND, format!("group '{name}' does not exist"))
+}
+
+fn has_members(name: &str) -> HttpError {
+    HttpError::new(StatusCode::CONFLICT, format!("group '{name}' has members: stop its consumers first"))
+}
+
+/// The only reason why a coordinator calls a deletion, or a reset to offsets that exist, invalid.
+fn letters_wait(name: &str) -> HttpError {
+    let why = format!(
+        "records of group '{name}' wait for its dead-letter topic: repair that, or give them up by deleting the config \
+         errors.deadletterqueue.topic.name"
+    );
+    HttpError::new(StatusCode::CONFLICT, why)
+}
+
+pub(crate) async fn describe(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    gateway.check(&principal, Operation::Describe, Resource::Group(&name))?;
+    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+    let group = gateway.group_view(&name).await?.ok_or_else(|| absent(&name))?;
+    let offsets = gateway.client.group_offsets(&name, group.group_type).await?;
+    let configs = gateway.shown_configs(&principal, &group).await?;
+    let may_see = |topic: &str| gateway.may(&principal, Operation::Describe, &Resource::Topic(topic));
+    let partitions = gateway.display.partition_lags(&group, &offsets, may_see).await.known;
+    let partitions = partitions.into_iter().map(|((topic, number), lag)| {
+        let PartitionLag { committed, end, lag, members, records } = lag;
+        let member = members.last().filter(|_| group.group_type != GroupType::Share);
+        json!({
+            "topic": topic, "partition": number, "member": member, "members": members, "committed": committed,
+            "end": end, "lag": lag, "records": records.map(|it| share::counts(&it, '_')),
+        })
+    });
+    let partitions: Value = partitions.collect();
+    let described = json!({
+        "group": name, "group_type": group.group_type.as_str(), "state": group.state, "assignor": group.assignor,
+        "members": group.members, "partitions": partitions, "configs": configs,
+    });
+    Ok(json(StatusCode::OK, &described))
+}
+
+pub(crate) async fn delete(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    gateway.check(&principal, Operation::Delete, Resource::Group(&name))?;
+    let (group, client) = (consumer(Some(&name))?, gateway.once.with_timeout(RETRY_TIMEOUT));
+    retry(|| async {
+        client.delete_group(group).await.map_err(|error| match error.code() {
+            Some(ResponseError::GroupIdNotFound) => Failed::Refused(absent(group)),
+            _ => refusal(group, error),
+        })
+    })
+    .await?;
+    Ok(json(StatusCode::OK, &json!({"group": name})))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Wanted {
+    to: Option<String>,
+    shift_by: Option<i64>,
+    topic: Option<String>,
+    partition: Option<i32>,
+    #[serde(default)]
+    dry_run: bool,
+}
+
+impl Wanted {
+    fn reset(&self) -> Result<Reset<'_>, HttpError> {
+        let (topic, partition) = (self.topic.as_deref(), self.partition);
+        let is_whole = topic.is_some() || partition.is_none();
+        match (self.to.as_deref().map(target).transpose()?, self.shift_by) {
+            (Some(target), None) if is_whole => Ok(Reset { to: Move::To(target), topic, partition }),
+            (None, Some(count)) if is_whole => Ok(Reset { to: Move::By(count), topic, partition }),
+            _ => Err(HttpError::invalid("name either to or shift_by, and a partition only with its topic")),
+        }
+    }
+}
+
+pub(crate) async fn reset(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+    request: Request,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    let wanted: Wanted =
+        gateway.receive_json(&principal, request, r#"{"to": "earliest", "topic": "lines"}"#).await?;
+    let (reset, dry_run) = (wanted.reset()?, wanted.dry_run);
+    gateway.check(&principal, Operation::Read, Resource::Group(&name))?;
+    let group = gateway.group_view(&name).await?;
+    if !dry_run && group.as_ref().is_some_and(|group| !group.members.is_empty()) {
+        return Err(has_members(&name));
+    }
+    let group_type = group.map_or(GroupType::Classic, |group| group.group_type);
+    let offsets = gateway.client.group_offsets(&name, group_type).await?;
+    let mut topics = Vec::new();
+    for topic in reset.topics(&offsets) {
+        gateway.check(&principal, Operation::Read, Resource::Topic(&topic))?;
+        topics.push(gateway.topic(&topic).await?);
+    }
+    // Nothing is committed until all new offsets are known.
+    let after = gateway.client.plan_reset(&offsets, reset).await.map_err(|error| match error {
+        ResetError::Client(error) => error.into(),
+        _ => {
+            HttpError::new(StatusCode::NOT_FOUND, "the group has no offsets there: name a topic, and use to")
+        }
+    })?;
+    let changes = topics.iter().map(|topic| {
+        let of_topic = after.range((topic.name.to_string(), 0)..=(topic.name.to_string(), i32::MAX));
+        (topic, of_topic.map(|(partition, offset)| (partition.clone(), *offset)).collect::<BTreeMap<_, _>>())
+    });
+    let changes: Vec<_> = changes.filter(|(_, offsets)| !dry_run && !offsets.is_empty()).collect();
+    for (done, (topic, offsets)) in changes.into_iter().enumerate() {
+        gateway.set_offsets(topic, &name, group_type, offsets).await.map_err(|error| match done {
+            0 => error,
+            _ => HttpError::new(
+                StatusCode::GATEWAY_TIMEOUT,
+                format!("only the topics before '{}' are reset for certain: {}", topic.name, error.message),
+            ),
+        })?;
+    }
+    let before = offsets.positions();
+    let partitions = after.iter().map(|(partition @ (topic, number), offset)| {
+        json!({"topic": topic, "partition": number, "before": before.get(partition), "after": offset})
+    });
+    let partitions: Value = partitions.collect();
+    Ok(json(StatusCode::OK, &json!({"group": name, "dry_run": dry_run, "partitions": partitions})))
+}

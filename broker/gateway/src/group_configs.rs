@@ -1,0 +1,95 @@
+//! The configs of a group. This broker's own Kafka port checks and changes them.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use broker_client::groups::{GroupView, configs};
+use broker_core::service::group::GroupType;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use manager_metadata::access::{Operation, Resource};
+use manager_metadata::configs::group_table::{DEAD_LETTER_TOPIC, dead_letter_topic};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::auth::Principal;
+use crate::error::{HttpError, json};
+use crate::failed::{retry, retry_idempotent};
+use crate::gateway::Gateway;
+use crate::offsets::consumer;
+use crate::query::Query;
+use crate::topics::{CHANGE_WITHIN, Configs, understood};
+
+impl Gateway {
+    /// All configs of a group, which need not exist.
+    pub(crate) async fn group_configs(
+        &self,
+        name: &str,
+    ) -> Result<Vec<DescribeConfigsResourceResult>, HttpError> {
+        retry(|| async { Ok(self.once.group_configs(name).await?) }).await
+    }
+
+    /// The configs that count for a group of its type, as JSON. Null if the user may not see them.
+    pub(crate) async fn shown_configs(
+        &self,
+        principal: &Principal,
+        group: &GroupView,
+    ) -> Result<Value, HttpError> {
+        if !self.may(principal, Operation::DescribeConfigs, &Resource::Group(&group.name)) {
+            return Ok(Value::Null);
+        }
+        if group.group_type == GroupType::Classic || self.check_share_groups().is_err() {
+            return Ok(json!([]));
+        }
+        let all = self.group_configs(&group.name).await?;
+        let shown = all.iter().filter(|config| configs::applies(config, group.group_type)).map(|config| {
+            json!({
+                "name": config.name.as_str(), "value": config.value.as_deref().unwrap_or_default(),
+                "is_default": configs::is_default(config), "documentation": config.documentation.as_deref().unwrap_or_default(),
+            })
+        });
+        Ok(shown.collect())
+    }
+
+    /// Makes all changes or none.
+    pub(crate) async fn alter_group_configs(
+        &self,
+        principal: &Principal,
+        name: &str,
+        changes: &[(&str, Option<String>)],
+    ) -> Result<(), HttpError> {
+        let targets =
+            changes.iter().filter_map(|(config, value)| dead_letter_topic(config, value.as_deref()?));
+        // Workers repeat their registration at each start, which grants nothing.
+        let known = self.backend.group_settings(name);
+        for topic in targets.filter(|topic| known.get(&DEAD_LETTER_TOPIC) != Some(topic)) {
+            self.check(principal, Operation::Write, Resource::Topic(topic))?;
+        }
+        let client = self.once.with_timeout(CHANGE_WITHIN);
+        retry_idempotent(|| async { Ok(client.alter_group_configs(name, changes).await?) }).await
+    }
+}
+
+pub(crate) async fn alter(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+    request: Request,
+) -> Result<Response, HttpError> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Wanted {
+        configs: Configs,
+    }
+    const EXAMPLE: &str = r#"{"configs": {"share.record.lock.duration.ms": "45s"}}"#;
+    Query::parse(&uri, &[])?;
+    let wanted: Wanted = gateway.receive_json(&principal, request, EXAMPLE).await?;
+    gateway.check(&principal, Operation::AlterConfigs, Resource::Group(&name))?;
+    gateway.check_share_groups()?;
+    let changes = wanted.configs.values()?;
+    gateway.alter_group_configs(&principal, consumer(Some(&name))?, &changes).await?;
+    Ok(json(StatusCode::OK, &json!({"group": name, "understood": understood(&changes)})))
+}

@@ -1,0 +1,95 @@
+//! `GET /groups`: the groups of all brokers, and how many records they have not read yet.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use broker_client::broker_id;
+use broker_client::groups::{GroupLag, GroupList, GroupSummary, share};
+use manager_metadata::access::{Operation, Resource};
+use serde::Serialize;
+use tokio::time::Instant;
+
+use crate::auth::Principal;
+use crate::error::{HttpError, json};
+use crate::gateway::Gateway;
+use crate::query::Query;
+
+/// The most groups of one broker in an answer. A search by name finds the others.
+const MAX_GROUPS: usize = 5_000;
+/// How long the coordinators may take for a list. The leaders then have their own time, and a manager waits 5 s in all.
+const LIST_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Serialize)]
+struct Group {
+    group: String,
+    group_type: &'static str,
+    state: String,
+    members: usize,
+    lag: Option<i64>,
+    topics: BTreeMap<String, Option<i64>>,
+    records: Option<BTreeMap<String, u64>>,
+}
+
+impl Group {
+    /// `None` if its coordinator has not described it in time.
+    fn of((group, lag): (GroupSummary, GroupLag)) -> Option<Self> {
+        Some(Self {
+            group: group.name,
+            group_type: group.group_type.as_str(),
+            state: group.state,
+            members: group.members?,
+            lag: lag.total,
+            topics: lag.topics.into_iter().map(|(topic, lag)| (topic, lag.map(|lag| lag.records))).collect(),
+            records: lag.records.map(|records| share::counts(&records, '_')),
+        })
+    }
+}
+
+pub(crate) async fn list(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    #[derive(Serialize)]
+    struct Groups {
+        groups: Vec<Group>,
+        /// Whether every coordinator has listed all its groups.
+        complete: bool,
+    }
+    let query = Query::parse(&uri, &["contains"])?;
+    let part = query.text("contains").unwrap_or_default().to_lowercase();
+    gateway.ready().await?;
+    // The offsets of many groups can take as much memory as messages.
+    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+    let may_see = |resource: Resource<&str>| gateway.may(&principal, Operation::Describe, &resource);
+    let is_wanted = |name: &str| name.to_lowercase().contains(&part) && may_see(Resource::Group(name));
+    let GroupList { mut groups, gaps, .. } =
+        gateway.client.list_groups(is_wanted, MAX_GROUPS, Instant::now() + LIST_TIMEOUT).await?;
+    for offsets in groups.iter_mut().filter_map(|group| group.offsets.as_mut()) {
+        offsets.retain_topics(|topic| may_see(Resource::Topic(topic)));
+    }
+    let complete = gaps.is_empty() && groups.iter().all(|group| group.members.is_some());
+    let lags = gateway.display.lags(&groups).await;
+    let groups = groups.into_iter().zip(lags).filter_map(Group::of).collect();
+    Ok(json(StatusCode::OK, &Groups { groups, complete }))
+}
+
+impl Gateway {
+    /// Those groups of this coordinator that are wanted, with their lag. `None` if it still loads some.
+    pub(crate) async fn own_groups(
+        &self,
+        is_wanted: impl Fn(&GroupSummary) -> bool,
+        deadline: Instant,
+    ) -> Option<Vec<(GroupSummary, GroupLag)>> {
+        let mut groups = self.client.groups_of(broker_id(self.id), deadline).await.ok()?;
+        groups.retain(is_wanted);
+        self.client.describe_listed(broker_id(self.id), &mut groups, deadline).await;
+        let lags = self.display.lags(&groups).await;
+        Some(groups.into_iter().zip(lags).collect())
+    }
+}

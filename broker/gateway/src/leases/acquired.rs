@@ -1,0 +1,125 @@
+//! Picks the acquired messages from the batches of a ShareFetch, which may hold others too. No I/O.
+
+use std::collections::BTreeMap;
+
+use broker_core::record::{Batches, contents};
+use kafka_protocol::messages::share_fetch_response::PartitionData;
+use manager_metadata::TopicId;
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::receipt::{Holder, Receipt};
+use super::verdicts::Verdict;
+use crate::consuming::{MESSAGES_MAX, PLAIN_BYTES};
+use crate::message::Message;
+
+/// The size of the messages of one response, in bytes, unless the first one alone is larger. Only batches that decompress to
+/// many times their size reach it.
+const LEASED_BYTES: usize = 8 << 20;
+
+/// A leased message.
+#[derive(Debug, Serialize)]
+pub(super) struct Job {
+    #[serde(flatten)]
+    pub(super) message: Message,
+    pub(super) receipt: Receipt,
+    /// 1 the first time.
+    deliveries: i16,
+}
+
+/// The locks that one request has taken.
+#[derive(Debug, Default)]
+pub(super) struct Acquired {
+    pub(super) jobs: Vec<Job>,
+    /// The size of their messages, in bytes.
+    pub(super) bytes: usize,
+    /// Locks for which the worker gets no message. The broker ends them itself.
+    pub(super) unused: BTreeMap<Receipt, Verdict>,
+    /// The partition and the offset of a message that cannot be read.
+    pub(super) unreadable: Option<(i32, i64)>,
+}
+
+impl Acquired {
+    /// Adds the locks in one partition. Decompressing can take long.
+    pub(super) fn add(&mut self, topic: TopicId, owner: Uuid, fetched: PartitionData) {
+        let partition = fetched.partition_index;
+        let holder = Holder { partition, term: fetched.current_leader.leader_epoch, owner };
+        let receipt = |offset| Receipt::new(topic, holder, offset);
+        let ranges = fetched.acquired_records.iter();
+        let offsets =
+            ranges.flat_map(|it| (it.first_offset..=it.last_offset).map(|at| (at, it.delivery_count)));
+        let mut locked: BTreeMap<i64, i16> = offsets.take(MESSAGES_MAX).collect();
+        for batch in Batches::new(fetched.records.unwrap_or_default()).map_while(Result::ok) {
+            let offsets = batch.base_offset().as_i64()..batch.end_offset().as_i64();
+            let mut records = None;
+            while let Some((&wanted, _)) = locked.range(offsets.start..).next()
+                && offsets.contains(&wanted)
+                && self.bytes < LEASED_BYTES
+            {
+                let records =
+                    records.get_or_insert_with(|| contents(&batch, PLAIN_BYTES).into_iter().flatten());
+                let Some(Ok(content)) = records.next() else {
+                    self.unreadable.get_or_insert((partition, wanted));
+                    // This counts as a delivery, or these records would block their partition forever.
+                    let unreadable = locked.range(wanted..offsets.end);
+                    self.unused.extend(unreadable.map(|(offset, _)| (receipt(*offset), Verdict::Release)));
+                    break;
+                };
+                let offset = content.offset.as_i64();
+                if let Some(deliveries) = locked.remove(&offset) {
+                    let message = Message { partition, content };
+                    self.bytes += message.size();
+                    self.jobs.push(Job { message, receipt: receipt(offset), deliveries });
+                }
+            }
+        }
+        for offset in locked.into_keys() {
+            self.unused.entry(receipt(offset)).or_insert(Verdict::Return);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_core::testing::sample::{self, Sample};
+    use kafka_protocol::messages::share_fetch_response::AcquiredRecords;
+
+    use super::*;
+
+    type Picked = (Vec<i64>, Vec<(i64, Verdict)>, Option<(i32, i64)>);
+
+    /// The offsets of the jobs, and those of the unused locks, if these ranges of one batch are acquired.
+    fn pick(batch: Vec<u8>, ranges: &[(i64, i64)]) -> Picked {
+        let range = |(first, last): &(i64, i64)| {
+            AcquiredRecords::default().with_first_offset(*first).with_last_offset(*last)
+        };
+        let fetched = PartitionData::default()
+            .with_records(Some(batch.into()))
+            .with_acquired_records(ranges.iter().map(range).collect());
+        let mut acquired = Acquired::default();
+        acquired.add(TopicId::random(), Uuid::nil(), fetched);
+        assert!(acquired.jobs.iter().all(|job| job.receipt.offset == job.message.content.offset.as_i64()));
+        let unused = acquired.unused.iter().map(|(receipt, verdict)| (receipt.offset, *verdict));
+        (acquired.jobs.iter().map(|job| job.receipt.offset).collect(), unused.collect(), acquired.unreadable)
+    }
+
+    fn batch(records: usize, value_bytes: usize) -> Vec<u8> {
+        let (timestamps, value) = (vec![0; records], vec![0; value_bytes]);
+        sample::batch(&Sample { base_offset: 10, attributes: 4, timestamps, value, ..Sample::default() })
+            .to_vec()
+    }
+
+    #[test]
+    fn only_acquired_records_become_jobs() {
+        assert_eq!(pick(batch(6, 1), &[(11, 12), (14, 14)]), (vec![11, 12, 14], vec![], None));
+    }
+
+    #[test]
+    fn records_that_do_not_fit_are_returned_and_unreadable_ones_are_released() {
+        assert_eq!(pick(batch(3, 5 << 20), &[(10, 12)]), (vec![10, 11], vec![(12, Verdict::Return)], None));
+        assert_eq!(
+            pick(batch(4, 5 << 20), &[(13, 13)]),
+            (vec![], vec![(13, Verdict::Release)], Some((0, 13)))
+        );
+    }
+}

@@ -1,0 +1,146 @@
+//! `POST /topics/T/leases`: locks messages for a worker, and returns them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::{Path, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+
+use super::acquired::{Acquired, Job};
+use super::acquiring::{Queue, Round};
+use super::verdicts::Verdict;
+use crate::auth::Principal;
+use crate::consuming::{FETCH_BYTES, LONGEST_WAIT, MESSAGES_MAX};
+use crate::error::{HttpError, json};
+use crate::failed::{Failed, RETRY_BACKOFF, RETRY_TIMEOUT, unavailable};
+use crate::gateway::{DISPLAY_TIMEOUT, Gateway, SMALL_BYTES};
+use crate::offsets::consumer;
+use crate::query::Query;
+use crate::response;
+
+/// A worker that waits looks at all partitions this often, because the topic may have got more.
+const WATCH: Duration = Duration::from_secs(5);
+/// The same while a partition has no leader that answers.
+const WATCH_FAILED: Duration = Duration::from_millis(100);
+/// The shortest time between two visits of a waiting worker that find nothing, because other brokers' workers were faster.
+const BETWEEN_ROUNDS: Duration = Duration::from_millis(10);
+
+#[derive(Serialize)]
+struct Leased<'a> {
+    messages: &'a [Job],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lock_ms: Option<i32>,
+}
+
+pub(crate) async fn lease(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    let query = Query::parse(&uri, &["consumer", "max", "wait_ms"])?;
+    let consumer = consumer(query.text("consumer"))?;
+    let most = query.number("max", 1..=MESSAGES_MAX)?.unwrap_or(1);
+    let wait = query.number("wait_ms", 0..=LONGEST_WAIT.as_millis() as u64)?.unwrap_or(0);
+    let (client, deadline) = (principal.client(), Instant::now() + Duration::from_millis(wait));
+    let (mut retry_until, mut place) = (None, None);
+    loop {
+        // Whatever can make a request wait comes before its locks, and outside of the line.
+        let debt = gateway.count_read(&principal, 0);
+        if !debt.is_zero() || gateway.unsent.try_acquire(&client, FETCH_BYTES).is_none() {
+            place = None;
+            sleep(debt).await;
+            drop(gateway.unsent.acquire(&client, FETCH_BYTES).await);
+        }
+        // The rules, the topic or the group may have changed during a wait.
+        gateway.check_reader(&principal, &name, consumer)?;
+        let topic = gateway.topic(&name).await?;
+        gateway.check_registered(&topic, consumer).await?;
+        let (queue, begun) = (Queue { topic: &topic, consumer }, Instant::now());
+        let mut round = gateway.acquire(&client, queue, most).await;
+        if !round.acquired.jobs.is_empty() {
+            drop(place);
+            return gateway.hand_out(&principal, queue, round).await;
+        }
+        round.turn = None;
+        let Acquired { unused, unreadable, .. } = round.acquired;
+        gateway.settle(&topic, consumer, unused).await;
+        if let Some((partition, offset)) = unreadable {
+            return Err(too_large(partition, offset));
+        }
+        let retry_until = *retry_until.get_or_insert(begun + RETRY_TIMEOUT);
+        let watch = match round.failed {
+            Some(Failed::Refused(error)) => return Err(error),
+            Some(Failed::Again(why) | Failed::Unknown(why)) if round.lock_ms.is_none() => {
+                if Instant::now() >= retry_until.max(deadline) {
+                    return Err(unavailable(&why));
+                }
+                sleep(RETRY_BACKOFF).await;
+                continue;
+            }
+            _ if Instant::now() >= deadline => break,
+            Some(_) => WATCH_FAILED,
+            None => WATCH,
+        };
+        if place.is_none() {
+            let waiting = gateway.permit_to_wait(&client)?;
+            let Ok(front) = timeout_at(deadline, gateway.waiters.front(topic.id, consumer)).await else {
+                break;
+            };
+            place = Some((waiting, front));
+            // After a time in the line, the leaders may be others.
+            if begun.elapsed() > WATCH_FAILED {
+                continue;
+            }
+        } else {
+            sleep_until(begun + if watch == WATCH { BETWEEN_ROUNDS } else { RETRY_BACKOFF }).await;
+        }
+        gateway.watch(queue, deadline.min(Instant::now() + watch)).await;
+    }
+    Ok(json(StatusCode::OK, &Leased { messages: &[], lock_ms: None }))
+}
+
+impl Gateway {
+    /// The response with the messages of a round.
+    async fn hand_out(
+        &self,
+        principal: &Principal,
+        queue: Queue<'_>,
+        round: Round,
+    ) -> Result<Response, HttpError> {
+        let Round { acquired: Acquired { jobs, bytes, mut unused, .. }, lock_ms, turn, .. } = round;
+        let leased = Leased { messages: &jobs, lock_ms };
+        let length = response::length(&leased)?;
+        let memory = match length {
+            ..=SMALL_BYTES => Ok(None),
+            _ => timeout(DISPLAY_TIMEOUT, self.unsent.acquire(&principal.client(), length)).await.map(Some),
+        };
+        let body = match memory {
+            Ok(memory) => {
+                self.count_read(principal, bytes as u64);
+                response::body(&leased, length, memory)
+            }
+            Err(_) => {
+                unused.extend(jobs.iter().map(|job| (job.receipt, Verdict::Return)));
+                Err(unavailable("too many responses wait for their clients to read them"))
+            }
+        };
+        drop((jobs, turn));
+        // If this fails or takes long, the locks expire.
+        let _ = timeout(DISPLAY_TIMEOUT, self.settle(queue.topic, queue.consumer, unused)).await;
+        Ok(([(CONTENT_TYPE, "application/json")], body?).into_response())
+    }
+}
+
+fn too_large(partition: i32, offset: i64) -> HttpError {
+    let message = format!(
+        "message {offset} of partition {partition} is in a batch that is too large for HTTP. It was released, which counts as \
+         a failed delivery: lease again, or use a Kafka client"
+    );
+    HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+}

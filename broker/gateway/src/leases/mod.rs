@@ -1,0 +1,20 @@
+//! The job queue: workers lease messages of a share group, and acknowledge each by its receipt. `docs/job-queue.md` is the guide,
+//! and `docs/formats/leases.md` describes what the leaders get.
+//!
+//! A worker is no member of the group, and has no share session, because its requests may reach any broker. Each lease request
+//! draws a random owner for its locks, and the receipt carries all that the partition's leader needs to find a lock again.
+//!
+//! - `registering`, `lease`, `acks`: the endpoints.
+//! - `acquiring`: takes locks from the leaders. `acquired` picks their messages from the batches.
+//! - `waiting`: waits for a message without taking a lock.
+//! - `settling`: sends acknowledgements to the leaders. `verdicts` keeps their outcomes.
+
+pub(super) mod acks;
+mod acquired;
+mod acquiring;
+pub(super) mod lease;
+mod receipt;
+pub(super) mod registering;
+mod settling;
+mod verdicts;
+mod waiting;

@@ -1,0 +1,102 @@
+//! Sends acknowledgements to the leaders of their partitions.
+
+use std::collections::BTreeMap;
+
+use broker_client::text;
+use broker_core::service::TopicInfo;
+use broker_core::service::share::{LEASE_EPOCH_TAG, NO_SESSION};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch, ShareAcknowledgeRequest,
+};
+use tokio::time::{Instant, sleep};
+
+use super::receipt::{Holder, Receipt};
+use super::verdicts::{AckBatch, Answer, Outcome, Verdict, Verdicts};
+use crate::error::HttpError;
+use crate::failed::{Failed, RETRY_BACKOFF, RETRY_TIMEOUT};
+use crate::gateway::{Gateway, REQUEST_TIMEOUT};
+
+/// How many batches of one request are on their way at the same time. Each takes a connection.
+const BATCHES_AT_ONCE: usize = 8;
+
+impl Gateway {
+    /// Returns the outcome of each acknowledgement, and the last reason why one has failed.
+    pub(super) async fn settle(
+        &self,
+        topic: &TopicInfo,
+        consumer: &str,
+        verdicts: BTreeMap<Receipt, Verdict>,
+    ) -> (BTreeMap<Receipt, Outcome>, Option<HttpError>) {
+        let (mut verdicts, deadline) = (Verdicts::new(verdicts), Instant::now() + RETRY_TIMEOUT);
+        while Instant::now() < deadline {
+            let batches = verdicts.take_unsent();
+            if batches.is_empty() {
+                break;
+            }
+            let attempts = stream::iter(batches).map(|batch| async move {
+                let answer = if Instant::now() < deadline {
+                    self.send_batch(topic, consumer, &batch).await
+                } else {
+                    Err(Failed::Again("the leaders did not answer in time".to_owned()))
+                };
+                (batch, answer)
+            });
+            let answers: Vec<_> = attempts.buffer_unordered(BATCHES_AT_ONCE).collect().await;
+            let has_failed = answers.iter().any(|(_, answer)| answer.is_err());
+            answers.into_iter().for_each(|(batch, answer)| verdicts.answered(batch, answer));
+            if has_failed {
+                sleep(RETRY_BACKOFF).await;
+            }
+        }
+        verdicts.finish()
+    }
+
+    async fn send_batch(
+        &self,
+        topic: &TopicInfo,
+        consumer: &str,
+        batch: &AckBatch,
+    ) -> Result<Answer, Failed> {
+        let Holder { partition, term, owner } = batch.holder;
+        let leader = self.leader(&topic.name, partition)?;
+        let ranges = batch.verdicts.iter().map(|(receipt, verdict)| {
+            AcknowledgementBatch::default()
+                .with_first_offset(receipt.offset)
+                .with_last_offset(receipt.offset)
+                .with_acknowledge_types(vec![*verdict as i8])
+        });
+        let acknowledged = AcknowledgePartition::default()
+            .with_partition_index(partition)
+            .with_acknowledgement_batches(ranges.collect())
+            .with_unknown_tagged_field(LEASE_EPOCH_TAG, Bytes::copy_from_slice(&term.to_be_bytes()));
+        let acknowledged =
+            AcknowledgeTopic::default().with_topic_id(topic.id.as_uuid()).with_partitions(vec![acknowledged]);
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(text(consumer).into()))
+            .with_member_id(Some(text(&owner.simple().to_string())))
+            .with_share_session_epoch(NO_SESSION)
+            .with_topics(vec![acknowledged]);
+        let response = tokio::select! {
+            response = self.call(leader, &request, REQUEST_TIMEOUT) => response?,
+            () = self.leader_becomes(&topic.name, partition, |now| now.is_some_and(|now| now != leader)) => {
+                return Err(Failed::Unknown(format!("broker {leader} leads partition {partition} no more")));
+            }
+        };
+        if let Some(failed) = Failed::from_code(response.error_code, response.error_message.as_deref()) {
+            return Err(failed);
+        }
+        let answered = response.responses.iter().flat_map(|topic| &topic.partitions).next();
+        let answered =
+            answered.ok_or_else(|| Failed::Unknown("the leader's response is empty".to_owned()))?;
+        match ResponseError::try_from_code(answered.error_code) {
+            Some(ResponseError::InvalidRecordState) => Ok(Answer::LockLost),
+            // It may have lost the leadership while the acknowledgement was being replicated.
+            Some(error @ ResponseError::NotLeaderOrFollower) => Err(Failed::Unknown(error.to_string())),
+            _ => Failed::from_code(answered.error_code, answered.error_message.as_deref())
+                .map_or(Ok(Answer::Taken), Err),
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! What has become of each acknowledgement of a request. No I/O.
+//!
+//! A leader takes the acknowledgements of one holder together or not at all. So they are sent as one batch, and singly only if
+//! one of their locks is lost.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use broker_core::service::share::RETURN_TYPE;
+use serde::Serialize;
+
+use super::receipt::{Holder, Receipt};
+use crate::error::HttpError;
+use crate::failed::{Failed, unavailable};
+
+/// What a worker says about a message, with Kafka's numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(i8)]
+pub(super) enum Verdict {
+    Accept = 1,
+    Release = 2,
+    Reject = 3,
+    Renew = 4,
+    /// The broker says this itself, of a message that it has locked and not handed out.
+    Return = RETURN_TYPE,
+}
+
+/// What has become of an acknowledgement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Outcome {
+    Done,
+    /// The lock has expired, or its leader has changed. Nothing has changed.
+    Lost,
+    /// Nothing has changed, for another reason.
+    Refused,
+    Unknown,
+}
+
+/// Acknowledgements that go to a leader together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct AckBatch {
+    pub(super) holder: Holder,
+    /// In the order of their offsets.
+    pub(super) verdicts: Vec<(Receipt, Verdict)>,
+    /// Whether an earlier attempt may have taken effect.
+    is_in_doubt: bool,
+}
+
+/// A leader's answer to a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    Taken,
+    LockLost,
+}
+
+/// The acknowledgements of a request.
+#[derive(Debug, Default)]
+pub(super) struct Verdicts {
+    unsent: Vec<AckBatch>,
+    outcomes: BTreeMap<Receipt, Outcome>,
+    /// The last reason why a batch was neither taken nor lost.
+    trouble: Option<HttpError>,
+}
+
+impl Verdicts {
+    pub(super) fn new(verdicts: BTreeMap<Receipt, Verdict>) -> Self {
+        let verdicts: Vec<_> = verdicts.into_iter().collect();
+        let batches = verdicts.chunk_by(|(one, _), (next, _)| one.holder == next.holder);
+        let batch = |it: &[(Receipt, Verdict)]| AckBatch {
+            holder: it[0].0.holder,
+            verdicts: it.to_vec(),
+            is_in_doubt: false,
+        };
+        Self { unsent: batches.map(batch).collect(), ..Self::default() }
+    }
+
+    /// The batches to send now. Each must come back through [`Verdicts::answered`].
+    pub(super) fn take_unsent(&mut self) -> Vec<AckBatch> {
+        std::mem::take(&mut self.unsent)
+    }
+
+    /// Notes the result of one attempt.
+    pub(super) fn answered(&mut self, mut batch: AckBatch, answer: Result<Answer, Failed>) {
+        match answer {
+            Ok(Answer::Taken) => self.decide(&batch, |_| Outcome::Done),
+            Ok(Answer::LockLost) if batch.verdicts.len() > 1 => {
+                let AckBatch { holder, verdicts, is_in_doubt } = batch;
+                self.unsent.extend(verdicts.into_iter().map(|it| AckBatch {
+                    holder,
+                    verdicts: vec![it],
+                    is_in_doubt,
+                }));
+            }
+            // The earlier attempt may itself have ended the lock. But an accept that took effect succeeds again.
+            Ok(Answer::LockLost) => self.decide(&batch, |verdict| match verdict {
+                Verdict::Release | Verdict::Reject if batch.is_in_doubt => Outcome::Unknown,
+                _ => Outcome::Lost,
+            }),
+            Err(Failed::Refused(error)) => {
+                self.trouble = Some(error);
+                self.give_up(&batch);
+            }
+            Err(Failed::Again(why)) => {
+                self.trouble = Some(unavailable(&why));
+                self.unsent.push(batch);
+            }
+            Err(Failed::Unknown(why)) => {
+                self.trouble = Some(unavailable(&why));
+                batch.is_in_doubt = true;
+                self.unsent.push(batch);
+            }
+        }
+    }
+
+    /// Ends all attempts.
+    pub(super) fn finish(mut self) -> (BTreeMap<Receipt, Outcome>, Option<HttpError>) {
+        self.take_unsent().iter().for_each(|batch| self.give_up(batch));
+        (self.outcomes, self.trouble)
+    }
+
+    fn give_up(&mut self, batch: &AckBatch) {
+        self.decide(batch, |_| if batch.is_in_doubt { Outcome::Unknown } else { Outcome::Refused });
+    }
+
+    fn decide(&mut self, batch: &AckBatch, outcome: impl Fn(Verdict) -> Outcome) {
+        self.outcomes.extend(batch.verdicts.iter().map(|(receipt, verdict)| (*receipt, outcome(*verdict))));
+    }
+}
+
+/// The error of a request with these outcomes, unless all are done. Status 503 promises that nothing has changed.
+pub(super) fn error_of(outcomes: &[Outcome], trouble: Option<HttpError>) -> Option<HttpError> {
+    let has = |outcome| outcomes.contains(&outcome);
+    let trouble = trouble.unwrap_or_else(|| unavailable("the leaders did not answer in time"));
+    if has(Outcome::Unknown) || has(Outcome::Refused) && has(Outcome::Done) {
+        let why = format!("some acknowledgements may not count, see their results: {}", trouble.message);
+        Some(HttpError::new(StatusCode::GATEWAY_TIMEOUT, why))
+    } else if has(Outcome::Refused) {
+        Some(trouble)
+    } else {
+        let why = "a lock is lost, because it has expired or ended, or its partition has another leader: unless the \
+                   message is settled, it is delivered again";
+        has(Outcome::Lost).then(|| HttpError::new(StatusCode::CONFLICT, why))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use manager_metadata::TopicId;
+    use uuid::Uuid;
+
+    use super::Outcome::{Done, Lost, Refused, Unknown};
+    use super::*;
+
+    /// Sends these verdicts, for offsets from 0 on, in at most three rounds. Returns their outcomes and the status.
+    fn settle(
+        verdicts: &[Verdict],
+        leader: impl Fn(usize, &AckBatch) -> Result<Answer, Failed>,
+    ) -> (Vec<Outcome>, u16) {
+        let (topic, holder) = (TopicId::random(), Holder { partition: 0, term: 1, owner: Uuid::nil() });
+        let receipts = (0..).map(|offset| Receipt::new(topic, holder, offset));
+        let mut verdicts = Verdicts::new(receipts.zip(verdicts.iter().copied()).collect());
+        for round in 0..3 {
+            for batch in verdicts.take_unsent() {
+                let answer = leader(round, &batch);
+                verdicts.answered(batch, answer);
+            }
+        }
+        let (outcomes, trouble) = verdicts.finish();
+        let outcomes: Vec<_> = outcomes.into_values().collect();
+        let status = error_of(&outcomes, trouble).map_or(200, |error| error.status.as_u16());
+        (outcomes, status)
+    }
+
+    #[test]
+    fn one_lost_lock_does_not_spoil_the_others() {
+        let leader = |_, batch: &AckBatch| match batch.verdicts.iter().any(|(it, _)| it.offset == 1) {
+            true => Ok(Answer::LockLost),
+            false => Ok(Answer::Taken),
+        };
+        assert_eq!(settle(&[Verdict::Accept; 3], leader), (vec![Done, Lost, Done], 409));
+        assert_eq!(settle(&[Verdict::Accept], leader), (vec![Done], 200));
+    }
+
+    #[test]
+    fn a_lock_that_an_unanswered_attempt_may_have_ended_is_not_called_lost() {
+        let leader = |round, _: &AckBatch| match round {
+            0 => Err(Failed::Unknown("timed out".to_owned())),
+            _ => Ok(Answer::LockLost),
+        };
+        let all = [Verdict::Accept, Verdict::Release, Verdict::Reject, Verdict::Renew];
+        assert_eq!(settle(&all, leader), (vec![Lost, Unknown, Unknown, Lost], 504));
+    }
+
+    #[test]
+    fn status_503_comes_only_if_nothing_has_changed() {
+        let no_leader = || Err(Failed::Again("no leader".to_owned()));
+        assert_eq!(settle(&[Verdict::Accept], |_, _| no_leader()), (vec![Refused], 503));
+        let times_out = |round, _: &AckBatch| match round {
+            0 => Err(Failed::Unknown("timed out".to_owned())),
+            _ => no_leader(),
+        };
+        assert_eq!(settle(&[Verdict::Accept], times_out), (vec![Unknown], 504));
+        assert_eq!(error_of(&[Done, Refused], None).map(|it| it.status), Some(StatusCode::GATEWAY_TIMEOUT));
+    }
+}

@@ -1,0 +1,159 @@
+//! The queue over HTTP, for curl and for programs without a Kafka client. `docs/reference/http.md` describes the endpoints.
+//!
+//! Any broker answers for any partition. It sends Kafka requests to the partition's leader and to the consumer's
+//! coordinator through [`broker_client`], on connections that it keeps. It reaches its own Kafka port without a socket. So
+//! there is one way to each partition, and messages, offsets and errors are the same as for Kafka clients.
+//!
+//! A consumer is a consumer group without members. Its position in the topic is the group's committed offset. A GET does
+//! not move it. The consumer confirms messages with the `ack` of their answer, so a lost answer loses no message.
+//!
+//! - `topics`, `producing`, `consumers`, `consuming`, `groups`: the endpoints of the queue. `openapi.yaml` describes all endpoints.
+//! - `leases`: the same topics as a job queue, through share groups. Its idle workers queue in `waiters`.
+//! - `topic`, `search`, `group`, `group_configs`, `cluster`, `access`: those for operators, which the console uses.
+//! - `metrics`: the series that name a topic or a group.
+//! - `auth`: who sends a request, and what it may do.
+//! - `gateway` finds topics and leaders, `failed` gives each failure its status, and `long_polls` waits at the leaders.
+//! - `limits`, `permits`, `body`, `response`, `unsent_lists`: keep one client from taking the memory of all.
+#![forbid(unsafe_code)]
+
+mod access;
+mod ack;
+mod auth;
+mod body;
+mod cluster;
+mod consumers;
+mod consuming;
+mod error;
+mod failed;
+mod gateway;
+mod group;
+mod group_configs;
+mod groups;
+mod leases;
+mod limits;
+mod long_polls;
+mod message;
+mod metrics;
+mod offsets;
+mod permits;
+mod producing;
+mod query;
+mod response;
+mod search;
+#[cfg(test)]
+mod tests;
+mod topic;
+mod topics;
+mod uncommitted;
+mod unsent_lists;
+mod waiters;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post, put};
+use flotilla_ops::http::guard::{self, AllowedHost};
+use flotilla_ops::http::{HttpServer, openapi};
+use futures_util::future::BoxFuture;
+use raft_net::Certificates;
+
+use self::error::HttpError;
+pub use self::gateway::Gateway;
+pub use self::limits::HttpLimits;
+
+const INDEX: &str = "\
+The queue over HTTP. The body of a message is the message itself; all other bodies are JSON.
+
+GET    /topics
+POST   /topics                       {\"name\": \"lines\", \"partitions\": 6, \"replicas\": 3}
+DELETE /topics/TOPIC
+POST   /topics/TOPIC/messages        ?key=  ?header=NAME=VALUE  ?partition=  ?partition=&producer=&sequence=
+POST   /consumers                    {\"topic\": \"lines\", \"consumer\": \"reader\"}
+GET    /topics/TOPIC/messages        ?consumer=  &ack=  &wait_ms=  &partition=  &max=
+GET    /topics/TOPIC/size            ?consumer=
+POST   /producers
+GET    /groups                       ?contains=
+
+As a job queue, with any number of workers:
+
+POST   /consumers                    {\"topic\": \"jobs\", \"consumer\": \"workers\", \"shared\": true}
+POST   /topics/TOPIC/leases          ?consumer=  &max=  &wait_ms=
+POST   /topics/TOPIC/acks            ?consumer=  {\"accept\": [\"RECEIPT\"]}, or release, reject, renew
+
+For operators:
+
+GET    /topics/TOPIC                 its partitions, offsets and configs. PATCH changes it
+POST   /topics/TOPIC/search          {\"from\": \"1h\", \"filter\": \"ann\"}
+GET    /groups/GROUP                 its members, lag and configs. PATCH changes it, DELETE deletes it
+POST   /groups/GROUP/offsets         {\"to\": \"earliest\", \"dry_run\": true}
+GET    /brokers, /transactions, /users, /acls
+GET    /openapi.yaml                 all endpoints, with their parameters and responses
+GET    /healthz                      whether this broker can serve clients, and if not, why
+GET    /readyz                       whether it has also caught up in all its partitions
+GET    /metrics                      for Prometheus
+";
+
+/// Serves the queue on `address` until the server is stopped, and `probes` that are harmless to read.
+///
+/// # Errors
+/// If it cannot listen on the address.
+pub fn serve(
+    address: SocketAddr,
+    gateway: Arc<Gateway>,
+    probes: Router,
+    certificates: Option<Arc<Certificates>>,
+    hosts: Vec<AllowedHost>,
+) -> BoxFuture<'static, io::Result<HttpServer>> {
+    let limits = gateway.limits.server();
+    let routes =
+        routes(gateway.clone()).merge(probes).layer(from_fn_with_state(gateway, unsent_lists::count));
+    let routes = guard::with_hosts(routes, hosts, certificates.clone());
+    Box::pin(HttpServer::serve(address, routes, limits, certificates))
+}
+
+/// Refuses requests that a foreign web page sends through a user's browser.
+async fn refuse_foreign(request: Request, next: Next) -> Response {
+    match guard::check_request(&request) {
+        Ok(()) => next.run(request).await,
+        Err(why) => HttpError::new(StatusCode::FORBIDDEN, why).into_response(),
+    }
+}
+
+fn routes(gateway: Arc<Gateway>) -> Router {
+    Router::new()
+        .route("/topics", get(topics::list).post(topics::create))
+        .route("/topics/{topic}", get(topic::describe).patch(topic::alter).delete(topics::delete))
+        .route("/topics/{topic}/search", post(search::search))
+        .route("/topics/{topic}/messages", get(consuming::messages).post(producing::produce))
+        .route("/topics/{topic}/size", get(consuming::size))
+        .route("/topics/{topic}/leases", post(leases::lease::lease))
+        .route("/topics/{topic}/acks", post(leases::acks::acknowledge))
+        .route("/groups", get(groups::list))
+        .route("/groups/{group}", get(group::describe).patch(group_configs::alter).delete(group::delete))
+        .route("/groups/{group}/offsets", post(group::reset))
+        .route("/brokers", get(cluster::brokers))
+        .route("/transactions", get(cluster::transactions))
+        .route("/users", get(access::users))
+        .route("/users/{name}", put(access::put_user).delete(access::delete_user))
+        .route("/acls", get(access::acls).patch(access::alter_acls))
+        .route("/producers", post(producing::register))
+        .route("/consumers", post(consumers::register))
+        .layer(from_fn_with_state(gateway.clone(), auth::identify))
+        .route("/", get(async || INDEX))
+        .route("/openapi.yaml", get(async || openapi(include_str!("openapi.yaml"))))
+        .with_state(gateway)
+        .method_not_allowed_fallback(async || {
+            HttpError::new(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "this endpoint has other methods: GET / lists them",
+            )
+        })
+        .fallback(async || HttpError::new(StatusCode::NOT_FOUND, "no such endpoint: GET / lists them all"))
+        .layer(from_fn(refuse_foreign))
+}

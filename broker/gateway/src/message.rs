@@ -1,0 +1,107 @@
+//! Messages as JSON.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use broker_core::record::Content;
+use serde::ser::SerializeMap;
+use serde::{Serialize, Serializer};
+
+/// A message of a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Message {
+    pub(crate) partition: i32,
+    pub(crate) content: Content,
+}
+
+impl Message {
+    /// Size of key, value and headers, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        let Content { key, value, headers, .. } = &self.content;
+        key.iter().chain(value).chain([headers]).map(|bytes| bytes.len()).sum()
+    }
+}
+
+impl Serialize for Message {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Content { offset, timestamp_ms, key, value, headers } = &self.content;
+        let mut map = serializer.serialize_map(None)?;
+        map.serialize_entry("partition", &self.partition)?;
+        map.serialize_entry("offset", &offset.as_i64())?;
+        map.serialize_entry("timestamp_ms", timestamp_ms)?;
+        key_and_value(&mut map, key.as_deref(), value.as_deref())?;
+        if !headers.is_empty() {
+            map.serialize_entry("headers", &Headers(&self.content))?;
+        }
+        map.end()
+    }
+}
+
+/// The headers of a record as a list, because their order matters and keys can repeat.
+struct Headers<'a>(&'a Content);
+
+impl Serialize for Headers<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.headers().map(|(key, value)| Header { key, value }))
+    }
+}
+
+struct Header<'a> {
+    key: &'a [u8],
+    value: Option<&'a [u8]>,
+}
+
+impl Serialize for Header<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        key_and_value(&mut map, Some(self.key), self.value)?;
+        map.end()
+    }
+}
+
+/// Text is written as it is, and anything else in base64 under another name, such as `value_base64`.
+fn key_and_value<M: SerializeMap>(
+    map: &mut M,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+) -> Result<(), M::Error> {
+    for (name, bytes) in [("key", key), ("value", value)] {
+        match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
+            None => map.serialize_entry(name, &())?,
+            Some((_, Ok(text))) => map.serialize_entry(name, text)?,
+            Some((bytes, Err(_))) => {
+                map.serialize_entry(&format!("{name}_base64"), &STANDARD.encode(bytes))?
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_core::record::Offset;
+    use bytes::Bytes;
+
+    use super::*;
+
+    #[test]
+    fn text_is_readable_and_other_bytes_are_kept() {
+        let content = Content {
+            offset: Offset::new(7),
+            timestamp_ms: 5,
+            key: None,
+            headers: Bytes::from_static(b"\x02h\x01"),
+            value: Some(Bytes::from_static(b"h\xffi")),
+        };
+        let mut message = Message { partition: 2, content };
+        assert_eq!(message.size(), 6);
+        let json = |message: &Message| serde_json::to_string(message).expect("JSON");
+        let before = r#"{"partition":2,"offset":7,"timestamp_ms":5,"key":null,"#;
+        assert_eq!(
+            json(&message),
+            format!(r#"{before}"value_base64":"aP9p","headers":[{{"key":"h","value":null}}]}}"#)
+        );
+        message.content.headers.clear();
+        message.content.value = Some(Bytes::from_static("größe".as_bytes()));
+        assert_eq!(json(&message), format!(r#"{before}"value":"größe"}}"#));
+    }
+}

@@ -1,0 +1,263 @@
+//! The metrics that name a topic or a group.
+//!
+//! These names are protected by ACLs. So a scrape gets them on the terms of the HTTP API, and all other metrics in any case.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::Request;
+use broker_client::groups::{GroupLag, GroupSummary, TopicLag};
+use broker_core::service::group::GroupType;
+use broker_core::service::share::ShareProgress;
+use broker_kafka::{MAX_TOPIC_SERIES, OTHER_TOPICS};
+use flotilla_ops::http::{Peer, guard};
+use flotilla_ops::metrics::MetricsText;
+use futures_util::future::BoxFuture;
+use manager_metadata::access::{Operation, Resource};
+use tokio::time::{Instant, timeout};
+
+use crate::auth::Principal;
+use crate::gateway::Gateway;
+
+/// The most pairs of a group and a topic that a broker reports, those with the largest lags. They take about 10 MB.
+const MAX_LAG_SERIES: usize = 100_000;
+/// The same for share groups. Each pair has several series.
+const MAX_SHARE_SERIES: usize = 20_000;
+/// How long a scrape waits for the offsets of the groups. The ends of their partitions take 1.5 s more if a leader hangs, and
+/// Prometheus waits 10 s in all.
+const WITHIN: Duration = Duration::from_secs(5);
+const DISK_WITHIN: Duration = Duration::from_secs(2);
+/// Scrapes within this time share one measurement, so that they cannot keep the other brokers busy.
+const FRESH: Duration = Duration::from_millis(500);
+
+/// The name, the help text and the value of a metric.
+type ShareGauge = (&'static str, &'static str, fn(&ShareProgress) -> u64);
+
+const SHARE_GAUGES: [ShareGauge; 6] = [
+    (
+        "flotilla_share_group_waiting_records",
+        "Records of a topic that wait for a worker of a share group. Only the group's coordinator reports it.",
+        ShareProgress::waiting,
+    ),
+    (
+        "flotilla_share_group_locked_records",
+        "Records that a worker has acquired and not acknowledged.",
+        |it| it.locked,
+    ),
+    ("flotilla_share_group_retried_records", "Unsettled records of which a delivery has failed.", |it| {
+        it.retried
+    }),
+    (
+        "flotilla_share_group_archiving_records",
+        "Records that wait to be written to the group's dead-letter topic.",
+        |it| it.archiving,
+    ),
+    (
+        "flotilla_share_group_archived_records",
+        "Records that were rejected or ran out of deliveries since the group's last reset.",
+        |it| it.archived,
+    ),
+    (
+        "flotilla_share_group_dead_lettered_records",
+        "Archived records that were written to the group's dead-letter topic.",
+        |it| it.dead_lettered,
+    ),
+];
+
+/// How far a group is behind in one topic.
+struct Lag<Records> {
+    group: String,
+    group_type: &'static str,
+    topic: String,
+    records: Records,
+    members: u64,
+}
+
+impl<Records> Lag<Records> {
+    fn new(group: &GroupSummary, topic: &str, records: Records) -> Self {
+        let (group_type, members) = (group.group_type.as_str(), group.members.unwrap_or(0) as u64);
+        Self { group: group.name.clone(), group_type, topic: topic.to_owned(), records, members }
+    }
+
+    fn labels(&self) -> [(&str, &str); 2] {
+        [("group", &self.group), ("topic", &self.topic)]
+    }
+}
+
+/// The groups that this broker coordinates.
+#[derive(Default)]
+pub(crate) struct Scraped {
+    lags: Vec<Lag<TopicLag>>,
+    shares: Vec<Lag<ShareProgress>>,
+    /// The groups that lack some of their series. At least 1 if the groups could not be listed.
+    omitted: usize,
+}
+
+impl Gateway {
+    /// Adds the series that the sender of `request` may see.
+    pub fn add_named_metrics<'a>(&'a self, page: &'a mut MetricsText, request: Request) -> BoxFuture<'a, ()> {
+        Box::pin(self.add_series(page, request))
+    }
+
+    async fn add_series(&self, page: &mut MetricsText, request: Request) {
+        let principal = self.scraper(request).await;
+        page.gauge(
+            "flotilla_named_series_hidden",
+            "1 if this scrape lacks the series of topics and groups, because it did not log in or its host name is not allowed.",
+            principal.is_none().into(),
+        );
+        let Some(principal) = principal else { return };
+        let may_see = |resource: Resource<&str>| self.may(&principal, Operation::Describe, &resource);
+        self.port.add_topic_metrics(page, |topic| may_see(Resource::Topic(topic)));
+
+        let partitions =
+            timeout(DISK_WITHIN, self.backend.data_dir()).await.map(|dir| dir.partitions).unwrap_or_default();
+        let sizes =
+            partitions.iter().map(|(topic, sizes)| (&**topic, sizes.iter().map(|(_, bytes)| bytes).sum()));
+        let mut sizes: Vec<(&str, u64)> =
+            sizes.filter(|(topic, _)| may_see(Resource::Topic(topic))).collect();
+        if sizes.len() > MAX_TOPIC_SERIES {
+            sizes.sort_by_key(|(_, bytes)| Reverse(*bytes));
+            let others = sizes.drain(MAX_TOPIC_SERIES..).map(|(_, bytes)| bytes).sum();
+            sizes.push((OTHER_TOPICS, others));
+        }
+        page.gauges(
+            ("flotilla_topic_log_bytes", "topic"),
+            "Size of the batches that a topic keeps on this broker.",
+            sizes,
+        );
+
+        let held = partitions.iter().filter(|(topic, _)| may_see(Resource::Topic(topic)));
+        let held = held
+            .map(|(topic, sizes)| (&**topic, self.held_back(topic, sizes.iter().map(|(number, _)| *number))));
+        page.gauges(
+            ("flotilla_topic_held_back_records", "topic"),
+            "Offsets behind open transactions in the partitions of a topic that this broker leads. Absent if there are none.",
+            held.filter(|(_, records)| *records > 0),
+        );
+
+        let scraped = self.scrape_groups().await;
+        let may_see =
+            |group: &str, topic: &str| may_see(Resource::Group(group)) && may_see(Resource::Topic(topic));
+        let lags = || scraped.lags.iter().filter(|it| may_see(&it.group, &it.topic));
+        page.labelled_gauges(
+            "flotilla_consumer_group_lag",
+            "Offsets that a group has not read in a topic: all of a partition without a commit. Only the group's coordinator \
+             reports it.",
+            lags().map(|it| (it.labels(), it.records.records as u64)),
+        );
+        page.labelled_gauges(
+            "flotilla_consumer_group_uncommitted_partitions",
+            "Partitions of a topic that have records, and in which a group that reads the topic has committed nothing.",
+            lags().map(|it| (it.labels(), it.records.uncommitted)),
+        );
+        page.gauge(
+            "flotilla_groups_omitted",
+            "Groups of this coordinator that lack series in this scrape, because a broker did not answer or there are too many.",
+            scraped.omitted as u64,
+        );
+        page.gauges(
+            ("flotilla_consumer_group_members", "group"),
+            "Members of a group that has offsets or assignments.",
+            lags().map(|it| (&*it.group, it.members)).collect::<BTreeMap<_, _>>(),
+        );
+
+        let shares = || scraped.shares.iter().filter(|it| may_see(&it.group, &it.topic));
+        for (name, help, value) in SHARE_GAUGES {
+            page.labelled_gauges(name, help, shares().map(|it| (it.labels(), value(&it.records))));
+        }
+        page.gauges(
+            ("flotilla_share_group_members", "group"),
+            "Members of a share group that has a topic. Workers over HTTP are no members.",
+            shares().map(|it| (&*it.group, it.members)).collect::<BTreeMap<_, _>>(),
+        );
+        let types = lags().map(|it| (&*it.group, it.group_type));
+        let types: BTreeMap<_, _> = types.chain(shares().map(|it| (&*it.group, it.group_type))).collect();
+        page.labelled_gauges(
+            "flotilla_group_info",
+            "1 for each group that has other series, with its type: classic, consumer or share.",
+            types.into_iter().map(|(group, group_type)| ([("group", group), ("type", group_type)], 1)),
+        );
+    }
+
+    fn held_back(&self, topic: &str, partitions: impl Iterator<Item = i32>) -> u64 {
+        let readers = self.backend.partitions(topic.into(), &partitions.collect::<Vec<_>>());
+        let views = readers.into_iter().flatten().map(|reader| *reader.watch().borrow());
+        views
+            .filter(|view| view.serving().is_ok())
+            .map(|view| view.high_watermark.since(view.last_stable))
+            .sum()
+    }
+
+    async fn scraper(&self, request: Request) -> Option<Principal> {
+        guard::check_request(&request).ok()?;
+        let (head, _) = request.into_parts();
+        let (from, peer) = (*head.extensions.get::<SocketAddr>()?, head.extensions.get::<Peer>()?.clone());
+        if !self.is_ready() {
+            return None;
+        }
+        self.principal(&head.headers, from, peer).await.ok()
+    }
+
+    async fn scrape_groups(&self) -> Arc<Scraped> {
+        let mut scraped = self.scraped_groups.lock().await;
+        if let Some((_, lags)) = scraped.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
+            return lags.clone();
+        }
+        let found = match self.own_groups(|_| true, Instant::now() + WITHIN).await {
+            Some(groups) => Scraped::of(&groups, (MAX_LAG_SERIES, MAX_SHARE_SERIES)),
+            None => Scraped { omitted: 1, ..Scraped::default() },
+        };
+        scraped.insert((Instant::now(), Arc::new(found))).1.clone()
+    }
+}
+
+impl Scraped {
+    fn of(groups: &[(GroupSummary, GroupLag)], (most_lags, most_shares): (usize, usize)) -> Self {
+        let (mut lags, mut shares) = (Vec::new(), Vec::new());
+        for (group, lag) in groups {
+            if group.group_type == GroupType::Share {
+                shares
+                    .extend(lag.shared.iter().filter_map(|(topic, it)| Some(Lag::new(group, topic, (*it)?))));
+            } else {
+                lags.extend(lag.topics.iter().filter_map(|(topic, it)| Some(Lag::new(group, topic, (*it)?))));
+            }
+        }
+        let unmeasured = groups.iter().filter(|(_, lag)| lag.total.is_none());
+        let mut incomplete: BTreeSet<String> = unmeasured.map(|(group, _)| group.name.clone()).collect();
+        lags.sort_by_key(|lag| Reverse(lag.records.records));
+        incomplete.extend(lags.drain(most_lags.min(lags.len())..).map(|lag| lag.group));
+        shares.sort_by_key(|lag| Reverse(lag.records.lag));
+        incomplete.extend(shares.drain(most_shares.min(shares.len())..).map(|lag| lag.group));
+        Self { lags, shares, omitted: incomplete.len() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_that_lacks_a_series_is_counted_whatever_the_reason() {
+        let groups = [("late", Some(9)), ("done", Some(0)), ("leaderless", None)].map(|(name, total)| {
+            let group = GroupSummary {
+                name: name.to_owned(),
+                group_type: GroupType::Classic,
+                state: "Empty".to_owned(),
+                protocol_type: String::new(),
+                members: Some(0),
+                offsets: None,
+            };
+            let topics =
+                [("lines".to_owned(), total.map(|records| TopicLag { records, uncommitted: 0 }))].into();
+            (group, GroupLag { total, topics, ..GroupLag::default() })
+        });
+        let scraped = Scraped::of(&groups, (1, 1));
+        assert_eq!(scraped.lags.iter().map(|it| &*it.group).collect::<Vec<_>>(), ["late"]);
+        assert_eq!(scraped.omitted, 2, "one has no lag, and one is beyond the bound");
+        assert_eq!(Scraped::of(&groups[..2], (2, 1)).omitted, 0);
+    }
+}

@@ -1,0 +1,222 @@
+//! Writing messages.
+//!
+//! A producer with an id numbers its messages. The partition recognises a message that it has already, so such a producer
+//! can repeat a request until it is answered, and its message is there once (KIP-98).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use axum::Extension;
+use axum::body::Bytes;
+use axum::extract::{Path, Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use broker_core::record::builder::{self, Header, NewRecord, Sequence};
+use broker_core::record::partitioner::partition_of;
+use broker_core::service::PartitionInfo;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use kafka_protocol::protocol::StrBytes;
+use manager_metadata::access::{Operation, Resource};
+use serde::Serialize;
+
+use crate::auth::Principal;
+use crate::error::{HttpError, json};
+use crate::failed::{Failed, RETRY_TIMEOUT, retry, retry_idempotent};
+use crate::gateway::Gateway;
+use crate::query::Query;
+
+/// Who sends a message, and its number among those that the producer has sent to the partition.
+#[derive(Clone, Copy)]
+struct Numbered {
+    producer: i64,
+    sequence: i32,
+}
+
+/// What the URL says about a message.
+struct Options {
+    query: Query,
+    numbered: Option<Numbered>,
+    key: Option<Bytes>,
+    headers: Vec<Header>,
+}
+
+impl Options {
+    fn parse(uri: &Uri) -> Result<Self, HttpError> {
+        let known = ["partition", "producer", "sequence", "key", "key_base64", "header", "header_base64"];
+        let query = Query::parse(uri, &known)?;
+        let producer = query.number("producer", 0..=i64::MAX)?;
+        let numbered = match (producer, query.number("sequence", 0..=i32::MAX)?) {
+            (Some(producer), Some(sequence)) => Some(Numbered { producer, sequence }),
+            (None, None) => None,
+            _ => {
+                return Err(HttpError::invalid(
+                    "a producer numbers its messages: use both producer and sequence",
+                ));
+            }
+        };
+        let key = match (query.bytes("key"), query.bytes("key_base64")) {
+            (Some(_), Some(_)) => return Err(HttpError::invalid("use key or key_base64, not both")),
+            (None, Some(encoded)) => Some(from_base64(encoded)?.into()),
+            (key, None) => key.map(Bytes::copy_from_slice),
+        };
+        let headers = query.iter().filter(|(name, _)| matches!(*name, "header" | "header_base64"));
+        let headers =
+            headers.map(|(name, pair)| header(pair, name == "header_base64")).collect::<Result<_, _>>()?;
+        Ok(Self { query, numbered, key, headers })
+    }
+}
+
+/// Parses `NAME=VALUE`. A name alone has a null value.
+fn header(pair: &[u8], is_base64: bool) -> Result<Header, HttpError> {
+    let mut parts = pair.splitn(2, |byte| *byte == b'=');
+    let (name, value) = (parts.next().and_then(|name| std::str::from_utf8(name).ok()), parts.next());
+    // `NAME:VALUE` would silently become a long name without a value.
+    let name = name.filter(|name| !name.is_empty() && (value.is_some() || !name.contains(':')));
+    let name = name
+        .ok_or_else(|| HttpError::invalid("invalid header: write header=NAME=VALUE, with a name in UTF-8"))?;
+    let value = value.map(|value| if is_base64 { from_base64(value) } else { Ok(value.to_vec()) });
+    Ok((name.to_owned(), value.transpose()?))
+}
+
+/// Decodes either alphabet, with or without padding. A `+` that was not escaped in the URL arrives as a space.
+fn from_base64(encoded: &[u8]) -> Result<Vec<u8>, HttpError> {
+    let typed = String::from_utf8_lossy(encoded);
+    let standard = typed.trim_end_matches('=').replace([' ', '-'], "+").replace('_', "/");
+    STANDARD_NO_PAD.decode(standard).map_err(|_| HttpError::invalid(format!("'{typed}' is not base64")))
+}
+
+pub(crate) async fn register(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    #[derive(Serialize)]
+    struct Registered {
+        producer: i64,
+    }
+    Query::parse(&uri, &[])?;
+    gateway.check_producer(&principal)?;
+    let identity = gateway.backend.allocate_producer_id().await;
+    let identity = identity.map_err(|why| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why))?;
+    Ok(json(StatusCode::CREATED, &Registered { producer: identity.id }))
+}
+
+pub(crate) async fn produce(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+    request: Request,
+) -> Result<Response, HttpError> {
+    #[derive(Serialize)]
+    struct Written {
+        partition: i32,
+        offset: i64,
+    }
+    let authorize = || gateway.check(&principal, Operation::Write, Resource::Topic(&name));
+    let Options { query, numbered, key, headers } = Options::parse(&uri)?;
+    authorize()?;
+    let limit = gateway.backend.batch_rules(name.as_str().into()).max_bytes;
+    let (value, _permit) = gateway
+        .receive(&principal, request.into_body(), limit)
+        .await?
+        .ok_or_else(|| too_large(&name, limit))?;
+    // The ACLs may have changed while the body arrived.
+    authorize()?;
+    let may_create = gateway.may(&principal, Operation::Create, &Resource::Cluster)
+        || gateway.may(&principal, Operation::Create, &Resource::Topic(&name));
+    let topic =
+        if may_create { gateway.topic_for_messages(&name).await? } else { gateway.topic(&name).await? };
+    let count = topic.partitions.len().max(1);
+    let is_reached =
+        |found: &PartitionInfo| found.leader.is_some_and(|(leader, _)| !found.offline.contains(&leader));
+    let led: Vec<usize> = (0..count).filter(|at| topic.partitions.get(*at).is_some_and(is_reached)).collect();
+    let partition = match (query.number("partition", 0..=count - 1)?, numbered) {
+        (Some(partition), _) => partition,
+        // Only the partition that has a message knows its sequence. A default could change when the topic grows.
+        (None, Some(_)) => {
+            return Err(HttpError::invalid(
+                "each partition counts the messages of a producer: add partition",
+            ));
+        }
+        (None, None) => match &key {
+            Some(key) => partition_of(key, count as u32) as usize,
+            None => {
+                let turn = gateway.turn.fetch_add(1, Ordering::Relaxed);
+                led.get(turn % led.len().max(1)).copied().unwrap_or(0)
+            }
+        },
+    } as i32;
+    let batch = encode(NewRecord { key, headers, ..NewRecord::of(value) }, numbered);
+    if batch.len() > limit {
+        return Err(too_large(&name, limit));
+    }
+    let append = || gateway.append(&name, partition, batch.clone());
+    let written = if numbered.is_some() { retry_idempotent(append).await } else { retry(append).await };
+    let offset = written.map_err(|error| explained(error, numbered))?;
+    Ok(json(StatusCode::CREATED, &Written { partition, offset }))
+}
+
+fn too_large(topic: &str, limit: usize) -> HttpError {
+    let message = format!(
+        "the message exceeds the length limit of topic '{topic}': max.message.bytes={limit}, which includes the key, the \
+         headers and about 70 bytes of overhead"
+    );
+    HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+}
+
+/// Adds what to do after an unknown outcome.
+fn explained(error: HttpError, numbered: Option<Numbered>) -> HttpError {
+    match (error.status, numbered) {
+        (StatusCode::GATEWAY_TIMEOUT, Some(_)) => HttpError::new(
+            error.status,
+            format!("{}. The message may be written: send it again with the same sequence", error.message),
+        ),
+        (StatusCode::GATEWAY_TIMEOUT, None) => HttpError::new(
+            error.status,
+            format!(
+                "{}. The message may be written: look before you send it again, or use a producer and a sequence",
+                error.message
+            ),
+        ),
+        (StatusCode::SERVICE_UNAVAILABLE, Some(_)) => HttpError::new(
+            error.status,
+            format!("{}, with the same sequence: the message is never written twice", error.message),
+        ),
+        _ => error,
+    }
+}
+
+impl Gateway {
+    /// Appends a batch to a partition. Returns its offset once it is committed.
+    async fn append(&self, topic: &str, partition: i32, batch: Bytes) -> Result<i64, Failed> {
+        let leader = self.leader(topic, partition)?;
+        let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
+        let data = TopicProduceData::default()
+            .with_name(StrBytes::from_string(topic.to_owned()).into())
+            .with_partition_data(vec![data]);
+        let request = ProduceRequest::default()
+            .with_acks(-1)
+            .with_timeout_ms(RETRY_TIMEOUT.as_millis() as i32)
+            .with_topic_data(vec![data]);
+        let response = self.call(leader, &request, 2 * RETRY_TIMEOUT).await?;
+        let answered = response.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
+        let answered =
+            answered.ok_or_else(|| Failed::Unknown("the leader's response is empty".to_owned()))?;
+        match Failed::from_code(answered.error_code, answered.error_message.as_deref()) {
+            Some(failed) => Err(failed),
+            None => Ok(answered.base_offset),
+        }
+    }
+}
+
+/// A batch with one record.
+fn encode(record: NewRecord, numbered: Option<Numbered>) -> Bytes {
+    let sequence = match numbered {
+        Some(Numbered { producer, sequence }) => Sequence { producer, epoch: 0, first: sequence },
+        None => Sequence { producer: -1, epoch: -1, first: -1 },
+    };
+    builder::encode(sequence, &[record])
+}

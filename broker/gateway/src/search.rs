@@ -1,0 +1,272 @@
+//! Reads and filters the records of a topic, without a consumer group.
+//!
+//! A search takes many short requests, and the broker keeps nothing between them. Each response has the ranges that are left,
+//! and the next request repeats them. So the client can show its progress, and cancels a search by not asking again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::{Path, Request, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use broker_client::consumer::visibility;
+use broker_client::offsets::by_number;
+use broker_core::record::{Batches, Content, Isolation, contents};
+use broker_core::service::TopicInfo;
+use bytes::Bytes;
+use kafka_protocol::messages::fetch_response::PartitionData;
+use manager_metadata::access::{Operation, Resource};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout};
+
+use crate::auth::Principal;
+use crate::consuming::{PLAIN_BYTES, Reading};
+use crate::error::HttpError;
+use crate::failed::{Failed, unavailable};
+use crate::gateway::{DISPLAY_TIMEOUT, Gateway};
+use crate::message::Message;
+use crate::offsets::{Positions, target};
+use crate::query::Query;
+use crate::response;
+
+/// After this time a request begins no further fetch.
+const STEP: Duration = Duration::from_millis(300);
+const PARTITIONS_AT_ONCE: usize = 128;
+/// Bytes that each leader is asked for in one fetch.
+const FETCH_BYTES: usize = 2 << 20;
+/// Of a key and of a value, a response has at most this many bytes. Longer headers are left out.
+const FIELD_BYTES: usize = 64 << 10;
+/// A response takes no further message once it has this many bytes of them.
+const RESPONSE_BYTES: usize = 1 << 20;
+const MAX_MESSAGES: usize = 1_000;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Wanted {
+    from: Option<String>,
+    partition: Option<i32>,
+    /// `next` of the previous response.
+    next: Option<Ranges>,
+    #[serde(default)]
+    follow: bool,
+    #[serde(default)]
+    filter: String,
+    max: Option<usize>,
+}
+
+/// For each partition, the next offset to read and the one at which to stop.
+type Ranges = BTreeMap<i32, (i64, i64)>;
+
+#[derive(Default, Serialize)]
+struct Found {
+    messages: Vec<Shown>,
+    next: Ranges,
+    /// How many offsets this request has passed, and how many are left in `next`.
+    scanned: i64,
+    remaining: i64,
+    /// Batches that were passed without reading all their records, because they are too large.
+    skipped: usize,
+    /// The partitions that are left out, or wait in `next`, because no leader answers for them.
+    unavailable: Vec<i32>,
+    /// The offsets of the topic, or of the wanted partition, that wait behind open transactions. Only a first request counts them.
+    held_back: Option<i64>,
+    #[serde(skip)]
+    bytes: usize,
+}
+
+#[derive(Serialize)]
+struct Shown {
+    #[serde(flatten)]
+    message: Message,
+    /// The size of the whole key, value and headers.
+    bytes: usize,
+    truncated: bool,
+}
+
+pub(crate) async fn search(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+    request: Request,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    let wanted: Wanted =
+        gateway.receive_json(&principal, request, r#"{"from": "1h", "filter": "ann"}"#).await?;
+    let most = wanted.max.unwrap_or(100);
+    if !(1..=MAX_MESSAGES).contains(&most) {
+        return Err(HttpError::invalid(format!("invalid max {most}: use 1 to {MAX_MESSAGES}")));
+    }
+    gateway.check(&principal, Operation::Read, Resource::Topic(&name))?;
+    let (topic, client) = (gateway.topic(&name).await?, principal.client());
+    let mut turn = gateway.reading.acquire(&client, 1).await;
+    let mut found = gateway.begin(&topic, &wanted).await?;
+    let reading = Reading { client: &client, topic: &topic, isolation: Isolation::ReadCommitted, most };
+    let (deadline, filter) = (Instant::now() + STEP, Arc::<str>::from(wanted.filter.to_lowercase()));
+    loop {
+        let unread = found
+            .next
+            .iter()
+            .filter(|(number, (from, end))| from < end && !found.unavailable.contains(number));
+        let positions: Positions =
+            unread.take(PARTITIONS_AT_ONCE).map(|(number, (from, _))| (*number, *from)).collect();
+        if positions.is_empty() {
+            break;
+        }
+        let fetched =
+            match timeout(2 * DISPLAY_TIMEOUT, gateway.fetch(reading, &positions, FETCH_BYTES)).await {
+                Ok(Ok(fetched)) => fetched,
+                _ if found.scanned > 0 => break,
+                Ok(Err(Failed::Refused(error))) => return Err(error),
+                Ok(Err(Failed::Again(why) | Failed::Unknown(why))) => return Err(unavailable(&why)),
+                Err(_) => return Err(unavailable("a leader does not answer")),
+            };
+        let filter = filter.clone();
+        // The scan goes on if the client disconnects, so the thread itself must hold the turn.
+        let scan = tokio::task::spawn_blocking(move || {
+            found.scan(fetched, &filter, most);
+            (found, turn)
+        });
+        (found, turn) = scan.await.map_err(|why| unavailable(&why.to_string()))?;
+        if found.is_full(most) || Instant::now() >= deadline {
+            break;
+        }
+    }
+    gateway.check_same(&topic)?;
+    if wanted.next.is_none() {
+        found.held_back = Some(gateway.held_back_in(&topic, wanted.partition).await);
+    }
+    found.messages.sort_by_key(|shown| shown.message.content.timestamp_ms);
+    found.next.retain(|_, (from, end)| wanted.follow || from < end);
+    found.remaining = found.next.values().map(|(from, end)| (*end - *from).max(0)).sum();
+    let json =
+        serde_json::to_vec(&found).map_err(|why| HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, why))?;
+    let permit = gateway.unsent.try_acquire(&client, json.len());
+    let permit = permit.ok_or_else(|| unavailable("too many responses to this client are unread"))?;
+    Ok(([(CONTENT_TYPE, "application/json")], response::holding(json, Some(permit))).into_response())
+}
+
+impl Gateway {
+    /// The ranges to read, within what the partitions have now.
+    async fn begin(&self, topic: &TopicInfo, wanted: &Wanted) -> Result<Found, HttpError> {
+        let all = 0..topic.partitions.len() as i32;
+        let numbers: Vec<i32> = match (&wanted.next, wanted.partition) {
+            (Some(next), _) => next.keys().copied().collect(),
+            (None, Some(partition)) => vec![partition],
+            (None, None) => all.clone().collect(),
+        };
+        if let Some(number) = numbers.iter().find(|number| !all.contains(number)) {
+            return Err(HttpError::invalid(format!("topic '{}' has no partition {number}", topic.name)));
+        }
+        let bounds = self.known_bounds(&topic.name, &numbers, Isolation::ReadCommitted).await;
+        let mut next = match &wanted.next {
+            Some(next) => {
+                next.iter().map(|(number, (from, end))| (*number, (*from.max(&0), *end.max(&0)))).collect()
+            }
+            None => {
+                let from = target(wanted.from.as_deref().unwrap_or("earliest"))?;
+                let known =
+                    bounds.iter().map(|(number, bounds)| ((topic.name.to_string(), *number), *bounds));
+                let starts = by_number(self.display.seek(&known.collect(), from).await?);
+                starts.into_iter().map(|(number, from)| (number, (from, i64::MAX))).collect::<Ranges>()
+            }
+        };
+        for (number, (from, end)) in &mut next {
+            if let Some(bounds) = bounds.get(number) {
+                (*from, *end) =
+                    (bounds.start.max(*from), if wanted.follow { bounds.end } else { bounds.end.min(*end) });
+            } else {
+                // Keeps the sum of what remains from overflowing.
+                *end = (*end).min(from.saturating_add(u32::MAX.into()));
+            }
+        }
+        let unavailable = numbers.into_iter().filter(|number| !bounds.contains_key(number)).collect();
+        Ok(Found { next, unavailable, ..Found::default() })
+    }
+}
+
+impl Found {
+    fn is_full(&self, most: usize) -> bool {
+        self.messages.len() >= most || self.bytes >= RESPONSE_BYTES
+    }
+
+    /// Takes the matching records, from each partition an equal share, and moves the ranges past all that it has looked at.
+    fn scan(&mut self, fetched: Vec<PartitionData>, filter: &str, most: usize) {
+        let (share, deadline) =
+            ((most - self.messages.len()).div_ceil(fetched.len().max(1)), Instant::now() + STEP);
+        for partition in fetched {
+            let (number, most) = (partition.partition_index, most.min(self.messages.len() + share));
+            let Some((from, end)) = self.next.get(&number).copied() else { continue };
+            let next = self.scan_partition(partition, from..end, filter, most, deadline).min(end);
+            self.next.insert(number, (next, end));
+            self.scanned += next - from;
+        }
+    }
+
+    /// Returns the first offset that it has not looked at.
+    fn scan_partition(
+        &mut self,
+        fetched: PartitionData,
+        range: std::ops::Range<i64>,
+        filter: &str,
+        most: usize,
+        deadline: Instant,
+    ) -> i64 {
+        let mut visibility = visibility(&fetched);
+        let mut next = range.start;
+        for batch in Batches::new(fetched.records.unwrap_or_default()).map_while(Result::ok) {
+            // Small batches can decompress to much.
+            if self.is_full(most) || Instant::now() >= deadline {
+                break;
+            }
+            if visibility.shows(&batch) {
+                let records = contents(&batch, PLAIN_BYTES).inspect_err(|_| self.skipped += 1);
+                for record in records.into_iter().flatten() {
+                    let Ok(record) = record else {
+                        self.skipped += 1;
+                        break;
+                    };
+                    let offset = record.offset.as_i64();
+                    if offset >= range.end || offset >= next && self.is_full(most) {
+                        return offset;
+                    }
+                    if offset >= next && matches(&record, filter) {
+                        let shown =
+                            Shown::of(Message { partition: fetched.partition_index, content: record });
+                        self.bytes += shown.message.size();
+                        self.messages.push(shown);
+                    }
+                }
+            }
+            next = next.max(batch.end_offset().as_i64());
+        }
+        next
+    }
+}
+
+/// Whether the key, the value or a header contains `filter`, which is in lower case.
+fn matches(record: &Content, filter: &str) -> bool {
+    let headers = record.headers().flat_map(|(name, value)| [Some(name), value]);
+    let mut fields = [record.key.as_deref(), record.value.as_deref()].into_iter().chain(headers).flatten();
+    filter.is_empty() || fields.any(|field| String::from_utf8_lossy(field).to_lowercase().contains(filter))
+}
+
+impl Shown {
+    fn of(mut message: Message) -> Self {
+        let bytes = message.size();
+        let Content { key, value, headers, .. } = &mut message.content;
+        for field in key.iter_mut().chain(value).filter(|field| field.len() > FIELD_BYTES) {
+            // Text stays text, although the cut may fall into a character.
+            let cut =
+                std::str::from_utf8(&field[..FIELD_BYTES]).err().filter(|error| error.error_len().is_none());
+            *field = Bytes::copy_from_slice(&field[..cut.map_or(FIELD_BYTES, |error| error.valid_up_to())]);
+        }
+        if headers.len() > FIELD_BYTES {
+            *headers = Bytes::new();
+        }
+        Self { truncated: message.size() < bytes, message, bytes }
+    }
+}

@@ -1,0 +1,163 @@
+//! One topic: its partitions and configs, and changes to them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use broker_client::offsets::{Bounds, OffsetSpec, partitions};
+use broker_client::retention::{Deletion, Limits};
+use broker_core::record::Isolation;
+use broker_core::service::{ConfigTarget, Intent, TopicConfigs, TopicInfo};
+use broker_kafka::check_promise;
+use manager_metadata::TopicName;
+use manager_metadata::access::{Operation, Resource};
+use manager_metadata::configs::ConfigChange;
+use manager_metadata::configs::table::TOPIC_CONFIGS;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::auth::Principal;
+use crate::error::{HttpError, json};
+use crate::gateway::Gateway;
+use crate::query::Query;
+use crate::topics::{CHANGE_WITHIN, Configs, understood};
+
+pub(crate) async fn describe(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    gateway.check(&principal, Operation::Describe, Resource::Topic(&name))?;
+    let topic = gateway.topic(&name).await?;
+    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+    let numbers: Vec<i32> = (0..topic.partitions.len() as i32).collect();
+    let (bounds, dirs) = tokio::join!(
+        gateway.known_bounds(&topic.name, &numbers, Isolation::ReadUncommitted),
+        gateway.log_dirs(&principal, Some(&topic))
+    );
+    let stable = gateway.last_stable(&topic, &bounds).await;
+    let partitions = numbers.iter().zip(&topic.partitions).map(|(number, partition)| {
+        let (leader, bounds) = (partition.leader.map(|(leader, _)| leader), bounds.get(number));
+        json!({
+            "partition": number, "leader": leader, "replicas": partition.replicas, "in_sync": partition.in_sync,
+            "start": bounds.map(|bounds| bounds.start), "end": bounds.map(|bounds| bounds.end),
+            "last_stable": stable.get(number),
+            "bytes": leader.and_then(|leader| dirs.get(&leader)?.bytes.get(&name)?.get(number)),
+        })
+    });
+    let may_see_configs = gateway.may(&principal, Operation::DescribeConfigs, &Resource::Topic(&name));
+    let configs =
+        gateway.backend.topic_configs(&name).filter(|_| may_see_configs).map(|configs| described(&configs));
+    Ok(json(
+        StatusCode::OK,
+        &json!({"name": name, "partitions": partitions.collect::<Value>(), "configs": configs}),
+    ))
+}
+
+impl Gateway {
+    /// The last stable offsets, within `bounds`. They are asked for afterwards, so that new records do not look held back.
+    async fn last_stable(&self, topic: &TopicInfo, bounds: &BTreeMap<i32, Bounds>) -> BTreeMap<i32, i64> {
+        let known = partitions(&topic.name, bounds.keys().copied());
+        let found = self.display.offsets(&known, OffsetSpec::LastStable).await.by_number();
+        found
+            .into_iter()
+            .filter_map(|(number, offset)| Some((number, offset.min(bounds.get(&number)?.end))))
+            .collect()
+    }
+
+    /// The offsets that wait behind open transactions, in one partition or in all.
+    pub(crate) async fn held_back_in(&self, topic: &TopicInfo, partition: Option<i32>) -> i64 {
+        let numbers: Vec<i32> =
+            partition.map_or_else(|| (0..topic.partitions.len() as i32).collect(), |it| vec![it]);
+        let bounds = self.known_bounds(&topic.name, &numbers, Isolation::ReadUncommitted).await;
+        self.last_stable(topic, &bounds)
+            .await
+            .iter()
+            .map(|(number, offset)| bounds[number].end - offset)
+            .sum()
+    }
+
+    /// What these changes of its configs would delete from a topic. `None` if they shorten no retention.
+    async fn deletion(&self, topic: &TopicInfo, changes: &[(&str, Option<String>)]) -> Option<Deletion> {
+        let configs = self.backend.topic_configs(&topic.name)?;
+        let cluster = self.backend.cluster_configs();
+        let limits = |changes: &[(&str, Option<String>)]| {
+            Limits::of(|name| {
+                let config = TOPIC_CONFIGS.iter().find(|config| config.name == name)?;
+                let changed =
+                    changes.iter().find(|(changed, _)| *changed == name).map(|(_, value)| value.clone());
+                let set = changed.unwrap_or_else(|| configs.set.own(config).map(str::to_owned));
+                Some(
+                    set.or_else(|| cluster.default_of(config))
+                        .unwrap_or_else(|| configs.default_value(config)),
+                )
+            })
+        };
+        self.display.deletion(&topic.name, limits(&[]), limits(changes)).await
+    }
+}
+
+fn described(configs: &TopicConfigs) -> Value {
+    let all = TOPIC_CONFIGS.iter().map(|config| {
+        let set = configs.set.own(config);
+        let value = configs.set.get(config).map_or_else(|| configs.default_value(config), str::to_owned);
+        json!({"name": config.name, "value": value, "is_default": set.is_none(), "documentation": config.documentation})
+    });
+    all.collect()
+}
+
+pub(crate) async fn alter(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+    request: Request,
+) -> Result<Response, HttpError> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Wanted {
+        partitions: Option<u32>,
+        configs: Option<Configs>,
+        #[serde(default)]
+        dry_run: bool,
+    }
+    Query::parse(&uri, &[])?;
+    let wanted: Wanted =
+        gateway.receive_json(&principal, request, r#"{"configs": {"retention.ms": "7d"}}"#).await?;
+    let operation = if wanted.partitions.is_some() { Operation::Alter } else { Operation::AlterConfigs };
+    gateway.check(&principal, operation, Resource::Topic(&name))?;
+    let info = gateway.topic(&name).await?;
+    let topic = TopicName::new(name.as_str()).map_err(HttpError::invalid)?;
+    let intent = if wanted.dry_run { Intent::Validate } else { Intent::Do };
+    match (wanted.partitions, wanted.configs) {
+        (Some(partitions), None) => {
+            gateway.backend.grow_topic(topic, partitions, intent, CHANGE_WITHIN).await?;
+            Ok(json(StatusCode::OK, &json!({"name": name})))
+        }
+        (None, Some(configs)) => {
+            let change = |(name, value): &(&str, Option<String>)| match value {
+                Some(value) => ConfigChange::set(name, value),
+                None => ConfigChange::delete(name),
+            };
+            let values = configs.values()?;
+            let changes: Vec<_> = values.iter().map(change).collect();
+            changes.iter().try_for_each(check_promise).map_err(HttpError::invalid)?;
+            let deletes = match gateway.may(&principal, Operation::Describe, &Resource::Topic(&name)) {
+                true => gateway.deletion(&info, &values).await,
+                false => None,
+            };
+            gateway.backend.alter_configs(ConfigTarget::Topic(topic), changes, intent, CHANGE_WITHIN).await?;
+            Ok(json(
+                StatusCode::OK,
+                &json!({"name": name, "understood": understood(&values), "deletes": deletes}),
+            ))
+        }
+        // They are two changes, and one could fail after the other is made.
+        _ => Err(HttpError::invalid("name either partitions or configs")),
+    }
+}

@@ -1,0 +1,147 @@
+//! Creating, listing and deleting topics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::{Path, Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use broker_core::service::{Intent, NewTopic, TopicInfo};
+use broker_kafka::of_new_topic;
+use flotilla_ops::input::units;
+use manager_metadata::access::{Operation, Resource};
+use manager_metadata::{TopicName, TopicRef};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::auth::Principal;
+use crate::error::{HttpError, json};
+use crate::gateway::Gateway;
+use crate::query::Query;
+
+/// How long the managers may take for a change.
+pub(crate) const CHANGE_WITHIN: Duration = Duration::from_secs(20);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Wanted {
+    name: String,
+    partitions: Option<u32>,
+    replicas: Option<u16>,
+    #[serde(default)]
+    configs: Configs,
+}
+
+/// Configs by name. A value is text, a number or a boolean; null stands for the default.
+#[derive(Default, Deserialize)]
+pub(crate) struct Configs(BTreeMap<String, Value>);
+
+impl Configs {
+    /// The values as Kafka wants them, with durations and sizes as numbers.
+    pub(crate) fn values(&self) -> Result<Vec<(&str, Option<String>)>, HttpError> {
+        let convert = |name: &str, text: &str| {
+            units::config_value(name, text)
+                .map(Some)
+                .map_err(|why| HttpError::invalid(format!("invalid {name}: {why}")))
+        };
+        let values = self.0.iter().map(|(name, value)| match value {
+            Value::Null => Ok((name.as_str(), None)),
+            Value::String(text) => Ok((name.as_str(), convert(name, text)?)),
+            other => Ok((name.as_str(), Some(other.to_string()))),
+        });
+        values.collect()
+    }
+}
+
+/// The durations and sizes among these configs in words, so that a client can check what it has asked for.
+pub(crate) fn understood<'a>(configs: &[(&'a str, Option<String>)]) -> BTreeMap<&'a str, String> {
+    let in_words = |(name, value): &(&'a str, Option<String>)| {
+        Some((*name, units::config_in_words(name, value.as_deref()?)?))
+    };
+    configs.iter().filter_map(in_words).collect()
+}
+
+#[derive(Serialize)]
+struct Topic {
+    name: String,
+    partitions: usize,
+    replicas: usize,
+}
+
+#[derive(Serialize)]
+struct Created<'a> {
+    #[serde(flatten)]
+    topic: Topic,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    understood: BTreeMap<&'a str, String>,
+}
+
+impl Topic {
+    fn of(info: &TopicInfo) -> Self {
+        let replicas = info.partitions.first().map_or(0, |partition| partition.replicas.len());
+        Self { name: info.name.to_string(), partitions: info.partitions.len(), replicas }
+    }
+}
+
+pub(crate) async fn list(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    #[derive(Serialize)]
+    struct Topics {
+        topics: Vec<Topic>,
+    }
+    Query::parse(&uri, &[])?;
+    gateway.ready().await?;
+    let topics = gateway.backend.topics();
+    let is_shown = |topic: &&Arc<TopicInfo>| {
+        !topic.is_internal && gateway.may(&principal, Operation::Describe, &Resource::Topic(&topic.name))
+    };
+    let topics = topics.values().filter(is_shown).map(|topic| Topic::of(topic)).collect();
+    Ok(json(StatusCode::OK, &Topics { topics }))
+}
+
+pub(crate) async fn create(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    uri: Uri,
+    request: Request,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    let Wanted { name, partitions, replicas, configs } =
+        gateway.receive_json(&principal, request, r#"{"name": "lines", "partitions": 6}"#).await?;
+    if !gateway.may(&principal, Operation::Create, &Resource::Cluster) {
+        gateway.check(&principal, Operation::Create, Resource::Topic(&name))?;
+    }
+    gateway.ready().await?;
+    let configs = configs.values()?;
+    let topic = NewTopic {
+        name: TopicName::new(name.as_str()).map_err(HttpError::invalid)?,
+        partitions,
+        replicas,
+        settings: of_new_topic(
+            configs.iter().filter_map(|(name, value)| Some((*name, Some(value.as_deref()?)))),
+        )?,
+    };
+    let created = gateway.backend.create_topic(topic, Intent::Do, CHANGE_WITHIN).await?;
+    let created =
+        Topic { name, partitions: created.partitions as usize, replicas: usize::from(created.replicas) };
+    Ok(json(StatusCode::CREATED, &Created { topic: created, understood: understood(&configs) }))
+}
+
+pub(crate) async fn delete(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    gateway.check(&principal, Operation::Delete, Resource::Topic(&name))?;
+    gateway.topic(&name).await?;
+    let name = TopicName::new(name.as_str()).map_err(HttpError::invalid)?;
+    let deleted = gateway.backend.delete_topic(TopicRef::Name(name), CHANGE_WITHIN).await?;
+    Ok(json(StatusCode::OK, &Topic::of(&deleted)))
+}

@@ -1,0 +1,69 @@
+//! The links of this broker's node to the other brokers.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use broker_coordinators::calls::{Connections, Network, Routes};
+use broker_core::clock::{Clock, TokioClock};
+use bytes::Bytes;
+use manager_metadata::{FeatureLevel, ManagerClient};
+use raft_core::{GroupId, NodeId};
+use raft_net::CallError;
+
+use crate::leaders;
+
+pub(crate) struct Links {
+    client: ManagerClient,
+    routes: Mutex<Routes>,
+    clock: TokioClock,
+}
+
+impl Links {
+    pub(crate) fn new(client: ManagerClient) -> Self {
+        Self { client, routes: Mutex::default(), clock: TokioClock::default() }
+    }
+
+    /// Whether this broker is connected to any manager.
+    pub(crate) fn reaches_managers(&self) -> bool {
+        let metadata = self.client.view().current();
+        leaders::live(self.client.handle()).iter().any(|node| metadata.broker(*node).is_none())
+    }
+}
+
+#[async_trait]
+impl Network for Links {
+    fn id(&self) -> NodeId {
+        self.client.handle().id()
+    }
+
+    fn clock(&self) -> &dyn Clock {
+        &self.clock
+    }
+
+    fn connections(&self) -> Connections {
+        let (metadata, live) = (self.client.view().current(), leaders::live(self.client.handle()));
+        let has_relays = metadata.level() >= FeatureLevel::CLUSTER_CONFIGS;
+        let is_relay = |node: &NodeId| has_relays && *node != self.id() && metadata.broker(*node).is_some();
+        Connections { relays: live.iter().copied().filter(is_relay).collect(), live }
+    }
+
+    /// The metadata need not have a partition yet.
+    fn leaders(&self, groups: &[GroupId]) -> Vec<Option<NodeId>> {
+        let (handle, metadata) = (self.client.handle(), self.client.view().current());
+        let live = leaders::live(handle);
+        let leader = |group: &GroupId| {
+            let is_member = metadata.partition(*group).is_some_and(|it| it.replicas.contains(handle.id()));
+            leaders::leader_of(handle, *group, is_member, &live).map(|(leader, _)| leader)
+        };
+        groups.iter().map(leader).collect()
+    }
+
+    fn routes(&self) -> &Mutex<Routes> {
+        &self.routes
+    }
+
+    async fn call(&self, to: NodeId, call: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+        self.client.handle().call(to, call, timeout).await
+    }
+}

@@ -1,0 +1,106 @@
+//! This broker, as the runtime of one share-partition sees it.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use broker_coordinators::calls::Way;
+use broker_core::clock::{Clock, TokioClock};
+use broker_core::service::{PartitionError, PartitionRead, Partitions, TopicKey};
+use broker_core::share::{Archiving, DeadLetters, Settle, ShareConfigs, ShareHost, Work};
+use manager_metadata::{Metadata, Topic};
+use raft_core::GroupId;
+use raft_net::Outcome;
+
+use super::configs::configs_in;
+use crate::backend::ClusterBackend;
+use crate::overdue::describe_partition;
+
+/// How long one attempt to commit a command may take.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) struct Host {
+    /// It owns the runtime.
+    pub(super) backend: Weak<ClusterBackend>,
+    /// The Raft group of the partition.
+    pub(super) group: GroupId,
+    pub(super) clock: TokioClock,
+}
+
+#[async_trait]
+impl ShareHost for Host {
+    fn clock(&self) -> &dyn Clock {
+        &self.clock
+    }
+
+    async fn settle(&self, settle: &Settle) -> bool {
+        let Some(backend) = self.backend.upgrade() else { return false };
+        let outcome = backend.handle().submit(self.group, settle.to_bytes(), SETTLE_TIMEOUT).await;
+        matches!(outcome, Outcome::Done(answer) if answer == Settle::APPLIED)
+    }
+
+    async fn confirm(&self, groups: &[u64]) -> Option<Vec<ShareConfigs>> {
+        self.backend.upgrade()?.confirm_configs(groups, Way::Any).await
+    }
+
+    fn known_configs(&self, group: u64) -> Option<ShareConfigs> {
+        Some(configs_in(&self.backend.upgrade()?.metadata(), group))
+    }
+
+    async fn write_letters(
+        &self,
+        topic: &str,
+        originals: Option<&dyn PartitionRead>,
+        archiving: &mut Archiving,
+    ) -> Result<(), String> {
+        let backend = self.backend.upgrade().ok_or_else(|| PartitionError::Stopping.to_string())?;
+        let metadata = backend.metadata();
+        let group =
+            metadata.share_group_by_number(archiving.of.group).ok_or("this broker has not heard of it")?;
+        let (source, partition) = metadata.partition_of(self.group).ok_or("the partition is deleted")?;
+        let target = target(&metadata, topic)?;
+        let originals = match originals {
+            Some(records) => {
+                Some(DeadLetters::originals(records, &backend.shares.decompressions, archiving).await)
+            }
+            None => None,
+        };
+        let letters = DeadLetters {
+            group: &group.name,
+            topic: source.name.as_str(),
+            partition: partition.as_u32(),
+            max_bytes: backend.batch_rules(TopicKey::Id(target.id)).max_bytes,
+        };
+        let batch = letters.encode(archiving, originals.transpose().map_err(|why| why.to_string())?);
+        let to = &target.partitions[partition.as_u32() as usize % target.partitions.len()];
+        let appended = backend.append_anywhere(to.group, batch, Way::Any).await;
+        appended
+            .map_err(|why| format!("{}: {why}", describe_partition(&metadata, backend.handle(), to.group)))
+    }
+
+    fn report(&self, work: Work, outcome: Result<(), &str>) {
+        let Some(backend) = self.backend.upgrade() else { return };
+        let overdue = &backend.registry().overdue;
+        match (work, outcome) {
+            (Work::Question, Ok(())) => overdue.questions.done(&self.group),
+            (Work::Question, Err(why)) => overdue.questions.failed(self.group, || {
+                let partition = describe_partition(&backend.metadata(), backend.handle(), self.group);
+                format!("{why} for {partition}. Check them, and the network")
+            }),
+            (Work::DeadLetters(number), Ok(())) => overdue.letters.done(&(self.group, number)),
+            (Work::DeadLetters(number), Err(why)) => overdue.letters.failed((self.group, number), || {
+                let metadata = backend.metadata();
+                let name = metadata.share_group_by_number(number).map_or("", |it| &it.name);
+                format!("group '{}': {why}", name.escape_debug())
+            }),
+        }
+    }
+}
+
+fn target<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a Topic, String> {
+    let topic = metadata.topic(name).ok_or_else(|| format!("topic '{name}' does not exist"))?;
+    if topic.kind.is_internal() || !metadata.topic_configs(topic).takes_dead_letters() {
+        return Err(format!("topic '{name}' needs errors.deadletterqueue.group.enable=true"));
+    }
+    Ok(topic)
+}

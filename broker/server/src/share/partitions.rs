@@ -1,0 +1,136 @@
+//! The share-partitions that this broker leads, as a service. A partition gets a runtime when a share group first uses it in an
+//! epoch.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use broker_core::clock::TokioClock;
+use broker_core::partition::PartitionReader;
+use broker_core::record::Offset;
+use broker_core::service::share::{LockOwner, ShareError, SharePartition, SharePartitions, ShareProgress};
+use broker_core::service::{Leadership, PartitionError, PartitionRead, TopicKey};
+use broker_core::share::{GroupLedger, ShareLeader, SharePolicy, ShareRuntime};
+use manager_metadata::groups::{ShareStart, StartAt};
+use manager_metadata::{Metadata, PartitionId, TopicId};
+use raft_core::GroupId;
+
+use super::configs::configs_in;
+use super::host::Host;
+use crate::backend::ClusterBackend;
+use crate::backend::partitions::Usage;
+
+impl ClusterBackend {
+    /// The runtime of a partition, which starts if it has none in this epoch.
+    pub(super) fn share_runtime(
+        &self,
+        group: GroupId,
+        reader: &PartitionReader,
+    ) -> Result<Arc<ShareRuntime>, PartitionError> {
+        let mut running = self.shares.runtimes();
+        // Read under the lock, so that an epoch never gets a second runtime.
+        let epoch = reader.watch().borrow().serving()?;
+        if let Some(runtime) = running.get(&group).filter(|runtime| runtime.epoch() >= epoch) {
+            return Ok(runtime.clone());
+        }
+        let metadata = self.metadata();
+        let leader = reader
+            .state()
+            .ledger(|ledger| ShareLeader::load(epoch, ledger, |number| policy(&metadata, number)));
+        let host = Box::new(Host { backend: self.this.clone(), group, clock: TokioClock::default() });
+        let runtime = ShareRuntime::new(
+            leader,
+            epoch,
+            Box::new(reader.clone()),
+            self.shares.decompressions.clone(),
+            host,
+        );
+        tokio::spawn(runtime.clone().run());
+        running.insert(group, runtime.clone());
+        Ok(runtime)
+    }
+
+    /// Counts the records of a share-partition that this broker leads. A reset counts as soon as this broker's metadata has it.
+    ///
+    /// # Errors
+    /// Unless this broker serves the partition.
+    pub fn share_progress(
+        &self,
+        group: &str,
+        topic: TopicId,
+        partition: PartitionId,
+    ) -> Result<ShareProgress, PartitionError> {
+        let index = i32::try_from(partition.as_u32()).map_err(|_| PartitionError::Absent)?;
+        let (raft_group, reader) = self.hosted(TopicKey::Id(topic), index, Usage::Read)?;
+        let (metadata, view) = (self.metadata(), *reader.watch().borrow());
+        view.serving()?;
+        let Some((number, start)) = start_of(&metadata, group, topic, partition) else {
+            return Ok(ShareProgress::default());
+        };
+        let readable = view.log_start..view.end(policy(&metadata, number).isolation);
+        let committed = reader.state().ledger(|ledger| {
+            ledger
+                .group(number)
+                .filter(|it| it.reset() >= start.reset)
+                .map(|it| it.progress(readable.clone()))
+        });
+        let runtime = self.shares.runtimes().get(&raft_group).cloned();
+        let runtime = runtime.filter(|runtime| view.leadership == Leadership::Serving(runtime.epoch()));
+        let locked = runtime.map_or(0, |runtime| runtime.with(|leader, _| leader.locked(number)));
+        Ok(match (committed, start.at) {
+            (Some(committed), _) => ShareProgress { locked, ..committed },
+            (None, StartAt::Offset(offset)) => {
+                GroupLedger::new(start.reset, Offset::new(offset)).progress(readable)
+            }
+            (None, StartAt::Earliest) => GroupLedger::new(start.reset, Offset::ZERO).progress(readable),
+            (None, StartAt::Configured) => ShareProgress::default(),
+        })
+    }
+}
+
+#[async_trait]
+impl SharePartitions for ClusterBackend {
+    fn share_partition(
+        &self,
+        group: &str,
+        topic: TopicId,
+        partition: i32,
+    ) -> Result<Box<dyn SharePartition>, ShareError> {
+        let (raft_group, reader) = self.hosted(TopicKey::Id(topic), partition, Usage::Write)?;
+        reader.watch().borrow().serving()?;
+        let (metadata, partition) =
+            (self.metadata(), PartitionId::from_kafka(partition).ok_or(PartitionError::Absent)?);
+        let (number, start) =
+            start_of(&metadata, group, topic, partition).ok_or(ShareError::NotSubscribed)?;
+        self.note_share_use(group);
+        let runtime = self.share_runtime(raft_group, &reader)?;
+        let configs = metadata.group_configs(group);
+        let policy = SharePolicy { as_of: metadata.changed_at(), ..SharePolicy::from(&configs) };
+        Ok(runtime.open(number, start, policy, configs.auto_offset_reset))
+    }
+
+    fn lock_duration(&self, group: &str) -> Duration {
+        self.metadata().group_configs(group).lock_duration
+    }
+
+    fn release_locks(&self, owner: LockOwner) {
+        for runtime in self.shares.running() {
+            runtime.with(|leader, _| leader.release(owner));
+        }
+    }
+}
+
+fn start_of(
+    metadata: &Metadata,
+    group: &str,
+    topic: TopicId,
+    partition: PartitionId,
+) -> Option<(u64, ShareStart)> {
+    let group = metadata.share_group(group)?;
+    Some((group.number, group.start(topic, partition)?))
+}
+
+/// The configs of the group with this number. The defaults if the metadata does not have it.
+pub(super) fn policy(metadata: &Metadata, number: u64) -> SharePolicy {
+    configs_in(metadata, number).policy
+}

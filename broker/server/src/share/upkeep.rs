@@ -1,0 +1,101 @@
+//! What share-partitions need while no member asks: a runtime on each new leader, current configs, and the removal
+//! of deleted and expired groups. An idle group costs work only when the metadata changes.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::record::LeaderEpoch;
+use broker_core::share::{ShareRuntime, Subscription};
+use flotilla_ops::rounds;
+use manager_metadata::Metadata;
+use raft_core::{GroupId, LogIndex};
+
+use super::partitions::policy;
+use crate::backend::ClusterBackend;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The rounds after which a leader frees the memory of groups that no client has used in all of them.
+const ROUNDS_TO_REST: u32 = 300;
+
+/// The state of a share group in a partition.
+type Found = (GroupId, Arc<ShareRuntime>, Subscription);
+
+/// The partitions in which all was up to date, with the version of the metadata, the epoch and the number of states then.
+type Checked = HashMap<GroupId, (LogIndex, LeaderEpoch, usize)>;
+
+impl ClusterBackend {
+    /// Runs until the node stops.
+    pub(crate) async fn keep_share_partitions(self: Arc<Self>) {
+        let rounds = async {
+            let (mut ticks, mut checked) = (rounds::every(INTERVAL), Checked::new());
+            loop {
+                for _ in 0..ROUNDS_TO_REST {
+                    ticks.tick().await;
+                    self.forget_deleted(self.refresh_share_partitions(&mut checked)).await;
+                }
+                for runtime in self.shares.running() {
+                    runtime.with(|leader, _| leader.rest());
+                }
+            }
+        };
+        tokio::join!(rounds, self.expire_share_groups());
+    }
+
+    /// Returns the states that this broker's metadata does not know.
+    fn refresh_share_partitions(&self, checked: &mut Checked) -> Vec<Found> {
+        drop(self.shares.running());
+        let (metadata, before, mut unknown) = (self.metadata(), core::mem::take(checked), Vec::new());
+        for group in self.registry().groups() {
+            let Some(reader) = self.registry().get(group) else { continue };
+            let count = reader.state().ledger(|ledger| ledger.groups().len());
+            if count == 0 {
+                continue;
+            }
+            let Ok(runtime) = self.share_runtime(group, &reader) else { continue };
+            let (version, unknown_before) = ((metadata.changed_at(), runtime.epoch(), count), unknown.len());
+            if before.get(&group) != Some(&version) {
+                let states: Vec<_> =
+                    reader.state().ledger(|ledger| ledger.groups().map(|(of, _)| of).collect());
+                for of in states {
+                    if is_current(&metadata, group, of) {
+                        runtime.with(|leader, _| leader.configure(of.group, policy(&metadata, of.group)));
+                    } else {
+                        unknown.push((group, runtime.clone(), of));
+                    }
+                }
+            }
+            if unknown.len() == unknown_before {
+                checked.insert(group, version);
+            }
+        }
+        unknown
+    }
+
+    /// Drops the states that the managers do not know either. They were found before the read, so none is newer than its result.
+    async fn forget_deleted(&self, unknown: Vec<Found>) {
+        if unknown.is_empty() {
+            return;
+        }
+        let Ok(metadata) = self.client.read_current().await else { return };
+        // Managers that were restored from a backup may know less than a broker.
+        if self.client.check_followers(&metadata).is_err() {
+            return;
+        }
+        for (_, runtime, of) in
+            unknown.into_iter().filter(|(group, _, of)| !is_current(&metadata, *group, *of))
+        {
+            runtime.with(|leader, _| leader.forget(of));
+        }
+    }
+}
+
+/// Whether the group still reads the partition. A state of an earlier reset stays until the group begins anew, so that its dead
+/// letters are written, and a leader with old metadata cannot begin it again.
+fn is_current(metadata: &Metadata, group: GroupId, of: Subscription) -> bool {
+    let start = || {
+        let (topic, partition) = metadata.partition_of(group)?;
+        metadata.share_group_by_number(of.group)?.start(topic.id, partition)
+    };
+    start().is_some_and(|start| start.reset >= of.reset)
+}

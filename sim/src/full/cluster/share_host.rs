@@ -1,0 +1,238 @@
+//! A simulated broker as the [`ShareHost`] of the real runtime: its log, its reads, the managers and the dead-letter topic.
+
+use std::future::pending;
+
+use async_trait::async_trait;
+use broker_core::clock::Clock;
+use broker_core::record::{Isolation, LeaderEpoch, Offset};
+use broker_core::service::{CommittedRead, PartitionError, PartitionRead, PartitionView, ReadLimit};
+use broker_core::share::{
+    Archiving, Change, Outcome as Fate, Settle, ShareConfigs, ShareHost, SharePolicy, Transition,
+};
+use bytes::Bytes;
+use raft_net::Outcome;
+use tokio::sync::watch;
+
+use super::executor::Io;
+use super::tasks::{Place, Then};
+use super::{Cluster, What};
+use crate::full::mutant::Mutant;
+use crate::full::plan::Micros;
+use crate::invariant::{Checked, Invariant};
+
+/// The longest way to the dead-letter topic or the managers, or back.
+const LETTER: Micros = 30_000;
+/// How long a read takes, and one in twenty. Other workers, resets, retention and passes overtake it meanwhile.
+const READ: Micros = 2_000;
+const SLOW_READ: Micros = 200_000;
+
+/// The leader of the partition in one epoch.
+#[derive(Clone)]
+pub(super) struct Leader {
+    pub(super) io: Io,
+    pub(super) host: usize,
+    pub(super) view: watch::Receiver<PartitionView>,
+    /// The configs in its metadata when it began to lead.
+    pub(super) known: Vec<SharePolicy>,
+    /// Set by a mutant.
+    pub(super) ignores_letters: bool,
+}
+
+fn configs(policy: SharePolicy) -> ShareConfigs {
+    let dead_letter_topic = policy.has_dead_letters.then(|| "letters".to_owned());
+    ShareConfigs { policy, dead_letter_topic, copies_dead_letters: false }
+}
+
+#[async_trait]
+impl ShareHost for Leader {
+    fn clock(&self) -> &dyn Clock {
+        &self.io
+    }
+
+    async fn settle(&self, settle: &Settle) -> bool {
+        let (host, settle) = (self.host, settle.clone());
+        self.io.ask(move |it, respond| it.submit_settle(host, settle, respond)).await
+    }
+
+    async fn confirm(&self, groups: &[u64]) -> Option<Vec<ShareConfigs>> {
+        let (host, groups) = (self.host, groups.to_vec());
+        let policies = self.io.ask(move |it, respond| it.ask_managers(host, &groups, respond)).await?;
+        Some(policies.into_iter().map(configs).collect())
+    }
+
+    fn known_configs(&self, group: u64) -> Option<ShareConfigs> {
+        self.known.get(group as usize).copied().map(configs)
+    }
+
+    async fn write_letters(
+        &self,
+        _: &str,
+        _: Option<&dyn PartitionRead>,
+        archiving: &mut Archiving,
+    ) -> Result<(), String> {
+        if self.ignores_letters {
+            return pending().await;
+        }
+        archiving.records.truncate(self.io.look(|it| it.shares.rng.between(1, 20) as usize).await);
+        let (host, letters) = (self.host, archiving.clone());
+        let is_committed = self.io.ask(move |it, respond| it.write_letters(host, letters, respond)).await;
+        if is_committed { Ok(()) } else { Err("refused, or no answer".to_owned()) }
+    }
+}
+
+#[async_trait]
+impl PartitionRead for Leader {
+    fn watch(&self) -> watch::Receiver<PartitionView> {
+        self.view.clone()
+    }
+
+    async fn read(&self, from: Offset, limit: ReadLimit) -> Result<Vec<Bytes>, PartitionError> {
+        Ok(self.read_as(Isolation::ReadUncommitted, from, limit).await?.batches)
+    }
+
+    async fn read_committed(&self, from: Offset, limit: ReadLimit) -> Result<CommittedRead, PartitionError> {
+        self.read_as(Isolation::ReadCommitted, from, limit).await
+    }
+
+    /// So large that a read takes the bytes which the worker allows.
+    fn bytes_from(&self, _: Offset) -> u64 {
+        u64::MAX
+    }
+
+    fn latest(&self) -> Option<Offset> {
+        None
+    }
+
+    fn end_of_epoch(&self, _: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        None
+    }
+}
+
+impl Leader {
+    async fn read_as(
+        &self,
+        isolation: Isolation,
+        from: Offset,
+        limit: ReadLimit,
+    ) -> Result<CommittedRead, PartitionError> {
+        let host = self.host;
+        let (ReadLimit::AtMost(bytes) | ReadLimit::AtLeastOneBatch(bytes)) = limit;
+        let reading = self.io.ask(move |it, respond| {
+            let read = it.read_shared(host, isolation, from, bytes)?;
+            let longest = if it.healing.is_none() && it.shares.rng.chance(50) { SLOW_READ } else { READ };
+            let delay = it.shares.rng.below(longest);
+            it.after(it.place(host), delay, |it| respond(it, read));
+            Ok(())
+        });
+        reading.await
+    }
+}
+
+impl Cluster {
+    /// One read in a hundred fails.
+    fn read_shared(
+        &mut self,
+        host: usize,
+        isolation: Isolation,
+        from: Offset,
+        bytes: usize,
+    ) -> Checked<Result<CommittedRead, PartitionError>> {
+        let replica = self.replica(host, self.shares.group()).expect("it has led the partition");
+        let view = *replica.shared.view.borrow();
+        let PartitionView { log_start, high_watermark, .. } = view;
+        let overtaken =
+            PartitionError::OffsetOutOfRange { requested: from.as_i64(), log_start, high_watermark };
+        if view.serving().is_err() || from < log_start {
+            return Ok(Err(overtaken));
+        }
+        let nothing = CommittedRead { batches: Vec::new(), aborted: Vec::new() };
+        if from >= view.end(isolation) {
+            return Ok(Ok(nothing));
+        }
+        let read = replica.read(from, view.end(isolation), bytes);
+        self.shares.is_unreadable = read.is_err();
+        Ok(match (read, isolation) {
+            (Err(_), _) if self.cleaners.has_damage => Err(PartitionError::Storage),
+            (Err(why), _) => {
+                return Err(self.share_violation(
+                    host,
+                    (Invariant::X19, format!("leads, and cannot read offset {from}: {why}")),
+                ));
+            }
+            _ if self.healing.is_none() && self.shares.rng.chance(10) => {
+                (self.mutant == Some(Mutant::M158)).then_some(nothing).ok_or(PartitionError::Storage)
+            }
+            (Ok(read), Isolation::ReadCommitted) => read.finish_committed().ok_or(overtaken),
+            (Ok(read), Isolation::ReadUncommitted) => Ok(CommittedRead { batches: read.finish(), ..nothing }),
+        })
+    }
+
+    fn submit_settle(&mut self, host: usize, settle: Settle, mut respond: Then<bool>) -> Checked {
+        let is_release = |it: &Change| matches!(it.transition, Transition::Records(_, Fate::Failed(_)));
+        if self.mutant == Some(Mutant::M154) && settle.changes.iter().all(is_release) {
+            std::mem::replace(&mut respond, Box::new(|_, _| Ok(())))(self, true)?;
+        }
+        let (at, command) = ((host, self.shares.group()), settle.to_bytes());
+        self.note(host, "settle", Some(at.1), 0, || format!("{settle:?}"));
+        self.repeat_old_settle(host)?;
+        self.shares.settles.push(settle);
+        self.shares.submitted_at = self.now;
+        self.ask_node(at, What::Submit, &command, move |it, outcome| {
+            // The broker may have stopped waiting just before.
+            let is_late = it.healing.is_none() && it.shares.rng.chance(30);
+            respond(it, !is_late && matches!(outcome, Outcome::Done(answer) if answer == Settle::APPLIED))
+        })
+    }
+
+    /// Sometimes an earlier command of any leader gets into the log once more, most often after a reset.
+    fn repeat_old_settle(&mut self, host: usize) -> Checked {
+        let (rng, settles) = (&mut self.shares.rng, &self.shares.settles);
+        let recent = &settles[settles.len().saturating_sub(8)..];
+        let has_reset =
+            recent.iter().flat_map(|it| &it.changes).any(|it| matches!(it.transition, Transition::Begin(_)));
+        let old =
+            rng.pick(recent).filter(|_| rng.chance(if has_reset { 600 } else { 50 })).map(Settle::to_bytes);
+        let Some(old) = old.filter(|_| self.healing.is_none()) else { return Ok(()) };
+        self.ask_node((host, self.shares.group()), What::Submit, &old, |_, _| Ok(()))
+    }
+
+    /// Some questions get no answer, not even through another broker.
+    fn ask_managers(
+        &mut self,
+        host: usize,
+        groups: &[u64],
+        respond: Then<Option<Vec<SharePolicy>>>,
+    ) -> Checked {
+        let (shares, is_lost) = (&self.shares, self.healing.is_none() && self.transactions.rng.chance(300));
+        let policies = match (self.mutant, is_lost) {
+            (Some(Mutant::M176), _) | (Some(Mutant::M177), true) => {
+                Some(groups.iter().map(|it| shares.known_policy(host, *it)).collect())
+            }
+            (_, true) => None,
+            (_, false) => Some(groups.iter().map(|it| shares.policy(*it)).collect()),
+        };
+        let delay = self.shares.rng.between(1, LETTER);
+        self.after(self.place(host), delay, |it| respond(it, policies));
+        Ok(())
+    }
+
+    /// The topic may refuse the letters, or its answer may be lost.
+    fn write_letters(&mut self, host: usize, letters: Archiving, mut respond: Then<bool>) -> Checked {
+        let (place, is_healed, rng) = (self.place(host), self.healing.is_some(), &mut self.shares.rng);
+        let is_written = is_healed || !rng.chance(self.shares.refusals);
+        let is_answered = is_written && (is_healed || rng.chance(900));
+        let [there, back] = [(); 2].map(|()| rng.below(LETTER));
+        if self.mutant == Some(Mutant::M155) {
+            std::mem::replace(&mut respond, Box::new(|_, _| Ok(())))(self, true)?;
+        }
+        // The letters arrive even if their sender has died.
+        self.after(Place::Client, there, move |it| {
+            if is_written {
+                it.shares.book.borrow_mut().written(&letters);
+            }
+            it.after(place, back, move |it| respond(it, is_answered));
+            Ok(())
+        });
+        Ok(())
+    }
+}

@@ -1,0 +1,152 @@
+//! Takes the requests of workers to the real [`ShareRuntime`], and tells the oracle what that answers.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use broker_core::record::LeaderEpoch;
+use broker_core::service::share::{
+    Acknowledgements, AcquireLimit, Acquired, LockOwner, ShareError, SharePartition,
+};
+use broker_core::share::{ShareLeader, ShareRuntime, Subscription};
+use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
+use tokio::sync::Semaphore;
+
+use super::Cluster;
+use super::share_host::Leader;
+use super::tasks::{Place, Then};
+use crate::full::mutant::Mutant;
+use crate::full::plan::Micros;
+use crate::invariant::Checked;
+
+/// How late a timer may be. So an acknowledgement can find a lock that has expired and is still there.
+const TIMER_SLACK: Micros = 60_000;
+
+/// Locked records, and the epoch of their leader.
+pub(super) type Lease = (LeaderEpoch, Acquired);
+
+/// Requests keep it beyond its epoch, as in the product.
+#[derive(Clone)]
+pub(super) struct Running {
+    runtime: Arc<ShareRuntime>,
+    place: Place,
+    /// The reset at which it has each group, for the oracle.
+    resets: Rc<RefCell<BTreeMap<u64, u64>>>,
+}
+
+impl Cluster {
+    /// The runtime on a host, which starts with the first request of its epoch.
+    fn share_runtime(&mut self, host: usize) -> Checked<Option<Running>> {
+        let Some(replica) = self.replica(host, self.shares.group()) else { return Ok(None) };
+        let Ok(epoch) = replica.shared.view.borrow().serving() else { return Ok(None) };
+        let is_current = |it: &&Running| (it.runtime.epoch(), it.place) == (epoch, replica.place);
+        if let Some(running) = self.shares.leaders.get(&host).filter(is_current)
+            && (self.mutant != Some(Mutant::M157) || running.runtime.with(|leader, _| leader.has_changes()))
+        {
+            return Ok(Some(running.clone()));
+        }
+        let known: Vec<_> =
+            (0..self.shares.starts.len() as u64).map(|it| self.shares.known_policy(host, it)).collect();
+        let (leader, resets) = replica.shared.state.ledger(|ledger| {
+            let resets = ledger.groups().map(|(of, _)| (of.group, of.reset)).collect();
+            (ShareLeader::load(epoch, ledger, |group| known[group as usize]), resets)
+        });
+        self.note(host, "share+", self.shares.partition, 0, || format!("epoch {epoch}"));
+        let ignores_letters = self.mutant == Some(Mutant::M159) && !leader.archiving(1).is_empty();
+        let (io, view) = (self.io(host).with_slack(TIMER_SLACK), replica.shared.view.clone());
+        let broker = Box::new(Leader { io, host, view, known, ignores_letters });
+        let runtime = ShareRuntime::new(leader, epoch, broker.clone(), Arc::new(Semaphore::new(1)), broker);
+        let running =
+            Running { runtime: runtime.clone(), place: replica.place, resets: Rc::new(RefCell::new(resets)) };
+        self.shares.leaders.insert(host, running.clone());
+        self.spawn(host, runtime.run(), |_, ()| Ok(()))?;
+        Ok(Some(running))
+    }
+
+    /// The partition for a group, and the group's reset in the metadata of the broker. That may lack the last one.
+    fn open_shared(&mut self, host: usize, group: u64, running: &Running) -> (Box<dyn SharePartition>, u64) {
+        let is_behind = self.healing.is_none() && self.shares.rng.chance(200);
+        let reset = self.shares.current(group).reset.saturating_sub(is_behind.into());
+        let at = StartAt::Offset(self.shares.starts[group as usize][reset as usize].as_i64());
+        let policy = self.shares.known_policy(host, group);
+        (running.runtime.open(group, ShareStart { reset, at }, policy, AutoOffsetReset::Earliest), reset)
+    }
+
+    /// A worker asks for records. It gets `None` if there are none, or if this host does not lead.
+    pub(super) fn acquire(
+        &mut self,
+        (host, group): (usize, u64),
+        owner: LockOwner,
+        limit: AcquireLimit,
+        respond: Then<Option<Lease>>,
+    ) -> Checked {
+        let Some(running) = self.share_runtime(host)? else { return respond(self, None) };
+        let ((partition, reset), known_owner) =
+            (self.open_shared(host, group, &running), self.as_leader_knows(owner));
+        running.resets.borrow_mut().entry(group).and_modify(|it| *it = reset.max(*it)).or_insert(reset);
+        self.spawn(host, async move { partition.acquire(known_owner, limit).await }, move |it, acquired| {
+            let Some(acquired) = acquired.ok().filter(|it| !it.records.is_empty()) else {
+                return respond(it, None);
+            };
+            let (epoch, of) =
+                (running.runtime.epoch(), Subscription { group, reset: running.resets.borrow()[&group] });
+            it.note(host, "acquire", it.shares.partition, acquired.count(), || {
+                format!("{of:?} {owner:?} {:?}", acquired.records)
+            });
+            let records = it.oracle.model(it.shares.group()).records().expect("share groups keep them");
+            let checked =
+                it.shares.book.borrow_mut().delivered(it.now, (epoch, of), owner, &acquired, records);
+            checked.map_err(|breach| it.share_violation(host, breach))?;
+            respond(it, Some((epoch, acquired)))
+        })
+    }
+
+    /// A mutant does not tell owners apart.
+    fn as_leader_knows(&self, owner: LockOwner) -> LockOwner {
+        if self.mutant == Some(Mutant::M156) { LockOwner(0) } else { owner }
+    }
+
+    /// A worker ends or renews locks, and hears whether that is done.
+    pub(super) fn acknowledge(
+        &mut self,
+        (host, group): (usize, u64),
+        acks: Acknowledgements,
+        respond: Then<bool>,
+    ) -> Checked {
+        let Some(running) = self.share_runtime(host)? else { return respond(self, false) };
+        let (partition, known_reset) = self.open_shared(host, group, &running);
+        let passed = Acknowledgements { owner: self.as_leader_knows(acks.owner), ..acks.clone() };
+        // The first poll decides. Then only the commit is missing.
+        let mut acknowledging = Box::pin(async move { partition.acknowledge(&passed).await });
+        let first = acknowledging.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        if matches!(first, Poll::Ready(Err(ShareError::Partition(_)))) {
+            return respond(self, false);
+        }
+        let is_taken = !matches!(first, Poll::Ready(Err(_)));
+        // If the metadata has a later reset than the leader, the worker has no locks under it.
+        let reset = running.resets.borrow().get(&group).map_or(known_reset, |reset| known_reset.max(*reset));
+        let at = (running.runtime.epoch(), Subscription { group, reset });
+        self.note(host, "ack", self.shares.partition, is_taken.into(), || format!("{acks:?}: {first:?}"));
+        let checked = self.shares.book.borrow_mut().acknowledged(self.now, at, &acks, is_taken);
+        checked.map_err(|breach| self.share_violation(host, breach))?;
+        let waits = first.is_pending() && self.mutant != Some(Mutant::M150);
+        let committing = async move { if waits { acknowledging.await.is_ok() } else { is_taken } };
+        self.spawn(host, committing, move |it, is_done| {
+            if is_done {
+                it.shares.book.borrow_mut().answered(at, &acks);
+            }
+            respond(it, is_done)
+        })
+    }
+
+    /// The connection of a worker has closed.
+    pub(super) fn end_session(&mut self, host: usize, owner: LockOwner) -> Checked {
+        if let Some(running) = self.share_runtime(host)? {
+            running.runtime.with(|leader, _| leader.release(owner));
+            self.shares.book.borrow_mut().released(running.runtime.epoch(), owner);
+        }
+        Ok(())
+    }
+}
