@@ -16,8 +16,8 @@ difference in those responses. The test fails if it finds another one, or if one
 
 Both clusters have one broker. The test does not compare the wording of error messages, the order of named elements, or
 the exact value of ids, epochs and free disk space. What differs only in large or failing clusters is in
-[limits](limits.md), [known limitations](../operate/limitations.md) and
-[consumer groups](../consumer-groups.md#where-we-differ-from-kafka).
+[limits](limits.md), [known limitations](limitations.md) and
+[consumer groups](../internals/consumer-groups.md#where-we-differ-from-kafka).
 """
 _UNTESTED = """
 ## Beyond the test
@@ -36,7 +36,7 @@ without a member id |
 | when a producer counts as idle | by the timestamps of its records | by the leader's clock, so a producer of old \
 records does not expire early |
 | the next batch of a producer that has expired | is accepted with any sequence | is accepted at once if a broker \
-[remembers](../operate/limitations.md#recreating-a-topic) the producer's last sequence, and else at the fourth attempt |
+[remembers](limitations.md#recreating-a-topic) the producer's last sequence, and else at the fourth attempt |
 """
 _HEADINGS = {
     "missing": "Features that Flotilla does not have",

@@ -19,7 +19,7 @@
 //! starts a new coordinator from its own copy of the store.
 //!
 //! The sources are Kafka's protocol and KIP-134, 211, 345, 394, 496, 559, 800, 814, 848 and 1251.
-//! `docs/consumer-groups.md` explains the design.
+//! `docs/internals/consumer-groups.md` explains the design.
 
 mod classic;
 mod consumer;

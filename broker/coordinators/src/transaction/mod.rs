@@ -13,7 +13,7 @@
 //! [`TransactionCoordinator`], which aborts transactions at their timeout, and repeats each marker until its participant has
 //! committed it. Both do no I/O: the [coordinator runtime](crate::coordinator) runs them, and the host makes the [`Call`]s.
 //!
-//! The sources are Kafka's protocol and KIP-98, 360, 447, 664 and 890. `docs/transactions.md` explains the design.
+//! The sources are Kafka's protocol and KIP-98, 360, 447, 664 and 890. `docs/internals/transactions.md` explains the design.
 
 mod calls;
 mod coordinator;

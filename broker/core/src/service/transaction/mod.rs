@@ -1,4 +1,4 @@
-//! Transactions: what producers, consumers and operators ask of a broker. `docs/transactions.md` explains the design.
+//! Transactions: what producers, consumers and operators ask of a broker. `docs/internals/transactions.md` explains the design.
 
 mod error;
 mod names;
