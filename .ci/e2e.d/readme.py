@@ -1,8 +1,8 @@
 """Types the commands of README.md and of the guides into an empty clone, as a newcomer would, and compares what they print.
 
 A `console` block shows a terminal: "$ " begins a command, "atm 1 ...> " a line typed at ATM 1, the rest is output. In
-the output "..." stands for any text. An `sh` block is pasted as a whole, and its output is not compared. `text`, `json` and
-`rust` blocks, and those without a language, are not run.
+the output "..." stands for any text. An `sh` block is pasted as a whole, and its output is not compared. `text`, `json`,
+`rust` and `java` blocks, and those without a language, are not run.
 
 A server keeps its terminal, so the next command goes to a new one. At the end of a guide, and of each section of the
 README, Ctrl-C stops the servers.
@@ -36,7 +36,7 @@ GUIDES = (
     "docs/atm.md",
     "docs/testing.md",
 )
-NOT_RUN = ("text", "json", "rust", "")
+NOT_RUN = ("text", "json", "rust", "java", "")
 SERVERS = ("--release -- dev", "--release -- serve", "--bin atm -- 1", "--bin atm -- 2", "--bin atm -- 3")
 # These take minutes, and a step of .ci/run or .ci/long runs each of them.
 STEPS = {

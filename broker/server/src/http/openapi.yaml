@@ -292,7 +292,7 @@ paths:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
       operationId: lease
-      summary: Locks messages for a worker of a shared consumer, and returns each with a `receipt`
+      summary: Locks messages for a worker of a share group, and returns each with a `receipt`
       x-access: '`read` on the topic and the group'
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
@@ -482,7 +482,7 @@ paths:
                 start:
                   type: string
                   enum: [earliest, latest]
-                  description: Where a shared consumer starts, `earliest` (the default) or `latest`
+                  description: Where a share group starts, `earliest` (the default) or `latest`
                 lock_ms: {type: integer, description: How long its leases last}
                 max_deliveries: {type: integer, description: How often it gets a message at most}
                 dead_letter_topic: {type: string, description: Gets a copy of each rejected or exhausted message}
