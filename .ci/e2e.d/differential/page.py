@@ -17,7 +17,7 @@ difference in those responses. The test fails if it finds another one, or if one
 Both clusters have one broker. The test does not compare the wording of error messages, the order of named elements, or
 the exact value of ids, epochs and free disk space. What differs only in large or failing clusters is in
 [limits](limits.md), [known limitations](limitations.md) and
-[consumer groups](../internals/consumer-groups.md#where-we-differ-from-kafka).
+[consumer groups](consumer-groups.md#where-we-differ-from-kafka).
 """
 _UNTESTED = """
 ## Beyond the test
