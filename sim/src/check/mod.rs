@@ -5,7 +5,7 @@
 //! correct host. Each step is reported to the invariants, and a violation comes with a shortest path to it.
 //!
 //! A search stays within the bounds of a [`Scope`]. It does not cover payloads, snapshots, reads and sleep, and cannot show that a
-//! group makes progress: the simulation does that. See `docs/testing.md`.
+//! group makes progress: the simulation does that. See `docs/internals/model-checking.md`.
 
 mod command;
 pub(crate) mod found;
