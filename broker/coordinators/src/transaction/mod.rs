@@ -15,7 +15,7 @@
 //!
 //! The arrows are in [`requests`], [`participant`] and [`markers`]. They leave their I/O to a [`TransactionHost`].
 //!
-//! The sources are Kafka's protocol and KIP-98, 360, 447, 664 and 890. `docs/transactions.md` explains the design.
+//! The sources are Kafka's protocol and KIP-98, 360, 447, 664 and 890. `docs/internals/transactions.md` explains the design.
 
 mod coordinator;
 #[cfg(any(test, feature = "testing"))]
