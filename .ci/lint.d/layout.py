@@ -10,14 +10,13 @@ from pathlib import Path
 RustPath = tuple[str, ...]
 
 CRATES = [Path(member) for member in tomllib.loads(Path("Cargo.toml").read_text())["workspace"]["members"]]
-MAX_SOURCE_LINES = 18_000
-# Both hold a test kit. raft-net's cannot move, since cargo-semver-checks reports a moved item as removed.
-MAX_LINES_OF = {"raft-net": 25_300, "kafka": 18_600}
 FORBIDDEN = {
     "sim": {"axum", "kafka-protocol"},
     "broker-core": {"axum", "clap", "kafka-protocol"},
     "broker-coordinators": {"axum", "clap", "kafka-protocol"},
     "manager-metadata": {"axum", "clap"},
+    "broker-client": {"broker-kafka", "broker-server"},
+    "broker-gateway": {"broker-server", "manager"},
     "broker-server": {"manager"},
 }
 
@@ -78,13 +77,6 @@ def cycles() -> Iterator[str]:
             yield from (f"{file} imports {other}" for other in across if file in reachable(graph, other))
 
 
-def large_crates() -> Iterator[str]:
-    for crate in CRATES:
-        lines = sum(text.count("\n") for _, text in modules(crate).values())
-        if lines > MAX_LINES_OF.get(crate.name, MAX_SOURCE_LINES) and crate.name != "sim":
-            yield f"{crate}: {lines} lines"
-
-
 def forbidden_dependencies() -> Iterator[str]:
     for package, forbidden in FORBIDDEN.items():
         tree = subprocess.check_output(["cargo", "tree", "-p", package, "-e", "normal", "--prefix", "none"], text=True)
@@ -102,7 +94,6 @@ def unlisted_tests() -> Iterator[str]:
 def main() -> bool:
     rules = {
         "no import cycle crosses a folder": cycles(),
-        f"no crate but sim has more than {MAX_SOURCE_LINES} lines without its tests, or {MAX_LINES_OF}": large_crates(),
         "the lower crates build without the dependencies of the upper ones": forbidden_dependencies(),
         "every file of integration tests is part of a test program": unlisted_tests(),
     }

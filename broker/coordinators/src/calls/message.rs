@@ -207,7 +207,7 @@ mod tests {
     /// Brokers of other versions read these bytes. `transaction/tests/formats.rs` has those of transactions.
     #[test]
     fn each_call_and_its_response_keep_their_bytes() {
-        let (group, node) = (GroupId::new(5, 1), NodeId::new(2));
+        let (group, node) = (GroupId::new(0, 5), NodeId::new(2));
         let part = BatchPart { group, at: 3, is_last: true, bytes: Bytes::from_static(b"x") };
         let question =
             ProgressQuestion { group: "g".to_owned(), changed_at: LogIndex::new(9), partitions: vec![group] };
@@ -217,19 +217,19 @@ mod tests {
         let cases: [(Call, &[u8], Response, &[u8]); 7] = [
             (
                 Call::ShareProgress(question),
-                &[2, 1, b'g', 9, 1, 5, 1],
+                &[2, 1, b'g', 9, 1, 5],
                 Response::ShareProgress(vec![None]),
                 &[2, 1, 0],
             ),
             (Call::ShareConfigs(vec![8]), &[3, 1, 8], Response::ShareConfigs(None), &[3, 0]),
-            (Call::Append(part), &[64, 5, 1, 3, 1, 1, b'x'], Response::Append(Ok(())), &[0]),
-            (Call::ShareUses(uses), &[72, 5, 1, 7, 0], Response::ShareUses(UseReport::default()), &[0, 0]),
-            (Call::HandOver(vec![group]), &[80, 1, 5, 1], Response::HandOver, &[]),
+            (Call::Append(part), &[64, 5, 3, 1, 1, b'x'], Response::Append(Ok(())), &[0]),
+            (Call::ShareUses(uses), &[72, 5, 7, 0], Response::ShareUses(UseReport::default()), &[0, 0]),
+            (Call::HandOver(vec![group]), &[80, 1, 5], Response::HandOver, &[]),
             (
                 Call::Leaders(vec![group]),
-                &[81, 1, 5, 1],
+                &[81, 1, 5],
                 Response::Leaders(vec![(group, leader)]),
-                &[1, 5, 1, 2, 8, 1, 2],
+                &[1, 5, 2, 8, 1, 2],
             ),
             (
                 Call::ProducerHistory("t".to_owned(), 1, 3),

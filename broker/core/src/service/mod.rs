@@ -53,7 +53,7 @@ pub use topic_admin::{CreatedTopic, Intent, NewTopic, TopicError};
 
 /// All services together: what the Kafka port needs of the broker behind it.
 ///
-/// It is used as a trait object, so that the request handlers are compiled once, in their own crate.
+/// It is used as a trait object, so that the request handlers need no type parameter.
 pub trait Backend:
     Catalog
     + Admin

@@ -207,7 +207,7 @@ async fn a_rejected_record_is_archived_only_once_its_dead_letter_is_written() {
         assert!(log.is_empty());
         attempt.send(is_written).expect("the runtime waits");
     }
-    assert_eq!(answer(&mut log, true).await, [Transition::Records(offsets(0..1), Outcome::Lettered)]);
+    assert_eq!(answer(&mut log, true).await, [Transition::Records(offsets(0..1), Outcome::DeadLettered)]);
 }
 
 /// A plain record, an aborted one, a plain one, and one of an open transaction.

@@ -269,8 +269,10 @@ fn a_snapshot_ends_with_tagged_sections_and_a_reader_stops_at_an_unknown_one() {
     leader.commit(Body::Command(command.to_bytes()));
     leader.restart();
     let mut snapshot = leader.snapshot();
-    assert_eq!(snapshot, [0u8]);
-    let last_tag = snapshot.len() - 18;
+    let (common, seals) = ([6, 1, 2, 0, 0, 1, 2, 0, 0, 0, 0, 0, 0], [1, 3, 0, 0, 0]);
+    let ages = [5, 16, 0, 2, 4, 0, 3, 0, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1];
+    assert_eq!(snapshot, [&common[..], &[2], &seals, &ages].concat());
+    let last_tag = snapshot.len() - ages.len();
     snapshot[last_tag] = 99;
     let refusal = PartitionMachine::new(1).restore(&mut &snapshot[..]).unwrap_err();
     assert!(refusal.0.contains("a newer version wrote it"), "{refusal:?}");
