@@ -131,7 +131,9 @@ fn a_broker_that_waits_for_its_new_disk_to_be_registered_is_not_listed() {
     cluster.on_starting_broker(3, async |broker| {
         let is_left_out =
             || broker.handle().live().contains(&NodeId::new(1)) && listed_brokers(&at) == [1, 2];
-        until("broker 3 is connected and left out", || is_left_out().then_some(()));
+        tokio::task::block_in_place(|| {
+            until("broker 3 is connected and left out", || is_left_out().then_some(()))
+        });
     });
 }
 

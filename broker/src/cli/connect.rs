@@ -1,5 +1,6 @@
 //! The Kafka client of the commands, and what they say when it fails.
 
+use std::pin::{Pin, pin};
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -30,18 +31,25 @@ const NO_CAUSE: &str =
 /// Lets a command, which reads and prints with blocking calls, wait for the client.
 pub(super) trait Wait: Future + Sized {
     fn wait(self) -> Self::Output {
-        static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
-            let built = Builder::new_multi_thread().worker_threads(1).enable_all().build();
-            built.unwrap_or_else(|why| {
-                Failure::new(format!("cannot start threads: {why}")).report();
-                std::process::exit(1)
-            })
-        });
-        RUNTIME.block_on(self)
+        let mut output = None;
+        block_on(pin!(async { output = Some(self.await) }));
+        output.expect("the future has ended")
     }
 }
 
 impl<F: Future> Wait for F {}
+
+/// Takes a trait object, so that tokio's code for it is compiled once.
+fn block_on(future: Pin<&mut dyn Future<Output = ()>>) {
+    static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+        let built = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        built.unwrap_or_else(|why| {
+            Failure::new(format!("cannot start threads: {why}")).report();
+            std::process::exit(1)
+        })
+    });
+    RUNTIME.block_on(future);
+}
 
 /// After a few seconds, it tells the person at the terminal what it waits for.
 pub(super) const fn retry_for(time: Duration) -> RetryPolicy {

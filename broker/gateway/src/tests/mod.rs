@@ -364,7 +364,7 @@ async fn errors_say_what_to_do() {
     server.register("reader").await;
     let too_large = "x".repeat(2 << 20);
     let cases = [
-        ("GET", "/nothing", "", 404, "GET / lists all pages"),
+        ("GET", "/nothing", "", 404, "no such endpoint"),
         ("PUT", "/topics", "", 405, "GET / lists them"),
         ("POST", "/topics", "name=lines", 400, r#"Send JSON such as {"name""#),
         ("POST", "/topics", r#"{"name": "a b"}"#, 400, "' '"),

@@ -31,7 +31,8 @@ pub struct BackgroundTasks {
 impl BackgroundTasks {
     /// Spawns a task that is [`named`].
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        self.tracker.spawn(named(name, self.stop.clone().run_until_cancelled_owned(Box::pin(task))));
+        let task: runtime::Task<()> = Box::pin(task);
+        self.tracker.spawn(named(name, self.stop.clone().run_until_cancelled_owned(task)));
     }
 
     /// Cancels each task where it waits. Returns when all of them are dropped.

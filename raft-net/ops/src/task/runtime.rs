@@ -6,6 +6,7 @@
 
 use std::io;
 use std::panic::{self, PanicHookInfo};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -33,9 +34,16 @@ tokio::task_local! {
 }
 
 /// Gives a task the name under which its panic is reported. Tasks that it spawns do not inherit the name.
-pub fn named<F: Future>(name: &'static str, task: F) -> impl Future<Output = F::Output> {
+pub fn named<T>(
+    name: &'static str,
+    task: impl Future<Output = T> + Send + 'static,
+) -> impl Future<Output = T> + Send {
+    // tokio's code for a task is compiled once for each type of future.
+    let task: Task<T> = Box::pin(task);
     KIND.scope(Kind::Named(name), task)
 }
+
+pub(super) type Task<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Marks a task that serves one client: its panic ends only this task. Tasks that it spawns do not inherit the mark.
 pub fn isolated<F: Future>(task: F) -> impl Future<Output = F::Output> {

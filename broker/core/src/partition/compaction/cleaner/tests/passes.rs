@@ -1,7 +1,7 @@
 //! What a pass keeps, and what happens when something comes between its steps.
 
 use super::*;
-use crate::partition::{Answer, BatchRefusal, BeginPass, Keep, MAX_STEP_BYTES, Seal};
+use crate::partition::{Answer, BatchRefusal, Keep, MAX_STEP_BYTES, Seal};
 use crate::record::{BatchError, CheckedBatch, MAX_BATCH_BYTES, RecordRules};
 
 #[test]
