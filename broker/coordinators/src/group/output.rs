@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use broker_core::participant::Begin;
 use broker_core::service::group::{
-    CommitOffsets, ConsumerHeartbeat, ConsumerPlace, GroupError, GroupName, JoinGroup, Joined,
+    CommitOffsets, ConsumerHeartbeat, ConsumerHeartbeatResponse, GroupError, GroupName, JoinGroup, Joined,
     StillSubscribed, SyncGroup, Synced, TopicPartitions,
 };
 use broker_core::service::transaction::{Marker, TransactionError};
@@ -44,7 +44,7 @@ pub enum Reply {
     /// To [`Request::Sync`].
     Synced(Result<Synced, GroupError>),
     /// To [`Request::ConsumerHeartbeat`]. `None` if the member has left or stepped away.
-    Placed(Result<Option<ConsumerPlace>, GroupError>),
+    Placed(Result<Option<ConsumerHeartbeatResponse>, GroupError>),
     /// To [`Request::CommitOffsets`], [`Request::CommitTxnOffsets`] and [`Request::EndTxn`].
     Committed(Result<(), GroupError>),
     /// To [`Request::DeleteOffsets`].

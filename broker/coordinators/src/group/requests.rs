@@ -39,7 +39,7 @@ impl GroupRuntime {
     pub async fn consumer_heartbeat(
         &self,
         request: ConsumerHeartbeat,
-    ) -> Result<Option<ConsumerPlace>, GroupError> {
+    ) -> Result<Option<ConsumerHeartbeatResponse>, GroupError> {
         if let Some(pattern) = request.pattern.as_ref().filter(|pattern| !pattern.is_empty()) {
             Pattern::new(pattern)?;
         }
@@ -55,7 +55,7 @@ impl GroupRuntime {
         &self,
         request: ConsumerHeartbeat,
         assign: impl Fn() -> F,
-    ) -> Result<Option<ConsumerPlace>, GroupError> {
+    ) -> Result<Option<ConsumerHeartbeatResponse>, GroupError> {
         assign().await?;
         if request.topics.is_none() && request.pattern.is_none() {
             return self.consumer_heartbeat(request).await;
@@ -81,8 +81,10 @@ impl GroupRuntime {
         let second = self
             .consumer_heartbeat(ConsumerHeartbeat { presence: Presence::Stays(first.epoch), ..next })
             .await?;
-        Ok(second
-            .map(|second| ConsumerPlace { assignment: second.assignment.or(first.assignment), ..second }))
+        Ok(second.map(|second| ConsumerHeartbeatResponse {
+            assignment: second.assignment.or(first.assignment),
+            ..second
+        }))
     }
 
     /// Shows the coordinator the metadata, and assigns the partitions of a group anew if that is due. The assignor runs

@@ -55,7 +55,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     };
     let response = ConsumerGroupHeartbeatResponse::default();
     let response = match placed {
-        Ok(Some(ConsumerPlace { epoch, interval, assignment })) => response
+        Ok(Some(ConsumerHeartbeatResponse { epoch, interval, assignment })) => response
             .with_member_id(Some(request.member_id))
             .with_member_epoch(epoch.as_i32())
             .with_heartbeat_interval_ms(i32::try_from(interval.as_millis()).unwrap_or(i32::MAX))

@@ -101,7 +101,7 @@ impl Groups for FakeBroker {
     async fn consumer_heartbeat(
         &self,
         request: ConsumerHeartbeat,
-    ) -> Result<Option<ConsumerPlace>, GroupError> {
+    ) -> Result<Option<ConsumerHeartbeatResponse>, GroupError> {
         self.assigned(&request.group).await?.consumer_heartbeat(request).await
     }
 

@@ -99,7 +99,7 @@ impl Groups for ClusterBackend {
     async fn consumer_heartbeat(
         &self,
         request: ConsumerHeartbeat,
-    ) -> Result<Option<ConsumerPlace>, GroupError> {
+    ) -> Result<Option<ConsumerHeartbeatResponse>, GroupError> {
         self.refuse_share_group(&request.group)?;
         let (runtime, group) = (self.group_runtime(&request.group)?, request.group.clone());
         runtime.heartbeat_and_assign(request, || self.assign(&runtime, &group)).await

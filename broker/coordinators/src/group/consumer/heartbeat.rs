@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use broker_core::service::group::{
-    ConsumerHeartbeat, ConsumerPlace, Generation, GroupError, MemberId, PartitionSet, Presence,
+    ConsumerHeartbeat, ConsumerHeartbeatResponse, Generation, GroupError, MemberId, PartitionSet, Presence,
 };
 
 use super::group::{Group, Turn};
@@ -52,7 +52,11 @@ impl Group {
     }
 
     /// A member that joins uses no partition. If it is known, by its id or as a static member, it gets its own back.
-    fn join(&mut self, turn: &mut Turn<'_>, request: ConsumerHeartbeat) -> Result<ConsumerPlace, GroupError> {
+    fn join(
+        &mut self,
+        turn: &mut Turn<'_>,
+        request: ConsumerHeartbeat,
+    ) -> Result<ConsumerHeartbeatResponse, GroupError> {
         let id = request.member.clone();
         if self.members.get(&id).is_some_and(|member| member.stored.classic.is_some()) {
             return Err(GroupError::InvalidRequest("a classic member of the group has this id".to_owned()));
@@ -94,7 +98,7 @@ impl Group {
         turn: &mut Turn<'_>,
         mut request: ConsumerHeartbeat,
         epoch: Generation,
-    ) -> Result<ConsumerPlace, GroupError> {
+    ) -> Result<ConsumerHeartbeatResponse, GroupError> {
         let known = self.sender(&request)?;
         let has_missed_an_answer = (known.previous_epoch..known.epoch).contains(&epoch)
             && request.owned.as_ref().is_some_and(|owned| {
@@ -143,7 +147,7 @@ impl Group {
         next: StoredConsumer,
         wants_all: bool,
         owned: Option<&PartitionSet>,
-    ) -> ConsumerPlace {
+    ) -> ConsumerHeartbeatResponse {
         let (epoch, session_timeout) = (next.epoch, next.session_timeout);
         // This answer takes the place of one that still waits.
         let wants_all = wants_all || self.journal.has_answer_for(id);
@@ -158,7 +162,7 @@ impl Group {
         let chosen = turn.view.configs(&self.name).consumer_heartbeat_interval;
         // The two configs are set one by one, and must not combine to a session that ends between two heartbeats.
         let interval = chosen.min(session_timeout / 2);
-        ConsumerPlace {
+        ConsumerHeartbeatResponse {
             epoch,
             interval: if is_waiting { interval.min(WAITING_INTERVAL) } else { interval },
             assignment: member.filter(|_| tells).map(|it| it.stored.assigned.keys().copied().collect()),

@@ -97,8 +97,10 @@ impl Producer {
             self.decide(false);
         }
         // A fenced instance that repeats its EndTxn must not learn the new epoch.
-        (self.previous, self.ending, self.begun_at, self.timeout_ms) =
-            (expected, None, None, millis(timeout));
+        self.previous = expected;
+        self.ending = None;
+        self.begun_at = None;
+        self.timeout_ms = millis(timeout);
         self.hand_out(spare)
     }
 
@@ -116,8 +118,10 @@ impl Producer {
                 participants: RedBlackTreeSetSync::new_sync(),
                 decision: None,
             }));
-            (self.begun, self.begun_at, self.previous, self.ending) =
-                (self.begun.saturating_add(1), Some(at), None, None);
+            self.begun = self.begun.saturating_add(1);
+            self.begun_at = Some(at);
+            self.previous = None;
+            self.ending = None;
         }
         let open =
             self.current.as_mut().filter(|it| it.decision.is_none()).ok_or(TransactionError::Concurrent)?;

@@ -94,7 +94,7 @@ pub struct ConsumerHeartbeat {
 
 /// The answer to the heartbeat of a member that joins or stays.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConsumerPlace {
+pub struct ConsumerHeartbeatResponse {
     /// The member's epoch.
     pub epoch: Generation,
     /// The time until its next heartbeat.

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use raft_core::NodeId;
 
-use super::consumer::{ConsumerGroupDescription, ConsumerHeartbeat, ConsumerPlace};
+use super::consumer::{ConsumerGroupDescription, ConsumerHeartbeat, ConsumerHeartbeatResponse};
 use super::error::GroupError;
 use super::membership::{Heartbeat, JoinGroup, Joined, Leaving, SyncGroup, Synced};
 use super::names::{Generation, GroupName, MemberId};
@@ -39,7 +39,7 @@ pub trait Groups: Send + Sync + 'static {
     async fn consumer_heartbeat(
         &self,
         request: ConsumerHeartbeat,
-    ) -> Result<Option<ConsumerPlace>, GroupError>;
+    ) -> Result<Option<ConsumerHeartbeatResponse>, GroupError>;
 
     /// Checks that a member that asks for committed offsets knows its epoch. Classic groups accept anybody.
     async fn check_member_epoch(

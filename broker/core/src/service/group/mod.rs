@@ -11,8 +11,8 @@ mod offsets;
 mod overview;
 
 pub use consumer::{
-    Assignor, ConsumerDescription, ConsumerGroupDescription, ConsumerHeartbeat, ConsumerPlace, PartitionSet,
-    Presence, Viewer,
+    Assignor, ConsumerDescription, ConsumerGroupDescription, ConsumerHeartbeat, ConsumerHeartbeatResponse,
+    PartitionSet, Presence, Viewer,
 };
 pub use error::GroupError;
 pub use groups::Groups;

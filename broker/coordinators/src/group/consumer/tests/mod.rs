@@ -73,7 +73,7 @@ impl Consumer {
         ConsumerHeartbeat { presence: Presence::Leaves, ..self.silent() }
     }
 
-    fn take(&mut self, place: ConsumerPlace) {
+    fn take(&mut self, place: ConsumerHeartbeatResponse) {
         (self.epoch, self.interval) = (place.epoch, place.interval);
         self.owned = place.assignment.unwrap_or_else(|| self.owned.clone());
     }
@@ -144,7 +144,7 @@ impl Cluster {
         ticket
     }
 
-    fn placed(&mut self, ticket: Ticket) -> Result<Option<ConsumerPlace>, GroupError> {
+    fn placed(&mut self, ticket: Ticket) -> Result<Option<ConsumerHeartbeatResponse>, GroupError> {
         match self.broker.replies.remove(&ticket) {
             Some(Reply::Placed(placed)) => placed,
             other => panic!("{ticket:?} has {other:?}"),
@@ -152,19 +152,19 @@ impl Cluster {
     }
 
     /// A moment later, a heartbeat arrives.
-    fn ask(&mut self, request: ConsumerHeartbeat) -> Result<Option<ConsumerPlace>, GroupError> {
+    fn ask(&mut self, request: ConsumerHeartbeat) -> Result<Option<ConsumerHeartbeatResponse>, GroupError> {
         self.broker.pass(A_MOMENT);
         self.assign();
         let ticket = self.start(request);
         self.placed(ticket)
     }
 
-    fn place(&mut self, request: ConsumerHeartbeat) -> ConsumerPlace {
+    fn place(&mut self, request: ConsumerHeartbeat) -> ConsumerHeartbeatResponse {
         self.ask(request).expect("it is accepted").expect("the member stays")
     }
 
     fn join_with(&mut self, id: &'static str, request: ConsumerHeartbeat) -> Consumer {
-        let ConsumerPlace { epoch, interval, assignment } =
+        let ConsumerHeartbeatResponse { epoch, interval, assignment } =
             self.place(ConsumerHeartbeat { member: MemberId::new(id), ..request });
         Consumer { id, epoch, interval, owned: assignment.expect("a joining member gets its assignment") }
     }
