@@ -64,7 +64,7 @@ def _commands(bootstrap: str, report: Report) -> None:
     until("Kafka takes a topic", lambda: flotilla(*create) or True, 300, every=1, ignoring=NOT_YET)
     flotilla("produce", "lines", "hello")
     values = [f"{number:0{RECORD_BYTES}}" for number in range(RECORDS)]
-    producer = Producer({"bootstrap.servers": bootstrap, "batch.size": 300_000, "enable.idempotence": True})
+    producer = Producer({"bootstrap.servers": bootstrap, "batch.size": 300_000, "log_level": 0})
     for value in values:
         producer.produce("lines", value, partition=0)
     report.require("another client has written large batches", producer.flush(120) == 0)
@@ -77,7 +77,8 @@ def _commands(bootstrap: str, report: Report) -> None:
     report.check("`group reset-offsets` takes it back", lag() == len(expected), str(lag()))
     report.check("`group list` names it", "readers" in flotilla("group", "list"))
     flotilla("topic", "alter", "lines", "--config", "retention.ms=7200000")
-    until("`topic describe` shows a new config", lambda: "7200000" in flotilla("topic", "describe", "lines", "--json"), 60)
+    describe = ("topic", "describe", "lines", "--json")
+    until("`topic describe` shows a new config", lambda: "7200000" in flotilla(*describe), 60)
     flotilla("group", "delete", "readers")
     flotilla("topic", "delete", "lines")
     until("`topic list` no longer names a deleted topic", lambda: "lines" not in flotilla("topic", "list"), 60)
