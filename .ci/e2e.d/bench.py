@@ -26,7 +26,7 @@ import wire  # noqa: E402
 from clients import EAGER, PythonProducer, consumer  # noqa: E402
 from cluster import NOT_YET, Cluster  # noqa: E402
 from confluent_kafka import Producer, TopicPartition  # noqa: E402
-from paired import against, sustained  # noqa: E402
+from paired import against, slow_disk, sustained  # noqa: E402
 from stage import Stage, binary, run, target_directory  # noqa: E402
 from until import until  # noqa: E402
 
@@ -80,6 +80,7 @@ def main():
     words.add_argument(
         "--parts", nargs="+", choices=bench_queue.PARTS, default=bench_queue.PARTS, help="with --queue: what to measure (default: all)"
     )
+    words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
         "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained, --transactions or --queue: the longest warm-up of Kafka under one load (default: 60)"
@@ -115,6 +116,8 @@ def main():
         return print(bench_transactions.measure(given.seconds, given.transactions, given.warm))
     if given.against:
         return print(against.measure(given.against[0], int(given.against[1]), given.seconds))
+    if given.slow_disk:
+        return print(slow_disk.measure(given.seconds, given.slow_disk))
     if given.tls:
         return print(measure_tls(given.tls, given.partitions, given.seconds))
     if given.backlog:

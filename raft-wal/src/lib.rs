@@ -12,7 +12,7 @@
 //!
 //! # What the host must do
 //!
-//! 1. Execute the requests of a flush in order, then report it. There is one flush at a time.
+//! 1. Execute the requests of a flush in order or in [`Lanes`], then report it. There is one flush at a time.
 //! 2. Run each [`Maintenance`] on a thread that may block, and report it.
 //! 3. After the first error of a [`DiskRequest`] or of [`Maintenance::run`], send nothing more and end the process. Do not
 //!    retry: after a failed fdatasync, the kernel may report the next one as a success although the data is lost.
@@ -78,6 +78,7 @@ mod wal;
 
 pub use batch::Batch;
 pub use disk::fs::{Birth, DiskRequest, Fs};
+pub use disk::lanes::Lanes;
 #[cfg(feature = "memory-disk")]
 pub use disk::memory_disk;
 pub use disk::open_files;

@@ -35,6 +35,6 @@ pub struct Flush {
     /// The last round that is durable once all requests have succeeded. Pass it to [`crate::Wal::completed`]. If a
     /// large round needs several flushes, only the last of them names it.
     pub round: Round,
-    /// The requests, to be executed in order.
+    /// The requests, to be executed in order or in [`Lanes`](crate::Lanes).
     pub requests: Vec<DiskRequest>,
 }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use raft_core::Configuration;
 use raft_wal::memory_disk::{MemoryDisk, RandomSource, Survival};
-use raft_wal::{DiskRequest, Fs, Options};
+use raft_wal::{DiskRequest, Fs, Lanes, Options};
 
 use crate::support::world::World;
 use crate::support::{Rng, command, group, open, read_all, run, small};
@@ -127,4 +127,46 @@ fn medium_writes_of_several_groups_share_one_sync_and_survive_a_crash_at_any_poi
             }
         }
     }
+}
+
+/// Three groups write an entry that is too large for the journal, in the order that `arrange` gives. Returns whether all logs are
+/// intact after a crash at any point, and complete after the last one.
+fn survives_in_lanes(arrange: impl FnOnce(Lanes) -> Vec<DiskRequest>) -> bool {
+    let (fs, options) = (MemoryDisk::new(), Options { journaled_bytes: 0, ..small() });
+    let entries = [command(1, 1, vec![1; 900])];
+    let (mut wal, _) = open(&fs, options.clone()).unwrap();
+    run(&mut wal, &fs, |batch| {
+        (0..3).for_each(|number| batch.create(group(number), &Configuration::none(), Bytes::new()));
+    });
+    let mut batch = wal.batch();
+    (0..3).for_each(|number| batch.append(group(number), entries[0].clone()));
+    wal.submit(batch).unwrap();
+    let lanes = Lanes::of(wal.flush().unwrap().requests);
+    assert_eq!(lanes.lanes.len(), 3);
+    let requests = arrange(lanes);
+    requests.iter().enumerate().all(|(nth, request)| {
+        fs.execute(request).unwrap();
+        let least = usize::from(nth + 1 == requests.len());
+        (0..10).all(|seed| {
+            let copy = fs.fork();
+            copy.cut_power(Survival::Subset, &mut Rng::new(seed));
+            let (reopened, states) = open(&copy, options.clone()).unwrap();
+            let mut logs = (0..3).map(|number| read_all(&reopened, group(number)));
+            states.iter().all(|state| state.damage.is_none() && state.doubt.is_none())
+                && logs.all(|found| found.len() >= least && entries.starts_with(&found))
+        })
+    })
+}
+
+#[test]
+fn lanes_survive_a_crash_in_any_order_but_not_if_the_journal_overtakes_one() {
+    for seed in 0..12 {
+        let mut rng = Rng::new(seed);
+        assert!(survives_in_lanes(|lanes| lanes.interleave(|bound| rng.below(bound))), "seed {seed}");
+    }
+    let overtaken = |mut lanes: Lanes| {
+        lanes.after.extend(lanes.lanes.pop().unwrap());
+        lanes.interleave(|_| 0)
+    };
+    assert!(!survives_in_lanes(overtaken));
 }

@@ -34,6 +34,8 @@ pub enum Stream {
     Disk(u64),
     /// The latencies of the reads of one host, from 0.
     Reads(u64),
+    /// The order in which a disk finishes the requests of one flush.
+    Lanes,
 }
 
 impl From<Stream> for u64 {
@@ -52,6 +54,7 @@ impl From<Stream> for u64 {
             Stream::Transactions => 12,
             Stream::Shares => 14,
             Stream::Disk(host) => 16 + host,
+            Stream::Lanes => 15,
             Stream::Reads(host) => 1 << 32 | host,
         }
     }

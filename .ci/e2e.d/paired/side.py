@@ -90,11 +90,12 @@ class Side(Servers):
         return until("no file disappears while they are counted", total, WITHIN, ignoring=(FileNotFoundError,))
 
 
-def flotilla(name: str, stage: Stage, programs: Path | None = None) -> Side:
-    """Starts our programs, or those in the folder `programs`."""
+def flotilla(name: str, stage: Stage, programs: Path | None = None, env: dict[str, str] | None = None) -> Side:
+    """Starts our programs, or those in the folder `programs`. `env` adds variables."""
     cluster = Cluster(stage)
     for node in cluster.nodes:
         cluster.install(node, programs)
+        cluster.nodes[node].env.update(env or {})
     return Side(name, stage, cluster.start().wait_ready().bootstrap)
 
 

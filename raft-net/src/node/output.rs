@@ -16,7 +16,7 @@ pub struct Ticket(pub u64);
 pub enum Output {
     /// Send this frame to the node that it names as its receiver. A driver may drop it: Raft sends again.
     Send(Frame),
-    /// Execute these requests in order, then call [`Node::disk_done`](crate::sans_io::Node::disk_done). The node
+    /// Execute these requests in order or in [`Lanes`](raft_wal::Lanes), then call [`Node::disk_done`](crate::sans_io::Node::disk_done). The node
     /// outputs the next flush only after that.
     Disk {
         /// The round to report: see [`raft_wal::Flush::round`].

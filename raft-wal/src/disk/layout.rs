@@ -46,6 +46,10 @@ pub(crate) fn group_dir(groups: &Path, group: GroupId, life: u32) -> Arc<Path> {
     path(groups, &format!("{:016x}.{life}", group.as_u64()))
 }
 
+pub(crate) fn is_segment(file: &Path) -> bool {
+    file.as_os_str().as_encoded_bytes().ends_with(b".seg")
+}
+
 pub(crate) fn segment_path(group_dir: &Path, number: u64) -> Arc<Path> {
     path(group_dir, &format!("{number:020}.seg"))
 }

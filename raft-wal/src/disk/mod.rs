@@ -5,6 +5,7 @@ pub(crate) mod ballast;
 mod direct;
 mod file_cache;
 pub(crate) mod fs;
+pub(crate) mod lanes;
 pub(crate) mod layout;
 #[cfg(feature = "memory-disk")]
 pub mod memory_disk;

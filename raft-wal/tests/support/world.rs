@@ -8,6 +8,7 @@ use bytes::Bytes;
 use raft_core::{
     Configuration, DiskId, GroupId, HardState, LogId, LogIndex, Membership, NodeId, ReplicaId, Term,
 };
+use raft_wal::Lanes;
 use raft_wal::memory_disk::MemoryDisk;
 use raft_wal::{
     DiskRequest, DumpedEntry, Entry, EntryKind, Fs, GroupState, Maintenance, Options, Round, Wal, dump,
@@ -225,7 +226,10 @@ impl World {
         for _ in 0..count {
             self.maintenance = self.maintenance.take().or_else(|| wal.maintenance());
             if self.unexecuted.is_none() {
-                self.unexecuted = wal.flush().map(|flush| (flush.round, flush.requests.into()));
+                let mut rng = self.rng.clone();
+                self.unexecuted = wal.flush().map(|flush| {
+                    (flush.round, Lanes::of(flush.requests).interleave(|bound| rng.below(bound)).into())
+                });
             }
             if (self.unexecuted.is_none() || self.rng.one_in(8))
                 && let Some(maintenance) = self.maintenance.take()

@@ -11,6 +11,7 @@ use std::str::FromStr;
 
 use raft_core::{DiskId, GroupId, HardState};
 use raft_wal::DiskRequest;
+use raft_wal::Lanes;
 use raft_wal::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN, Seed};
 
 pub(crate) use self::catalog::FULL_TIER_MUTANTS;
@@ -201,11 +202,13 @@ pub enum Mutant {
     M177,
     /// A partition believes the timestamps of a batch, and forgets a producer that has just written old records.
     M180,
+    /// The round of the journal does not wait for the lanes of its flush.
+    M181,
 }
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 91] = [
+    pub const ALL: [Mutant; 92] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -297,6 +300,7 @@ impl Mutant {
         Self::M176,
         Self::M177,
         Self::M180,
+        Self::M181,
     ];
 
     /// Whether the bug is one of moving partitions.
@@ -368,6 +372,11 @@ impl Mutant {
             Self::M82 => requests.sort_by_key(
                 |request| matches!(request, DiskRequest::SyncData { path } if !is_journal(path)),
             ),
+            Self::M181 => {
+                let mut flush = Lanes::of(std::mem::take(requests));
+                flush.after.extend(flush.lanes.drain(..).flatten());
+                *requests = flush.interleave(|_| 0);
+            }
             _ => {}
         }
     }

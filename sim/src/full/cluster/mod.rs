@@ -138,6 +138,12 @@ impl RunOptions {
         self.mutant.map_or(is_chosen, Mutant::needs_shares)
     }
 
+    /// Whether flushes often write the segments of several groups.
+    fn has_lanes(&self) -> bool {
+        let is_chosen = self.seed % 32 == 21 && self.seed < SUBSCRIBERS_FROM;
+        self.mutant.map_or(is_chosen, |mutant| mutant == Mutant::M181)
+    }
+
     /// Whether partitions are compacted. This is so in even seeds, and in a part of those with share groups.
     fn has_cleaners(&self) -> bool {
         if self.has_shares() {
@@ -187,6 +193,7 @@ impl Cluster {
         let plan = if options.has_transactions() { plan.with_transactions(seed) } else { plan };
         let plan = if options.has_subscribers() { plan.with_subscribers() } else { plan };
         let plan = if options.has_shares() { plan.with_shares() } else { plan };
+        let plan = if options.has_lanes() { plan.with_lanes() } else { plan };
         let host = |at: usize| {
             let id = u128::from(mix(seed ^ ((at as u64 + 1) << 32)));
             let replica = ReplicaId::new(NodeId::new(at as u64 + 1), DiskId::new((id << 64) | at as u128));

@@ -1,13 +1,14 @@
 //! The rounds of writes that a host does, one after the other.
 //!
-//! A host reports a round when all of its requests are done. With a mutant it reports some rounds too early, or does their
-//! requests in the wrong order.
+//! A host reports a round when all of its requests are done. Their [`Lanes`] end in any order. With a mutant it reports
+//! some rounds too early, or does their requests in the wrong order.
 
 use raft_net::simulation::interrupt_round;
-use raft_wal::{DiskRequest, Fs, Round};
+use raft_wal::{DiskRequest, Fs, Lanes, Round};
 
 use super::Host;
 use crate::full::plan::{Death, DiskPlan, Micros};
+use crate::rng::{Rng, Stream};
 
 /// A round of disk requests that is in flight.
 #[derive(Debug)]
@@ -33,6 +34,8 @@ impl Host {
     /// Begins the oldest round. Returns when it will be done, and its number if the host lies about it.
     pub(crate) fn begin_round(&mut self, now: Micros) -> (Option<Micros>, Option<Round>) {
         let Some(work) = self.work.front_mut() else { return (None, None) };
+        let mut order = Rng::new(now ^ work.round.as_u64(), Stream::Lanes);
+        work.requests = Lanes::of(std::mem::take(&mut work.requests)).interleave(|bound| order.below(bound));
         let mut lie = None;
         if let Some(mutant) = self.mutant {
             mutant.arrange(&mut work.requests);

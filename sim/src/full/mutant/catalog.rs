@@ -627,6 +627,13 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "KIP-854, on the expiration of producer ids",
         "X25",
     ),
+    info(
+        181,
+        "journal before a lane",
+        "The round of the journal counts on a large write that another thread has not synced yet.",
+        "KAFKA-10101, the recovery point that overtakes the flush",
+        "L8",
+    ),
 ];
 
 const fn info(

@@ -177,6 +177,16 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
+    /// A slow disk and large writes, so that one flush often begins segments of several groups.
+    pub(crate) fn with_lanes(mut self) -> Self {
+        self.wal.journaled_bytes = 0;
+        self.wal.segment_bytes = 4096;
+        self.disk.latency = 15 * MS;
+        self.load.interval = 4 * MS;
+        self.load.large = 300;
+        self
+    }
+
     /// Draws the plan of a seed, for one node at least.
     pub(crate) fn draw(seed: u64, nodes: usize) -> Self {
         let rng = &mut Rng::new(seed, Stream::Plan);

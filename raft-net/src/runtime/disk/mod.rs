@@ -1,8 +1,10 @@
-//! The thread that writes to the disk: executes the requests of the log in order, and reports the rounds that are
+//! The thread that writes to the disk: executes the flushes of the log one after another, and reports the rounds that are
 //! durable.
 //!
 //! After the first error it writes and reports nothing more. It never repeats a failed fsync, because the next one may
 //! succeed although the kernel has dropped the data.
+
+mod pool;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -11,12 +13,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc as std_mpsc;
 use std::task::{Context, Poll};
 use std::thread::JoinHandle;
-use std::time::Instant;
 
 use raft_core::NodeId;
 use raft_wal::{DiskRequest, Fs, OpenError, RealFs, Round};
 use tokio::sync::mpsc;
 
+use self::pool::{DiskPool, Executor};
 use crate::metrics::counters::Counters;
 use crate::older_copy::OlderCopy;
 
@@ -116,11 +118,11 @@ impl DiskThread {
         let (batches, queue) = std_mpsc::sync_channel(BATCHES);
         let (report, done) = mpsc::channel(BATCHES);
         let progress = Arc::new(AtomicBool::new(false));
-        let reported = progress.clone();
+        let pool = DiskPool::new(Executor { fs: hooks.fs.clone(), counters, progress: progress.clone() });
         let (runtime, span) = (tokio::runtime::Handle::current(), tracing::Span::current());
         let thread = std::thread::Builder::new().name(format!("disk-{node}")).spawn(move || {
             let _context = (runtime.enter(), span.enter());
-            write_batches(&hooks, &counters, &reported, &queue, &report, take_round);
+            write_batches(&hooks, pool, &queue, &report, take_round);
         })?;
         Ok(Self { batches, done, progress, thread })
     }
@@ -152,14 +154,13 @@ impl DiskThread {
 
 fn write_batches(
     hooks: &DiskHooks,
-    counters: &Counters,
-    progress: &AtomicBool,
+    mut pool: DiskPool,
     queue: &std_mpsc::Receiver<Batch>,
     report: &mpsc::Sender<Result<Round, Failed>>,
     take_round: impl Fn(Round) -> bool,
 ) {
     for Batch { round, requests } in queue {
-        let result = write_batch(&*hooks.fs, &requests, counters, progress);
+        let result = pool.flush(requests);
         match &result {
             Ok(()) if take_round(round) => continue,
             Ok(()) => {}
@@ -173,53 +174,28 @@ fn write_batches(
     }
 }
 
-fn write_batch(
-    fs: &dyn Fs,
-    requests: &[DiskRequest],
-    counters: &Counters,
-    progress: &AtomicBool,
-) -> Result<(), DiskFailure> {
-    for (nth, request) in requests.iter().enumerate() {
-        let began = matches!(request, DiskRequest::SyncData { .. }).then(Instant::now);
-        fs.execute(request).map_err(|why| DiskFailure::Request {
-            request: request.name(),
-            path: request.path().to_path_buf(),
-            why,
-        })?;
-        progress.store(true, Ordering::Relaxed);
-        if let Some(began) = began {
-            counters.sync_times.record(began.elapsed());
-        }
-        if let DiskRequest::Write { path, offset, .. } = request
-            && requests.get(nth + 1).is_some_and(|next| next.path() != &**path)
-        {
-            fs.start_writeback(path, *offset);
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use std::future::poll_fn;
     use std::path::Path;
-    use std::sync::Mutex;
+    use std::sync::{Barrier, Mutex};
 
     use super::*;
 
-    /// Records its requests. Fails to sync the file `bad`.
+    /// Records its requests. Fails to sync the files in `bad`. With a barrier, each write to a segment waits there.
     #[derive(Default)]
-    struct Recorder(Mutex<Vec<String>>);
+    struct Recorder(Mutex<Vec<String>>, Option<Barrier>);
 
     impl Fs for Recorder {
         fn execute(&self, request: &DiskRequest) -> io::Result<()> {
             let line = format!("{} {}", request.name(), request.path().display());
             self.0.lock().unwrap().push(line.clone());
-            if line == "sync-data bad" { Err(io::Error::other("gone")) } else { Ok(()) }
-        }
-
-        fn start_writeback(&self, path: &Path, _: u64) {
-            self.0.lock().unwrap().push(format!("start {}", path.display()));
+            if let Some(barrier) =
+                self.1.as_ref().filter(|_| line.starts_with("write") && line.ends_with(".seg"))
+            {
+                barrier.wait();
+            }
+            if line.starts_with("sync-data bad") { Err(io::Error::other("gone")) } else { Ok(()) }
         }
 
         fn read_at(&self, _: &Path, _: u64, _: usize) -> io::Result<Vec<u8>> {
@@ -243,16 +219,32 @@ mod tests {
         DiskRequest::SyncData { path: Path::new(name).into() }
     }
 
+    /// Flushes a segment of each of these groups, and then the journal. No write ends before all have begun.
+    fn flush_side_by_side(groups: [&str; 3]) -> (Result<(), DiskFailure>, Vec<String>) {
+        let write =
+            |name: &str| DiskRequest::Write { path: Path::new(name).into(), offset: 0, data: Vec::new() };
+        let segments = groups.map(|group| format!("{group}/1.seg"));
+        let (writes, syncs) = (segments.iter().map(|it| write(it)), segments.iter().map(|it| sync(it)));
+        let requests = writes.chain(syncs).chain([write("journal"), sync("journal")]).collect();
+        let fs = Arc::new(Recorder(Mutex::default(), Some(Barrier::new(groups.len()))));
+        let executor = Executor { fs: fs.clone(), counters: Arc::default(), progress: Arc::default() };
+        let result = DiskPool::new(executor).flush(requests);
+        (result, fs.0.lock().unwrap().clone())
+    }
+
     #[test]
-    fn the_disk_gets_all_segments_before_the_first_sync_waits() {
-        let write = |name| DiskRequest::Write { path: Path::new(name).into(), offset: 0, data: Vec::new() };
-        let fs = Recorder::default();
-        let requests = [write("a"), write("b"), sync("a"), sync("b"), write("journal"), sync("journal")];
-        write_batch(&fs, &requests, &Counters::default(), &AtomicBool::default()).unwrap();
-        assert_eq!(
-            fs.0.lock().unwrap().join(", "),
-            "write a, start a, write b, start b, sync-data a, sync-data b, write journal, sync-data journal"
-        );
+    fn segments_are_written_side_by_side_and_the_journal_after_all_their_syncs() {
+        let (result, mut executed) = flush_side_by_side(["a", "b", "c"]);
+        result.unwrap();
+        assert_eq!(executed.split_off(6), ["write journal", "sync-data journal"]);
+        assert!(executed[3..].iter().all(|line| line.starts_with("sync-data")), "{executed:?}");
+    }
+
+    #[test]
+    fn the_failure_of_one_lane_fails_the_flush_before_the_journal_is_written() {
+        let (result, executed) = flush_side_by_side(["a", "bad", "c"]);
+        assert!(result.unwrap_err().to_string().starts_with("could not sync-data bad/1.seg"));
+        assert!(executed.iter().all(|line| !line.contains("journal")), "{executed:?}");
     }
 
     #[tokio::test]
