@@ -67,7 +67,8 @@ impl NodeHandle {
     ///
     /// - *Done*: this node has stopped leading. Normally the chosen voter wins the election that follows.
     ///   [`NodeHandle::leader`] shows it.
-    /// - *Refused*: this node still leads. [`Refusal::Transfer`] or [`Refusal::NotHandedOver`] says why.
+    /// - *Refused*: this node still leads. [`Refusal::Transfer`](crate::Refusal::Transfer) or
+    ///   [`Refusal::NotHandedOver`](crate::Refusal::NotHandedOver) says why.
     /// - *Unknown*: this node may have stopped leading.
     pub async fn transfer_leadership(
         &self,

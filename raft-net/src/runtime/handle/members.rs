@@ -165,7 +165,8 @@ impl NodeHandle {
     /// Any member or learner of the group takes the change and forwards it to the leader. While there is none, the
     /// change waits.
     ///
-    /// Before you add a node, it must have opened the group with an empty [`GroupSpec::genesis`]. The nodes must admit
+    /// Before you add a node, it must have opened the group with an empty
+    /// [`GroupSpec::genesis`](crate::GroupSpec::genesis). The nodes must admit
     /// each other ([`NodeConfig::admit_learners`](crate::NodeConfig::admit_learners)).
     ///
     /// - *Done*: the change is committed. A new learner becomes a voter by itself once it has caught up, and replaces
