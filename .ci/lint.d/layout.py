@@ -17,6 +17,7 @@ FORBIDDEN = {
     "manager-metadata": {"axum", "clap"},
     "broker-client": {"broker-kafka", "broker-server"},
     "broker-gateway": {"broker-server", "manager"},
+    "broker-gateway-admin": {"broker-server", "manager"},
     "broker-server": {"manager"},
 }
 

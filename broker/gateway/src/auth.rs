@@ -40,7 +40,7 @@ impl HttpAuth {
 
 /// Who sends a request. It holds no rules, because they can change while the request arrives or waits.
 #[derive(Clone, Debug)]
-pub(crate) enum Principal {
+pub enum Principal {
     /// Another node, which may do everything.
     Node,
     /// A client. It has no user if it did not have to log in.
@@ -58,7 +58,7 @@ impl Principal {
     }
 
     /// Whose share of the limits the request uses.
-    pub(crate) fn client(&self) -> ClientKey {
+    pub fn client(&self) -> ClientKey {
         let Self::Client(session) = self else { return ClientKey::Node };
         session.user().cloned().map_or_else(|| ClientKey::of_address(session.peer.ip()), ClientKey::User)
     }
@@ -66,7 +66,7 @@ impl Principal {
 
 impl Gateway {
     /// Whether the user may do this now. Leaves no trace, so it suits lists that show only what the user may see.
-    pub(crate) fn may(&self, principal: &Principal, operation: Operation, resource: &Resource<&str>) -> bool {
+    pub fn may(&self, principal: &Principal, operation: Operation, resource: &Resource<&str>) -> bool {
         let Principal::Client(session) = principal else { return true };
         let access = self.backend.access();
         !access.is_on()
@@ -77,7 +77,7 @@ impl Gateway {
     ///
     /// # Errors
     /// With status 403. The audit log has a line about it.
-    pub(crate) fn check(
+    pub fn check(
         &self,
         principal: &Principal,
         operation: Operation,
@@ -117,7 +117,7 @@ impl Gateway {
     }
 
     /// Authenticates a request.
-    pub(crate) async fn principal(
+    pub async fn principal(
         &self,
         headers: &HeaderMap,
         from: SocketAddr,

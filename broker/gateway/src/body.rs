@@ -45,7 +45,7 @@ impl Gateway {
     }
 
     /// Reads a JSON body, which may start with a byte order mark. `example` shows a valid one.
-    pub(crate) async fn receive_json<T: DeserializeOwned>(
+    pub async fn receive_json<T: DeserializeOwned>(
         &self,
         principal: &Principal,
         request: Request,

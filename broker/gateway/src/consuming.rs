@@ -144,12 +144,7 @@ pub(crate) struct Reading<'a> {
 
 impl Gateway {
     /// Checks the rights of a consumer: it reads the topic, and belongs to its group.
-    pub(crate) fn check_reader(
-        &self,
-        principal: &Principal,
-        topic: &str,
-        consumer: &str,
-    ) -> Result<(), HttpError> {
+    pub fn check_reader(&self, principal: &Principal, topic: &str, consumer: &str) -> Result<(), HttpError> {
         self.check(principal, Operation::Read, Resource::Topic(topic))?;
         self.check(principal, Operation::Read, Resource::Group(consumer))
     }

@@ -8,18 +8,21 @@ use serde::Serialize;
 
 /// Why a request failed. Nothing has changed, except perhaps after status 504.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HttpError {
-    pub(crate) status: StatusCode,
-    pub(crate) message: String,
+pub struct HttpError {
+    /// The status of the response.
+    pub status: StatusCode,
+    /// The cause, and what to do.
+    pub message: String,
 }
 
 impl HttpError {
-    pub(crate) fn new(status: StatusCode, message: impl ToString) -> Self {
+    /// An error with this status.
+    pub fn new(status: StatusCode, message: impl ToString) -> Self {
         Self { status, message: message.to_string() }
     }
 
     /// The request is invalid.
-    pub(crate) fn invalid(message: impl ToString) -> Self {
+    pub fn invalid(message: impl ToString) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
 }
@@ -67,7 +70,7 @@ impl From<SecurityError> for HttpError {
 }
 
 /// A JSON response that ends with a line feed, so that the next prompt of a terminal begins a new line.
-pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response {
+pub fn json(status: StatusCode, body: &impl Serialize) -> Response {
     match serde_json::to_string(body) {
         Ok(text) => (status, [(CONTENT_TYPE, "application/json")], text + "\n").into_response(),
         Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{why}\n")).into_response(),

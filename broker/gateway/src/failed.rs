@@ -10,14 +10,14 @@ use kafka_protocol::ResponseError;
 use crate::error::HttpError;
 
 /// How long a request is repeated while its partition has no leader. An election takes less than a second.
-pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+pub const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between two attempts.
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 pub(crate) const RETRY: RetryPolicy = RetryPolicy::within(RETRY_TIMEOUT).with_max_backoff(RETRY_BACKOFF);
 
 /// Why an attempt failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Failed {
+pub enum Failed {
     /// Nothing has changed, and another attempt may succeed.
     Again(String),
     /// The change may have been made.
@@ -100,14 +100,14 @@ impl From<Error> for HttpError {
 }
 
 /// Repeats an attempt as long as nothing has changed.
-pub(crate) async fn retry<T, F: Future<Output = Result<T, Failed>>>(
+pub async fn retry<T, F: Future<Output = Result<T, Failed>>>(
     attempt: impl Fn() -> F,
 ) -> Result<T, HttpError> {
     Ok(RETRY.run(attempt).await?)
 }
 
 /// Repeats a change that has the same effect when made twice, also after an unknown outcome.
-pub(crate) async fn retry_idempotent<T, F: Future<Output = Result<T, Failed>>>(
+pub async fn retry_idempotent<T, F: Future<Output = Result<T, Failed>>>(
     attempt: impl Fn() -> F,
 ) -> Result<T, HttpError> {
     Ok(RETRY.run_idempotent(attempt).await?)

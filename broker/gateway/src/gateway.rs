@@ -24,13 +24,11 @@ use crate::error::HttpError;
 use crate::failed::{Failed, RETRY, RETRY_TIMEOUT, retry};
 use crate::limits::HttpLimits;
 use crate::long_polls::LongPolls;
-use crate::metrics::Scraped;
 use crate::permits::{ClientKey, Permit, Pool};
-use crate::uncommitted::Uncommitted;
 use crate::waiters::Waiters;
 
 /// How long a broker may take to look up or commit offsets.
-pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a description waits for a broker. It is most needed when one does not answer.
 pub(crate) const DISPLAY_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How often a request that waits for a leader checks that it still leads.
@@ -40,19 +38,20 @@ pub(crate) const SMALL_BYTES: usize = 32 << 10;
 
 /// The queue, as the HTTP endpoints see it.
 pub struct Gateway {
-    pub(crate) backend: Arc<dyn Backend>,
+    /// The rest of the broker.
+    pub backend: Arc<dyn Backend>,
     /// This broker.
-    pub(crate) id: NodeId,
+    pub id: NodeId,
     /// Follows leaders and coordinators while they change.
-    pub(crate) client: Client,
+    pub client: Client,
     /// The same with a single attempt, for callers that check something before each.
-    pub(crate) once: Client,
+    pub once: Client,
     /// The same for descriptions, which leave out what they do not get at once.
-    pub(crate) display: Client,
+    pub display: Client,
     /// Whether the Kafka ports are encrypted. Then the client has the rights of a node.
     pub(crate) is_encrypted: bool,
     /// This broker's Kafka port, which keeps the quotas.
-    pub(crate) port: Port,
+    pub port: Port,
     /// Holds true once the backend knows the cluster.
     is_serving: watch::Receiver<bool>,
     /// Chooses the partition of the next message whose producer does not care.
@@ -68,17 +67,13 @@ pub struct Gateway {
     /// What they wait for at the leaders.
     pub(crate) long_polls: LongPolls,
     /// Requests that read messages or list groups.
-    pub(crate) reading: Pool,
+    pub reading: Pool,
     /// Bytes of responses that their clients have not read yet.
     pub(crate) unsent: Pool,
     /// The same for lists and metrics, so that slow consumers do not hold up a scrape.
     pub(crate) listed: Pool,
     /// Bytes of request bodies.
     pub(crate) bodies: Pool,
-    /// The groups that this broker coordinates, as a scrape has found them.
-    pub(crate) scraped_groups: tokio::sync::Mutex<Option<(Instant, Arc<Scraped>)>>,
-    /// Those of them that read without committing.
-    pub(crate) uncommitted: Uncommitted,
 }
 
 impl Gateway {
@@ -124,18 +119,16 @@ impl Gateway {
             unsent: limits.unsent(),
             listed: limits.listed(),
             bodies: limits.bodies(),
-            scraped_groups: Default::default(),
-            uncommitted: Default::default(),
         }
     }
 
     /// Whether [`Gateway::ready`] returns at once.
-    pub(crate) fn is_ready(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         *self.is_serving.borrow()
     }
 
     /// Waits until this broker knows the topics. Otherwise it would deny that they exist.
-    pub(crate) async fn ready(&self) -> Result<(), HttpError> {
+    pub async fn ready(&self) -> Result<(), HttpError> {
         let mut is_serving = self.is_serving.clone();
         match timeout_at(Instant::now() + RETRY_TIMEOUT, is_serving.wait_for(|serving| *serving)).await {
             Ok(Ok(_)) => Ok(()),
@@ -147,7 +140,7 @@ impl Gateway {
     }
 
     /// The topic with this name.
-    pub(crate) async fn topic(&self, name: &str) -> Result<Arc<TopicInfo>, HttpError> {
+    pub async fn topic(&self, name: &str) -> Result<Arc<TopicInfo>, HttpError> {
         self.ready().await?;
         let topic = self.backend.topic(name).filter(|topic| !topic.is_internal);
         topic.ok_or_else(|| {
@@ -179,11 +172,6 @@ impl Gateway {
         timeout: Duration,
     ) -> Result<R::Response, Failed> {
         Ok(self.once.with_timeout(timeout).call(broker_id(broker), request).await?)
-    }
-
-    /// What the status should say about groups that read without committing. The text continues "broker 1 ".
-    pub fn notice(&self) -> Option<String> {
-        self.uncommitted.notice()
     }
 
     /// The use of the limits on requests.

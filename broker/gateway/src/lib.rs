@@ -7,44 +7,31 @@
 //! A consumer is a consumer group without members. Its position in the topic is the group's committed offset. A GET does
 //! not move it. The consumer confirms messages with the `ack` of their answer, so a lost answer loses no message.
 //!
-//! - `topics`, `producing`, `consumers`, `consuming`, `groups`: the endpoints of the queue. `openapi.yaml` describes all endpoints.
+//! - `producing`, `consuming`, `search`: the endpoints for records. `openapi.yaml` describes all endpoints.
 //! - `leases`: the same topics as a job queue, through share groups. Its idle workers queue in `waiters`.
-//! - `topic`, `search`, `group`, `group_configs`, `cluster`, `access`: those for operators, which the console uses.
-//! - `metrics`: the series that name a topic or a group.
+//! - The crate in `admin/` has the endpoints that no record passes.
 //! - `auth`: who sends a request, and what it may do.
 //! - `gateway` finds topics and leaders, `failed` gives each failure its status, and `long_polls` waits at the leaders.
 //! - `limits`, `permits`, `body`, `response`, `unsent_lists`: keep one client from taking the memory of all.
 #![forbid(unsafe_code)]
 
-mod access;
 mod ack;
-mod auth;
+pub mod auth;
 mod body;
-mod cluster;
-mod consumers;
 mod consuming;
-mod error;
-mod failed;
+pub mod error;
+pub mod failed;
 mod gateway;
-mod group;
-mod group_configs;
-mod groups;
 mod leases;
 mod limits;
 mod long_polls;
 mod message;
-mod metrics;
-mod offsets;
+pub mod offsets;
 mod permits;
 mod producing;
-mod query;
+pub mod query;
 mod response;
 mod search;
-#[cfg(test)]
-mod tests;
-mod topic;
-mod topics;
-mod uncommitted;
 mod unsent_lists;
 mod waiters;
 
@@ -57,14 +44,14 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post, put};
+use axum::routing::{get, post};
 use flotilla_ops::http::guard::{self, AllowedHost};
 use flotilla_ops::http::{HttpServer, openapi};
 use futures_util::future::BoxFuture;
 use raft_net::Certificates;
 
 use self::error::HttpError;
-pub use self::gateway::Gateway;
+pub use self::gateway::{Gateway, REQUEST_TIMEOUT};
 pub use self::limits::HttpLimits;
 
 const INDEX: &str = "\
@@ -99,20 +86,22 @@ GET    /readyz                       whether it has also caught up in all its pa
 GET    /metrics                      for Prometheus
 ";
 
-/// Serves the queue on `address` until the server is stopped, and `probes` that are harmless to read.
+/// Serves the queue on `address` until the server is stopped. Requests for `admin` are authenticated like its own, and
+/// `probes` are harmless to read.
 ///
 /// # Errors
 /// If it cannot listen on the address.
 pub fn serve(
     address: SocketAddr,
     gateway: Arc<Gateway>,
+    admin: Router,
     probes: Router,
     certificates: Option<Arc<Certificates>>,
     hosts: Vec<AllowedHost>,
 ) -> BoxFuture<'static, io::Result<HttpServer>> {
     let limits = gateway.limits.server();
     let routes =
-        routes(gateway.clone()).merge(probes).layer(from_fn_with_state(gateway, unsent_lists::count));
+        routes(gateway.clone(), admin).merge(probes).layer(from_fn_with_state(gateway, unsent_lists::count));
     let routes = guard::with_hosts(routes, hosts, certificates.clone());
     Box::pin(HttpServer::serve(address, routes, limits, certificates))
 }
@@ -125,29 +114,19 @@ async fn refuse_foreign(request: Request, next: Next) -> Response {
     }
 }
 
-fn routes(gateway: Arc<Gateway>) -> Router {
+fn routes(gateway: Arc<Gateway>, admin: Router) -> Router {
     Router::new()
-        .route("/topics", get(topics::list).post(topics::create))
-        .route("/topics/{topic}", get(topic::describe).patch(topic::alter).delete(topics::delete))
         .route("/topics/{topic}/search", post(search::search))
         .route("/topics/{topic}/messages", get(consuming::messages).post(producing::produce))
         .route("/topics/{topic}/size", get(consuming::size))
         .route("/topics/{topic}/leases", post(leases::lease::lease))
         .route("/topics/{topic}/acks", post(leases::acks::acknowledge))
-        .route("/groups", get(groups::list))
-        .route("/groups/{group}", get(group::describe).patch(group_configs::alter).delete(group::delete))
-        .route("/groups/{group}/offsets", post(group::reset))
-        .route("/brokers", get(cluster::brokers))
-        .route("/transactions", get(cluster::transactions))
-        .route("/users", get(access::users))
-        .route("/users/{name}", put(access::put_user).delete(access::delete_user))
-        .route("/acls", get(access::acls).patch(access::alter_acls))
         .route("/producers", post(producing::register))
-        .route("/consumers", post(consumers::register))
-        .layer(from_fn_with_state(gateway.clone(), auth::identify))
+        .with_state(gateway.clone())
+        .merge(admin)
+        .layer(from_fn_with_state(gateway, auth::identify))
         .route("/", get(async || INDEX))
         .route("/openapi.yaml", get(async || openapi(include_str!("openapi.yaml"))))
-        .with_state(gateway)
         .method_not_allowed_fallback(async || {
             HttpError::new(
                 StatusCode::METHOD_NOT_ALLOWED,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
-use broker_client::offsets::{Bounds, Target, by_number, partitions};
+use broker_client::offsets::{Bounds, OffsetSpec, Target, by_number, partitions};
 use broker_core::record::Isolation;
 use broker_core::service::TopicInfo;
 use broker_core::service::group::{GroupType, NAME_BYTES_MAX};
@@ -13,10 +13,10 @@ use crate::failed::{Failed, retry_idempotent, unavailable};
 use crate::gateway::Gateway;
 
 /// An offset for each partition: that of the next message to read.
-pub(crate) type Positions = BTreeMap<i32, i64>;
+pub type Positions = BTreeMap<i32, i64>;
 
 /// Reads a place in each partition, as people write it.
-pub(crate) fn target(text: &str) -> Result<Target, HttpError> {
+pub fn target(text: &str) -> Result<Target, HttpError> {
     Ok(match (text.trim().to_ascii_lowercase().as_str(), text.trim().parse::<i64>()) {
         ("earliest", _) => Target::Earliest,
         ("latest", _) => Target::Latest,
@@ -31,7 +31,7 @@ pub(crate) fn target(text: &str) -> Result<Target, HttpError> {
 }
 
 /// Checks the name of a consumer.
-pub(crate) fn consumer(name: Option<&str>) -> Result<&str, HttpError> {
+pub fn consumer(name: Option<&str>) -> Result<&str, HttpError> {
     match name {
         Some(name) if (1..=NAME_BYTES_MAX).contains(&name.len()) => Ok(name),
         Some(_) => Err(HttpError::invalid(format!("a consumer's name has 1 to {NAME_BYTES_MAX} bytes"))),
@@ -62,12 +62,12 @@ impl Gateway {
     }
 
     /// The committed offsets of a consumer. A negative one is no position, but shows that the consumer is registered.
-    pub(crate) async fn committed(&self, topic: &str, consumer: &str) -> Result<Positions, HttpError> {
+    pub async fn committed(&self, topic: &str, consumer: &str) -> Result<Positions, HttpError> {
         Ok(self.client.committed(consumer).await?.remove(topic).unwrap_or_default())
     }
 
     /// Commits the positions of a consumer. Returns when a majority has them on disk.
-    pub(crate) async fn commit(
+    pub async fn commit(
         &self,
         topic: &TopicInfo,
         consumer: &str,
@@ -86,7 +86,7 @@ impl Gateway {
     ///
     /// # Errors
     /// Status 503 if it was deleted, and perhaps created again.
-    pub(crate) fn check_same(&self, topic: &TopicInfo) -> Result<(), HttpError> {
+    pub fn check_same(&self, topic: &TopicInfo) -> Result<(), HttpError> {
         match self.backend.topic_id(&topic.name) {
             Some((id, _)) if id == topic.id => Ok(()),
             _ => Err(unavailable(&format!("topic '{}' was deleted meanwhile", topic.name))),
@@ -104,12 +104,34 @@ impl Gateway {
     }
 
     /// The same for display: it leaves out the partitions whose leaders do not answer in time.
-    pub(crate) async fn known_bounds(
+    pub async fn known_bounds(
         &self,
         topic: &str,
         numbers: &[i32],
         isolation: Isolation,
     ) -> BTreeMap<i32, Bounds> {
         self.display.bounds(&partitions(topic, numbers.iter().copied()), isolation).await.by_number()
+    }
+
+    /// The last stable offsets, within `bounds`. They are asked for afterwards, so that new records do not look held back.
+    pub async fn last_stable(&self, topic: &TopicInfo, bounds: &BTreeMap<i32, Bounds>) -> BTreeMap<i32, i64> {
+        let known = partitions(&topic.name, bounds.keys().copied());
+        let found = self.display.offsets(&known, OffsetSpec::LastStable).await.by_number();
+        found
+            .into_iter()
+            .filter_map(|(number, offset)| Some((number, offset.min(bounds.get(&number)?.end))))
+            .collect()
+    }
+
+    /// The offsets that wait behind open transactions, in one partition or in all.
+    pub(crate) async fn held_back_in(&self, topic: &TopicInfo, partition: Option<i32>) -> i64 {
+        let numbers: Vec<i32> =
+            partition.map_or_else(|| (0..topic.partitions.len() as i32).collect(), |it| vec![it]);
+        let bounds = self.known_bounds(&topic.name, &numbers, Isolation::ReadUncommitted).await;
+        self.last_stable(topic, &bounds)
+            .await
+            .iter()
+            .map(|(number, offset)| bounds[number].end - offset)
+            .sum()
     }
 }

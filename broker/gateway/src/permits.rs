@@ -13,7 +13,7 @@ pub(crate) type ClientKey = broker_kafka::Principal;
 
 /// A number of units, such as bytes or requests.
 #[derive(Debug)]
-pub(crate) struct Pool {
+pub struct Pool {
     free: Arc<Semaphore>,
     total: u32,
     share: u32,
@@ -23,7 +23,7 @@ pub(crate) struct Pool {
 
 /// Units of a [`Pool`]. Dropping this returns them.
 #[derive(Debug)]
-pub(crate) struct Permit {
+pub struct Permit {
     _own: OwnedSemaphorePermit,
     _total: OwnedSemaphorePermit,
 }
@@ -34,7 +34,7 @@ impl Pool {
     }
 
     /// Waits for `units`. A client that holds nothing else may take more than its share, up to the total.
-    pub(crate) async fn acquire(&self, client: &ClientKey, units: usize) -> Permit {
+    pub async fn acquire(&self, client: &ClientKey, units: usize) -> Permit {
         const OPEN: &str = "the semaphores are never closed";
         let units = self.capped(units);
         let own = self.share_of(client).acquire_many_owned(units.min(self.share)).await.expect(OPEN);

@@ -14,14 +14,14 @@ const BINARY: [&str; 2] = ["key", "header"];
 const REPEATABLE: [&str; 2] = ["header", "header_base64"];
 
 /// The names and the decoded values of the parameters, in their order.
-pub(crate) struct Query(Vec<(String, Vec<u8>)>);
+pub struct Query(Vec<(String, Vec<u8>)>);
 
 impl Query {
     /// Reads the parameters of a URL. `known` are the names that this page has.
     ///
     /// # Errors
     /// If a parameter is unknown or appears twice.
-    pub(crate) fn parse(uri: &Uri, known: &[&str]) -> Result<Self, HttpError> {
+    pub fn parse(uri: &Uri, known: &[&str]) -> Result<Self, HttpError> {
         let mut found = Self(Vec::new());
         for (name, encoded) in pairs(uri) {
             let (name, value) = (String::from_utf8_lossy(&decode(name)).into_owned(), decode(encoded));
@@ -51,7 +51,7 @@ impl Query {
     }
 
     /// The value of a parameter.
-    pub(crate) fn text(&self, name: &str) -> Option<&str> {
+    pub fn text(&self, name: &str) -> Option<&str> {
         std::str::from_utf8(self.bytes(name)?).ok()
     }
 

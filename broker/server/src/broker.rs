@@ -10,6 +10,7 @@ use std::time::Duration;
 use axum::Router;
 use broker_core::partition::MAX_STEP_BYTES;
 use broker_gateway::Gateway;
+use broker_gateway_admin::GroupMonitor;
 use broker_kafka::{Listeners, Port};
 use flotilla_ops::http::HttpServer;
 use flotilla_ops::http::guard::AllowedHost;
@@ -101,6 +102,7 @@ impl Broker {
             is_serving.clone(),
             capacity.http(),
         ));
+        let groups = Arc::new(GroupMonitor::new(gateway.clone()));
         let cleaner =
             Arc::new(Cleaner::new(client.clone(), registry.clone()).with_map_keys(capacity.cleaner_keys()));
         cleaner.set_rate(config.cleaner_rate);
@@ -110,6 +112,7 @@ impl Broker {
             backend: backend.clone(),
             port: port.clone(),
             gateway: gateway.clone(),
+            groups: groups.clone(),
             refused: refused.clone(),
             is_serving: is_serving.clone(),
         });
@@ -144,10 +147,10 @@ impl Broker {
         tasks.spawn("membership changes", members::run(client.clone()));
         tasks.spawn("reassignments", reassignments::complete(client.clone()));
         tasks.spawn("leader balance", balance::run(client.clone()));
-        tasks.spawn("uncommitted groups", gateway.clone().run());
+        tasks.spawn("uncommitted groups", groups.clone().run());
         tasks.spawn(
             "alerts",
-            health::send_alerts(backend.clone(), port.clone(), cleaner.clone(), gateway, capacity),
+            health::send_alerts(backend.clone(), port.clone(), cleaner.clone(), gateway, groups, capacity),
         );
         tasks.spawn("network configs", port.clone().follow_configs(client.view().clone()));
         tasks.spawn(
@@ -326,7 +329,8 @@ async fn serve_http(
     hosts: Vec<AllowedHost>,
 ) -> Result<Option<HttpServer>, StartBrokerError> {
     let Some(address) = address else { return Ok(None) };
-    let server = broker_gateway::serve(address, gateway, probes, certificates, hosts).await;
+    let admin = broker_gateway_admin::routes(gateway.clone());
+    let server = broker_gateway::serve(address, gateway, admin, probes, certificates, hosts).await;
     server.map(Some).map_err(|why| StartBrokerError::Http { address, why })
 }
 

@@ -1,6 +1,7 @@
 //! Collects what the parts of a broker have to say in the status: their problems, and how much of their limits they use.
 
 use broker_gateway::Gateway;
+use broker_gateway_admin::GroupMonitor;
 use broker_kafka::Port;
 use flotilla_ops::expiry::CertificateFindings;
 use manager_metadata::usage::Usage;
@@ -27,6 +28,7 @@ impl Findings {
         port: &Port,
         cleaner: &Cleaner,
         gateway: &Gateway,
+        groups: &GroupMonitor,
     ) -> Self {
         let (metadata, registry, mut findings) = (backend.metadata(), backend.registry(), Self::default());
         findings.usage.push(retention::producer_usage(&metadata, registry));
@@ -39,7 +41,7 @@ impl Findings {
         findings.problems.extend(cleaner.problems());
         findings.notices.extend(certificates.notices);
         findings.notices.extend(registry.stalls.notice(&metadata));
-        findings.notices.extend(gateway.notice());
+        findings.notices.extend(groups.notice());
         port.add_refusals(&mut findings.problems, &mut findings.notices);
         findings.problems.extend(findings.usage.iter().filter_map(Usage::problem));
         findings.notices.extend(findings.usage.iter().filter_map(Usage::notice));

@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use broker_gateway::Gateway;
+use broker_gateway_admin::GroupMonitor;
 use broker_kafka::Port;
 use flotilla_ops::expiry::CertificateFindings;
 use flotilla_ops::http::guard;
@@ -35,6 +36,7 @@ pub(super) struct Monitor {
     pub(super) cleaner: Arc<Cleaner>,
     pub(super) port: Port,
     pub(super) gateway: Arc<Gateway>,
+    pub(super) groups: Arc<GroupMonitor>,
     pub(super) refused: watch::Receiver<Option<RegisterBrokerRefused>>,
     pub(super) is_serving: watch::Receiver<bool>,
 }
@@ -92,6 +94,7 @@ pub(super) async fn send_alerts(
     port: Port,
     cleaner: Arc<Cleaner>,
     gateway: Arc<Gateway>,
+    groups: Arc<GroupMonitor>,
     capacity: Capacity,
 ) {
     let (mut ticks, mut was_empty) = (rounds::every(Duration::from_secs(1)), true);
@@ -101,7 +104,8 @@ pub(super) async fn send_alerts(
             let partitions = node.groups.iter().filter(|(group, _)| **group != GroupId::ROOT);
             partitions.filter(|(_, status)| status.fenced.is_some()).map(|(group, _)| *group).collect()
         });
-        let Findings { problems, mut notices, .. } = Findings::gather(&backend, &port, &cleaner, &gateway);
+        let Findings { problems, mut notices, .. } =
+            Findings::gather(&backend, &port, &cleaner, &gateway, &groups);
         notices.extend(flotilla_ops::memory::resident().and_then(|bytes| capacity.notice(bytes)));
         let mut alerts =
             Alerts::new(port.offenders(), stopped, cleaner.uncleanable()).with_texts(problems, notices);
@@ -176,9 +180,10 @@ impl Monitor {
             registry.consumer_groups() as u64,
         );
         transactions::metrics::add(registry, &mut page);
-        let findings = Findings::gather(&self.backend, &self.port, &self.cleaner, &self.gateway);
+        let findings =
+            Findings::gather(&self.backend, &self.port, &self.cleaner, &self.gateway, &self.groups);
         page.limits(findings.usage.iter().map(|usage| (usage.name, usage.used, usage.max)));
-        self.gateway.add_named_metrics(&mut page, request).await;
+        self.groups.add_named_metrics(&mut page, request).await;
         page
     }
 

@@ -4,7 +4,7 @@
 //! A worker is no member of the group, and has no share session, because its requests may reach any broker. Each lease request
 //! draws a random owner for its locks, and the receipt carries all that the partition's leader needs to find a lock again.
 //!
-//! - `registering`, `lease`, `acks`: the endpoints.
+//! - `lease`, `acks`: the endpoints. `registering` knows which groups read a topic.
 //! - `acquiring`: takes locks from the leaders. `acquired` picks their messages from the batches.
 //! - `waiting`: waits for a message without taking a lock.
 //! - `settling`: sends acknowledgements to the leaders. `verdicts` keeps their outcomes.
@@ -14,7 +14,7 @@ mod acquired;
 mod acquiring;
 pub(super) mod lease;
 mod receipt;
-pub(super) mod registering;
+mod registering;
 mod settling;
 mod verdicts;
 mod waiting;

@@ -1,102 +1,29 @@
-//! `POST /consumers` with `"shared": true`: makes a share group, and fixes where it starts.
+//! Which share groups read which topics.
 
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use broker_client::groups::configs::is_default;
 use broker_core::service::TopicInfo;
-use broker_core::service::group::{GroupName, GroupType};
+use broker_core::service::group::GroupName;
 use manager_metadata::FeatureLevel;
-use manager_metadata::access::{Operation, Resource};
-use serde::Deserialize;
 
 use super::acquiring::Queue;
-use crate::auth::Principal;
 use crate::error::HttpError;
-use crate::failed::{Failed, retry_idempotent};
+use crate::failed::Failed;
 use crate::gateway::{Gateway, REQUEST_TIMEOUT};
 
-const START: &str = "share.auto.offset.reset";
 /// How long a broker waits for the managers before it says that it does not know a group.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Start {
-    Earliest,
-    Latest,
-}
-
-/// The group configs that a registration can set.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Settings {
-    pub(crate) start: Option<Start>,
-    pub(crate) lock_ms: Option<u32>,
-    pub(crate) max_deliveries: Option<u32>,
-    pub(crate) dead_letter_topic: Option<String>,
-}
-
-impl Settings {
-    /// The configs under Kafka's names.
-    fn changes(&self) -> Vec<(&'static str, Option<String>)> {
-        let start = self.start.map(|start| if start == Start::Earliest { "earliest" } else { "latest" });
-        let all = [
-            (START, start.map(str::to_owned)),
-            ("share.record.lock.duration.ms", self.lock_ms.map(|it| it.to_string())),
-            ("share.delivery.count.limit", self.max_deliveries.map(|it| it.to_string())),
-            ("errors.deadletterqueue.topic.name", self.dead_letter_topic.clone()),
-            (
-                "errors.deadletterqueue.copy.record.enable",
-                self.dead_letter_topic.as_ref().map(|_| "true".to_owned()),
-            ),
-        ];
-        all.into_iter().filter(|(_, value)| value.is_some()).collect()
-    }
-}
-
 impl Gateway {
-    /// Subscribes a share group to a topic. Where it has start offsets already, they stay.
-    pub(crate) async fn register_shared(
+    /// Subscribes a share group to a topic, and gives it start offsets where it has none.
+    pub async fn subscribe(
         &self,
-        principal: &Principal,
         topic: &TopicInfo,
         consumer: &str,
-        settings: &Settings,
-    ) -> Result<(), HttpError> {
-        self.check_share_groups()?;
-        let changes = settings.changes();
-        if !changes.is_empty() {
-            self.check(principal, Operation::AlterConfigs, Resource::Group(consumer))?;
-        }
-        if let Some(dead_letters) = &settings.dead_letter_topic {
-            self.check_dead_letters(principal, topic, dead_letters).await?;
-        }
-        if self.group_view(consumer).await?.is_some_and(|group| group.group_type != GroupType::Share) {
-            let why = format!("'{consumer}' is a consumer group, and not shared: choose another name");
-            return Err(HttpError::new(StatusCode::CONFLICT, why));
-        }
-        // Like any consumer over HTTP, and unlike Kafka's default. It sets no config, which would outlive the group.
-        let from_earliest = settings.start.is_none()
-            && self
-                .group_configs(consumer)
-                .await?
-                .iter()
-                .any(|it| it.name.as_str() == START && is_default(it));
-        if !changes.is_empty() {
-            self.alter_group_configs(principal, consumer, &changes).await?;
-        }
-        retry_idempotent(|| self.subscribe(Queue { topic, consumer }, from_earliest)).await.map_err(|error| {
-            match error.status {
-                StatusCode::SERVICE_UNAVAILABLE => {
-                    let why = format!("the consumer may be registered only in part: {}", error.message);
-                    HttpError::new(StatusCode::GATEWAY_TIMEOUT, why)
-                }
-                _ => error,
-            }
-        })
-    }
-
-    async fn subscribe(&self, queue: Queue<'_>, from_earliest: bool) -> Result<(), Failed> {
+        from_earliest: bool,
+    ) -> Result<(), Failed> {
+        let queue = Queue { topic, consumer };
         self.check_same(queue.topic).map_err(Failed::Refused)?;
         // Workers often register at each start, which must work without the managers.
         if !self.is_registered(queue.topic, queue.consumer) {
@@ -117,26 +44,6 @@ impl Gateway {
             failed.map_or(Ok(()), Err)?;
         }
         Ok(())
-    }
-
-    /// Refuses a topic in which no dead letter would arrive, or from which it would come back as a job.
-    async fn check_dead_letters(
-        &self,
-        principal: &Principal,
-        jobs: &TopicInfo,
-        name: &str,
-    ) -> Result<(), HttpError> {
-        self.check(principal, Operation::Write, Resource::Topic(name))?;
-        if self.topic(name).await?.id == jobs.id {
-            return Err(HttpError::invalid("dead letters need a topic of their own"));
-        }
-        if self.backend.topic_configs(name).is_some_and(|configs| configs.set.takes_dead_letters()) {
-            return Ok(());
-        }
-        let why = format!(
-            "topic '{name}' takes no dead letters: set its config errors.deadletterqueue.group.enable to true"
-        );
-        Err(HttpError::new(StatusCode::CONFLICT, why))
     }
 
     /// Refuses a consumer that is no share group of this topic.
@@ -164,7 +71,7 @@ impl Gateway {
     }
 
     /// Fails while some nodes would not understand share groups.
-    pub(crate) fn check_share_groups(&self) -> Result<(), HttpError> {
+    pub fn check_share_groups(&self) -> Result<(), HttpError> {
         if self.backend.feature_level() >= FeatureLevel::SHARE_GROUPS {
             return Ok(());
         }

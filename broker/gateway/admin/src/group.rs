@@ -1,7 +1,6 @@
 //! One group: its members and its lag, and changes to its offsets.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{Path, Request, State};
@@ -12,19 +11,19 @@ use broker_client::offsets::by_number;
 use broker_client::{Error, TopicPartition};
 use broker_core::service::TopicInfo;
 use broker_core::service::group::GroupType;
+use broker_gateway::auth::Principal;
+use broker_gateway::error::{HttpError, json};
+use broker_gateway::failed::{Failed, RETRY_TIMEOUT, retry};
+use broker_gateway::offsets::{consumer, target};
+use broker_gateway::query::Query;
 use kafka_protocol::ResponseError;
 use manager_metadata::access::{Operation, Resource};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::auth::Principal;
-use crate::error::{HttpError, json};
-use crate::failed::{Failed, RETRY_TIMEOUT, retry};
-use crate::gateway::Gateway;
-use crate::offsets::{consumer, target};
-use crate::query::Query;
+use crate::admin::Admin;
 
-impl Gateway {
+impl Admin {
     /// The group with this name, of whichever type.
     pub(crate) async fn group_view(&self, name: &str) -> Result<Option<GroupView>, HttpError> {
         Ok(self.client.describe_group(consumer(Some(name))?).await?)
@@ -78,7 +77,7 @@ fn letters_wait(name: &str) -> HttpError {
 }
 
 pub(crate) async fn describe(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,
@@ -108,7 +107,7 @@ pub(crate) async fn describe(
 }
 
 pub(crate) async fn delete(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,
@@ -150,7 +149,7 @@ impl Wanted {
 }
 
 pub(crate) async fn reset(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,

@@ -1,23 +1,21 @@
 //! Registering a consumer, plain or shared.
 
-use std::sync::Arc;
-
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use broker_gateway::auth::Principal;
+use broker_gateway::error::{HttpError, json};
+use broker_gateway::offsets::consumer;
+use broker_gateway::query::Query;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::auth::Principal;
-use crate::error::{HttpError, json};
-use crate::gateway::Gateway;
-use crate::leases::registering::{Settings, Start};
-use crate::offsets::consumer;
-use crate::query::Query;
+use crate::admin::Admin;
+use crate::shared::{Settings, Start};
 
 pub(crate) async fn register(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     uri: Uri,
     request: Request,

@@ -8,6 +8,10 @@ use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use broker_gateway::REQUEST_TIMEOUT;
+use broker_gateway::auth::Principal;
+use broker_gateway::error::{HttpError, json};
+use broker_gateway::query::Query;
 use broker_kafka::acl::operation_name;
 use broker_kafka::session::Session;
 use broker_kafka::set_password;
@@ -20,10 +24,7 @@ use raft_net::Owner;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::auth::Principal;
-use crate::error::{HttpError, json};
-use crate::gateway::{Gateway, REQUEST_TIMEOUT};
-use crate::query::Query;
+use crate::admin::Admin;
 
 /// The longest password, in bytes.
 const MAX_PASSWORD_BYTES: usize = 1024;
@@ -136,7 +137,7 @@ fn single_user(name: &str) -> Result<UserName, HttpError> {
     UserName::new(name).map_err(HttpError::invalid)
 }
 
-impl Gateway {
+impl Admin {
     /// A broker that is cut off must not take changes from a user who has lost that right meanwhile.
     async fn check_admin(&self, principal: &Principal) -> Result<(), HttpError> {
         self.check(principal, Operation::Alter, Resource::Cluster)?;
@@ -166,7 +167,7 @@ impl Gateway {
 }
 
 pub(crate) async fn users(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
@@ -187,7 +188,7 @@ pub(crate) async fn users(
 }
 
 pub(crate) async fn put_user(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,
@@ -210,7 +211,7 @@ pub(crate) async fn put_user(
 }
 
 pub(crate) async fn delete_user(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,
@@ -225,7 +226,7 @@ pub(crate) async fn delete_user(
 }
 
 pub(crate) async fn acls(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
@@ -236,7 +237,7 @@ pub(crate) async fn acls(
 }
 
 pub(crate) async fn alter_acls(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     uri: Uri,
     request: Request,

@@ -2,22 +2,14 @@
 //! since its start.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use broker_core::service::group::{GroupState, GroupType};
 use flotilla_ops::table::{count, printable};
-use futures_util::future::BoxFuture;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-use crate::gateway::Gateway;
-
-/// The shortest pause between two rounds. With many groups, a pause is this many times as long as the round before it.
-const INTERVAL: Duration = Duration::from_secs(15);
-const INTERVAL_FACTOR: u32 = 20;
-const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Clients commit every 5 seconds by default.
-const LONG: Duration = Duration::from_secs(60);
+pub(crate) const LONG: Duration = Duration::from_secs(60);
 /// How much of a group's name a notice has.
 const NAME_CHARS: usize = 100;
 
@@ -35,7 +27,7 @@ struct Seen {
 }
 
 impl Uncommitted {
-    fn observe(&self, groups: impl Iterator<Item = (String, i64)>) {
+    pub(crate) fn observe(&self, groups: impl Iterator<Item = (String, i64)>) {
         let (mut known, now) = (self.lock(), Instant::now());
         let seen = |(group, lag): (String, i64)| {
             let since = known.get(&group).map_or(now, |seen| seen.since);
@@ -64,42 +56,6 @@ impl Uncommitted {
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Seen>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Gateway {
-    /// Looks at the groups of this coordinator that have members, and closes idle connections, as long as it is polled.
-    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let mut pause = INTERVAL;
-            loop {
-                sleep(pause).await;
-                self.client.close_idle();
-                let begun = Instant::now();
-                self.find_uncommitted(begun + ROUND_TIMEOUT).await;
-                pause = (begun.elapsed() * INTERVAL_FACTOR).clamp(INTERVAL, LONG);
-            }
-        })
-    }
-
-    async fn find_uncommitted(&self, deadline: Instant) {
-        let is_active =
-            |group_type, state: &str| group_type != GroupType::Share && state != GroupState::Empty.as_str();
-        // A broker without such groups sends no request.
-        let Ok(own) = self.backend.list_groups().await else { return };
-        let mut groups = Vec::new();
-        if own.iter().any(|it| is_active(it.group_type, it.state.as_str())) {
-            let Some(active) = self.own_groups(|it| is_active(it.group_type, &it.state), deadline).await
-            else {
-                return;
-            };
-            groups = active;
-        }
-        let found = groups.into_iter().filter_map(|(group, lag)| {
-            let topics = lag.topics.into_values().flatten().filter(|topic| topic.uncommitted > 0);
-            Some((group.name, topics.map(|topic| topic.records).reduce(i64::saturating_add)?))
-        });
-        self.uncommitted.observe(found);
     }
 }
 

@@ -1,7 +1,6 @@
 //! What only each broker knows of itself: its disk, and the transactions that it coordinates.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::State;
@@ -9,6 +8,9 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_client::{broker_id, text};
 use broker_core::service::TopicInfo;
+use broker_gateway::auth::Principal;
+use broker_gateway::error::{HttpError, json};
+use broker_gateway::query::Query;
 use futures_util::future::join_all;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -16,10 +18,7 @@ use manager_metadata::access::{Operation, Resource};
 use raft_core::NodeId;
 use serde_json::{Value, json};
 
-use crate::auth::Principal;
-use crate::error::{HttpError, json};
-use crate::gateway::Gateway;
-use crate::query::Query;
+use crate::admin::Admin;
 
 /// The most transactions of one broker in a response.
 const MAX_TRANSACTIONS: usize = 200;
@@ -32,7 +31,7 @@ pub(crate) struct LogDir {
     pub(crate) bytes: BTreeMap<String, BTreeMap<i32, i64>>,
 }
 
-impl Gateway {
+impl Admin {
     /// The directories of the brokers that answer, with one topic or all. As in Kafka, it takes `describe` on the cluster.
     pub(crate) async fn log_dirs(
         &self,
@@ -68,7 +67,7 @@ impl Gateway {
 }
 
 pub(crate) async fn brokers(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
@@ -88,7 +87,7 @@ pub(crate) async fn brokers(
 }
 
 pub(crate) async fn transactions(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     uri: Uri,
 ) -> Result<Response, HttpError> {

@@ -1,16 +1,15 @@
 //! One topic: its partitions and configs, and changes to them.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use broker_client::offsets::{Bounds, OffsetSpec, partitions};
 use broker_client::retention::{Deletion, Limits};
 use broker_core::record::Isolation;
 use broker_core::service::{ConfigTarget, Intent, TopicConfigs, TopicInfo};
+use broker_gateway::auth::Principal;
+use broker_gateway::error::{HttpError, json};
+use broker_gateway::query::Query;
 use broker_kafka::check_promise;
 use manager_metadata::TopicName;
 use manager_metadata::access::{Operation, Resource};
@@ -19,14 +18,11 @@ use manager_metadata::configs::table::TOPIC_CONFIGS;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::auth::Principal;
-use crate::error::{HttpError, json};
-use crate::gateway::Gateway;
-use crate::query::Query;
+use crate::admin::Admin;
 use crate::topics::{CHANGE_WITHIN, Configs, understood};
 
 pub(crate) async fn describe(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,
@@ -59,29 +55,7 @@ pub(crate) async fn describe(
     ))
 }
 
-impl Gateway {
-    /// The last stable offsets, within `bounds`. They are asked for afterwards, so that new records do not look held back.
-    async fn last_stable(&self, topic: &TopicInfo, bounds: &BTreeMap<i32, Bounds>) -> BTreeMap<i32, i64> {
-        let known = partitions(&topic.name, bounds.keys().copied());
-        let found = self.display.offsets(&known, OffsetSpec::LastStable).await.by_number();
-        found
-            .into_iter()
-            .filter_map(|(number, offset)| Some((number, offset.min(bounds.get(&number)?.end))))
-            .collect()
-    }
-
-    /// The offsets that wait behind open transactions, in one partition or in all.
-    pub(crate) async fn held_back_in(&self, topic: &TopicInfo, partition: Option<i32>) -> i64 {
-        let numbers: Vec<i32> =
-            partition.map_or_else(|| (0..topic.partitions.len() as i32).collect(), |it| vec![it]);
-        let bounds = self.known_bounds(&topic.name, &numbers, Isolation::ReadUncommitted).await;
-        self.last_stable(topic, &bounds)
-            .await
-            .iter()
-            .map(|(number, offset)| bounds[number].end - offset)
-            .sum()
-    }
-
+impl Admin {
     /// What these changes of its configs would delete from a topic. `None` if they shorten no retention.
     async fn deletion(&self, topic: &TopicInfo, changes: &[(&str, Option<String>)]) -> Option<Deletion> {
         let configs = self.backend.topic_configs(&topic.name)?;
@@ -112,7 +86,7 @@ fn described(configs: &TopicConfigs) -> Value {
 }
 
 pub(crate) async fn alter(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,

@@ -1,7 +1,6 @@
 //! `GET /groups`: the groups of all brokers, and how many records they have not read yet.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
@@ -10,14 +9,14 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_client::broker_id;
 use broker_client::groups::{GroupLag, GroupList, GroupSummary, share};
+use broker_gateway::auth::Principal;
+use broker_gateway::error::{HttpError, json};
+use broker_gateway::query::Query;
 use manager_metadata::access::{Operation, Resource};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::auth::Principal;
-use crate::error::{HttpError, json};
-use crate::gateway::Gateway;
-use crate::query::Query;
+use crate::admin::Admin;
 
 /// The most groups of one broker in an answer. A search by name finds the others.
 const MAX_GROUPS: usize = 5_000;
@@ -51,7 +50,7 @@ impl Group {
 }
 
 pub(crate) async fn list(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
@@ -79,7 +78,7 @@ pub(crate) async fn list(
     Ok(json(StatusCode::OK, &Groups { groups, complete }))
 }
 
-impl Gateway {
+impl Admin {
     /// Those groups of this coordinator that are wanted, with their lag. `None` if it still loads some.
     pub(crate) async fn own_groups(
         &self,

@@ -1,28 +1,26 @@
 //! The configs of a group. This broker's own Kafka port checks and changes them.
 
-use std::sync::Arc;
-
 use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_client::groups::{GroupView, configs};
 use broker_core::service::group::GroupType;
+use broker_gateway::auth::Principal;
+use broker_gateway::error::{HttpError, json};
+use broker_gateway::failed::{retry, retry_idempotent};
+use broker_gateway::offsets::consumer;
+use broker_gateway::query::Query;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use manager_metadata::access::{Operation, Resource};
 use manager_metadata::configs::group_table::{DEAD_LETTER_TOPIC, dead_letter_topic};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::auth::Principal;
-use crate::error::{HttpError, json};
-use crate::failed::{retry, retry_idempotent};
-use crate::gateway::Gateway;
-use crate::offsets::consumer;
-use crate::query::Query;
+use crate::admin::Admin;
 use crate::topics::{CHANGE_WITHIN, Configs, understood};
 
-impl Gateway {
+impl Admin {
     /// All configs of a group, which need not exist.
     pub(crate) async fn group_configs(
         &self,
@@ -73,7 +71,7 @@ impl Gateway {
 }
 
 pub(crate) async fn alter(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,

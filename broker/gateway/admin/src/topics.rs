@@ -9,6 +9,9 @@ use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_core::service::{Intent, NewTopic, TopicInfo};
+use broker_gateway::auth::Principal;
+use broker_gateway::error::{HttpError, json};
+use broker_gateway::query::Query;
 use broker_kafka::of_new_topic;
 use flotilla_ops::input::units;
 use manager_metadata::access::{Operation, Resource};
@@ -16,10 +19,7 @@ use manager_metadata::{TopicName, TopicRef};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::auth::Principal;
-use crate::error::{HttpError, json};
-use crate::gateway::Gateway;
-use crate::query::Query;
+use crate::admin::Admin;
 
 /// How long the managers may take for a change.
 pub(crate) const CHANGE_WITHIN: Duration = Duration::from_secs(20);
@@ -86,7 +86,7 @@ impl Topic {
 }
 
 pub(crate) async fn list(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
@@ -105,7 +105,7 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn create(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     uri: Uri,
     request: Request,
@@ -133,7 +133,7 @@ pub(crate) async fn create(
 }
 
 pub(crate) async fn delete(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,

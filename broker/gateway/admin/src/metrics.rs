@@ -12,15 +12,15 @@ use axum::extract::Request;
 use broker_client::groups::{GroupLag, GroupSummary, TopicLag};
 use broker_core::service::group::GroupType;
 use broker_core::service::share::ShareProgress;
+use broker_gateway::auth::Principal;
 use broker_kafka::{MAX_TOPIC_SERIES, OTHER_TOPICS};
 use flotilla_ops::http::{Peer, guard};
 use flotilla_ops::metrics::MetricsText;
-use futures_util::future::BoxFuture;
 use manager_metadata::access::{Operation, Resource};
+use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::auth::Principal;
-use crate::gateway::Gateway;
+use crate::admin::Admin;
 
 /// The most pairs of a group and a topic that a broker reports, those with the largest lags. They take about 10 MB.
 const MAX_LAG_SERIES: usize = 100_000;
@@ -96,13 +96,11 @@ pub(crate) struct Scraped {
     omitted: usize,
 }
 
-impl Gateway {
-    /// Adds the series that the sender of `request` may see.
-    pub fn add_named_metrics<'a>(&'a self, page: &'a mut MetricsText, request: Request) -> BoxFuture<'a, ()> {
-        Box::pin(self.add_series(page, request))
-    }
+/// The last measurement, and its time.
+pub(crate) type LastScrape = Mutex<Option<(Instant, Arc<Scraped>)>>;
 
-    async fn add_series(&self, page: &mut MetricsText, request: Request) {
+impl Admin {
+    pub(crate) async fn add_series(&self, last: &LastScrape, page: &mut MetricsText, request: Request) {
         let principal = self.scraper(request).await;
         page.gauge(
             "flotilla_named_series_hidden",
@@ -139,7 +137,7 @@ impl Gateway {
             held.filter(|(_, records)| *records > 0),
         );
 
-        let scraped = self.scrape_groups().await;
+        let scraped = self.scrape_groups(last).await;
         let may_see =
             |group: &str, topic: &str| may_see(Resource::Group(group)) && may_see(Resource::Topic(topic));
         let lags = || scraped.lags.iter().filter(|it| may_see(&it.group, &it.topic));
@@ -202,8 +200,8 @@ impl Gateway {
         self.principal(&head.headers, from, peer).await.ok()
     }
 
-    async fn scrape_groups(&self) -> Arc<Scraped> {
-        let mut scraped = self.scraped_groups.lock().await;
+    async fn scrape_groups(&self, last: &LastScrape) -> Arc<Scraped> {
+        let mut scraped = last.lock().await;
         if let Some((_, lags)) = scraped.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
             return lags.clone();
         }

@@ -13,6 +13,7 @@ use axum::Router;
 use broker_core::record::Offset;
 use broker_core::service::{PartitionError, Partitions, Security};
 use broker_core::testing::sample::{self, Sample};
+use broker_gateway::{Gateway, HttpLimits, serve};
 use broker_kafka::testing::{Commits, FakeBroker, broker};
 use broker_kafka::{Limits, Listeners, Port};
 use flotilla_ops::http::HttpServer;
@@ -27,8 +28,6 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-
-use super::{Gateway, HttpLimits, serve};
 
 /// The longest time that a test waits for an answer.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -77,6 +76,7 @@ impl Server {
         let http = serve(
             SocketAddr::from(([127, 0, 0, 1], 0)),
             gateway.clone(),
+            broker_gateway_admin::routes(gateway.clone()),
             Router::new().route("/large", axum::routing::get(async || vec![b'x'; 16 << 20])),
             None,
             vec!["*.allowed.example".parse().expect("a domain")],

@@ -1,0 +1,47 @@
+//! The HTTP endpoints that no record passes, which operators and the console use. [`broker_gateway`] serves them with its
+//! own. They are a crate of their own so that `--release` need not optimise them.
+//!
+//! - `topics`, `topic`, `groups`, `group`, `group_configs`, `cluster`, `access`: list, describe and change.
+//! - `consumers`, `shared`: register a consumer.
+//! - `monitor`, `metrics`, `uncommitted`: the series and the notice that name a topic or a group.
+#![forbid(unsafe_code)]
+
+mod access;
+mod admin;
+mod cluster;
+mod consumers;
+mod group;
+mod group_configs;
+mod groups;
+mod metrics;
+mod monitor;
+mod shared;
+mod topic;
+mod topics;
+mod uncommitted;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::routing::{get, post, put};
+use broker_gateway::Gateway;
+
+use self::admin::Admin;
+pub use self::monitor::GroupMonitor;
+
+/// The endpoints, for [`broker_gateway::serve`], which authenticates their requests.
+pub fn routes(gateway: Arc<Gateway>) -> Router {
+    Router::new()
+        .route("/topics", get(topics::list).post(topics::create))
+        .route("/topics/{topic}", get(topic::describe).patch(topic::alter).delete(topics::delete))
+        .route("/consumers", post(consumers::register))
+        .route("/groups", get(groups::list))
+        .route("/groups/{group}", get(group::describe).patch(group_configs::alter).delete(group::delete))
+        .route("/groups/{group}/offsets", post(group::reset))
+        .route("/brokers", get(cluster::brokers))
+        .route("/transactions", get(cluster::transactions))
+        .route("/users", get(access::users))
+        .route("/users/{name}", put(access::put_user).delete(access::delete_user))
+        .route("/acls", get(access::acls).patch(access::alter_acls))
+        .with_state(Admin(gateway))
+}
