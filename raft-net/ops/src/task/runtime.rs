@@ -68,6 +68,11 @@ impl ServerRuntime {
         };
         let mut builder = Builder::new_multi_thread();
         let runtime = builder.enable_all().thread_name_fn(name).thread_keep_alive(KEEP_ALIVE).build()?;
+        // Both kinds of thread take their work from one queue. So blocking work must not begin before each worker has its thread.
+        let metrics = runtime.metrics();
+        while (0..metrics.num_workers()).any(|worker| metrics.worker_park_count(worker) == 0) {
+            std::thread::yield_now();
+        }
         is_built.store(true, Ordering::SeqCst);
         Ok(Self(runtime))
     }
