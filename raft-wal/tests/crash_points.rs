@@ -170,3 +170,37 @@ fn lanes_survive_a_crash_in_any_order_but_not_if_the_journal_overtakes_one() {
     };
     assert!(!survives_in_lanes(overtaken));
 }
+
+#[test]
+fn a_round_runs_beside_large_writes_unless_it_names_them() {
+    let (fs, options) = (MemoryDisk::new(), Options { journaled_bytes: 200, ..small() });
+    let (mut wal, _) = open(&fs, options.clone()).unwrap();
+    let entry = |number, index| command(1, index, vec![1; if number == 0 { 10 } else { 1800 }]);
+    run(&mut wal, &fs, |batch| {
+        (0..2).for_each(|number| batch.create(group(number), &Configuration::none(), Bytes::new()));
+        (0..2).for_each(|number| batch.append(group(number), entry(number, 1)));
+    });
+    let (mut rng, mut beside) = (Rng::new(1), Vec::new());
+    // Every second large entry begins a segment.
+    for index in 2..=5 {
+        let mut batch = wal.batch();
+        (0..2).for_each(|number| batch.append(group(number), entry(number, index)));
+        wal.submit(batch).unwrap();
+        wal.mark();
+        let flush = wal.flush().unwrap();
+        let lanes = Lanes::of(flush.requests);
+        beside.push(!lanes.lanes.is_empty());
+        for request in lanes.interleave(|bound| rng.below(bound)) {
+            fs.execute(&request).unwrap();
+            for _ in 0..10 {
+                let copy = fs.fork();
+                copy.cut_power(Survival::Subset, &mut rng);
+                let (reopened, states) = open(&copy, options.clone()).unwrap();
+                assert!(states.iter().all(|state| state.damage.is_none() && state.doubt.is_none()));
+                assert!((0..2).all(|number| read_all(&reopened, group(number)).len() as u64 >= index - 1));
+            }
+        }
+        wal.completed(flush.round);
+    }
+    assert_eq!(beside, [true, false, true, false]);
+}

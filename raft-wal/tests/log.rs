@@ -133,6 +133,29 @@ fn a_dump_works_while_the_owner_runs_and_omits_truncated_entries() {
 }
 
 #[test]
+fn the_size_of_a_flush_follows_the_rate_of_the_disk() {
+    let fs = MemoryDisk::new();
+    let (mut wal, _) = support::open(&fs, Options::default()).unwrap();
+    create(&mut wal, &fs, group(0));
+    let payload = Bytes::from(vec![1; 1_000_000]);
+    for index in 1..=30 {
+        let mut batch = wal.batch();
+        batch.append(
+            group(0),
+            Entry { id: id(1, index), kind: EntryKind::Batch, payload: payload.clone().into() },
+        );
+        wal.submit(batch).unwrap();
+    }
+    let megabytes = [1, 200, 1000, 1].map(|milliseconds| {
+        let (before, flush) = (wal.unwritten_bytes(), wal.flush().unwrap());
+        wal.note_flush_time(std::time::Duration::from_millis(milliseconds));
+        wal.completed(flush.round);
+        (before - wal.unwritten_bytes()) / 1_000_000
+    });
+    assert_eq!(megabytes, [4, 12, 6, 4]);
+}
+
+#[test]
 fn small_writes_of_all_groups_are_one_round_and_one_fdatasync() {
     let fs = MemoryDisk::new();
     let (mut wal, _) = support::open(&fs, Options::default()).unwrap();

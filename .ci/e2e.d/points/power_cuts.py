@@ -1,7 +1,7 @@
 """All three nodes lose power at once, again and again, on disks that drop or tear the writes that were not flushed.
 
-Then the test is tested: it must fail when strace skips the syncs of the journal. `E2E_CUTS` is the number of
-cuts.
+Then the test is tested: it must fail when strace skips the syncs of the journal, or those of the segments.
+`E2E_CUTS` is the number of cuts.
 """
 
 import os
@@ -20,13 +20,13 @@ from stage import Process, Stage
 from strace import Attached
 from until import until
 
-TITLE = "power cuts lose nothing, unless the journal's sync is skipped"
+TITLE = "power cuts lose nothing, unless a sync is skipped"
 CUTS = int(os.environ.get("E2E_CUTS", 20))
 SECONDS = 300 + 60 * CUTS
 TOPIC, PARTITIONS = "numbers", 4
 # Small records are durable only through the journal. Large ones go to their segments, whose syncs flush the whole disk.
-SMALL, MIXED = (100, 1_000), (100, 1_000, 40_000, 200_000)
-RECORDS_BETWEEN_CUTS, IN_FLIGHT = 200, 8
+SMALL, MIXED, LARGE = (100, 1_000), (100, 1_000, 40_000, 300_000), (300_000,)
+RECORDS_BETWEEN_CUTS, BYTES_BETWEEN_CUTS, IN_FLIGHT = 200, 12 << 20, 8
 # A cut may happen to spare the few writes that a missing sync endangers.
 CUTS_TO_DO_HARM = 5
 
@@ -44,12 +44,12 @@ def play(stage: Stage, report: Report) -> None:
             return
         cluster.wait_no_problems("after the cuts")
 
-        harm: list[str] = []
-        for _ in range(CUTS_TO_DO_HARM):
-            site.cut_under_load(SMALL, skip_syncs=True)
-            if harm := site.harm():
-                break
-        report.check("without the journal's sync, that check fails", harm, f"{len(harm)} findings: {harm[:1]!s:.250}")
+        site.check_mutant(report, "without the journal's sync", SMALL, "journal/*")
+    with Stage("power-cuts-lanes") as second, ExitStack() as mounts:
+        site = Site(ThreeNodes(second), mounts)
+        site.cut_under_load(LARGE)
+        if report.check_none("a cut while all partitions write their segments side by side loses nothing", site.harm()):
+            site.check_mutant(report, "without the syncs of the segments", LARGE, "groups/*/*.seg")
 
 
 class Site:
@@ -64,8 +64,19 @@ class Site:
         mounts.callback(cluster.kill_all)
         cluster.start().wait_ready().create_topic(TOPIC, PARTITIONS)
 
-    def cut_under_load(self, sizes: Sequence[int], skip_syncs: bool = False) -> int:
-        """Restarts the nodes afterwards. Returns the number of writes that were not flushed."""
+    def check_mutant(self, report: Report, what: str, sizes: Sequence[int], unsynced: str) -> None:
+        harm: list[str] = []
+        for _ in range(CUTS_TO_DO_HARM):
+            self.cut_under_load(sizes, unsynced)
+            if harm := self.harm():
+                break
+        report.check(f"{what}, that check fails", harm, f"{len(harm)} findings: {harm[:1]!s:.250}")
+
+    def cut_under_load(self, sizes: Sequence[int], unsynced: str = "") -> int:
+        """Restarts the nodes afterwards. Returns the number of writes that were not flushed.
+
+        The syncs of the files that match `unsynced` are skipped.
+        """
         cluster = self._cluster
         cluster.wait_led(TOPIC, PARTITIONS)
         producer = Producer({"bootstrap.servers": cluster.bootstrap, "linger.ms": 0, "log_level": 0, **EAGER})
@@ -82,11 +93,11 @@ class Site:
                 send()
 
         with ExitStack() as tracers:
-            for node in cluster.nodes if skip_syncs else ():
-                journal = [word for file in cluster.data(node).glob("journal/*") for word in ("-P", str(file))]
-                skipping = [*journal, "-o", os.devnull, "-e", "trace=fdatasync", "-e", "inject=fdatasync:retval=0"]
+            for node in cluster.nodes if unsynced else ():
+                files = [word for file in cluster.data(node).glob(unsynced) for word in ("-P", str(file))]
+                skipping = [*files, "-o", os.devnull, "-e", "trace=fdatasync", "-e", "inject=fdatasync:retval=0"]
                 tracers.enter_context(Attached(cluster.nodes[node], skipping))
-            enough = len(self.acknowledged) + RECORDS_BETWEEN_CUTS
+            enough = len(self.acknowledged) + min(RECORDS_BETWEEN_CUTS, BYTES_BETWEEN_CUTS // min(sizes))
             for _ in range(IN_FLIGHT):
                 send()
             until("records are acknowledged", lambda: producer.poll(0.1) and len(self.acknowledged) > enough, 120, 0)

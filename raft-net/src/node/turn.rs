@@ -78,6 +78,7 @@ impl Node {
             self.mark_at = Some(now.after(limits::MARK_INTERVAL));
         }
         if let Some(Flush { round, requests }) = self.wal.flush() {
+            self.disk.flush_began = Some(now);
             self.host.outputs.push_back(Output::Disk { round, requests });
         }
         if !self.wal.is_idle() {

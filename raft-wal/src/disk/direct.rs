@@ -20,8 +20,8 @@ const BLOCK: u64 = 4096;
 const LARGE: u64 = 256 << 10;
 /// The most bytes in one system call: one huge page. A disk takes contiguous memory in fewer requests.
 const BUFFER_BYTES: usize = 2 << 20;
-/// The most buffers that are kept for later writes: one for each lane that `raft-net` runs.
-const SPARE_BUFFERS: usize = 8;
+/// The most buffers that are kept for later writes. Most flushes have no more large writes.
+const SPARE_BUFFERS: usize = 16;
 
 /// The part of a write to these bytes of a file that goes directly, if that pays: all but a partial block at the end.
 pub(super) fn part(bytes: Range<u64>, is_cache_wanted: impl FnOnce() -> bool) -> Option<Range<u64>> {

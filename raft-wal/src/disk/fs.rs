@@ -148,6 +148,17 @@ pub trait Fs: Send + Sync {
     /// The request may have been done in part. Do not retry it.
     fn execute(&self, request: &DiskRequest) -> io::Result<()>;
 
+    /// Executes lists of requests that do not depend on each other. Each list keeps its order, and they may run at the same time.
+    ///
+    /// # Errors
+    /// A request that has failed, with the reason. Others may have been done, also in part.
+    fn execute_lanes<'a>(&self, lanes: Vec<&'a [DiskRequest]>) -> Result<(), (&'a DiskRequest, io::Error)> {
+        lanes
+            .into_iter()
+            .flatten()
+            .try_for_each(|request| self.execute(request).map_err(|why| (request, why)))
+    }
+
     /// Lets the disk begin with what was just written to a file, from `offset` on. Makes nothing durable, and may do nothing.
     ///
     /// Call it if other requests come before the sync of this file. The disk then works on several files at once.
@@ -163,6 +174,13 @@ pub trait Fs: Send + Sync {
     /// Like [`Fs::read_at`], if the system has these bytes in memory. `None` if it would have to wait, or cannot tell.
     fn try_read_at(&self, _path: &Path, _offset: u64, _len: usize) -> Option<Vec<u8>> {
         None
+    }
+
+    /// Like [`Fs::try_read_at`], into the caller's memory. Returns the number of bytes.
+    fn try_read_into(&self, path: &Path, offset: u64, into: &mut [u8]) -> Option<usize> {
+        let bytes = self.try_read_at(path, offset, into.len())?;
+        into.get_mut(..bytes.len())?.copy_from_slice(&bytes);
+        Some(bytes.len())
     }
 
     /// The names in a directory, sorted, without `.` and `..`.

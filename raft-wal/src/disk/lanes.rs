@@ -15,9 +15,10 @@ use crate::disk::layout;
 pub struct Lanes {
     /// Creates files. It has all requests if there are no lanes.
     pub before: Vec<DiskRequest>,
-    /// Each writes and syncs the segments of one group. There are none, or at least two.
+    /// Each writes and syncs the segments of one group, or a round of the journal that does not count on them. There are none,
+    /// or at least two.
     pub lanes: Vec<Vec<DiskRequest>>,
-    /// Syncs directories, and writes the round of the journal, which counts on all lanes.
+    /// Syncs directories, and writes a round of the journal that counts on all lanes.
     pub after: Vec<DiskRequest>,
 }
 
@@ -27,7 +28,9 @@ impl Lanes {
         let first = requests.iter().position(is_for_segment).unwrap_or(requests.len());
         let count = requests[first..].iter().take_while(|request| is_for_segment(request)).count();
         let segments = &requests[first..first + count];
-        if segments.iter().all(|request| request.path().parent() == segments[0].path().parent()) {
+        let has_round = first > 0 && count > 0 && layout::is_overwritten(requests[0].path());
+        if !has_round && segments.iter().all(|request| request.path().parent() == segments[0].path().parent())
+        {
             return Self { before: requests, ..Self::default() };
         }
         let after = requests.split_off(first + count);
@@ -35,7 +38,8 @@ impl Lanes {
         for request in requests.drain(first..) {
             by_group.entry(request.path().parent().map(PathBuf::from)).or_default().push(request);
         }
-        Self { before: requests, lanes: by_group.into_values().collect(), after }
+        let round = has_round.then(|| std::mem::take(&mut requests));
+        Self { before: requests, lanes: round.into_iter().chain(by_group.into_values()).collect(), after }
     }
 
     /// One of the orders in which a disk can finish the requests, for simulators. `below(n)` draws a number below `n`.
@@ -80,6 +84,13 @@ mod tests {
         let Lanes { before, lanes, after } = Lanes::of(requests(flush));
         assert_eq!((before, after), (requests("+a/2.seg"), requests(">journal/0 !journal/0")));
         assert_eq!(lanes, [">a/1.seg >a/2.seg !a/1.seg !a/2.seg", ">b/1.seg !b/1.seg"].map(requests));
+    }
+
+    #[test]
+    fn a_round_that_comes_first_is_a_lane() {
+        let [round, group] = [">journal/0 !journal/0 >last-round", ">a/1.seg !a/1.seg"];
+        let lanes = Lanes::of(requests(&format!("{round} {group}")));
+        assert_eq!(lanes, Lanes { lanes: vec![requests(round), requests(group)], ..Lanes::default() });
     }
 
     #[test]

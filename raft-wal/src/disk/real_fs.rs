@@ -27,14 +27,16 @@ use crate::disk::fs::{Birth, DiskRequest, Fs};
 use crate::disk::layout;
 use crate::disk::open_files;
 use crate::disk::platform;
+use crate::disk::side_by_side;
 use crate::disk::space::Space;
 
 /// The largest number of cached files.
 const DESCRIPTORS: usize = 512;
 /// The pause before the next try when there is no free descriptor.
 const DESCRIPTOR_RETRY: Duration = Duration::from_millis(20);
-/// From more files and directories than this on, one syncfs(2) replaces their syncs.
-const SYNCS: usize = 32;
+/// From more files and directories than this on, one syncfs(2) replaces their syncs. It hands the disk everything at once,
+/// so the journal then waits for tens of milliseconds.
+const SYNCS: usize = 256;
 /// The kernel takes at most 1024 pieces in one vectored write (IOV_MAX).
 const PIECES: usize = 1024;
 /// How long a log is written through the page cache after a reader has needed that.
@@ -153,8 +155,8 @@ impl RealFs {
             (is_all, held.collect::<Vec<_>>())
         };
         if !is_all {
-            files.iter().try_for_each(|path| or_absent(self.sync_data(path)))?;
-            dirs.iter().try_for_each(|path| or_absent(self.sync_dir(path)))?;
+            side_by_side::try_for_each(files.iter().collect(), |path| or_absent(self.sync_data(path)))?;
+            side_by_side::try_for_each(dirs.iter().collect(), |path| or_absent(self.sync_dir(path)))?;
         }
         held.iter().try_for_each(|dir| retried(|| platform::syncfs(dir)))
     }
@@ -331,6 +333,12 @@ impl Fs for RealFs {
         }
     }
 
+    fn execute_lanes<'a>(&self, lanes: Vec<&'a [DiskRequest]>) -> Result<(), (&'a DiskRequest, io::Error)> {
+        side_by_side::try_for_each(lanes, |lane| {
+            lane.iter().try_for_each(|request| self.execute(request).map_err(|why| (request, why)))
+        })
+    }
+
     fn start_writeback(&self, path: &Path, offset: u64) {
         // Linux sends the dirty pages to the disk, and keeps them cached because they are still on their way.
         let cached = self.cache().get(path);
@@ -355,17 +363,23 @@ impl Fs for RealFs {
 
     #[cfg(target_os = "linux")]
     fn try_read_at(&self, path: &Path, offset: u64, len: usize) -> Option<Vec<u8>> {
+        let mut bytes = vec![0; len];
+        let read = self.try_read_into(path, offset, &mut bytes)?;
+        bytes.truncate(read);
+        Some(bytes)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn try_read_into(&self, path: &Path, offset: u64, into: &mut [u8]) -> Option<usize> {
         use rustix::io::{ReadWriteFlags, preadv2};
 
         self.note_reader(path);
         // To open a file can wait for the disk, and so can the thread that holds the lock.
         let file = self.cache.try_lock().ok()?.get(path)?;
-        let mut bytes = vec![0; len];
-        let into = &mut [io::IoSliceMut::new(&mut bytes)];
-        let read = preadv2(&file.cached, into, offset, ReadWriteFlags::NOWAIT).ok()?;
-        bytes.truncate(read);
+        let read =
+            preadv2(&file.cached, &mut [io::IoSliceMut::new(into)], offset, ReadWriteFlags::NOWAIT).ok()?;
         // The read ends early at the end of the file, but also at the first page that is not cached.
-        (read == len || offset + read as u64 >= file.cached.metadata().ok()?.len()).then_some(bytes)
+        (read == into.len() || offset + read as u64 >= file.cached.metadata().ok()?.len()).then_some(read)
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {

@@ -13,6 +13,7 @@ use raft_core::{DiskId, GroupId, LogId, LogIndex, TermRuns};
 use crate::disk::fs::Fs;
 use crate::disk::layout;
 use crate::entry::Entry;
+use crate::segment::buffers::Buffers;
 use crate::segment::frame::Seed;
 use crate::segment::part::{Segment, drop_before};
 
@@ -26,6 +27,7 @@ pub(crate) struct Common {
     pub(crate) fs: Arc<dyn Fs>,
     pub(crate) groups: Arc<Path>,
     pub(crate) disk: DiskId,
+    pub(crate) buffers: Buffers,
     /// The damaged files that readers of all groups have found since the owner of the log last looked.
     pub(crate) damage: Mutex<Vec<(GroupId, Arc<Path>)>>,
 }

@@ -1,6 +1,7 @@
 //! The segment files that hold the entries of a group: their frames, and how they are written, indexed and read.
 //! `docs/formats/segment.md` describes the bytes.
 
+pub(crate) mod buffers;
 pub mod frame;
 pub(crate) mod index;
 pub(crate) mod locate;

@@ -13,6 +13,7 @@ use raft_core::{GroupId, LogId, LogIndex, Term, TermRuns};
 use crate::entry::Entry;
 use crate::error::{Damage, ReadError};
 use crate::payload::Payload;
+use crate::segment::buffers::BUFFER_BYTES;
 use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN};
 use crate::segment::index::{Index, Place, SegmentFile, Shared};
 use crate::segment::locate;
@@ -23,7 +24,7 @@ use crate::segment::window::Window;
 
 /// The smallest and the largest read from a file, in bytes.
 const AHEAD_MIN: u64 = 16 * 1024;
-const AHEAD_MAX: u64 = 1024 * 1024;
+const AHEAD_MAX: u64 = BUFFER_BYTES as u64;
 /// The largest payload that [`crate::Options::max_entry_bytes`] allows, in bytes.
 const PAYLOAD_MAX: u64 = 1024 * 1024 * 1024;
 
@@ -92,7 +93,8 @@ impl LogReader {
     ///
     /// `None` if that fails for any reason. Then call `read_from` on a thread that may block.
     pub fn try_read_from(&self, first: LogIndex, last: LogIndex, max_bytes: u64) -> Option<Vec<Entry>> {
-        read_from(&self.shared, first, last, max_bytes, Window::without_waiting()).ok()
+        let window = Window::without_waiting(self.shared.common.buffers.clone());
+        read_from(&self.shared, first, last, max_bytes, window).ok()
     }
 }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use rustix::io::Errno;
 
 use crate::disk::fs::Fs;
+use crate::segment::buffers::Buffers;
 use crate::segment::index::SegmentFile;
 
 #[derive(Default)]
@@ -14,18 +15,19 @@ pub(crate) struct Window {
     file: Option<SegmentFile>,
     start: u64,
     bytes: Bytes,
-    never_waits: bool,
+    /// Set if it takes only what the system has in memory.
+    never_waits: Option<Buffers>,
 }
 
 impl Window {
     /// A window that takes only what the system has in memory. For other bytes, it fails with `WouldBlock`.
-    pub(crate) fn without_waiting() -> Self {
-        Self { never_waits: true, ..Self::default() }
+    pub(crate) fn without_waiting(buffers: Buffers) -> Self {
+        Self { never_waits: Some(buffers), ..Self::default() }
     }
 
     /// Checks that the reader may wait for the disk.
     pub(crate) fn may_wait(&self) -> io::Result<()> {
-        if self.never_waits { Err(Errno::AGAIN.into()) } else { Ok(()) }
+        if self.never_waits.is_some() { Err(Errno::AGAIN.into()) } else { Ok(()) }
     }
 
     /// The `len` bytes at `offset`; fewer at the end of the file. If it must read the file, it reads at least `ahead`
@@ -42,11 +44,12 @@ impl Window {
         let end = self.start + self.bytes.len() as u64;
         if !same || offset < self.start || offset + len > end {
             let len = len.max(ahead) as usize;
-            self.bytes = Bytes::from(if self.never_waits {
-                fs.try_read_at(&file.path, offset, len).ok_or(Errno::AGAIN)?
-            } else {
-                fs.read_at(&file.path, offset, len)?
-            });
+            self.bytes = match &self.never_waits {
+                Some(buffers) => buffers
+                    .fill(len, |into| fs.try_read_into(&file.path, offset, into))
+                    .ok_or(Errno::AGAIN)?,
+                None => fs.read_at(&file.path, offset, len)?.into(),
+            };
             self.start = offset;
             self.file = Some(file.clone());
         }

@@ -2,14 +2,16 @@
 //!
 //! A flush writes a round of the journal. The round has the metadata that has changed, and the bytes for segments, so
 //! that one fdatasync is enough for all groups. The segments get these bytes later ([`Delayed`](super::delayed)). Only
-//! groups with much to write are written and synced by themselves, before the round. They change their metadata later,
-//! with a mark, unless they begin a segment.
+//! groups with much to write are written and synced by themselves. They change their metadata later, with a mark,
+//! unless they begin a segment. A round that changes metadata follows their syncs. Any other one comes first in the flush,
+//! which tells [`Lanes`](crate::Lanes) that it may run beside them.
 //!
 //! One flush is in flight at a time. Meanwhile further rounds collect.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::GroupId;
@@ -22,9 +24,11 @@ use crate::round::{Flush, Round};
 use crate::segment::part::{LogPart, Segment};
 use crate::segment::writer::{GroupWrite, Pin, SegmentWrite};
 
-/// The most bytes of entries in one flush. One write is always taken, whatever its size. A node takes a slow flush for a
-/// stalled disk.
-const FLUSH_BYTES: usize = 4 << 20;
+/// The most bytes of entries in one flush, on a slow disk and on a fast one. One write is always taken, whatever its size.
+pub(super) const FLUSH_BYTES: usize = 4 << 20;
+const FAST_FLUSH_BYTES: usize = 12 << 20;
+/// A flush is as large as the disk can write in this time. A node takes a much slower one for a stalled disk.
+const FLUSH_TIME: Duration = Duration::from_millis(100);
 /// A write of up to this multiple of [`Options::journaled_bytes`](crate::Options) is of medium size. It goes into the journal if
 /// this many groups have one.
 const MEDIUM_FACTOR: usize = 8;
@@ -92,9 +96,11 @@ struct Written {
     unmarked: Option<LogPart>,
 }
 
-/// The room in a round of the journal, in bytes.
+/// The room in a flush and in its round of the journal, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 struct Room {
+    /// For the entries of the whole flush.
+    flush: usize,
     changes: usize,
     data: usize,
     /// For the data of one group.
@@ -178,7 +184,7 @@ impl Draft {
         let journaled = self.journaled + if is_journaled { bytes } else { 0 };
         let changes = self.changes.len() + (self.groups.len() + 1) * CHANGE_BYTES;
         self.groups.is_empty()
-            || (self.bytes + bytes <= FLUSH_BYTES
+            || (self.bytes + bytes <= self.room.flush
                 && self.files + write.writes.len() <= FLUSH_FILES
                 && journaled <= self.room.data
                 && changes <= self.room.changes)
@@ -207,6 +213,8 @@ struct Requests {
     syncs: Vec<DiskRequest>,
     dirs: Vec<DiskRequest>,
     data: Vec<Bytes>,
+    /// Whether the round may be durable only after the segments, because it may name what they get in this flush.
+    counts_on_segments: bool,
 }
 
 impl Requests {
@@ -247,9 +255,12 @@ impl Requests {
     }
 
     fn in_order(self, journal: Option<Vec<DiskRequest>>) -> Vec<DiskRequest> {
-        let Self { creates, writes, mut syncs, mut dirs, .. } = self;
+        let Self { creates, writes, mut syncs, mut dirs, counts_on_segments, .. } = self;
         if writes.is_empty() && creates.is_empty() {
             return journal.unwrap_or_default();
+        }
+        if !counts_on_segments && creates.is_empty() && dirs.is_empty() {
+            return journal.into_iter().flatten().chain(writes).chain(syncs).collect();
         }
         let mut all = if creates.is_empty() { writes } else { [creates, writes].concat() };
         all.append(&mut syncs);
@@ -295,10 +306,14 @@ impl Wal {
         let changes = if is_last { usize::MAX } else { self.journal.max_changes() };
         let data = self.journal.max_data();
         let group = data.min(usize::try_from(self.options.journaled_bytes).unwrap_or(usize::MAX));
-        let room = Room { changes, data, group: self.journaled_limit(group).min(data) };
+        let room =
+            Room { flush: self.flush_bytes, changes, data, group: self.journaled_limit(group).min(data) };
         let mut draft = Draft { round: self.durable, room, ..Draft::default() };
         draft.take(&mut self.pending);
-        let mut requests = Requests::default();
+        let has_metadata =
+            !(draft.changes.is_empty() && draft.last_changes.is_empty() && draft.marks.is_empty());
+        let counts_on_segments = has_metadata || is_last || self.is_closed;
+        let mut requests = Requests { counts_on_segments, ..Requests::default() };
         // With room for the headers of the round.
         draft.changes.reserve((draft.groups.len() + 1) * CHANGE_BYTES);
         let written = self.write_groups(&mut draft, &mut requests);
@@ -336,6 +351,7 @@ impl Wal {
         for (life, group) in std::mem::take(&mut draft.groups) {
             let is_journaled = group.is_journaled(draft.room);
             let has_created = requests.create(&group);
+            requests.counts_on_segments |= group.is_mending;
             let (mut redo, mut delayed) = (Vec::new(), Vec::new());
             if is_journaled {
                 redo = requests.journal(&group.writes);
@@ -359,6 +375,7 @@ impl Wal {
             let mut written = Written { life, last: part.mark.link.sequence, delayed, unmarked: None };
             // A segment counts only if its metadata names it.
             if is_journaled || !part.segments.is_empty() || draft.marks.contains(&life) {
+                requests.counts_on_segments |= !is_journaled;
                 self.add_unmarked(life, part);
                 self.journal_mark(life, redo, &mut draft.changes);
             } else {
@@ -409,6 +426,17 @@ impl Wal {
         self.is_closed = is_last && !self.is_mark_due;
         changes.append(&mut self.peer_changes);
         Some(self.journal.write(changes, data, has_changes, counts, self.is_closed))
+    }
+
+    /// Tells how long the flush in flight has taken. Call it before [`Wal::completed`]. Flushes then grow on a fast disk, which
+    /// otherwise idles while the last requests of each one end.
+    pub fn note_flush_time(&mut self, took: Duration) {
+        // The time of a small flush says nothing about the disk's rate.
+        let Some(flight) = self.in_flight.as_ref().filter(|flight| flight.bytes >= FLUSH_BYTES / 2) else {
+            return;
+        };
+        let fits = flight.bytes as u128 * FLUSH_TIME.as_nanos() / took.as_nanos().max(1);
+        self.flush_bytes = fits.clamp(FLUSH_BYTES as u128, FAST_FLUSH_BYTES as u128) as usize;
     }
 
     /// All requests of the flush with this round have succeeded.

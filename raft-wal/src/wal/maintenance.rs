@@ -43,9 +43,9 @@ impl Maintenance {
     /// # Errors
     /// The disk has failed, so the process must end, as after a failed request of a flush.
     pub fn run(&self, fs: &dyn Fs) -> Result<(), OpenError> {
-        for write in &self.writes {
-            fs.execute(write).map_err(OpenError::io(write.name(), write.path()))?;
-        }
+        let logs = self.writes.chunk_by(|one, next| one.path().parent() == next.path().parent());
+        fs.execute_lanes(logs.collect())
+            .map_err(|(write, why)| OpenError::io(write.name(), write.path())(why))?;
         if let Some(rounds) = &self.full_file {
             journal::fold_file(fs, &self.dir, rounds)?;
         }

@@ -78,6 +78,8 @@ pub struct Wal {
     /// The rounds that no flush has written completely, oldest first.
     pending: VecDeque<Pending>,
     in_flight: Option<InFlight>,
+    /// The most bytes of entries in the next flush.
+    flush_bytes: usize,
     /// The bytes of entries that are pending or in flight.
     unwritten_bytes: usize,
     tail: TailCache,

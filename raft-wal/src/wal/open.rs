@@ -20,6 +20,7 @@ use crate::journal::{Folded, Journal, redo};
 use crate::options::{JOURNAL_BYTES_MIN, Options};
 use crate::recovery::{self, Files, GroupState, LastEnd, Reading};
 use crate::round::Round;
+use crate::segment::buffers::Buffers;
 use crate::segment::index::{Common, Index, Shared};
 use crate::segment::tail::TailCache;
 use crate::segment::writer::{Group, KeptState, Pin};
@@ -100,6 +101,7 @@ impl Wal {
             durable: Round::ZERO,
             pending: VecDeque::new(),
             in_flight: None,
+            flush_bytes: super::flush::FLUSH_BYTES,
             unwritten_bytes: 0,
             delayed: Delayed::default(),
             unmarked: BTreeMap::new(),
@@ -120,6 +122,7 @@ impl Wal {
             arena: BytesMut::new(),
             lock,
             common: Arc::new(Common {
+                buffers: Buffers::default(),
                 fs,
                 groups: groups_dir,
                 disk: identity.disk,

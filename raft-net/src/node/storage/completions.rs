@@ -20,6 +20,9 @@ const TO_ROOM_INTERVAL: Duration = Duration::from_secs(2);
 impl Node {
     /// All requests of this round and of all earlier rounds have succeeded.
     pub fn disk_done(&mut self, now: Time, round: Round) {
+        if let Some(began) = self.disk.flush_began.take() {
+            self.wal.note_flush_time(now.since(began));
+        }
         self.wal.completed(round);
         // A token stands for all earlier ones of its group, so the last one is enough.
         let mut due = self.disk.done(round);

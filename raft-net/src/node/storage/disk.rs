@@ -33,6 +33,8 @@ pub(crate) struct Disk {
     /// When the present flush began or last made progress, or when writes began to wait for one. `None` while the disk is
     /// idle.
     busy_since: Option<Time>,
+    /// When the flush in flight was handed to the disk.
+    pub(crate) flush_began: Option<Time>,
     /// Whether the present flush has taken longer than [`DISK_HANG`].
     pub(crate) hangs: bool,
 }

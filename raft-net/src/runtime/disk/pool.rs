@@ -12,7 +12,7 @@ use super::DiskFailure;
 use crate::metrics::counters::Counters;
 
 /// The most requests in flight.
-const THREADS: usize = 8;
+const THREADS: usize = 32;
 
 /// The requests of a lane, and where their outcome goes.
 type Job = (Vec<DiskRequest>, mpsc::Sender<thread::Result<Result<(), DiskFailure>>>);
