@@ -101,6 +101,17 @@ impl<'a> BatchRead<'a> {
         has_moved
     }
 
+    /// What the next read will want first, up to `most` bytes. `None` unless this one has gone on where another had ended, was
+    /// large, and leaves more than that.
+    pub(super) fn next(&self, most: u64) -> Option<WantedEntries> {
+        let end = self.end.filter(|end| self.bytes > 2 * PIECE_MIN && end.base_offset < self.until)?;
+        self.state.read_ends.at(self.asked_from)?;
+        let (ReadLimit::AtMost(limit) | ReadLimit::AtLeastOneBatch(limit)) = self.limit;
+        let Source::Dirty(LogRange { last, .. }) = self.state.locate(end.base_offset)? else { return None };
+        let wanted = WantedEntries { first: end.index, last, bytes: most.min(limit as u64) };
+        (self.state.bytes_from(end.base_offset) > 2 * most).then_some(wanted)
+    }
+
     /// The batches, in the order of their offsets.
     pub fn finish(self) -> Vec<Bytes> {
         if let Some(end) = self.end {

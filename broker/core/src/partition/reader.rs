@@ -9,10 +9,11 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use raft_core::LogIndex;
-use raft_wal::{Entry, LogReader, ReadError};
+use raft_wal::{LogReader, ReadError};
 use tokio::sync::watch;
 
 use super::read::{BatchRead, PIECE_MIN, WantedEntries};
+use super::read_ahead::{Entries, PIECE_BYTES, ReadAhead};
 use super::state::PartitionState;
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::{
@@ -26,12 +27,18 @@ pub struct PartitionReader {
     state: Arc<PartitionState>,
     /// `None` if the log holds something else than records.
     log: Option<LogReader>,
+    ahead: Option<Arc<ReadAhead>>,
 }
 
 impl PartitionReader {
     /// Combines the state machine's shared state with a reader of its log.
     pub fn new(view: watch::Receiver<PartitionView>, state: Arc<PartitionState>, log: LogReader) -> Self {
-        Self { view, state, log: Some(log) }
+        Self { view, state, log: Some(log), ahead: None }
+    }
+
+    /// Reads ahead for consumers that are behind, within the memory that `ahead` has for all partitions.
+    pub fn with_read_ahead(self, ahead: Arc<ReadAhead>) -> Self {
+        Self { ahead: Some(ahead), ..self }
     }
 
     /// A partition that is always empty, and is led like another one. Spawns a task that ends with that one.
@@ -43,7 +50,7 @@ impl PartitionReader {
                 sender.send_replace(empty(*leadership.borrow_and_update()));
             }
         });
-        Self { view, state: Arc::default(), log: None }
+        Self { view, state: Arc::default(), log: None, ahead: None }
     }
 
     /// The state that the state machine shares.
@@ -66,42 +73,68 @@ impl PartitionReader {
         first: LogIndex,
         last: LogIndex,
         bytes: u64,
-    ) -> Result<Vec<Entry>, ReadError> {
+    ) -> Result<Entries, ReadError> {
         // The way to another thread and back would cost a consumer a fifth of its rate.
         if let Some(entries) = log.try_read_from(first, last, bytes) {
-            return Ok(entries);
+            return Ok(Entries { entries, is_from_disk: false });
         }
         let (group, log) = (log.group(), log.clone());
         match tokio::task::spawn_blocking(move || log.read_from(first, last, bytes)).await {
-            Ok(read) => read,
+            Ok(read) => read.map(|entries| Entries { entries, is_from_disk: true }),
             // The thread fails only if the runtime stops.
             Err(_) => Err(ReadError::UnknownGroup { group }),
         }
     }
 
+    /// Begins the read that will follow this one, if its consumer goes through the log in large pieces and is far from the end.
+    fn read_ahead(&self, log: &LogReader, read: &BatchRead<'_>, is_on_disk: bool) {
+        let Some(ahead) = &self.ahead else { return };
+        let Some(WantedEntries { first, last, bytes }) = read.next(PIECE_BYTES) else { return };
+        let log = log.clone();
+        ahead.begin(
+            &self.state,
+            first,
+            is_on_disk,
+            async move { Self::entries(&log, first, last, bytes).await },
+        );
+    }
+
     /// Reads the entries that `read` asks for.
-    async fn collect(log: &LogReader, read: &mut BatchRead<'_>) -> Result<(), PartitionError> {
+    async fn collect(&self, log: &LogReader, read: &mut BatchRead<'_>) -> Result<(), PartitionError> {
         let failed = |error: &dyn std::fmt::Display| {
             tracing::error!(group = %log.group(), %error, "fetch: cannot read the log");
             PartitionError::Storage
         };
+        let mut is_on_disk = false;
         while let Some(WantedEntries { first, last, bytes }) = read.wanted() {
-            let entries = match Self::entries(log, first, last, bytes).await {
+            let ready = match &self.ahead {
+                Some(ahead) if bytes > PIECE_MIN as u64 => ahead.take(&self.state, first).await,
+                _ => None,
+            };
+            let is_new = ready.is_none();
+            let entries = if let Some(entries) = ready {
+                Ok(entries)
+            } else {
+                Self::entries(log, first, last, bytes).await
+            };
+            let Entries { entries, is_from_disk } = match entries {
                 Ok(entries) => entries,
                 Err(ReadError::UnknownGroup { .. }) => return Err(PartitionError::Absent),
                 Err(_) if read.relocate() => continue,
                 Err(error) => return Err(failed(&error)),
             };
+            is_on_disk |= is_from_disk;
             if let Err(missing) = read.take(&entries)
                 && !read.relocate()
             {
                 return Err(failed(&missing));
             }
-            if entries.iter().map(|entry| entry.payload.len()).sum::<usize>() > PIECE_MIN {
+            if is_new && entries.iter().map(|entry| entry.payload.len()).sum::<usize>() > PIECE_MIN {
                 // A response can have 50 MiB. Other tasks must not wait until all of it is copied and checked.
                 tokio::task::yield_now().await;
             }
         }
+        self.read_ahead(log, read, is_on_disk);
         Ok(())
     }
 }
@@ -116,7 +149,7 @@ impl PartitionRead for PartitionReader {
         let high_watermark = self.check_range(from)?.high_watermark;
         let Some(log) = &self.log else { return Ok(Vec::new()) };
         let mut read = BatchRead::new(&self.state, from, high_watermark, limit);
-        let collected = Self::collect(log, &mut read).await;
+        let collected = self.collect(log, &mut read).await;
         // The records may have been deleted meanwhile. The log then begins with later ones.
         self.check_range(from)?;
         collected.map(|()| read.finish())
@@ -129,7 +162,7 @@ impl PartitionRead for PartitionReader {
                 return Ok(CommittedRead::default());
             };
             let mut read = BatchRead::new(&self.state, from, last_stable, limit);
-            let finished = Self::collect(log, &mut read).await.map(|()| read.finish_committed());
+            let finished = self.collect(log, &mut read).await.map(|()| read.finish_committed());
             self.check_range(from)?;
             if let Some(read) = finished? {
                 return Ok(read);
@@ -178,7 +211,7 @@ mod tests {
     use proptest::prelude::*;
     use raft_core::{Configuration, GroupId, LogId, Term};
     use raft_net::{Body, LogMachine, Prepared};
-    use raft_wal::{DiskRequest, EntryKind, Fs, Options, RealFs, Wal};
+    use raft_wal::{DiskRequest, Entry, EntryKind, Fs, Options, RealFs, Wal};
 
     use super::*;
     use crate::partition::PartitionMachine;
@@ -371,6 +404,30 @@ mod tests {
             assert_eq!(read, Ok(vec![batch.clone()]));
             assert_eq!(fs.waits.load(Ordering::Relaxed) == 0, is_cached, "at offset {offset}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_consumer_that_is_behind_finds_its_next_batches_read_and_nothing_is_read_twice() {
+        let (dir, fs) = (tempfile::tempdir().expect("a directory"), Counting::new());
+        let (partition, committed, _machine) =
+            partition_on(fs.clone(), dir.path(), &[(1, 100_000); 100], 0, 0);
+        let (partition, opened) =
+            (partition.with_read_ahead(Arc::default()), fs.read.load(Ordering::Relaxed));
+        let (mut got, mut without_waiting) = (Vec::new(), 0);
+        while got.len() < committed.len() {
+            // The paused clock moves only when no thread reads.
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            let read = partition.read(Offset::new(got.len() as i64), ReadLimit::AtLeastOneBatch(1 << 20));
+            let mut read = std::pin::pin!(read);
+            let first_poll =
+                std::future::poll_fn(|context| std::task::Poll::Ready(read.as_mut().poll(context))).await;
+            without_waiting += usize::from(first_poll.is_ready());
+            let batches = if let std::task::Poll::Ready(batches) = first_poll { batches } else { read.await };
+            got.extend(batches.expect("a good log"));
+        }
+        assert!(got.iter().eq(committed.iter().map(|(_, batch)| batch)));
+        assert!(without_waiting >= 3, "{without_waiting} of 10 reads");
+        assert!(fs.read.load(Ordering::Relaxed) - opened < 100 * 100_000 * 5 / 4);
     }
 
     #[test]

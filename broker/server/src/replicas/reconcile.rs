@@ -315,7 +315,11 @@ async fn open(
             let (view, state) = (machine.watch(), machine.state());
             registry.producers.track(&label, &state);
             let opened = open_log(client.handle(), partition, Box::new(machine)).await;
-            opened.map(|log| Hosted::Records(PartitionReader::new(view, state, log)))
+            opened.map(|log| {
+                Hosted::Records(
+                    PartitionReader::new(view, state, log).with_read_ahead(registry.read_ahead.clone()),
+                )
+            })
         }
     };
     match opened {

@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use broker_coordinators::group::GroupPartition;
 use broker_coordinators::transaction::TransactionPartition;
-use broker_core::partition::{PartitionReader, ProducerHistory};
+use broker_core::partition::{PartitionReader, ProducerHistory, ReadAhead};
 use broker_core::service::PartitionRead;
 use raft_core::GroupId;
 
@@ -24,6 +24,8 @@ pub struct Registry {
     pub(crate) stalls: Stalls,
     /// What their leaders cannot get done.
     pub(crate) overdue: Overdue,
+    /// What is read ahead for their consumers.
+    pub(crate) read_ahead: Arc<ReadAhead>,
 }
 
 /// A hosted partition.
