@@ -92,7 +92,7 @@ impl Search<'_> {
 }
 
 /// Whether the records of a batch can be read in much less than a millisecond.
-pub(crate) fn is_quick(batch: &Batch) -> bool {
+pub fn is_quick(batch: &Batch) -> bool {
     batch.header().compression() == Ok(Compression::None) && batch.bytes().len() <= SCAN_BYTES
 }
 

@@ -19,9 +19,12 @@ use raft_net::{Certificates, Queue};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::appending::Append;
 use crate::auth::{HttpAuth, Principal};
+use crate::coalescing::Coalescer;
 use crate::error::HttpError;
 use crate::failed::{Failed, RETRY, RETRY_TIMEOUT, retry};
+use crate::leases::sharing::Shared;
 use crate::limits::HttpLimits;
 use crate::long_polls::LongPolls;
 use crate::permits::{ClientKey, Permit, Pool};
@@ -58,6 +61,9 @@ pub struct Gateway {
     pub(crate) turn: AtomicUsize,
     pub(crate) auth: HttpAuth,
     pub(crate) limits: HttpLimits,
+    /// The messages that wait for a batch.
+    pub(crate) appends: Coalescer<Append>,
+    pub(crate) shared: Shared,
     /// Requests of authenticated clients.
     pub(crate) requests: Pool,
     /// Requests that wait for messages.
@@ -112,6 +118,8 @@ impl Gateway {
             is_serving,
             turn: AtomicUsize::default(),
             limits,
+            appends: Coalescer::default(),
+            shared: Shared::default(),
             requests: limits.requests(),
             waiting: limits.waiting(),
             long_polls: LongPolls::new(limits.watches),

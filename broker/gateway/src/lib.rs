@@ -10,14 +10,17 @@
 //! - `producing`, `consuming`, `search`: the endpoints for records. `openapi.yaml` describes all endpoints.
 //! - `leases`: the same topics as a job queue, through share groups. Its idle workers queue in `waiters`.
 //! - The crate in `admin/` has the endpoints that no record passes.
+//! - `appending`, `coalescing`: let requests share a batch.
 //! - `auth`: who sends a request, and what it may do.
 //! - `gateway` finds topics and leaders, `failed` gives each failure its status, and `long_polls` waits at the leaders.
 //! - `limits`, `permits`, `body`, `response`, `unsent_lists`: keep one client from taking the memory of all.
 #![forbid(unsafe_code)]
 
 mod ack;
+mod appending;
 pub mod auth;
 mod body;
+mod coalescing;
 mod consuming;
 pub mod error;
 pub mod failed;

@@ -1,7 +1,7 @@
 //! The limits of the HTTP API, which follow the broker's memory and its limit on open files.
 //!
-//! A connection carries one request. One address may have three quarters of the connections, and all requests that wait for
-//! messages have fewer than that. So even behind one load balancer, idle workers leave room for producers, probes and scrapes.
+//! One address may have three quarters of the connections. All requests that wait for messages and all idle connections
+//! together have fewer than that. So even behind one load balancer, idle workers leave room for producers, probes and scrapes.
 
 use std::time::Duration;
 
@@ -37,6 +37,7 @@ impl HttpLimits {
             time: CONNECTION_TIME,
             connections: self.connections,
             per_address: self.sixteenths(12),
+            idle: self.sixteenths(1),
         }
     }
 

@@ -16,14 +16,13 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use broker_core::record::builder::{self, Header, NewRecord, Sequence};
 use broker_core::record::partitioner::partition_of;
 use broker_core::service::PartitionInfo;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use kafka_protocol::protocol::StrBytes;
 use manager_metadata::access::{Operation, Resource};
 use serde::Serialize;
 
+use crate::appending::{HEADER_ROOM, UNNUMBERED};
 use crate::auth::Principal;
 use crate::error::{HttpError, json};
-use crate::failed::{Failed, RETRY_TIMEOUT, retry, retry_idempotent};
+use crate::failed::{retry, retry_idempotent};
 use crate::gateway::Gateway;
 use crate::query::Query;
 
@@ -149,12 +148,18 @@ pub(crate) async fn produce(
             }
         },
     } as i32;
-    let batch = encode(NewRecord { key, headers, ..NewRecord::of(value) }, numbered);
-    if batch.len() > limit {
+    let record = NewRecord { key, headers, ..NewRecord::of(value) };
+    let encode = |sequence| builder::encode(sequence, std::slice::from_ref(&record));
+    if record.size() + HEADER_ROOM > limit && encode(UNNUMBERED).len() > limit {
         return Err(too_large(&name, limit));
     }
-    let append = || gateway.append(&name, partition, batch.clone());
-    let written = if numbered.is_some() { retry_idempotent(append).await } else { retry(append).await };
+    let written = match numbered {
+        Some(Numbered { producer, sequence }) => {
+            let batch = encode(Sequence { producer, epoch: 0, first: sequence });
+            retry_idempotent(|| gateway.append(&name, partition, batch.clone())).await
+        }
+        None => retry(|| gateway.append_message(&name, partition, &record)).await,
+    };
     let offset = written.map_err(|error| explained(error, numbered))?;
     Ok(json(StatusCode::CREATED, &Written { partition, offset }))
 }
@@ -187,36 +192,4 @@ fn explained(error: HttpError, numbered: Option<Numbered>) -> HttpError {
         ),
         _ => error,
     }
-}
-
-impl Gateway {
-    /// Appends a batch to a partition. Returns its offset once it is committed.
-    async fn append(&self, topic: &str, partition: i32, batch: Bytes) -> Result<i64, Failed> {
-        let leader = self.leader(topic, partition)?;
-        let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
-        let data = TopicProduceData::default()
-            .with_name(StrBytes::from_string(topic.to_owned()).into())
-            .with_partition_data(vec![data]);
-        let request = ProduceRequest::default()
-            .with_acks(-1)
-            .with_timeout_ms(RETRY_TIMEOUT.as_millis() as i32)
-            .with_topic_data(vec![data]);
-        let response = self.call(leader, &request, 2 * RETRY_TIMEOUT).await?;
-        let answered = response.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
-        let answered =
-            answered.ok_or_else(|| Failed::Unknown("the leader's response is empty".to_owned()))?;
-        match Failed::from_code(answered.error_code, answered.error_message.as_deref()) {
-            Some(failed) => Err(failed),
-            None => Ok(answered.base_offset),
-        }
-    }
-}
-
-/// A batch with one record.
-fn encode(record: NewRecord, numbered: Option<Numbered>) -> Bytes {
-    let sequence = match numbered {
-        Some(Numbered { producer, sequence }) => Sequence { producer, epoch: 0, first: sequence },
-        None => Sequence { producer: -1, epoch: -1, first: -1 },
-    };
-    builder::encode(sequence, &[record])
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_core::record::{Batches, contents};
+use broker_core::search::is_quick;
 use kafka_protocol::messages::share_fetch_response::PartitionData;
 use manager_metadata::TopicId;
 use serde::Serialize;
@@ -11,6 +12,7 @@ use uuid::Uuid;
 use super::receipt::{Holder, Receipt};
 use super::verdicts::Verdict;
 use crate::consuming::{MESSAGES_MAX, PLAIN_BYTES};
+use crate::gateway::SMALL_BYTES;
 use crate::message::Message;
 
 /// The size of the messages of one response, in bytes, unless the first one alone is larger. Only batches that decompress to
@@ -40,6 +42,12 @@ pub(super) struct Acquired {
 }
 
 impl Acquired {
+    /// Whether [`Acquired::add`] takes less time than the way to another thread.
+    pub(super) fn is_quick(fetched: &PartitionData) -> bool {
+        let run = fetched.records.clone().unwrap_or_default();
+        run.len() <= SMALL_BYTES && Batches::new(run).map_while(Result::ok).all(|batch| is_quick(&batch))
+    }
+
     /// Adds the locks in one partition. Decompressing can take long.
     pub(super) fn add(&mut self, topic: TopicId, owner: Uuid, fetched: PartitionData) {
         let partition = fetched.partition_index;

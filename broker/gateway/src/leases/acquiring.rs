@@ -3,6 +3,7 @@
 //! It asks one leader after the other, each for what is still missing, and never waits there. Asking all at once could lock
 //! more than the worker wants, and each lock that it gives back costs a commit.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::text;
@@ -58,7 +59,7 @@ pub(super) struct Round {
     /// Why a partition has not answered.
     pub(super) failed: Option<Failed>,
     /// While this is kept, the messages count as being read.
-    pub(super) turn: Option<Permit>,
+    pub(super) turn: Option<Arc<Permit>>,
 }
 
 impl Round {
@@ -87,7 +88,8 @@ impl Gateway {
     /// Acquires up to `most` messages that are available now. A partition without a leader does not stop the others.
     pub(super) async fn acquire(&self, client: &ClientKey, queue: Queue<'_>, most: usize) -> Round {
         let (owner, topic) = (Uuid::new_v4(), queue.topic.id);
-        let mut round = Round { turn: Some(self.reading.acquire(client, 1).await), ..Round::default() };
+        let mut round =
+            Round { turn: Some(Arc::new(self.reading.acquire(client, 1).await)), ..Round::default() };
         if let Err(failed) = self.leaders(&queue.topic.name, 0..queue.topic.partitions.len() as i32) {
             round.note(failed);
         }
@@ -127,12 +129,14 @@ impl Gateway {
             first_locked.get_or_insert_with(Instant::now);
             let bytes = fetched.iter().flat_map(|it| &it.records).map(|run| run.len()).sum();
             bytes_left = bytes_left.saturating_sub(bytes);
+            let is_quick = fetched.iter().all(Acquired::is_quick);
             // Reading goes on if the client disconnects, so the thread itself must hold the turn.
-            let reading = tokio::task::spawn_blocking(move || {
+            let read = move || {
                 fetched.into_iter().for_each(|partition| round.acquired.add(topic, owner, partition));
                 round
-            });
-            round = match reading.await {
+            };
+            let read = if is_quick { Ok(read()) } else { tokio::task::spawn_blocking(read).await };
+            round = match read {
                 Ok(round) => round,
                 Err(why) => {
                     return Round { failed: Some(Failed::Again(why.to_string())), ..Round::default() };

@@ -8,6 +8,7 @@ use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use broker_core::service::TopicInfo;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
@@ -62,10 +63,10 @@ pub(crate) async fn lease(
         let topic = gateway.topic(&name).await?;
         gateway.check_registered(&topic, consumer).await?;
         let (queue, begun) = (Queue { topic: &topic, consumer }, Instant::now());
-        let mut round = gateway.acquire(&client, queue, most).await;
+        let mut round = gateway.acquire_shared(&client, (&topic, consumer), most).await;
         if !round.acquired.jobs.is_empty() {
             drop(place);
-            return gateway.hand_out(&principal, queue, round).await;
+            return gateway.hand_out(&principal, (&topic, consumer), round).await;
         }
         round.turn = None;
         let Acquired { unused, unreadable, .. } = round.acquired;
@@ -108,9 +109,9 @@ pub(crate) async fn lease(
 impl Gateway {
     /// The response with the messages of a round.
     async fn hand_out(
-        &self,
+        self: &Arc<Self>,
         principal: &Principal,
-        queue: Queue<'_>,
+        (topic, consumer): (&Arc<TopicInfo>, &str),
         round: Round,
     ) -> Result<Response, HttpError> {
         let Round { acquired: Acquired { jobs, bytes, mut unused, .. }, lock_ms, turn, .. } = round;
@@ -131,8 +132,10 @@ impl Gateway {
             }
         };
         drop((jobs, turn));
-        // If this fails or takes long, the locks expire.
-        let _ = timeout(DISPLAY_TIMEOUT, self.settle(queue.topic, queue.consumer, unused)).await;
+        if !unused.is_empty() {
+            // If this fails or takes long, the locks expire.
+            let _ = timeout(DISPLAY_TIMEOUT, Box::pin(self.settle(topic, consumer, unused))).await;
+        }
         Ok(([(CONTENT_TYPE, "application/json")], body?).into_response())
     }
 }

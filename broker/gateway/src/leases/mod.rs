@@ -8,6 +8,7 @@
 //! - `acquiring`: takes locks from the leaders. `acquired` picks their messages from the batches.
 //! - `waiting`: waits for a message without taking a lock.
 //! - `settling`: sends acknowledgements to the leaders. `verdicts` keeps their outcomes.
+//! - `sharing`: lets workers share the requests of both.
 
 pub(super) mod acks;
 mod acquired;
@@ -16,5 +17,6 @@ pub(super) mod lease;
 mod receipt;
 mod registering;
 mod settling;
+pub(super) mod sharing;
 mod verdicts;
 mod waiting;

@@ -1,6 +1,7 @@
 //! Sends acknowledgements to the leaders of their partitions.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use broker_client::text;
 use broker_core::service::TopicInfo;
@@ -14,7 +15,7 @@ use kafka_protocol::messages::share_acknowledge_request::{
 use tokio::time::{Instant, sleep};
 
 use super::receipt::{Holder, Receipt};
-use super::verdicts::{AckBatch, Answer, Outcome, Verdict, Verdicts};
+use super::verdicts::{Answer, Outcome, Verdict, Verdicts};
 use crate::error::HttpError;
 use crate::failed::{Failed, RETRY_BACKOFF, RETRY_TIMEOUT};
 use crate::gateway::{Gateway, REQUEST_TIMEOUT};
@@ -25,8 +26,8 @@ const BATCHES_AT_ONCE: usize = 8;
 impl Gateway {
     /// Returns the outcome of each acknowledgement, and the last reason why one has failed.
     pub(super) async fn settle(
-        &self,
-        topic: &TopicInfo,
+        self: &Arc<Self>,
+        topic: &Arc<TopicInfo>,
         consumer: &str,
         verdicts: BTreeMap<Receipt, Verdict>,
     ) -> (BTreeMap<Receipt, Outcome>, Option<HttpError>) {
@@ -38,7 +39,7 @@ impl Gateway {
             }
             let attempts = stream::iter(batches).map(|batch| async move {
                 let answer = if Instant::now() < deadline {
-                    self.send_batch(topic, consumer, &batch).await
+                    self.send_shared(topic, consumer, &batch).await
                 } else {
                     Err(Failed::Again("the leaders did not answer in time".to_owned()))
                 };
@@ -54,15 +55,17 @@ impl Gateway {
         verdicts.finish()
     }
 
-    async fn send_batch(
+    /// Sends acknowledgements of one holder, in the order of their offsets. The leader takes all or none.
+    pub(super) async fn send_verdicts(
         &self,
         topic: &TopicInfo,
         consumer: &str,
-        batch: &AckBatch,
+        holder: Holder,
+        verdicts: &[(Receipt, Verdict)],
     ) -> Result<Answer, Failed> {
-        let Holder { partition, term, owner } = batch.holder;
+        let Holder { partition, term, owner } = holder;
         let leader = self.leader(&topic.name, partition)?;
-        let ranges = batch.verdicts.iter().map(|(receipt, verdict)| {
+        let ranges = verdicts.iter().map(|(receipt, verdict)| {
             AcknowledgementBatch::default()
                 .with_first_offset(receipt.offset)
                 .with_last_offset(receipt.offset)

@@ -7,6 +7,7 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::RecordBatchDecoder;
+use manager_metadata::{CleanupPolicy, Setting};
 
 use super::*;
 
@@ -77,5 +78,44 @@ async fn a_consumer_with_a_negative_offset_reads_from_the_first_message() {
             [""; 0],
             "registering again does not move it back"
         );
+    }
+}
+
+/// Sends messages of 1,000 bytes all at once. Returns each response with its value.
+async fn post_together(server: &Server, query: impl Fn(usize) -> String) -> Vec<(String, (u16, Value))> {
+    let post = async |nth| {
+        let value = format!("{nth:1000}");
+        let response =
+            server.post(&format!("/topics/lines/messages?partition=0&{}", query(nth)), &value).await;
+        (value, response)
+    };
+    futures_util::future::join_all((0..40).map(post)).await
+}
+
+#[tokio::test]
+async fn messages_that_arrive_together_share_batches_within_the_limit_and_each_gets_its_own_offset() {
+    let server = Server::with_lines().await;
+    server.broker.choose(Setting::MaxMessageBytes(5_000)).await;
+    server.register("reader").await;
+    let posted = post_together(&server, |_| String::new()).await;
+    let (stored, _) = server.read("consumer=reader&max=100").await;
+    assert_eq!(stored.len(), posted.len());
+    for (value, (status, response)) in posted {
+        assert_eq!(status, 201, "{response}");
+        assert_eq!(stored[response["offset"].as_u64().unwrap() as usize], value);
+    }
+    let batches = server.broker.lines(0).batches();
+    assert!(batches.len() < stored.len() && batches.iter().all(|batch| batch.len() <= 5_000));
+}
+
+#[tokio::test]
+async fn a_message_that_is_refused_takes_no_other_one_of_its_batch_with_it() {
+    let server = Server::with_lines().await;
+    server.broker.choose(Setting::CleanupPolicy(CleanupPolicy::Compact)).await;
+    let has_key = |nth: usize| !nth.is_multiple_of(7);
+    let posted =
+        post_together(&server, |nth| if has_key(nth) { "key=k".to_owned() } else { String::new() }).await;
+    for (nth, (_, (status, response))) in posted.into_iter().enumerate() {
+        assert_eq!(status, if has_key(nth) { 201 } else { 400 }, "{response}");
     }
 }

@@ -5,10 +5,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker_core::record::{Batch, BatchHeader, Batches, CheckedBatch, LeaderEpoch, Offset, patch};
+use broker_core::record::{
+    Batch, BatchHeader, Batches, CheckedBatch, LeaderEpoch, Offset, RecordRules, patch,
+};
 use broker_core::service::*;
 use bytes::Bytes;
-use manager_metadata::Setting;
+use manager_metadata::{CleanupPolicy, Setting};
 use raft_core::NodeId;
 use tokio::sync::{oneshot, watch};
 
@@ -224,6 +226,11 @@ impl Partitions for FakeBroker {
             }
         }
         rules
+    }
+
+    fn record_rules(&self, _topic: TopicKey<'_>) -> RecordRules {
+        let is_compacted = |setting: &Setting| *setting == Setting::CleanupPolicy(CleanupPolicy::Compact);
+        RecordRules { needs_key: lock(&self.settings).iter().any(is_compacted), ..RecordRules::default() }
     }
 
     async fn start_produce(

@@ -2,6 +2,7 @@
 
 pub mod client;
 pub mod guard;
+mod keep_alive;
 mod linger;
 pub mod query;
 mod server;

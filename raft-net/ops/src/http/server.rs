@@ -1,8 +1,9 @@
 //! An HTTP server with limits on its clients.
 //!
-//! A connection carries one request. By default it is closed after [`CONNECTION_TIME`] at the latest, at most
+//! By default a connection carries one request, and is closed after [`CONNECTION_TIME`] at the latest, at most
 //! [`MAX_CONNECTIONS`] are open, and one address gets half of them. Further ones wait in the listener's backlog.
 
+use std::convert::Infallible;
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
@@ -11,9 +12,10 @@ use std::time::Duration;
 
 use axum::Router;
 use hyper::Request;
+use hyper::header::{CONNECTION, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use raft_net::{Certificates, Owner, Places};
 use tokio::net::{TcpListener, TcpStream};
@@ -22,6 +24,7 @@ use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::keep_alive::KeepAlive;
 use super::linger::Linger;
 use crate::{listen, task};
 
@@ -40,17 +43,24 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Limits for the clients of an HTTP server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
-    /// The longest time from accepting a connection to the last byte of the response.
+    /// The longest time for a request and its response. That of the first begins when the connection is accepted.
     pub time: Duration,
     /// The largest number of open connections. Further ones wait in the listener's backlog.
     pub connections: usize,
     /// The largest number of them from one address. A further one replaces one that has sent nothing, or is closed.
     pub per_address: usize,
+    /// The largest number of them that stay open between two requests. Any other is closed after its response.
+    pub idle: usize,
 }
 
 impl Default for ConnectionLimits {
     fn default() -> Self {
-        Self { time: CONNECTION_TIME, connections: MAX_CONNECTIONS, per_address: MAX_CONNECTIONS / 2 }
+        Self {
+            time: CONNECTION_TIME,
+            connections: MAX_CONNECTIONS,
+            per_address: MAX_CONNECTIONS / 2,
+            idle: 0,
+        }
     }
 }
 
@@ -85,7 +95,8 @@ impl HttpServer {
         let listener = listen::bind(address)?;
         let address = listener.local_addr()?;
         let stop = CancellationToken::new();
-        let site = Site { routes, time: limits.time, certificates };
+        let site =
+            Site { routes, time: limits.time, certificates, idle: Arc::new(Semaphore::new(limits.idle)) };
         let task = task::spawn("HTTP listener", accept(listener, site, limits, stop.clone()));
         Ok(Self { address, stop: stop.drop_guard(), task })
     }
@@ -106,8 +117,10 @@ impl HttpServer {
 #[derive(Clone)]
 struct Site {
     routes: Router,
-    /// The longest time from accepting a connection to the last byte of the response.
+    /// The longest time for a request and its response.
     time: Duration,
+    /// One for each connection that may be idle.
+    idle: Arc<Semaphore>,
     certificates: Option<Arc<Certificates>>,
 }
 
@@ -166,18 +179,24 @@ async fn next(
 }
 
 impl Site {
-    /// Serves one request on one connection. Drops `while_silent` when its first byte arrives.
+    /// Serves one connection. Drops `while_silent` when its first byte arrives.
     async fn serve(self, stream: TcpStream, from: SocketAddr, while_silent: Arc<SocketAddr>) {
         let time = self.time;
-        let answer = async move {
+        let alive = Arc::new(KeepAlive::new(time.min(CONNECTION_TIME), time, self.idle.clone()));
+        let answer = async {
             stream.peek(&mut [0]).await?;
             drop(while_silent);
-            self.answer(stream, from).await
+            stream.set_nodelay(true)?;
+            self.answer(stream, from, alive.clone()).await
         };
-        match tokio::time::timeout(time, answer).await {
-            Ok(Ok(())) => {}
-            Ok(Err(why)) => tracing::info!(%from, %why, "http: connection closed"),
-            Err(_) => tracing::info!(%from, ?time, "http: connection closed: it has timed out"),
+        tokio::select! {
+            biased;
+            answered = answer => if let Err(why) = answered {
+                tracing::info!(%from, %why, "http: connection closed");
+            },
+            was_idle = alive.expired() => if !was_idle {
+                tracing::info!(%from, "http: connection closed: it has timed out");
+            },
         }
     }
 
@@ -185,6 +204,7 @@ impl Site {
         self,
         mut stream: TcpStream,
         from: SocketAddr,
+        alive: Arc<KeepAlive>,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let linger = Linger::default();
         let service = |peer: Peer| {
@@ -193,20 +213,23 @@ impl Site {
                 // A layer would copy all routes for each connection.
                 request.extensions_mut().insert(from);
                 request.extensions_mut().insert(peer.clone());
-                routes.call(request.map(|body| linger.watch(body)))
+                alive.begin();
+                let (alive, response) = (alive.clone(), routes.call(request.map(|body| linger.watch(body))));
+                async move {
+                    let Ok(mut response) = response.await;
+                    if !alive.end() {
+                        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                    }
+                    Ok::<_, Infallible>(response)
+                }
             })
         };
         let mut server = http1::Builder::new();
-        server
-            .timer(TokioTimer::new())
-            .header_read_timeout(self.time.min(CONNECTION_TIME))
-            .keep_alive(false)
-            .max_buf_size(MAX_HEAD_BYTES);
+        server.header_read_timeout(None).max_buf_size(MAX_HEAD_BYTES);
         match self.certificates {
             None => server.serve_connection(TokioIo::new(&mut stream), service(Peer::default())).await?,
             Some(certificates) => {
-                let accepting = TlsAcceptor::from(certificates.for_clients()).accept(&mut stream);
-                let stream = tokio::time::timeout(CONNECTION_TIME, accepting).await??;
+                let stream = TlsAcceptor::from(certificates.for_clients()).accept(&mut stream).await?;
                 let owner = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).and_then(Owner::of);
                 server
                     .serve_connection(TokioIo::new(stream), service(Peer { is_encrypted: true, owner }))
@@ -268,7 +291,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let time = Duration::from_millis(50);
-        let site = Site { routes: routes(), time, certificates: None };
+        let site = Site { routes: routes(), time, certificates: None, idle: Arc::new(Semaphore::new(0)) };
         tokio::spawn(accept(listener, site, ConnectionLimits::default(), CancellationToken::new()));
         let begun = Instant::now();
         let answer = exchange(address, b"GET /healthz HTT").await;
@@ -310,6 +333,21 @@ mod tests {
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await.unwrap();
         assert_eq!(answer.split_once("\r\n\r\n").unwrap().1.len(), RESPONSE_BYTES);
+    }
+
+    #[tokio::test]
+    async fn a_connection_carries_further_requests_unless_too_many_are_idle() {
+        let limits = ConnectionLimits { idle: 1, ..ConnectionLimits::default() };
+        let server = HttpServer::serve(([127, 0, 0, 1], 0).into(), routes(), limits, None).await.unwrap();
+        let mut kept = TcpStream::connect(server.address()).await.unwrap();
+        for _ in 0..3 {
+            kept.write_all(b"GET /healthz HTTP/1.1\r\nHost: h\r\n\r\n").await.unwrap();
+            let mut answer = Vec::new();
+            while !answer.ends_with(b"\r\n\r\nok") {
+                answer.push(kept.read_u8().await.unwrap());
+            }
+            assert!(get(server.address(), "/healthz").await.contains("connection: close"));
+        }
     }
 
     #[tokio::test]

@@ -1,0 +1,167 @@
+//! Lets requests that wait for the same thing share one call to a leader.
+//!
+//! No timer collects them. A request goes at once if fewer than [`Part::IN_FLIGHT`] calls are on their way, and otherwise with all
+//! others that wait when one of those returns.
+
+use std::collections::{HashMap, VecDeque};
+use std::hash::Hash;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use flotilla_ops::task;
+use futures_util::future::BoxFuture;
+use tokio::sync::oneshot;
+
+use crate::gateway::Gateway;
+
+/// The work of one request.
+pub(crate) trait Part: Sized + Send + 'static {
+    /// Parts with the same key can share a call.
+    type Key: Clone + Eq + Hash + Send + Sync;
+    type Outcome: Send;
+    /// The most calls for one key.
+    const IN_FLIGHT: usize = 1;
+
+    /// The share of a call that it takes, of `room` in all. One part always fits.
+    fn size(&self) -> usize;
+    fn room(gateway: &Gateway, key: &Self::Key) -> usize;
+    fn coalescer(gateway: &Gateway) -> &Coalescer<Self>;
+    /// Makes the call, and returns the outcome of each part.
+    fn call<'a>(
+        gateway: &'a Gateway,
+        key: &'a Self::Key,
+        parts: Vec<Self>,
+    ) -> BoxFuture<'a, Vec<Self::Outcome>>;
+}
+
+/// The parts that wait, for each key with a call on its way.
+pub(crate) struct Coalescer<P: Part>(Mutex<HashMap<P::Key, Line<P>>>);
+
+struct Line<P: Part> {
+    waiting: VecDeque<(P, oneshot::Sender<P::Outcome>)>,
+    callers: usize,
+}
+
+impl<P: Part> Default for Coalescer<P> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<P: Part> Coalescer<P> {
+    /// Queues a part. Returns whether another caller must start.
+    fn push(&self, key: &P::Key, part: P, sender: oneshot::Sender<P::Outcome>) -> bool {
+        let mut lines = self.lock();
+        let line = lines.entry(key.clone()).or_insert_with(|| Line { waiting: VecDeque::new(), callers: 0 });
+        // A caller that has not taken its parts yet takes this one too.
+        let starts = line.callers < P::IN_FLIGHT && (line.waiting.is_empty() || line.callers == 0);
+        line.callers += usize::from(starts);
+        line.waiting.push_back((part, sender));
+        starts
+    }
+
+    /// The parts of the next call, without those whose requests have gone. If there are none, the caller has ended.
+    fn take(&self, key: &P::Key, mut room: usize) -> (Vec<P>, Vec<oneshot::Sender<P::Outcome>>) {
+        let (mut lines, mut parts, mut senders) = (self.lock(), Vec::new(), Vec::new());
+        let Some(line) = lines.get_mut(key) else { return (parts, senders) };
+        line.waiting.retain(|(_, sender)| !sender.is_closed());
+        while line.waiting.front().is_some_and(|(part, _)| parts.is_empty() || part.size() <= room)
+            && let Some((part, sender)) = line.waiting.pop_front()
+        {
+            room = room.saturating_sub(part.size());
+            parts.push(part);
+            senders.push(sender);
+        }
+        line.callers = line.callers.saturating_sub(usize::from(parts.is_empty()));
+        if line.callers == 0 {
+            lines.remove(key);
+        }
+        (parts, senders)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<P::Key, Line<P>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Fails the parts that wait if their caller panics, so that its key is not stuck.
+struct Caller<'a, P: Part>(&'a Coalescer<P>, &'a P::Key);
+
+impl<P: Part> Drop for Caller<'_, P> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0.lock().remove(self.1);
+        }
+    }
+}
+
+impl Gateway {
+    /// Has `part` done in a call, which goes on if this request is dropped. `None` if the outcome is unknown.
+    pub(crate) async fn coalesce<P: Part>(self: &Arc<Self>, key: P::Key, part: P) -> Option<P::Outcome> {
+        let (sender, outcome) = oneshot::channel();
+        if P::coalescer(self).push(&key, part, sender) {
+            tokio::spawn(task::isolated(self.clone().call_for_all::<P>(key)));
+        }
+        outcome.await.ok()
+    }
+
+    async fn call_for_all<P: Part>(self: Arc<Self>, key: P::Key) {
+        let caller = Caller(P::coalescer(&self), &key);
+        loop {
+            let (parts, senders) = caller.0.take(&key, P::room(&self, &key));
+            if parts.is_empty() {
+                return;
+            }
+            for (sender, outcome) in senders.into_iter().zip(P::call(&self, &key, parts).await) {
+                let _ = sender.send(outcome);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A part of this size.
+    impl Part for usize {
+        type Key = ();
+        type Outcome = ();
+        const IN_FLIGHT: usize = 2;
+
+        fn size(&self) -> usize {
+            *self
+        }
+
+        fn room(_: &Gateway, (): &()) -> usize {
+            unreachable!()
+        }
+
+        fn coalescer(_: &Gateway) -> &Coalescer<Self> {
+            unreachable!()
+        }
+
+        fn call<'a>(_: &'a Gateway, (): &'a (), _: Vec<Self>) -> BoxFuture<'a, Vec<()>> {
+            unreachable!()
+        }
+    }
+
+    #[test]
+    fn parts_that_wait_share_a_call_as_far_as_they_fit_and_nothing_stays_behind() {
+        let coalescer = Coalescer::<usize>::default();
+        let mut requests = Vec::new();
+        let mut push = |part| {
+            let (sender, outcome) = oneshot::channel();
+            // The request of this one has gone.
+            requests.extend((part != 5).then_some(outcome));
+            coalescer.push(&(), part, sender)
+        };
+        let take = || coalescer.take(&(), 10).0;
+        assert!(push(1) && !push(2));
+        assert_eq!(take(), [1, 2]);
+        assert!(push(99), "a second caller");
+        assert_eq!(take(), [99]);
+        assert_eq!([4, 5, 6, 7].map(&mut push), [false; 4]);
+        assert_eq!([take(), take(), take()], [vec![4, 6], vec![7], vec![]]);
+        assert!(!coalescer.lock().is_empty() && take().is_empty() && coalescer.lock().is_empty());
+    }
+}

@@ -1,0 +1,177 @@
+//! Lets workers that ask at the same time share one visit to the leaders, and then one request for their acknowledgements.
+
+use std::sync::Arc;
+
+use broker_core::service::TopicInfo;
+use futures_util::future::BoxFuture;
+use manager_metadata::TopicId;
+
+use super::acquired::Acquired;
+use super::acquiring::{Queue, Round};
+use super::receipt::{Holder, Receipt};
+use super::verdicts::{AckBatch, Answer, Verdict};
+use crate::coalescing::{Coalescer, Part};
+use crate::consuming::MESSAGES_MAX;
+use crate::failed::Failed;
+use crate::gateway::Gateway;
+use crate::permits::ClientKey;
+
+/// A request for more messages than this goes alone. It gains little, and would leave few bytes to the others.
+const SHARED_MESSAGES: usize = 10;
+
+/// The leases and the acknowledgements that wait for a call.
+#[derive(Default)]
+pub(crate) struct Shared {
+    leases: Coalescer<Lease>,
+    acks: Coalescer<Acks>,
+}
+
+struct Lease {
+    topic: Arc<TopicInfo>,
+    most: usize,
+}
+
+struct Acks {
+    topic: Arc<TopicInfo>,
+    verdicts: Vec<(Receipt, Verdict)>,
+}
+
+impl Part for Lease {
+    type Key = (TopicId, String, ClientKey);
+    /// `None` if the others have got all that the round has brought. There may be more.
+    type Outcome = Option<Round>;
+
+    fn size(&self) -> usize {
+        self.most
+    }
+
+    fn room(_: &Gateway, _: &Self::Key) -> usize {
+        MESSAGES_MAX
+    }
+
+    fn coalescer(gateway: &Gateway) -> &Coalescer<Self> {
+        &gateway.shared.leases
+    }
+
+    fn call<'a>(
+        gateway: &'a Gateway,
+        key: &'a Self::Key,
+        parts: Vec<Self>,
+    ) -> BoxFuture<'a, Vec<Option<Round>>> {
+        Box::pin(async move {
+            let ((_, consumer, client), wanted) = (key, parts.iter().map(|part| part.most));
+            let queue = Queue { topic: &parts[parts.len() - 1].topic, consumer };
+            split(gateway.acquire(client, queue, wanted.clone().sum()).await, wanted)
+        })
+    }
+}
+
+/// Deals out the messages of a round. The first request also ends the locks that have no message.
+fn split(round: Round, wanted: impl Iterator<Item = usize>) -> Vec<Option<Round>> {
+    let Round { acquired: Acquired { jobs, mut unused, mut unreadable, .. }, lock_ms, failed, turn } = round;
+    let (has_locked, mut jobs) = (!(jobs.is_empty() && unused.is_empty()), jobs.into_iter());
+    let share = |(nth, most)| {
+        let jobs: Vec<_> = jobs.by_ref().take(most).collect();
+        let bytes = jobs.iter().map(|job| job.message.size()).sum();
+        let is_served = nth == 0 || !has_locked || !jobs.is_empty();
+        let acquired =
+            Acquired { jobs, bytes, unused: std::mem::take(&mut unused), unreadable: unreadable.take() };
+        is_served.then(|| Round { acquired, lock_ms, failed: failed.clone(), turn: turn.clone() })
+    };
+    wanted.enumerate().map(share).collect()
+}
+
+impl Part for Acks {
+    type Key = (TopicId, String, Holder);
+    /// `None` if the leader has refused all, perhaps because of another worker's.
+    type Outcome = Option<Result<Answer, Failed>>;
+
+    fn size(&self) -> usize {
+        self.verdicts.len()
+    }
+
+    fn room(_: &Gateway, _: &Self::Key) -> usize {
+        MESSAGES_MAX
+    }
+
+    fn coalescer(gateway: &Gateway) -> &Coalescer<Self> {
+        &gateway.shared.acks
+    }
+
+    fn call<'a>(
+        gateway: &'a Gateway,
+        key: &'a Self::Key,
+        parts: Vec<Self>,
+    ) -> BoxFuture<'a, Vec<Self::Outcome>> {
+        Box::pin(async move {
+            let (_, consumer, holder) = key;
+            let mut all: Vec<_> = parts.iter().flat_map(|part| part.verdicts.iter().copied()).collect();
+            all.sort_unstable_by_key(|(receipt, _)| receipt.offset);
+            let answer = gateway.send_verdicts(&parts[0].topic, consumer, *holder, &all).await;
+            let is_known =
+                parts.len() == 1 || !matches!(answer, Ok(Answer::LockLost) | Err(Failed::Refused(_)));
+            vec![is_known.then_some(answer); parts.len()]
+        })
+    }
+}
+
+impl Gateway {
+    /// Like [`Gateway::acquire`], together with other requests of this client.
+    pub(super) async fn acquire_shared(
+        self: &Arc<Self>,
+        client: &ClientKey,
+        (topic, consumer): (&Arc<TopicInfo>, &str),
+        most: usize,
+    ) -> Round {
+        if most <= SHARED_MESSAGES {
+            let (key, lease) =
+                ((topic.id, consumer.to_owned(), client.clone()), Lease { topic: topic.clone(), most });
+            if let Some(round) = self.coalesce(key, lease).await.flatten() {
+                return round;
+            }
+        }
+        self.acquire(client, Queue { topic, consumer }, most).await
+    }
+
+    /// Sends a batch, together with others for the same holder.
+    pub(super) async fn send_shared(
+        self: &Arc<Self>,
+        topic: &Arc<TopicInfo>,
+        consumer: &str,
+        batch: &AckBatch,
+    ) -> Result<Answer, Failed> {
+        let acks = Acks { topic: topic.clone(), verdicts: batch.verdicts.clone() };
+        match self.coalesce((topic.id, consumer.to_owned(), batch.holder), acks).await {
+            Some(Some(answer)) => answer,
+            Some(None) => self.send_verdicts(topic, consumer, batch.holder, &batch.verdicts).await,
+            None => Err(Failed::Unknown("its request has failed".to_owned())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_core::record::builder::{self, NewRecord};
+    use kafka_protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData};
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::appending::UNNUMBERED;
+
+    /// The offsets that each request gets of a round with so many messages.
+    fn dealt(messages: usize, wanted: &[usize]) -> Vec<Option<Vec<i64>>> {
+        let mut round = Round::default();
+        let fetched = PartitionData::default()
+            .with_records(Some(builder::encode(UNNUMBERED, &vec![NewRecord::of("job"); messages.max(1)])))
+            .with_acquired_records(vec![AcquiredRecords::default().with_last_offset(messages as i64 - 1)]);
+        round.acquired.add(TopicId::new(Uuid::max()), Uuid::nil(), fetched);
+        let offsets = |round: Round| round.acquired.jobs.iter().map(|job| job.receipt.offset).collect();
+        split(round, wanted.iter().copied()).into_iter().map(|round| round.map(offsets)).collect()
+    }
+
+    #[test]
+    fn each_message_goes_to_one_request_and_only_an_empty_round_tells_a_request_that_there_is_none() {
+        assert_eq!(dealt(4, &[1, 2, 2, 1]), [Some(vec![0]), Some(vec![1, 2]), Some(vec![3]), None]);
+        assert_eq!(dealt(0, &[1, 1]), [Some(vec![]), Some(vec![])]);
+    }
+}

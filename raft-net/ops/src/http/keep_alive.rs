@@ -1,0 +1,114 @@
+//! Persistent connections (RFC 9112, section 9.3): whether one stays open after a response, and until when.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep_until};
+
+/// How long a connection may be idle. Load balancers commonly close theirs after 60 s, and must be the first to do so.
+const IDLE_TIME: Duration = Duration::from_secs(75);
+/// An older connection is closed after its next response. Its client then shows its certificate again, and may reach another
+/// node.
+const MAX_AGE: Duration = Duration::from_secs(300);
+
+/// The deadline of one connection.
+pub(super) struct KeepAlive {
+    accepted: Instant,
+    /// The longest time for a request and its response.
+    time: Duration,
+    /// One for each connection of the server that may be idle.
+    idle: Arc<Semaphore>,
+    state: Mutex<State>,
+}
+
+struct State {
+    deadline: Instant,
+    /// Held between a response and the next request.
+    idle: Option<OwnedSemaphorePermit>,
+}
+
+impl KeepAlive {
+    /// A connection that has `head_time` for the head of its first request.
+    pub(super) fn new(head_time: Duration, time: Duration, idle: Arc<Semaphore>) -> Self {
+        let accepted = Instant::now();
+        Self { accepted, time, idle, state: Mutex::new(State { deadline: accepted + head_time, idle: None }) }
+    }
+
+    /// The head of a request has arrived.
+    pub(super) fn begin(&self) {
+        let mut state = self.lock();
+        let begun = if state.idle.take().is_some() { Instant::now() } else { self.accepted };
+        state.deadline = begun + self.time;
+    }
+
+    /// A response is ready. Returns whether the connection stays open after it.
+    pub(super) fn end(&self) -> bool {
+        let now = Instant::now();
+        let is_young = now - self.accepted < MAX_AGE;
+        let Some(permit) = self.idle.clone().try_acquire_owned().ok().filter(|_| is_young) else {
+            return false;
+        };
+        *self.lock() = State { deadline: now + IDLE_TIME, idle: Some(permit) };
+        true
+    }
+
+    /// Ends at the deadline. Returns whether the connection was between two requests.
+    pub(super) async fn expired(&self) -> bool {
+        loop {
+            let (now, deadline) = (Instant::now(), self.lock().deadline);
+            if deadline <= now {
+                return self.lock().idle.is_some();
+            }
+            // The next request can bring the deadline of an idle connection forward.
+            sleep_until(deadline.min(now + self.time)).await;
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn connection(idle: &Arc<Semaphore>) -> KeepAlive {
+        KeepAlive::new(10 * SECOND, 60 * SECOND, idle.clone())
+    }
+
+    async fn expires_after(connection: &KeepAlive) -> (u64, bool) {
+        let begun = Instant::now();
+        let was_idle = connection.expired().await;
+        (begun.elapsed().as_secs(), was_idle)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_phase_has_its_deadline() {
+        let connection = connection(&Arc::new(Semaphore::new(1)));
+        assert_eq!(expires_after(&connection).await, (10, false));
+        connection.begin();
+        assert_eq!(expires_after(&connection).await, (50, false));
+        assert!(connection.end());
+        assert_eq!(expires_after(&connection).await, (75, true));
+        connection.begin();
+        assert_eq!(expires_after(&connection).await, (60, false));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_few_young_connections_are_idle() {
+        let idle = Arc::new(Semaphore::new(1));
+        let (first, second) = (connection(&idle), connection(&idle));
+        assert!(first.end() && !second.end());
+        first.begin();
+        assert!(second.end());
+        second.begin();
+        advance(MAX_AGE).await;
+        assert!(!second.end());
+    }
+}
