@@ -26,7 +26,7 @@ import wire  # noqa: E402
 from clients import EAGER, PythonProducer, consumer  # noqa: E402
 from cluster import NOT_YET, Cluster  # noqa: E402
 from confluent_kafka import Producer, TopicPartition  # noqa: E402
-from paired import against, slow_disk, sustained  # noqa: E402
+from paired import against, distance, over_http, slow_disk, sustained  # noqa: E402
 from stage import Stage, binary, run, target_directory  # noqa: E402
 from until import until  # noqa: E402
 
@@ -81,6 +81,8 @@ def main():
         "--parts", nargs="+", choices=bench_queue.PARTS, default=bench_queue.PARTS, help="with --queue: what to measure (default: all)"
     )
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
+    words.add_argument("--distance", type=int, metavar="N", help="only compare nodes that are 2 ms apart with nodes that are not, in N rounds")
+    words.add_argument("--http", type=int, metavar="N", help="only compare producing over HTTP with the Kafka port, in N rounds")
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
         "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained, --transactions or --queue: the longest warm-up of Kafka under one load (default: 60)"
@@ -118,6 +120,10 @@ def main():
         return print(against.measure(given.against[0], int(given.against[1]), given.seconds))
     if given.slow_disk:
         return print(slow_disk.measure(given.seconds, given.slow_disk))
+    if given.distance:
+        return print(distance.measure(given.seconds, given.distance))
+    if given.http:
+        return print(over_http.measure(given.seconds, given.http))
     if given.tls:
         return print(measure_tls(given.tls, given.partitions, given.seconds))
     if given.backlog:

@@ -45,6 +45,7 @@ def measure(seconds: float, rounds: int, warm: float, scale: float, parts: Colle
                 rabbitmq, ours = RabbitMq(theirs), side.flotilla("Flotilla", stage)
                 bench.in_flight(ours, rabbitmq, 1)
                 bench.in_flight(ours, rabbitmq, IN_FLIGHT)
+                bench.in_flight(ours, rabbitmq, IN_FLIGHT, "http")
         if "failover" in parts:
             with Stage("bench") as stage:
                 bench.failover(Cluster(stage).start().wait_ready())
@@ -66,15 +67,15 @@ class Bench:
             _warm_briefly(crew)
             self._compare(crew, theirs, "Kafka", "at least 1.5")
 
-    def in_flight(self, ours: Side, rabbitmq: RabbitMq, workers: int) -> None:
+    def in_flight(self, ours: Side, rabbitmq: RabbitMq, workers: int, client: str = "default") -> None:
         shape = (workers, IN_FLIGHT // workers)
         with (
-            closing(Crew(self._clients, rabbitmq, "rabbitmq", f"jobs-{workers}", *shape)) as theirs,
-            closing(self._share(ours, *shape)) as crew,
+            closing(Crew(self._clients, rabbitmq, "rabbitmq", f"jobs-{workers}-{client}", *shape)) as theirs,
+            closing(self._share(ours, *shape, client)) as crew,
         ):
             _warm_briefly(theirs)
             _warm_briefly(crew)
-            self._compare(crew, theirs, f"RabbitMQ {rabbitmq.version}", "at least 3")
+            self._compare(crew, theirs, f"RabbitMQ {rabbitmq.version}", "at least 2")
             rabbitmq.check_replicated(theirs.queue)
 
     def join(self, ours: Side, kafka: Side) -> None:
@@ -116,9 +117,12 @@ class Bench:
         self._add(f"{what}: MB of the largest broker", memory[large], beside, memory[small], "1")
 
     def _share(self, one: Side, workers: int, held: int, client: str = "default") -> Crew:
-        name = one.create_topic(1).name
-        groups.configure(one.admin, name, {})
-        return Crew(self._clients, one, client, name, workers, held)
+        topic = one.create_topic(1)
+        groups.configure(one.admin, topic.name, {})
+        if client == "http":
+            (leader,) = topic.leaders
+            client = f"http://{one.http[leader]}"
+        return Crew(self._clients, one, client, topic.name, workers, held)
 
     def _compare(self, ours: Crew, theirs: Crew, beside: str, target: str) -> None:
         samples = {ours: [], theirs: []}

@@ -23,6 +23,7 @@ class Crew:
     def __init__(self, stage: Stage, side: Servers, client: str, queue: str, workers: int, held: int) -> None:
         self.side, self.queue = side, queue
         self.name = f"{workers} worker{'s' * (workers > 1)} with {held} job{'s' * (held > 1)}{' each' * (workers > 1)}"
+        self.name += " over HTTP" * client.startswith("http")
         self.failures = 0
         argv = [program(), "bench", client, side.bootstrap, queue, workers, held]
         self._process = stage.process(f"{side.name}-{queue}", argv, stdin=subprocess.PIPE).start()

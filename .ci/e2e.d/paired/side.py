@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import ssl
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -17,6 +18,8 @@ from until import until
 
 REPLICAS = 3
 WITHIN = 120
+# What a broker may not have written to its segments yet.
+JOURNAL_BYTES = 32 << 20
 RETRIABLE = (*NOT_YET, KafkaException)
 # Clusters count as idle when together they use less than this share of a core.
 IDLE_SHARE = 0.2
@@ -47,10 +50,14 @@ class Servers:
 
 
 class Side(Servers):
-    def __init__(self, name: str, stage: Stage, bootstrap: str) -> None:
+    def __init__(self, name: str, stage: Stage, bootstrap: str, authority: Path | None = None) -> None:
         super().__init__(name, stage)
         self.bootstrap = bootstrap
-        self.admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
+        # The HTTP address of each broker, by its Kafka address.
+        self.http: dict[str, str] = {}
+        self.tls = ssl.create_default_context(cafile=authority) if authority else None
+        security = {"security.protocol": "ssl", "ssl.ca.location": str(authority)} if authority else {}
+        self.admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0, **security})
         self._numbers = itertools.count()
         until(f"{name} has three brokers", self._has_all_brokers, WITHIN, ignoring=RETRIABLE)
 
@@ -76,7 +83,7 @@ class Side(Servers):
 
     def delete_topic(self, topic: flow.Topic, written_bytes: float) -> None:
         """Deletes a topic, and waits until nearly all that was written to it has left the disk."""
-        left = self._disk_bytes() - 0.9 * REPLICAS * written_bytes
+        left = self._disk_bytes() - 0.9 * REPLICAS * max(0, written_bytes - JOURNAL_BYTES)
         self.admin.delete_topics([topic.name])[topic.name].result(WITHIN)
         until(f"{self.name} removes the files of {topic.name}", lambda: self._disk_bytes() <= left, WITHIN)
 
@@ -90,13 +97,21 @@ class Side(Servers):
         return until("no file disappears while they are counted", total, WITHIN, ignoring=(FileNotFoundError,))
 
 
-def flotilla(name: str, stage: Stage, programs: Path | None = None, env: dict[str, str] | None = None) -> Side:
+def flotilla(
+    name: str, stage: Stage, programs: Path | None = None, env: dict[str, str] | None = None, is_encrypted: bool = False
+) -> Side:
     """Starts our programs, or those in the folder `programs`. `env` adds variables."""
     cluster = Cluster(stage)
     for node in cluster.nodes:
         cluster.install(node, programs)
         cluster.nodes[node].env.update(env or {})
-    return Side(name, stage, cluster.start().wait_ready().bootstrap)
+    if is_encrypted:
+        certs = cluster.encrypt()
+        side = Side(name, stage, cluster.start().wait_healthy(certs).bootstrap, certs / "ca.pem")
+    else:
+        side = Side(name, stage, cluster.start().wait_ready().bootstrap)
+    side.http = {cluster.kafka(node): cluster.queue(node) for node in cluster.brokers}
+    return side
 
 
 def kafka(stage: Stage, settings: str = "", java_flags: Sequence[str] = ()) -> Side:

@@ -4,6 +4,7 @@ import random
 import select
 import selectors
 import socket
+import ssl
 import struct
 import time
 from collections import deque
@@ -22,22 +23,27 @@ Sender = tuple[str, list[int]]
 
 
 class Connection:
-    def __init__(self, address: str, topic: str) -> None:
+    def __init__(self, address: str, topic: str, tls: ssl.SSLContext | None = None) -> None:
         host, port = address.rsplit(":", 1)
         self.socket = socket.create_connection((host, int(port)), timeout=flow.WITHIN)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_hostname=host)
         self.topic = topic
         self._received = b""
 
     def close(self) -> None:
         self.socket.close()
 
-    def answers(self) -> Iterator[bytes]:
-        """Reads once, and yields the answers that are complete."""
+    def receive(self) -> None:
         more = self.socket.recv(1 << 16)
         if not more:
             raise ConnectionError("closed by the broker")
         self._received += more
+
+    def answers(self) -> Iterator[bytes]:
+        """Reads once, and yields the answers that are complete."""
+        self.receive()
         while len(self._received) >= (end := 4 + int.from_bytes(self._received[:4], "big")):
             answer, self._received = self._received[4:end], self._received[end:]
             yield answer
@@ -93,12 +99,14 @@ def _partition(number: int, offset: int, max_bytes: int) -> bytes:
     return struct.pack(">iiqqi", number, -1, offset, -1, max_bytes)
 
 
-def closed_loop(topic: flow.Topic, batch: flow.Batch, senders: Sequence[Sender], seconds: float) -> flow.Load:
+def closed_loop(
+    topic: flow.Topic, batch: flow.Batch, senders: Sequence[Sender], seconds: float, tls: ssl.SSLContext | None = None
+) -> flow.Load:
     """Each sender keeps one request in flight, with the batch for its partitions."""
     with ExitStack() as stack:
         ready, records, waiting = stack.enter_context(selectors.DefaultSelector()), 0, len(senders)
         for address, partitions in senders:
-            connection = stack.enter_context(closing(Connection(address, topic.name)))
+            connection = stack.enter_context(closing(Connection(address, topic.name, tls)))
             request = wire.produce_request(topic.name, dict.fromkeys(partitions, batch.bytes))
             ready.register(connection.socket, selectors.EVENT_READ, (connection, request, len(partitions)))
         begin = time.monotonic()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"strings"
 )
 
 func main() {
@@ -17,6 +18,9 @@ func main() {
 		serve(newQuorumQueue(args[2], args[3], number(args[5])), number(args[4]))
 	case len(args) == 6 && args[0] == "bench" && (args[1] == "default" || args[1] == "eager"):
 		serve(&shareQueue{args[2], args[3], number(args[5]), args[1] == "eager"}, number(args[4]))
+	case len(args) == 6 && args[0] == "bench" && strings.HasPrefix(args[1], "http://"):
+		queue := shareQueue{args[2], args[3], number(args[5]), false}
+		serve(&httpQueue{queue, strings.TrimPrefix(args[1], "http://")}, number(args[4]))
 	default:
 		check(fmt.Errorf("unknown command %q", args))
 	}
