@@ -6,6 +6,7 @@ Then the test is tested: it must fail when strace skips the syncs of the journal
 
 import os
 import random
+import threading
 from collections.abc import Sequence
 from contextlib import ExitStack, closing
 
@@ -13,12 +14,12 @@ from confluent_kafka import KafkaError, Message, Producer
 
 from clients import EAGER
 from cluster import Cluster, ThreeNodes
-from raw_client import Client
+from raw_client import Client, Refused
 from report import Report
 from soak.disk import Disk, cut_power
 from stage import Process, Stage
 from strace import Attached
-from until import until
+from until import TimedOut, until
 
 TITLE = "power cuts lose nothing, unless a sync is skipped"
 CUTS = int(os.environ.get("E2E_CUTS", 20))
@@ -126,9 +127,19 @@ class Site:
         until("the nodes are back, or find damage", lambda: damage() or all(map(is_back, cluster.nodes.values())), 120)
         if found := damage():
             return found
-        with closing(Client(cluster)) as client:
-            found = [client.read(TOPIC, partition) for partition in range(PARTITIONS)]
-        return damage() + [
+        # Damage within a segment shows only when it is read, and its partition may then have no leader.
+        missing: list[list[str]] = []
+        threading.Thread(target=lambda: missing.append(self._missing()), daemon=True).start()
+        until("all partitions are read, or a node finds damage", lambda: missing or damage(), 300)
+        return damage() or missing[0]
+
+    def _missing(self) -> list[str]:
+        try:
+            with closing(Client(self._cluster)) as client:
+                found = [client.read(TOPIC, partition) for partition in range(PARTITIONS)]
+        except (Refused, TimedOut) as error:
+            return [str(error)]
+        return [
             f"partition {partition}, offset {offset}"
             for partition, offset, value in self.acknowledged
             if found[partition].get(offset) != (None, value)
