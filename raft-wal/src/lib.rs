@@ -7,7 +7,7 @@
 //! The host executes them in order through an [`Fs`], then calls [`Wal::completed`]. A [`LogReader`] reads from any
 //! thread: the newest entries from memory, older ones from the files.
 //!
-//! The log makes no decisions for Raft, starts no threads and reads no clock. One fdatasync makes the small writes of all
+//! The log makes no decisions for Raft, and only [`RealFs`] starts threads or reads a clock. One fdatasync makes the small writes of all
 //! groups durable, with their votes: that of the journal. Segments get these writes later, in the background.
 //!
 //! # What the host must do

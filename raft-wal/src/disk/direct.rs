@@ -9,8 +9,8 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use memmap2::MmapMut;
 
@@ -20,8 +20,8 @@ const BLOCK: u64 = 4096;
 const LARGE: u64 = 256 << 10;
 /// The most bytes in one system call: one huge page. A disk takes contiguous memory in fewer requests.
 const BUFFER_BYTES: usize = 2 << 20;
-/// The most buffers that are kept for later writes. Most flushes have no more large writes.
-const SPARE_BUFFERS: usize = 16;
+/// The most buffers, and so the most direct writes in flight.
+const BUFFERS: usize = 16;
 
 /// The part of a write to these bytes of a file that goes directly, if that pays: all but a partial block at the end.
 pub(super) fn part(bytes: Range<u64>, is_cache_wanted: impl FnOnce() -> bool) -> Option<Range<u64>> {
@@ -102,7 +102,10 @@ impl Buffer {
 /// Writes directly. Several threads may do so at once.
 #[derive(Debug, Default)]
 pub(super) struct DirectWriter {
-    spare: Mutex<Vec<Buffer>>,
+    /// Each is made when all before it are in use.
+    buffers: [Mutex<Option<Buffer>>; BUFFERS],
+    /// Spreads the threads that wait over the buffers.
+    waits: AtomicUsize,
 }
 
 impl DirectWriter {
@@ -114,9 +117,9 @@ impl DirectWriter {
         mut part: Range<u64>,
         data: &mut &mut [IoSlice<'_>],
     ) -> io::Result<u64> {
-        let spare = || self.spare.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(file) = direct.get(path, cached) else { return Ok(part.start) };
-        let Ok(mut buffer) = spare().pop().map_or_else(Buffer::new, Ok) else { return Ok(part.start) };
+        let mut slot = self.buffer();
+        let Some(buffer) = slot.as_mut() else { return Ok(part.start) };
         while !part.is_empty() {
             let first = part.start / BLOCK * BLOCK;
             let blocks = &mut buffer.aligned()[..(part.end - first).min(BUFFER_BYTES as u64) as usize];
@@ -134,11 +137,20 @@ impl DirectWriter {
             IoSlice::advance_slices(data, len);
             part.start += len as u64;
         }
-        let mut spare = spare();
-        if spare.len() < SPARE_BUFFERS {
-            spare.push(buffer);
-        }
         Ok(part.start)
+    }
+
+    /// Waits for a buffer. It is `None` if the system has no memory for it.
+    fn buffer(&self) -> MutexGuard<'_, Option<Buffer>> {
+        let wait = || {
+            let next = &self.buffers[self.waits.fetch_add(1, Ordering::Relaxed) % BUFFERS];
+            next.lock().unwrap_or_else(PoisonError::into_inner)
+        };
+        let mut slot = self.buffers.iter().find_map(|slot| slot.try_lock().ok()).unwrap_or_else(wait);
+        if slot.is_none() {
+            *slot = Buffer::new().ok();
+        }
+        slot
     }
 }
 
