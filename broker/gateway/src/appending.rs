@@ -9,7 +9,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceReq
 use kafka_protocol::protocol::StrBytes;
 use raft_core::NodeId;
 
-use crate::coalescing::{Coalescer, Part};
+use crate::coalescing::Part;
 use crate::failed::{Failed, RETRY_TIMEOUT};
 use crate::gateway::{Gateway, SMALL_BYTES};
 
@@ -47,10 +47,6 @@ impl Part for Append {
         limit.saturating_sub(HEADER_ROOM).min(SHARED_BYTES)
     }
 
-    fn coalescer(gateway: &Gateway) -> &Coalescer<Self> {
-        &gateway.appends
-    }
-
     fn call<'a>(
         gateway: &'a Gateway,
         target: &'a Target,
@@ -78,7 +74,7 @@ impl Gateway {
         // A large one stays with its request, which holds the permit for its memory.
         if record.size() <= SMALL_BYTES {
             let target = Target { topic: topic.into(), partition, leader: self.leader(topic, partition)? };
-            let outcome = self.coalesce(target, Append(record.clone())).await;
+            let outcome = self.appends.run(self, target, Append(record.clone())).await;
             if let Some(outcome) =
                 outcome.ok_or_else(|| Failed::Unknown("its batch has failed".to_owned()))?
             {

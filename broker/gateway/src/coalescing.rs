@@ -24,7 +24,6 @@ pub(crate) trait Part: Sized + Send + 'static {
     /// The share of a call that it takes, of `room` in all. One part always fits.
     fn size(&self) -> usize;
     fn room(gateway: &Gateway, key: &Self::Key) -> usize;
-    fn coalescer(gateway: &Gateway) -> &Coalescer<Self>;
     /// Makes the call, and returns the outcome of each part.
     fn call<'a>(
         gateway: &'a Gateway,
@@ -94,24 +93,29 @@ impl<P: Part> Drop for Caller<'_, P> {
     }
 }
 
-impl Gateway {
+impl<P: Part> Coalescer<P> {
     /// Has `part` done in a call, which goes on if this request is dropped. `None` if the outcome is unknown.
-    pub(crate) async fn coalesce<P: Part>(self: &Arc<Self>, key: P::Key, part: P) -> Option<P::Outcome> {
+    pub(crate) async fn run(
+        self: &Arc<Self>,
+        gateway: &Arc<Gateway>,
+        key: P::Key,
+        part: P,
+    ) -> Option<P::Outcome> {
         let (sender, outcome) = oneshot::channel();
-        if P::coalescer(self).push(&key, part, sender) {
-            tokio::spawn(task::isolated(self.clone().call_for_all::<P>(key)));
+        if self.push(&key, part, sender) {
+            tokio::spawn(task::isolated(self.clone().call_for_all(gateway.clone(), key)));
         }
         outcome.await.ok()
     }
 
-    async fn call_for_all<P: Part>(self: Arc<Self>, key: P::Key) {
-        let caller = Caller(P::coalescer(&self), &key);
+    async fn call_for_all(self: Arc<Self>, gateway: Arc<Gateway>, key: P::Key) {
+        let _caller = Caller(&self, &key);
         loop {
-            let (parts, senders) = caller.0.take(&key, P::room(&self, &key));
+            let (parts, senders) = self.take(&key, P::room(&gateway, &key));
             if parts.is_empty() {
                 return;
             }
-            for (sender, outcome) in senders.into_iter().zip(P::call(&self, &key, parts).await) {
+            for (sender, outcome) in senders.into_iter().zip(P::call(&gateway, &key, parts).await) {
                 let _ = sender.send(outcome);
             }
         }
@@ -133,10 +137,6 @@ mod tests {
         }
 
         fn room(_: &Gateway, (): &()) -> usize {
-            unreachable!()
-        }
-
-        fn coalescer(_: &Gateway) -> &Coalescer<Self> {
             unreachable!()
         }
 

@@ -24,7 +24,6 @@ use crate::auth::{HttpAuth, Principal};
 use crate::coalescing::Coalescer;
 use crate::error::HttpError;
 use crate::failed::{Failed, RETRY, RETRY_TIMEOUT, retry};
-use crate::leases::sharing::Shared;
 use crate::limits::HttpLimits;
 use crate::long_polls::LongPolls;
 use crate::permits::{ClientKey, Permit, Pool};
@@ -62,8 +61,7 @@ pub struct Gateway {
     pub(crate) auth: HttpAuth,
     pub(crate) limits: HttpLimits,
     /// The messages that wait for a batch.
-    pub(crate) appends: Coalescer<Append>,
-    pub(crate) shared: Shared,
+    pub(crate) appends: Arc<Coalescer<Append>>,
     /// Requests of authenticated clients.
     pub(crate) requests: Pool,
     /// Requests that wait for messages.
@@ -118,8 +116,7 @@ impl Gateway {
             is_serving,
             turn: AtomicUsize::default(),
             limits,
-            appends: Coalescer::default(),
-            shared: Shared::default(),
+            appends: Arc::default(),
             requests: limits.requests(),
             waiting: limits.waiting(),
             long_polls: LongPolls::new(limits.watches),

@@ -55,6 +55,7 @@ use raft_net::Certificates;
 
 use self::error::HttpError;
 pub use self::gateway::{Gateway, REQUEST_TIMEOUT};
+use self::leases::sharing::Leases;
 pub use self::limits::HttpLimits;
 
 const INDEX: &str = "\
@@ -118,12 +119,13 @@ async fn refuse_foreign(request: Request, next: Next) -> Response {
 }
 
 fn routes(gateway: Arc<Gateway>, admin: Router) -> Router {
+    let shared = Arc::new(Leases::new(gateway.clone()));
     Router::new()
         .route("/topics/{topic}/search", post(search::search))
         .route("/topics/{topic}/messages", get(consuming::messages).post(producing::produce))
         .route("/topics/{topic}/size", get(consuming::size))
-        .route("/topics/{topic}/leases", post(leases::lease::lease))
-        .route("/topics/{topic}/acks", post(leases::acks::acknowledge))
+        .route("/topics/{topic}/leases", post(leases::lease::lease).with_state(shared.clone()))
+        .route("/topics/{topic}/acks", post(leases::acks::acknowledge).with_state(shared))
         .route("/producers", post(producing::register))
         .with_state(gateway.clone())
         .merge(admin)

@@ -10,11 +10,11 @@ use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
 use super::receipt::Receipt;
+use super::sharing::Leases;
 use super::verdicts::{Outcome, Verdict, error_of};
 use crate::auth::Principal;
 use crate::consuming::MESSAGES_MAX;
 use crate::error::{HttpError, json};
-use crate::gateway::Gateway;
 use crate::offsets::consumer;
 use crate::query::Query;
 
@@ -61,7 +61,7 @@ struct Results {
 }
 
 pub(crate) async fn acknowledge(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Arc<Leases>>,
     Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,

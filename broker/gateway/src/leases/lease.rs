@@ -14,12 +14,13 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::acquired::{Acquired, Job};
 use super::acquiring::{Queue, Round};
+use super::sharing::Leases;
 use super::verdicts::Verdict;
 use crate::auth::Principal;
 use crate::consuming::{FETCH_BYTES, LONGEST_WAIT, MESSAGES_MAX};
 use crate::error::{HttpError, json};
 use crate::failed::{Failed, RETRY_BACKOFF, RETRY_TIMEOUT, unavailable};
-use crate::gateway::{DISPLAY_TIMEOUT, Gateway, SMALL_BYTES};
+use crate::gateway::{DISPLAY_TIMEOUT, SMALL_BYTES};
 use crate::offsets::consumer;
 use crate::query::Query;
 use crate::response;
@@ -39,7 +40,7 @@ struct Leased<'a> {
 }
 
 pub(crate) async fn lease(
-    State(gateway): State<Arc<Gateway>>,
+    State(gateway): State<Arc<Leases>>,
     Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,
@@ -106,10 +107,10 @@ pub(crate) async fn lease(
     Ok(json(StatusCode::OK, &Leased { messages: &[], lock_ms: None }))
 }
 
-impl Gateway {
+impl Leases {
     /// The response with the messages of a round.
     async fn hand_out(
-        self: &Arc<Self>,
+        &self,
         principal: &Principal,
         (topic, consumer): (&Arc<TopicInfo>, &str),
         round: Round,

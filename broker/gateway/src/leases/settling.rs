@@ -15,6 +15,7 @@ use kafka_protocol::messages::share_acknowledge_request::{
 use tokio::time::{Instant, sleep};
 
 use super::receipt::{Holder, Receipt};
+use super::sharing::Leases;
 use super::verdicts::{Answer, Outcome, Verdict, Verdicts};
 use crate::error::HttpError;
 use crate::failed::{Failed, RETRY_BACKOFF, RETRY_TIMEOUT};
@@ -23,10 +24,10 @@ use crate::gateway::{Gateway, REQUEST_TIMEOUT};
 /// How many batches of one request are on their way at the same time. Each takes a connection.
 const BATCHES_AT_ONCE: usize = 8;
 
-impl Gateway {
+impl Leases {
     /// Returns the outcome of each acknowledgement, and the last reason why one has failed.
     pub(super) async fn settle(
-        self: &Arc<Self>,
+        &self,
         topic: &Arc<TopicInfo>,
         consumer: &str,
         verdicts: BTreeMap<Receipt, Verdict>,
@@ -54,7 +55,9 @@ impl Gateway {
         }
         verdicts.finish()
     }
+}
 
+impl Gateway {
     /// Sends acknowledgements of one holder, in the order of their offsets. The leader takes all or none.
     pub(super) async fn send_verdicts(
         &self,

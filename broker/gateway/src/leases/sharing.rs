@@ -1,5 +1,6 @@
 //! Lets workers that ask at the same time share one visit to the leaders, and then one request for their acknowledgements.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
 use broker_core::service::TopicInfo;
@@ -19,11 +20,19 @@ use crate::permits::ClientKey;
 /// A request for more messages than this goes alone. It gains little, and would leave few bytes to the others.
 const SHARED_MESSAGES: usize = 10;
 
-/// The leases and the acknowledgements that wait for a call.
-#[derive(Default)]
-pub(crate) struct Shared {
-    leases: Coalescer<Lease>,
-    acks: Coalescer<Acks>,
+/// The gateway, with the leases and the acknowledgements that wait for a call.
+pub(crate) struct Leases {
+    gateway: Arc<Gateway>,
+    leases: Arc<Coalescer<Lease>>,
+    acks: Arc<Coalescer<Acks>>,
+}
+
+impl Deref for Leases {
+    type Target = Arc<Gateway>;
+
+    fn deref(&self) -> &Arc<Gateway> {
+        &self.gateway
+    }
 }
 
 struct Lease {
@@ -47,10 +56,6 @@ impl Part for Lease {
 
     fn room(_: &Gateway, _: &Self::Key) -> usize {
         MESSAGES_MAX
-    }
-
-    fn coalescer(gateway: &Gateway) -> &Coalescer<Self> {
-        &gateway.shared.leases
     }
 
     fn call<'a>(
@@ -94,10 +99,6 @@ impl Part for Acks {
         MESSAGES_MAX
     }
 
-    fn coalescer(gateway: &Gateway) -> &Coalescer<Self> {
-        &gateway.shared.acks
-    }
-
     fn call<'a>(
         gateway: &'a Gateway,
         key: &'a Self::Key,
@@ -115,10 +116,14 @@ impl Part for Acks {
     }
 }
 
-impl Gateway {
+impl Leases {
+    pub(crate) fn new(gateway: Arc<Gateway>) -> Self {
+        Self { gateway, leases: Arc::default(), acks: Arc::default() }
+    }
+
     /// Like [`Gateway::acquire`], together with other requests of this client.
     pub(super) async fn acquire_shared(
-        self: &Arc<Self>,
+        &self,
         client: &ClientKey,
         (topic, consumer): (&Arc<TopicInfo>, &str),
         most: usize,
@@ -126,7 +131,7 @@ impl Gateway {
         if most <= SHARED_MESSAGES {
             let (key, lease) =
                 ((topic.id, consumer.to_owned(), client.clone()), Lease { topic: topic.clone(), most });
-            if let Some(round) = self.coalesce(key, lease).await.flatten() {
+            if let Some(round) = self.leases.run(self, key, lease).await.flatten() {
                 return round;
             }
         }
@@ -135,13 +140,13 @@ impl Gateway {
 
     /// Sends a batch, together with others for the same holder.
     pub(super) async fn send_shared(
-        self: &Arc<Self>,
+        &self,
         topic: &Arc<TopicInfo>,
         consumer: &str,
         batch: &AckBatch,
     ) -> Result<Answer, Failed> {
         let acks = Acks { topic: topic.clone(), verdicts: batch.verdicts.clone() };
-        match self.coalesce((topic.id, consumer.to_owned(), batch.holder), acks).await {
+        match self.acks.run(self, (topic.id, consumer.to_owned(), batch.holder), acks).await {
             Some(Some(answer)) => answer,
             Some(None) => self.send_verdicts(topic, consumer, batch.holder, &batch.verdicts).await,
             None => Err(Failed::Unknown("its request has failed".to_owned())),
