@@ -31,7 +31,8 @@ class Connection(traffic.Connection):
 
 def post(address: str, topic: str, tls: ssl.SSLContext | None, seconds: float) -> flow.Load:
     """Like `traffic.closed_loop`. A connection that the broker closes is opened again."""
-    head = f"POST /topics/{topic}/messages HTTP/1.1\r\nHost: h\r\nContent-Length: {loads.RECORD_BYTES}\r\n\r\n"
+    head = f"POST /topics/{topic}/messages HTTP/1.1\r\nHost: h\r\nConnection: keep-alive\r\n"
+    head += f"Content-Length: {loads.RECORD_BYTES}\r\n\r\n"
     request = head.encode() + os.urandom(loads.RECORD_BYTES)
     with ExitStack() as stack:
         ready, records, waiting = stack.enter_context(selectors.DefaultSelector()), 0, CONNECTIONS

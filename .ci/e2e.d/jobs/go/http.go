@@ -34,7 +34,8 @@ func (w *httpWorker) post(path, body string) []byte {
 		w.socket = must(net.Dial("tcp", w.queue.address))
 		w.responses = bufio.NewReader(w.socket)
 	}
-	must(fmt.Fprintf(w.socket, "POST %s HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n%s", path, len(body), body))
+	const request = "POST %s HTTP/1.1\r\nHost: h\r\nConnection: keep-alive\r\nContent-Length: %d\r\n\r\n%s"
+	must(fmt.Fprintf(w.socket, request, path, len(body), body))
 	response := must(http.ReadResponse(w.responses, nil))
 	content := must(io.ReadAll(response.Body))
 	if response.Close {

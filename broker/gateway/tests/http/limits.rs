@@ -76,7 +76,7 @@ async fn a_client_that_does_not_send_its_bodies_delays_only_itself() {
 async fn waiting_consumers_leave_room_for_other_requests_and_all_get_the_next_message() {
     let server = Server::with_lines().await;
     server.register("reader").await;
-    let request = b"GET /topics/lines/messages?consumer=reader&wait_ms=30000 HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n";
+    let request = b"GET /topics/lines/messages?consumer=reader&wait_ms=30000 HTTP/1.1\r\nHost: h\r\n\r\n";
     let mut waiting = Vec::new();
     for _ in 0..128 {
         waiting.push(server.open_from(1, request).await);

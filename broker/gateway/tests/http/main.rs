@@ -119,7 +119,7 @@ impl Server {
         let login =
             if login.is_empty() { String::new() } else { format!("Authorization: Basic {login}\r\n") };
         let request = format!(
-            "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n{login}Content-Length: {length}\r\n\r\n{body}"
+            "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\n{login}Content-Length: {length}\r\n\r\n{body}"
         );
         let mut stream = TcpStream::connect(self.http.address()).await.expect("connects");
         let exchange = async {
@@ -408,7 +408,7 @@ async fn a_body_that_arrives_after_the_cluster_is_closed_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::with_certificates(dir.path()).await;
     let mut stream = TcpStream::connect(server.http.address()).await.expect("connects");
-    let head = "POST /topics/lines/messages HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n";
+    let head = "POST /topics/lines/messages HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n";
     stream.write_all(head.as_bytes()).await.expect("sent");
     // The server asks for the body once it has let the request in.
     let mut asked = [0; "HTTP/1.1 100 Continue\r\n\r\n".len()];

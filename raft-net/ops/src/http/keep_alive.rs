@@ -3,6 +3,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use hyper::HeaderMap;
+use hyper::header::CONNECTION;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
@@ -11,6 +13,12 @@ const IDLE_TIME: Duration = Duration::from_secs(75);
 /// An older connection is closed after its next response. Its client then shows its certificate again, and may reach another
 /// node.
 const MAX_AGE: Duration = Duration::from_secs(300);
+
+/// Whether a request asks for a persistent connection. A client that does not may read its response until the connection ends.
+pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(CONNECTION).iter().filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| value.split(',')).any(|option| option.trim().eq_ignore_ascii_case("keep-alive"))
+}
 
 /// The deadline of one connection.
 pub(super) struct KeepAlive {

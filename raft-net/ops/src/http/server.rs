@@ -24,7 +24,7 @@ use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::keep_alive::KeepAlive;
+use super::keep_alive::{self, KeepAlive};
 use super::linger::Linger;
 use crate::{listen, task};
 
@@ -214,10 +214,11 @@ impl Site {
                 request.extensions_mut().insert(from);
                 request.extensions_mut().insert(peer.clone());
                 alive.begin();
+                let is_wanted = keep_alive::is_wanted(request.headers());
                 let (alive, response) = (alive.clone(), routes.call(request.map(|body| linger.watch(body))));
                 async move {
                     let Ok(mut response) = response.await;
-                    if !alive.end() {
+                    if !(is_wanted && alive.end()) {
                         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                     }
                     Ok::<_, Infallible>(response)
@@ -336,17 +337,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_carries_further_requests_unless_too_many_are_idle() {
+    async fn a_connection_carries_further_requests_on_demand_unless_too_many_are_idle() {
         let limits = ConnectionLimits { idle: 1, ..ConnectionLimits::default() };
         let server = HttpServer::serve(([127, 0, 0, 1], 0).into(), routes(), limits, None).await.unwrap();
+        assert!(get(server.address(), "/healthz").await.contains("connection: close"), "it has not asked");
+        let request = b"GET /healthz HTTP/1.1\r\nHost: h\r\nConnection: TE, Keep-Alive\r\n\r\n";
         let mut kept = TcpStream::connect(server.address()).await.unwrap();
         for _ in 0..3 {
-            kept.write_all(b"GET /healthz HTTP/1.1\r\nHost: h\r\n\r\n").await.unwrap();
+            kept.write_all(request).await.unwrap();
             let mut answer = Vec::new();
             while !answer.ends_with(b"\r\n\r\nok") {
                 answer.push(kept.read_u8().await.unwrap());
             }
-            assert!(get(server.address(), "/healthz").await.contains("connection: close"));
+            assert!(exchange(server.address(), request).await.contains("connection: close"));
         }
     }
 
