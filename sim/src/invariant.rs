@@ -134,6 +134,10 @@ invariants! {
     X21 = "a share group expires once it is idle, and not earlier than the expiration after its last use",
     /// By the clocks of its leaders, whatever the timestamps of the records say.
     X25 = "a partition forgets exactly the producers that have been idle for too long",
+    /// By the clock of the leader that delivers it. A backoff, a release with a delay and a timestamp each give such a time.
+    X26 = "no record of a share group is delivered before its time",
+    /// So its ledger has at most twice as many ranges.
+    X27 = "a share group has begun no more records than its delayed ones, its locks and its archiving ones allow",
 }
 
 impl fmt::Display for Invariant {

@@ -36,6 +36,8 @@ pub enum Stream {
     Reads(u64),
     /// The order in which a disk finishes the requests of one flush.
     Lanes,
+    /// The delays of share groups, and the wall clocks of their leaders.
+    Delays,
 }
 
 impl From<Stream> for u64 {
@@ -55,6 +57,7 @@ impl From<Stream> for u64 {
             Stream::Shares => 14,
             Stream::Disk(host) => 16 + host,
             Stream::Lanes => 15,
+            Stream::Delays => 1 << 33,
             Stream::Reads(host) => 1 << 32 | host,
         }
     }

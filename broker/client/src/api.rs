@@ -83,11 +83,11 @@ apis! {
     InitProducerIdRequest 3..=4,
     JoinGroupRequest 2..=5,
     LeaveGroupRequest 0..=2,
-    OffsetCommitRequest 5..=7,
     OffsetDeleteRequest 0..=0,
     ProduceRequest 8..=9 => throttle_time_ms,
     ShareAcknowledgeRequest 1..=1,
     ShareFetchRequest 1..=1 => throttle_time_ms,
+    ShareGroupHeartbeatRequest 1..=1,
     SyncGroupRequest 0..=3,
 }
 
@@ -98,6 +98,15 @@ impl Api for ListOffsetsRequest {
     fn versions(&self) -> RangeInclusive<i16> {
         let mut partitions = self.topics.iter().flat_map(|topic| &topic.partitions);
         if partitions.any(|partition| !partition.unknown_tagged_fields.is_empty()) { 6..=6 } else { 2..=3 }
+    }
+}
+
+impl Api for OffsetCommitRequest {
+    const IS_READ: bool = false;
+
+    /// Version 4 is the last one with a retention.
+    fn versions(&self) -> RangeInclusive<i16> {
+        if self.retention_time_ms >= 0 { 4..=4 } else { 5..=7 }
     }
 }
 

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use broker_core::record::{Batch, BatchError, Batches, Content, Isolation, Offset, Visibility, contents};
+use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -107,10 +108,18 @@ impl FetchedBatch {
     /// # Errors
     /// [`ErrorKind::DamagedBatch`]
     pub fn records(&self) -> Result<impl Iterator<Item = Result<Content, Error>>, Error> {
+        self.records_within(MAX_PLAIN_BYTES)
+    }
+
+    /// The same, and fails after this many decompressed bytes.
+    pub(crate) fn records_within(
+        &self,
+        plain_bytes: u64,
+    ) -> Result<impl Iterator<Item = Result<Content, Error>>, Error> {
         let damaged =
             |why| Error::from(ErrorKind::DamagedBatch { partition: self.partition, offset: self.from, why });
         self.batch.check_crc().map_err(damaged)?;
-        let records = contents(&self.batch, MAX_PLAIN_BYTES).map_err(damaged)?;
+        let records = contents(&self.batch, plain_bytes).map_err(damaged)?;
         let is_new = |record: &Content| record.offset.as_i64() >= self.from && self.is_visible;
         Ok(records
             .filter(move |record| record.as_ref().map_or(true, is_new))
@@ -124,6 +133,8 @@ pub struct Consumer {
     /// The next offset of each partition to read.
     positions: BTreeMap<i32, i64>,
     isolation: Isolation,
+    /// The most bytes of one partition in a response.
+    pub(crate) partition_bytes: usize,
     /// Set while a partition has no leader that answers.
     failing: Option<Attempts>,
     rounds: usize,
@@ -132,7 +143,14 @@ pub struct Consumer {
 impl Consumer {
     /// Reads these partitions from these offsets on. It gives up as the topic's client does.
     pub fn new(topic: Topic, positions: BTreeMap<i32, i64>) -> Self {
-        Self { topic, positions, isolation: Isolation::ReadCommitted, failing: None, rounds: 0 }
+        Self {
+            topic,
+            positions,
+            isolation: Isolation::ReadCommitted,
+            partition_bytes: BYTES_OF_A_PARTITION,
+            failing: None,
+            rounds: 0,
+        }
     }
 
     /// Chooses whether it reads open and aborted transactions. By default it does not.
@@ -197,7 +215,9 @@ impl Consumer {
         }
         match missing.keys().next() {
             None => self.failing = None,
-            Some(partition) => self.find_leader(*partition, fetched.is_empty()).await?,
+            Some(partition) => {
+                self.topic.find_leader(&mut self.failing, *partition, fetched.is_empty()).await?
+            }
         }
         Ok(fetched)
     }
@@ -216,17 +236,6 @@ impl Consumer {
             .next()
     }
 
-    /// Asks another broker for the leaders.
-    async fn find_leader(&mut self, partition: i32, is_idle: bool) -> Result<(), Error> {
-        let attempts = self.failing.get_or_insert_with(|| self.topic.client.retry.begin());
-        // The records that were read must not wait.
-        if is_idle && !attempts.again_after(self.topic.leader_failure(partition)).await {
-            return Err(self.topic.leaderless(partition));
-        }
-        self.topic.refresh().await;
-        Ok(())
-    }
-
     async fn fetch(&mut self) -> Vec<FetchResponse> {
         let mut wanted: Vec<_> = self.positions.iter().map(|(at, offset)| (*at, (*at, *offset))).collect();
         // A full answer leaves out the last partitions, so each round begins with another one.
@@ -238,13 +247,20 @@ impl Consumer {
             topic: self.topic.name(),
             isolation: self.isolation,
             max_bytes: BYTES_AT_ONCE / by_leader.len().max(1),
-            partition_max_bytes: BYTES_OF_A_PARTITION,
+            partition_max_bytes: self.partition_bytes,
             wait: WAIT,
         };
         let requests: Vec<_> =
             by_leader.into_iter().map(|(leader, positions)| (leader, fetch.request(positions))).collect();
         self.topic.exchange(&requests).await
     }
+}
+
+/// The batches of a ShareFetch. They have no aborted records among the acquired ones.
+pub(crate) fn shared_batches(partition: i32, records: Option<Bytes>) -> Result<Vec<Fetched>, Error> {
+    let mut fetched = Vec::new();
+    batches(PartitionData::default().with_partition_index(partition).with_records(records), 0, &mut fetched)?;
+    Ok(fetched)
 }
 
 /// Adds the batches that have records from `position` on. Returns the position after them.

@@ -14,7 +14,8 @@
 //!
 //! A request goes down through these modules:
 //!
-//! - [`producer`], [`consumer`], [`offsets`], [`groups`] and [`transactions`] know what to ask. [`retry`] repeats it.
+//! - [`producer`], [`consumer`], [`share_consumer`], [`offsets`], [`groups`] and [`transactions`] know what to ask. [`retry`]
+//!   repeats it. [`redrive`] combines several of them.
 //! - [`Client`] sends it to one broker, to any broker, or to a coordinator.
 //! - `cluster` knows the brokers and the leaders: from Metadata requests, or from the broker in which the client runs.
 //! - `pool` keeps the connections to one broker.
@@ -31,9 +32,11 @@ pub mod groups;
 pub mod offsets;
 mod pool;
 pub mod producer;
+pub mod redrive;
 pub mod retention;
 pub mod retry;
 pub mod security;
+pub mod share_consumer;
 #[cfg(test)]
 mod tests;
 pub mod topic;

@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::cluster::IfAbsent;
 use crate::error::{Error, ErrorKind};
 use crate::offsets::{OffsetSpec, by_number, partitions};
-use crate::retry::RetryPolicy;
+use crate::retry::{Attempts, RetryPolicy};
 
 /// How long a broker may take for a request, in milliseconds. It is short, because a repeated request does no harm.
 pub(crate) const REQUEST_TIMEOUT_MS: i32 = 4_000;
@@ -119,6 +119,22 @@ impl Topic {
     /// Asks another broker for the leaders.
     pub(crate) async fn refresh(&self) {
         self.client.refresh(&[&self.name]).await;
+    }
+
+    /// The same after a partition has not answered a reader. `failing` counts the attempts. Records that were read must not wait,
+    /// so it pauses or gives up only if the reader `is_idle`.
+    pub(crate) async fn find_leader(
+        &self,
+        failing: &mut Option<Attempts>,
+        partition: i32,
+        is_idle: bool,
+    ) -> Result<(), Error> {
+        let attempts = failing.get_or_insert_with(|| self.client.retry.begin());
+        if is_idle && !attempts.again_after(self.leader_failure(partition)).await {
+            return Err(self.leaderless(partition));
+        }
+        self.refresh().await;
+        Ok(())
     }
 
     /// Groups partitions by their leaders. Leaves out those without one.

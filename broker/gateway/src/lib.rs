@@ -76,6 +76,8 @@ As a job queue, with any number of workers:
 POST   /consumers                    {\"topic\": \"jobs\", \"consumer\": \"workers\", \"shared\": true}
 POST   /topics/TOPIC/leases          ?consumer=  &max=  &wait_ms=
 POST   /topics/TOPIC/acks            ?consumer=  {\"accept\": [\"RECEIPT\"]}, or release, reject, renew
+POST   /topics/TOPIC/messages        ?delay_ms=  or  ?timestamp_ms=
+POST   /topics/TOPIC/redrive         ?consumer=  sends dead letters again
 
 For operators:
 

@@ -16,8 +16,7 @@ pub(crate) struct Message {
 impl Message {
     /// Size of key, value and headers, in bytes.
     pub(crate) fn size(&self) -> usize {
-        let Content { key, value, headers, .. } = &self.content;
-        key.iter().chain(value).chain([headers]).map(|bytes| bytes.len()).sum()
+        self.content.size()
     }
 }
 

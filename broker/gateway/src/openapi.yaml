@@ -206,6 +206,14 @@ paths:
           description: >-
             The producer's number for this message in its partition, from 0. After 2147483647 comes 0. A reused number
             counts as a retry
+        - name: delay_ms
+          in: query
+          schema: {type: integer, minimum: 0}
+          description: Share groups get the message this much later. The topic needs `share.delivery.delay.ms`
+        - name: timestamp_ms
+          in: query
+          schema: {type: integer, minimum: 0}
+          description: The message's timestamp, in milliseconds since 1970. With that config, it schedules the message
       requestBody: {description: "The message's value, byte for byte", content: {'*/*': {}}}
       responses:
         '201':
@@ -349,6 +357,12 @@ paths:
                 release: {type: array, items: {type: string}, description: Those to deliver again}
                 reject: {type: array, items: {type: string}, description: Those never to deliver again}
                 renew: {type: array, items: {type: string}, description: Those whose locks start anew}
+                delay_ms:
+                  type: integer
+                  minimum: 0
+                  maximum: 604800000
+                  description: How long the released messages wait, in place of the group's backoff
+                reason: {type: string, description: For the dead letters of the rejected messages. 512 bytes of it are kept}
       responses:
         '200':
           description: All are done
@@ -371,6 +385,45 @@ paths:
         '504':
           description: Some outcomes are unknown, or only some acknowledgements are done
           content: {application/json: {schema: {$ref: '#/components/schemas/Acks'}}}
+  /topics/{topic}/redrive:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    post:
+      operationId: redrive
+      summary: Sends the jobs of a share group's new dead letters again. Repeat it while `remaining` is not 0
+      x-access: >-
+        `read` on the topic, the dead-letter topic, the group and the group `GROUP.redrive.TOPIC`, and `write` on the
+        topic that gets the jobs
+      parameters:
+        - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
+        - name: max
+          in: query
+          schema: {type: integer, minimum: 1, maximum: 1000}
+          description: 'The most dead letters to read. Default: 1000'
+        - {name: to, in: query, schema: {type: string}, description: Another topic for the jobs}
+        - name: force
+          in: query
+          schema: {type: boolean}
+          description: Sends them although other groups read the topic, and will get them too
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [redriven, missing, skipped, remaining]
+                properties:
+                  redriven: {type: integer, description: The jobs that were sent}
+                  missing: {type: integer, description: 'Dead letters without a copy of their job, which is deleted'}
+                  skipped: {type: integer, description: 'Repeated dead letters, and those of other groups or topics'}
+                  remaining: {type: integer, description: The offsets of the dead-letter topic that are not read yet}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
   /topics/{topic}/search:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
@@ -485,6 +538,8 @@ paths:
                   description: Where a share group starts, `earliest` (the default) or `latest`
                 lock_ms: {type: integer, description: How long its leases last}
                 max_deliveries: {type: integer, description: How often it gets a message at most}
+                backoff_ms: {type: integer, description: 'How long a message waits after a failure, doubling each time'}
+                max_backoff_ms: {type: integer, description: Where the doubling stops}
                 dead_letter_topic: {type: string, description: Gets a copy of each rejected or exhausted message}
       responses:
         '201':
@@ -592,6 +647,9 @@ paths:
                         end: {type: [integer, 'null']}
                         lag: {type: [integer, 'null']}
                         records: {$ref: '#/components/schemas/Records'}
+                        oldest_waiting_ms: {type: [integer, 'null'], description: How long the first waiting record has been due}
+                        next_due_ms: {type: [integer, 'null'], description: 'When the next delayed record is due, since 1970'}
+                        at_delay_bound: {type: [boolean, 'null'], description: Whether too many are delayed to read new ones}
                     description: All of the topics in which it has offsets or assignments
                   configs:
                     type: [array, 'null']
@@ -995,9 +1053,10 @@ components:
     Records:
       description: The records of a share group. Null for other groups, and if a leader does not respond
       type: [object, 'null']
-      required: [waiting, locked, retried, archiving, archived, dead_lettered]
+      required: [waiting, delayed, locked, retried, archiving, archived, dead_lettered]
       properties:
         waiting: {type: integer, description: Those that wait for a worker}
+        delayed: {type: integer, description: Those that wait for their time}
         locked: {type: integer, description: Those that a worker has}
         retried: {type: integer, description: The unsettled ones of which a delivery has failed}
         archiving: {type: integer, description: Those that wait to be written to the dead-letter topic}

@@ -14,9 +14,11 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use broker_core::record::builder::{self, Header, NewRecord, Sequence};
+use broker_core::record::now_ms;
 use broker_core::record::partitioner::partition_of;
 use broker_core::service::PartitionInfo;
 use manager_metadata::access::{Operation, Resource};
+use manager_metadata::{Setting, TimestampType};
 use serde::Serialize;
 
 use crate::appending::{HEADER_ROOM, UNNUMBERED};
@@ -39,11 +41,29 @@ struct Options {
     numbered: Option<Numbered>,
     key: Option<Bytes>,
     headers: Vec<Header>,
+    time: Option<Time>,
+}
+
+/// The timestamp of a message, in milliseconds.
+#[derive(Clone, Copy)]
+enum Time {
+    At(i64),
+    FromNow(i64),
 }
 
 impl Options {
     fn parse(uri: &Uri) -> Result<Self, HttpError> {
-        let known = ["partition", "producer", "sequence", "key", "key_base64", "header", "header_base64"];
+        let known = [
+            "partition",
+            "producer",
+            "sequence",
+            "key",
+            "key_base64",
+            "header",
+            "header_base64",
+            "delay_ms",
+            "timestamp_ms",
+        ];
         let query = Query::parse(uri, &known)?;
         let producer = query.number("producer", 0..=i64::MAX)?;
         let numbered = match (producer, query.number("sequence", 0..=i32::MAX)?) {
@@ -63,7 +83,14 @@ impl Options {
         let headers = query.iter().filter(|(name, _)| matches!(*name, "header" | "header_base64"));
         let headers =
             headers.map(|(name, pair)| header(pair, name == "header_base64")).collect::<Result<_, _>>()?;
-        Ok(Self { query, numbered, key, headers })
+        let time =
+            match (query.number("timestamp_ms", 0..=i64::MAX)?, query.number("delay_ms", 0..=i64::MAX)?) {
+                (Some(_), Some(_)) => {
+                    return Err(HttpError::invalid("use delay_ms or timestamp_ms, not both"));
+                }
+                (at, delay) => at.map(Time::At).or(delay.filter(|millis| *millis > 0).map(Time::FromNow)),
+            };
+        Ok(Self { query, numbered, key, headers, time })
     }
 }
 
@@ -115,7 +142,7 @@ pub(crate) async fn produce(
         offset: i64,
     }
     let authorize = || gateway.check(&principal, Operation::Write, Resource::Topic(&name));
-    let Options { query, numbered, key, headers } = Options::parse(&uri)?;
+    let Options { query, numbered, key, headers, time } = Options::parse(&uri)?;
     authorize()?;
     let limit = gateway.backend.batch_rules(name.as_str().into()).max_bytes;
     let (value, _permit) = gateway
@@ -148,7 +175,8 @@ pub(crate) async fn produce(
             }
         },
     } as i32;
-    let record = NewRecord { key, headers, ..NewRecord::of(value) };
+    let timestamp_ms = time.map(|time| gateway.timestamp(&name, time)).transpose()?;
+    let record = NewRecord { key, headers, timestamp_ms, ..NewRecord::of(value) };
     let encode = |sequence| builder::encode(sequence, std::slice::from_ref(&record));
     if record.size() + HEADER_ROOM > limit && encode(UNNUMBERED).len() > limit {
         return Err(too_large(&name, limit));
@@ -162,6 +190,29 @@ pub(crate) async fn produce(
     };
     let offset = written.map_err(|error| explained(error, numbered))?;
     Ok(json(StatusCode::CREATED, &Written { partition, offset }))
+}
+
+impl Gateway {
+    /// Refuses a time that the topic would ignore.
+    fn timestamp(&self, topic: &str, time: Time) -> Result<i64, HttpError> {
+        let configs = self.backend.topic_configs(topic).map(|configs| configs.set).unwrap_or_default();
+        let refused = |why| Err(HttpError::invalid(format!("topic '{topic}' {why}")));
+        if configs.iter().any(|it| *it == Setting::TimestampType(TimestampType::LogAppendTime)) {
+            return refused(
+                "would replace the timestamp: set its config message.timestamp.type to CreateTime",
+            );
+        }
+        match time {
+            Time::At(timestamp_ms) => Ok(timestamp_ms),
+            // The clock has dropped the fraction of the present millisecond.
+            Time::FromNow(millis) if configs.delivery_delay().is_some() => {
+                Ok(millis.saturating_add(now_ms() + 1))
+            }
+            Time::FromNow(_) => refused(
+                "would deliver a delayed message at once: set its config share.delivery.delay.ms to 0",
+            ),
+        }
+    }
 }
 
 fn too_large(topic: &str, limit: usize) -> HttpError {

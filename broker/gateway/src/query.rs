@@ -59,7 +59,7 @@ impl Query {
     ///
     /// # Errors
     /// [`HttpError`] if the client sent no number, or one outside `range`.
-    pub(crate) fn number<T>(&self, name: &str, range: RangeInclusive<T>) -> Result<Option<T>, HttpError>
+    pub fn number<T>(&self, name: &str, range: RangeInclusive<T>) -> Result<Option<T>, HttpError>
     where
         T: FromStr + PartialOrd + std::fmt::Display,
     {

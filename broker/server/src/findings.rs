@@ -42,6 +42,7 @@ impl Findings {
         findings.notices.extend(certificates.notices);
         findings.notices.extend(registry.stalls.notice(&metadata));
         findings.notices.extend(groups.notice());
+        findings.notices.extend(backend.shares.setbacks.notices());
         port.add_refusals(&mut findings.problems, &mut findings.notices);
         findings.problems.extend(findings.usage.iter().filter_map(Usage::problem));
         findings.notices.extend(findings.usage.iter().filter_map(Usage::notice));

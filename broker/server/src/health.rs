@@ -180,6 +180,7 @@ impl Monitor {
             registry.consumer_groups() as u64,
         );
         transactions::metrics::add(registry, &mut page);
+        self.backend.shares.setbacks.add_metrics(&mut page);
         let findings =
             Findings::gather(&self.backend, &self.port, &self.cleaner, &self.gateway, &self.groups);
         page.limits(findings.usage.iter().map(|usage| (usage.name, usage.used, usage.max)));

@@ -17,10 +17,11 @@ use flotilla_ops::process::StopSignals;
 
 use super::args::ConsumeArgs;
 use super::connect::{RECORDS_RETRY, Wait, client, find_topic};
+use super::consume_shared;
 use super::failure::Failure;
-use super::format::write_json;
 use super::group::refusal;
 use super::held_back::{HeldBack, StallWatch};
+use super::printer::Printer;
 use super::start::Range;
 
 /// How often to commit the offsets of a group.
@@ -29,7 +30,7 @@ const COMMIT_EVERY: Duration = Duration::from_secs(1);
 /// Prints records until the end that was asked for. A member of a group also leaves it after Ctrl-C.
 pub(super) fn run(args: ConsumeArgs) -> Result<(), Failure> {
     let is_stopping = Arc::new(AtomicBool::new(false));
-    if args.group.is_none() {
+    if args.group.is_none() && args.share.is_none() {
         return read(&args, &is_stopping, io::stdout().lock());
     }
     super::on_runtime(async move {
@@ -56,9 +57,12 @@ pub(super) fn run(args: ConsumeArgs) -> Result<(), Failure> {
 fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result<(), Failure> {
     let mut out = BufWriter::with_capacity(1 << 16, out);
     let mut topic = find_topic(&args.topic, IfAbsent::Fail, &args.at)?;
+    if let Some(group) = &args.share {
+        return consume_shared::read(args, topic, group, is_stopping, out);
+    }
     let Range { mut positions, ends } = Range::of(args, &mut topic)?;
     let is_follower = ends.is_empty();
-    let (format, is_terminal) = (args.format.clone().unwrap_or_default(), io::stdout().is_terminal());
+    let printer = Printer::new(args);
     let refused = |error| refusal(args.group.as_deref().unwrap_or_default(), error);
     let mut assignment = match &args.group {
         Some(group) => {
@@ -101,11 +105,7 @@ fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result
                 {
                     break;
                 }
-                let written = match args.at.json {
-                    true => write_json(&mut out, batch.partition, &record),
-                    false => format.write(&mut out, is_terminal, (&args.topic, batch.partition), &record),
-                };
-                if let Err(why) = written {
+                if let Err(why) = printer.print(&mut out, batch.partition, &record) {
                     return Err(abandon(assignment, why));
                 }
                 left -= 1;

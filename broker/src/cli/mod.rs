@@ -10,6 +10,7 @@ mod bench;
 mod compaction;
 mod connect;
 mod consume;
+mod consume_shared;
 mod describe;
 mod dev;
 mod dump;
@@ -20,6 +21,7 @@ mod held_back;
 mod lines;
 mod password;
 mod principal;
+mod printer;
 mod produce;
 mod quota;
 mod replication;
@@ -42,7 +44,7 @@ use flotilla_ops::task::ServerRuntime;
 
 pub use args::{
     AclCommand, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, ClusterArgs, Command, ConsumeArgs, DevArgs,
-    DevCommand, DevNodeArgs, GroupCommand, LogCommand, ProduceArgs, QueueCommand, QuotaCommand, ResetArgs,
+    DevCommand, DevNodeArgs, GroupCommand, LogCommand, ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs, ResetArgs,
     RightArgs, ServeArgs, TokenArgs, TopicCommand, TransactionCommand, UserCommand, VerifyArgs, WhoseArgs,
 };
 pub use failure::Failure;

@@ -6,8 +6,9 @@ import { Chart } from "./chart.js";
 import { configsTab } from "./configs.js";
 import { typeOf } from "./consumers.js";
 import { openDialog, warning } from "./dialog.js";
-import { contains, number, printable, runs, total } from "./format.js";
+import { contains, duration, number, printable, runs, total } from "./format.js";
 import { count, make, write } from "./page.js";
+import { redrive } from "./redrive.js";
 import { resetOffsets } from "./reset.js";
 import { extendLag } from "./series.js";
 import { numeric, Table } from "./table.js";
@@ -27,6 +28,9 @@ import { bar, button, figures, finder, heading, link, meter, subject, summary } 
  * @property {number | null} end
  * @property {number | null} lag
  * @property {Record<string, number> | null} [records] Those of a share group, by their state.
+ * @property {number | null} [oldest_waiting_ms]
+ * @property {number | null} [next_due_ms]
+ * @property {boolean | null} [at_delay_bound]
  */
 
 /**
@@ -46,6 +50,7 @@ const MAX_TOPICS = 5;
 const RECORDS = Object.entries({
   Waiting: "waiting",
   Locked: "locked",
+  Delayed: "delayed",
   Retried: "retried",
   Archived: "archived",
   "Dead-lettered": "dead_lettered",
@@ -71,12 +76,26 @@ function grouped(positions, keys) {
   return groups;
 }
 
+/** The age of the oldest waiting record, and when the next delayed one is due. @param {Position[]} positions */
+function times(positions) {
+  const oldest = positions.reduce((most, position) => Math.max(most, position.oldest_waiting_ms ?? 0), 0);
+  const next = positions.reduce((least, position) => Math.min(least, position.next_due_ms ?? Infinity), Infinity);
+  return {
+    "Oldest waiting": recordsIn(positions, "waiting") ? duration(oldest) : "\u2013",
+    "Next due in": next < Infinity ? duration(Math.max(0, next - Date.now())) : "\u2013",
+  };
+}
+
 /** What the figures do not tell. Empty if there is nothing. @param {Group} group */
 function trouble(group) {
   if (isShare(group)) {
     const archiving = recordsIn(group.partitions, "archiving");
-    if (!archiving) return "";
-    return `Not in the dead-letter topic yet: ${count(archiving, "record")}. If that lasts, check the topic.`;
+    if (archiving) {
+      return `Not in the dead-letter topic yet: ${count(archiving, "record")}. If that lasts, check the topic.`;
+    }
+    const { length } = group.partitions.filter((position) => position.at_delay_bound);
+    if (!length) return "";
+    return `The group reads no new record in ${count(length, "partition")} until delayed ones are due.`;
   }
   const { length } = group.partitions.filter(({ committed, lag }) => committed === null && lag);
   if (!length) return "";
@@ -94,7 +113,9 @@ export function groupPage(signal, name) {
     { name: "members", title: "Members", open: membersTab },
     { name: "configs", title: "Configs", open: () => configsTab("group", name, reload) },
   ]);
+  const again = button("Redrive dead letters", () => redrive(name, group.partitions, reload));
   const actions = [
+    again,
     button("Reset offsets", () => resetOffsets(group, reload)),
     button("Delete group", () => deleteGroup(group), { className: "danger" }),
   ];
@@ -120,8 +141,9 @@ export function groupPage(signal, name) {
         Members: number(members.length),
         State: state.replace(/.*Rebalance/, "Rebalancing"),
         Type: typeOf(group),
-        ...(isShare(group) ? Object.fromEntries(records) : assigned),
+        ...(isShare(group) ? { ...Object.fromEntries(records), ...times(partitions) } : assigned),
       });
+      again.hidden = !isShare(group);
       write(stuck, trouble(group));
       stuck.hidden = !stuck.textContent;
       chart.update(extendLag(name, lag));
@@ -129,6 +151,7 @@ export function groupPage(signal, name) {
     },
   );
   stuck.hidden = true;
+  again.hidden = true;
   return [heading(name, ...actions), stuck, ...page.content];
 }
 

@@ -61,6 +61,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/partition.js", SCRIPT, include_str!("partition.js")),
     ("/record.js", SCRIPT, include_str!("record.js")),
     ("/records.js", SCRIPT, include_str!("records.js")),
+    ("/redrive.js", SCRIPT, include_str!("redrive.js")),
     ("/reset.js", SCRIPT, include_str!("reset.js")),
     ("/router.js", SCRIPT, include_str!("router.js")),
     ("/search.js", SCRIPT, include_str!("search.js")),

@@ -41,4 +41,7 @@ marks! {
     LockedRecordDeleted = "retention or a pass removed a locked record",
     DeliveriesExhausted = "a record reached its delivery count limit",
     LetterRepeated = "a dead letter was written twice",
+    DelayedDelivered = "a delayed record was delivered",
+    DelayedRecordDeleted = "retention removed a delayed record",
+    DelayBoundReached = "a share group ended at its bound of delayed records",
 }

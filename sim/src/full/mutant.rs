@@ -204,11 +204,25 @@ pub enum Mutant {
     M180,
     /// The round of the journal does not wait for the lanes of its flush.
     M181,
+    /// The delayed state ranks above all others, so a record that was once delayed never settles.
+    M182,
+    /// A record that is not due is left out of the offer, and the leader settles its offset.
+    M183,
+    /// A new leader finds a delayed record in none of its maps, and confirms the accept of an old receipt.
+    M184,
+    /// One range holds any number of delayed records. Each then fails at another time, and the state grows.
+    M185,
+    /// A group at its bound delivers nothing, so records that are due wait for those of next week.
+    M186,
+    /// A record is available while its delay is on the way to the log.
+    M187,
+    /// The first delivery of a scheduled record has the count 2.
+    M188,
 }
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 92] = [
+    pub const ALL: [Mutant; 99] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -301,6 +315,13 @@ impl Mutant {
         Self::M177,
         Self::M180,
         Self::M181,
+        Self::M182,
+        Self::M183,
+        Self::M184,
+        Self::M185,
+        Self::M186,
+        Self::M187,
+        Self::M188,
     ];
 
     /// Whether the bug is one of moving partitions.
@@ -334,6 +355,12 @@ impl Mutant {
     pub(crate) fn needs_shares(self) -> bool {
         (Self::M150 as u8..=Self::M159 as u8).contains(&(self as u8))
             || matches!(self, Self::M176 | Self::M177)
+            || self.needs_delays()
+    }
+
+    /// Whether the bug is one of delayed records.
+    pub(crate) fn needs_delays(self) -> bool {
+        (Self::M182 as u8..=Self::M188 as u8).contains(&(self as u8))
     }
 
     /// Whether the bug is one of a machine on disk.

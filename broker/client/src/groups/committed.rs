@@ -49,6 +49,14 @@ impl GroupOffsets {
         }
     }
 
+    /// Whether the group reads this topic.
+    pub fn reads(&self, topic: &str) -> bool {
+        match self {
+            Self::Committed(topics) => topics.contains_key(topic),
+            Self::Shared(partitions) => partitions.keys().any(|(name, _)| name == topic),
+        }
+    }
+
     /// Leaves out the other topics.
     pub fn retain_topics(&mut self, keep: impl Fn(&str) -> bool) {
         match self {
@@ -107,6 +115,17 @@ impl Client {
             return self.call_coordinator(Group, group, &request, share::reset_error).await.map(drop);
         }
         self.call_coordinator(Group, group, &commit_request(group, offsets), commit_error).await.map(drop)
+    }
+
+    /// Commits offsets from outside of a consumer group, and asks the coordinator to keep them for this long.
+    pub(crate) async fn commit_for(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, i64>,
+        retention_ms: i64,
+    ) -> Result<(), Error> {
+        let request = commit_request(group, offsets).with_retention_time_ms(retention_ms);
+        self.call_coordinator(Group, group, &request, commit_error).await.map(drop)
     }
 
     /// Deletes the offsets of a group in these partitions of a topic. A share group loses those of the whole topic.

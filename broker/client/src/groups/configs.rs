@@ -1,4 +1,4 @@
-//! The configs of a group. Any broker shows and changes them, also for a group that does not exist.
+//! The configs of a group or a topic. Any broker shows and changes them, also for a group that does not exist.
 
 use broker_core::service::group::GroupType;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -10,7 +10,8 @@ use crate::api::text;
 use crate::client::Client;
 use crate::error::Error;
 
-/// Kafka's number for a group as a resource with configs.
+/// Kafka's numbers for a topic and a group as resources with configs.
+const TOPIC_RESOURCE: i8 = 2;
 const GROUP_RESOURCE: i8 = 32;
 /// Kafka's number for the source of a config that was set for its group.
 const SET_FOR_GROUP: i8 = 8;
@@ -21,7 +22,19 @@ impl Client {
     /// # Errors
     /// Also if the response has an error code.
     pub async fn group_configs(&self, group: &str) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
-        let result = self.call_any(&describe_request(group)).await?.results.pop().unwrap_or_default();
+        self.configs(GROUP_RESOURCE, group).await
+    }
+
+    pub(crate) async fn topic_configs(
+        &self,
+        topic: &str,
+    ) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
+        self.configs(TOPIC_RESOURCE, topic).await
+    }
+
+    async fn configs(&self, resource: i8, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
+        let result =
+            self.call_any(&describe_request(resource, name)).await?.results.pop().unwrap_or_default();
         Error::check(result.error_code, result.error_message.as_deref()).map_err(Error::without_effect)?;
         Ok(result.configs)
     }
@@ -40,12 +53,12 @@ impl Client {
     }
 }
 
-fn describe_request(group: &str) -> DescribeConfigsRequest {
-    let group = DescribeConfigsResource::default()
-        .with_resource_type(GROUP_RESOURCE)
-        .with_resource_name(text(group))
+fn describe_request(resource: i8, name: &str) -> DescribeConfigsRequest {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(resource)
+        .with_resource_name(text(name))
         .with_configuration_keys(None);
-    DescribeConfigsRequest::default().with_resources(vec![group]).with_include_documentation(true)
+    DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_documentation(true)
 }
 
 /// Whether a config has its default.

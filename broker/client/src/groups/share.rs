@@ -42,7 +42,7 @@ pub(super) fn progress(group: &DescribeShareGroupOffsetsResponseGroup) -> Progre
     partitions.collect()
 }
 
-/// The sum of several partitions.
+/// The sum of several partitions, with their earliest time and their greatest age.
 pub fn total(partitions: impl IntoIterator<Item = ShareProgress>) -> ShareProgress {
     partitions.into_iter().fold(ShareProgress::default(), |sum, it| ShareProgress {
         start_offset: None,
@@ -52,6 +52,10 @@ pub fn total(partitions: impl IntoIterator<Item = ShareProgress>) -> ShareProgre
         archived: sum.archived.saturating_add(it.archived),
         dead_lettered: sum.dead_lettered.saturating_add(it.dead_lettered),
         archiving: sum.archiving.saturating_add(it.archiving),
+        delayed: sum.delayed.saturating_add(it.delayed),
+        next_due_ms: sum.next_due_ms.into_iter().chain(it.next_due_ms).min(),
+        is_at_delay_bound: sum.is_at_delay_bound || it.is_at_delay_bound,
+        oldest_waiting_ms: sum.oldest_waiting_ms.max(it.oldest_waiting_ms),
     })
 }
 
@@ -69,6 +73,7 @@ pub(super) fn by_topic(partitions: &Progress) -> BTreeMap<String, Option<SharePr
 pub fn counts(progress: &ShareProgress, separator: char) -> BTreeMap<String, u64> {
     BTreeMap::from([
         ("waiting".to_owned(), progress.waiting()),
+        ("delayed".to_owned(), progress.delayed),
         ("locked".to_owned(), progress.locked),
         ("retried".to_owned(), progress.retried),
         ("archiving".to_owned(), progress.archiving),

@@ -10,6 +10,7 @@ use raft_core::{GroupId, LogIndex, NodeId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::progress;
 use crate::coordinator::encode;
 use crate::share::{UseQuestion, UseReport};
 use crate::transaction::{Join, Joined};
@@ -167,7 +168,7 @@ impl Call {
         match self {
             Self::Join(_) => decode(after(JOIN)?).map(Response::Join),
             Self::Mark(..) => decode(after(MARK)?).map(Response::Mark),
-            Self::ShareProgress(_) => decode(after(SHARE_PROGRESS)?).map(Response::ShareProgress),
+            Self::ShareProgress(_) => progress::decode(after(SHARE_PROGRESS)?).map(Response::ShareProgress),
             Self::ShareConfigs(_) => decode(after(SHARE_CONFIGS)?).map(Response::ShareConfigs),
             Self::Append(_) => decode(bytes).map(Response::Append),
             Self::ShareUses(_) => decode(bytes).map(Response::ShareUses),
@@ -184,7 +185,7 @@ impl Response {
         match self {
             Self::Join(joined) => encode(&(JOIN, joined)),
             Self::Mark(confirmed) => encode(&(MARK, confirmed)),
-            Self::ShareProgress(progress) => encode(&(SHARE_PROGRESS, progress)),
+            Self::ShareProgress(all) => encode(&(SHARE_PROGRESS, progress::encoded(all))),
             Self::ShareConfigs(configs) => encode(&(SHARE_CONFIGS, configs)),
             Self::Append(appended) => encode(appended),
             Self::ShareUses(report) => encode(report),
@@ -219,7 +220,7 @@ mod tests {
                 Call::ShareProgress(question),
                 &[2, 1, b'g', 9, 1, 5],
                 Response::ShareProgress(vec![None]),
-                &[2, 1, 0],
+                &[2, 1, 0, 0],
             ),
             (Call::ShareConfigs(vec![8]), &[3, 1, 8], Response::ShareConfigs(None), &[3, 0]),
             (Call::Append(part), &[64, 5, 3, 1, 1, b'x'], Response::Append(Ok(())), &[0]),

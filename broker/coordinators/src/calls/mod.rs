@@ -6,6 +6,7 @@
 
 mod caller;
 mod message;
+mod progress;
 mod routes;
 
 pub use caller::{Caller, Connections, Network, Way, ask};

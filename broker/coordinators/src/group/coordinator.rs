@@ -9,6 +9,7 @@ use std::sync::Arc;
 use broker_core::participant::{Begin, MarkerCount};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::group::*;
+use broker_core::service::share::REDRIVE_INFIX;
 use manager_metadata::TopicId;
 use manager_metadata::usage::Usage;
 use raft_core::Time;
@@ -277,8 +278,9 @@ impl GroupCoordinator {
         if topics.iter().all(|topic| topic.partitions.is_empty()) {
             return self.out.answer(ticket, Reply::Committed(Ok(())));
         }
-        // No client may fill the store for years.
-        let retention = retention.filter(|chosen| *chosen < self.settings.retention);
+        // No client may fill the store for years by accident.
+        let retention = retention
+            .filter(|chosen| *chosen < self.settings.retention || group.as_str().contains(REDRIVE_INFIX));
         let purpose = Purpose::Commit { ticket, group: group.clone() };
         let command = match begin {
             Some(begin) => Command::CommitTxnOffsets { group, begin, topics },

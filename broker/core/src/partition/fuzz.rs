@@ -1,7 +1,7 @@
 //! Logs and snapshots that no partition writes.
 
 use manager_metadata::groups::GroupConfigs;
-use raft_core::{LogId, LogIndex, RoleKind, SoftState, Term};
+use raft_core::{LogId, LogIndex, RoleKind, SoftState, Term, Time};
 use raft_net::{Body, LogMachine, Prepared};
 
 use super::step::is_step;
@@ -13,7 +13,9 @@ use crate::participant::{Begin, MarkerCount};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::ProducerIdentity;
 use crate::service::transaction::{Marker, Txn};
-use crate::share::{Cause, Change, Outcome, Settle, ShareLeader, SharePolicy, Subscription, Transition};
+use crate::share::{
+    Cause, Change, Moment, Outcome, Settle, ShareLeader, SharePolicy, Subscription, Transition,
+};
 use crate::testing::edits::edited;
 use crate::testing::sample;
 
@@ -75,8 +77,9 @@ impl Replica {
         let mut leader = state.ledger(|ledger| {
             assert!(ledger.is_sound());
             ledger.groups().for_each(|(_, group)| _ = group.progress(view.log_start..view.high_watermark));
-            ShareLeader::load(epoch, ledger, |_| SharePolicy::from(&GroupConfigs::default()))
+            ShareLeader::load(epoch, ledger, 0, |_| SharePolicy::from(&GroupConfigs::default()))
         });
+        leader.tick(Moment { time: Time::ZERO, wall_ms: 1_000 }, view.log_start);
         leader.start_at(1, view.log_start);
         leader.archiving(3).iter().for_each(|waiting| leader.archived(waiting, true));
         leader.next_settle().inspect(|settle| leader.settled(settle));
@@ -172,7 +175,7 @@ fn settle(epoch: LeaderEpoch, choice: u8) -> Settle {
     let first = Offset::new((choice / 4).into());
     let transitions = [
         Transition::Begin(Offset::ZERO),
-        Transition::Records(first..first.plus(2), outcomes[usize::from(choice % 4)]),
+        Transition::Records(first..first.plus(2), outcomes[usize::from(choice % 4)].clone()),
     ];
     let of = Subscription { group: 1, reset: 1 };
     Settle { epoch, changes: transitions.map(|transition| Change { of, transition }).into() }

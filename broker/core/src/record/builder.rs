@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::walk::{put_varint, varint_bytes};
-use crate::record::{DEFAULT_MAX_BATCH_BYTES, HEADER_BYTES, MAGIC, now_ms};
+use crate::record::{Content, DEFAULT_MAX_BATCH_BYTES, HEADER_BYTES, MAGIC, now_ms};
 
 /// The largest sum of [`NewRecord::size`] that fits into a batch. A batch takes at most 1,048,588 bytes with its
 /// header.
@@ -31,6 +31,19 @@ impl NewRecord {
     /// A record with only a value.
     pub fn of(value: impl Into<Bytes>) -> Self {
         Self { value: Some(value.into()), ..Self::default() }
+    }
+
+    /// The key, the value and the headers of a record that was read. `None` if they take more than about `most` bytes.
+    pub fn copy_of(record: &Content, most: usize) -> Option<Self> {
+        // In a list, a header of two bytes takes many times that.
+        if record.size() + 8 * record.headers().count() > most {
+            return None;
+        }
+        let header = |(name, value): (&[u8], Option<&[u8]>)| {
+            (String::from_utf8_lossy(name).into(), value.map(<[u8]>::to_vec))
+        };
+        let (key, value) = (record.key.clone(), record.value.clone());
+        Some(Self { key, value, headers: record.headers().map(header).collect(), timestamp_ms: None })
     }
 
     /// An upper bound of the bytes that the record takes in a batch.

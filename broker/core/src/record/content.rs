@@ -25,6 +25,11 @@ pub struct Content {
 }
 
 impl Content {
+    /// The bytes of its key, its value and its encoded headers.
+    pub fn size(&self) -> usize {
+        [&self.key, &self.value].into_iter().flatten().map(Bytes::len).sum::<usize>() + self.headers.len()
+    }
+
     /// The name and the value of each header, in their order.
     pub fn headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
         let mut rest = &self.headers[..];

@@ -1,12 +1,15 @@
 //! What a share-partition needs of the broker that leads it, or of the simulator.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
 use super::letter::Archiving;
-use super::queue::SharePolicy;
+use super::policy::SharePolicy;
 use super::settle::Settle;
 use crate::clock::Clock;
+use crate::record::now_ms;
 use crate::service::PartitionRead;
 
 /// The configs of a share group. Brokers exchange the postcard encoding, so never reorder the fields.
@@ -29,11 +32,28 @@ pub enum Work {
     DeadLetters(u64),
 }
 
+/// Why a group has given up records without a dead letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Dropped {
+    /// They were rejected or ran out of deliveries, and the group has no dead-letter topic.
+    Archived,
+    /// The log has deleted them while they were delayed.
+    Expired,
+}
+
 /// The log of one partition, and the ways to the managers and to dead-letter topics. Each call ends after a bounded time.
 #[async_trait]
 pub trait ShareHost: Send + Sync + 'static {
     /// Times the locks.
     fn clock(&self) -> &dyn Clock;
+
+    /// Times the delays, in milliseconds since 1970.
+    fn wall_ms(&self) -> i64 {
+        now_ms()
+    }
+
+    /// The topic's `share.delivery.delay.ms` in this broker's metadata.
+    fn delivery_delay(&self) -> Option<Duration>;
 
     /// Replicates a command. Returns whether it is known to be applied in its epoch.
     async fn settle(&self, settle: &Settle) -> bool;
@@ -55,4 +75,7 @@ pub trait ShareHost: Send + Sync + 'static {
 
     /// Takes note of an attempt, for the operator.
     fn report(&self, _work: Work, _outcome: Result<(), &str>) {}
+
+    /// Takes note of records that a group has given up, for the operator.
+    fn dropped(&self, _group: u64, _why: Dropped, _records: u64) {}
 }

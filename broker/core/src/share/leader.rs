@@ -9,16 +9,18 @@ use std::ops::Range;
 
 use raft_core::Time;
 
+use super::delayed::Moment;
 use super::ledger::{GroupLedger, Ledger, count};
 use super::letter::Archiving;
 use super::offer::Offer;
-use super::queue::{Queue, SharePolicy};
+use super::policy::SharePolicy;
+use super::queue::Queue;
 use super::settle::{Cause, Change, Outcome, Settle, Subscription, Transition};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::PartitionView;
 use crate::service::share::{Acknowledgements, AcquireLimit, Acquired, LockOwner, ShareError};
 
-/// The most changes in one entry, which then has less than a megabyte.
+/// The most changes in one entry, which then has less than a megabyte beside the reasons of rejections.
 const CHANGES_MAX: usize = 16_384;
 
 /// The soft state of all share groups of a partition.
@@ -26,7 +28,7 @@ const CHANGES_MAX: usize = 16_384;
 pub struct ShareLeader {
     epoch: LeaderEpoch,
     groups: BTreeMap<u64, Group>,
-    /// The groups that may have locks, or records for the dead-letter topic. The others cost no time.
+    /// The groups that may have locks, delayed records, or records for the dead-letter topic. The others cost no time.
     busy: BTreeSet<u64>,
     /// The changes that are not committed, oldest first.
     changes: VecDeque<Change>,
@@ -61,9 +63,17 @@ struct Group {
 
 impl ShareLeader {
     /// Takes over from the previous leader. `ledger` has everything that earlier leaders have committed.
-    pub fn load(epoch: LeaderEpoch, ledger: &Ledger, policy_of: impl Fn(u64) -> SharePolicy) -> Self {
+    pub fn load(
+        epoch: LeaderEpoch,
+        ledger: &Ledger,
+        wall_ms: i64,
+        policy_of: impl Fn(u64) -> SharePolicy,
+    ) -> Self {
         let load = |(of, ledger): (Subscription, _)| {
-            (of.group, Group { reset: of.reset, begun: 0, queue: Queue::load(ledger, policy_of(of.group)) })
+            (
+                of.group,
+                Group { reset: of.reset, begun: 0, queue: Queue::load(ledger, policy_of(of.group), wall_ms) },
+            )
         };
         let groups: BTreeMap<_, _> = ledger.groups().map(load).collect();
         Self {
@@ -88,7 +98,7 @@ impl ShareLeader {
     pub fn begin(&mut self, of: Subscription, start: Offset, policy: SharePolicy) -> u64 {
         self.begun(of).unwrap_or_else(|| {
             self.changes.push_back(Change { of, transition: Transition::Begin(start) });
-            let (begun, queue) = (self.issued(), Queue::load(&GroupLedger::new(of.reset, start), policy));
+            let (begun, queue) = (self.issued(), Queue::load(&GroupLedger::new(of.reset, start), policy, 0));
             self.groups.insert(of.group, Group { reset: of.reset, begun, queue });
             begun
         })
@@ -199,7 +209,7 @@ impl ShareLeader {
     /// [`ShareError::LockLost`], [`ShareError::RenewDisabled`]. Nothing has changed then.
     pub fn acknowledge(
         &mut self,
-        now: Time,
+        now: Moment,
         of: Subscription,
         acks: &Acknowledgements,
     ) -> Result<u64, ShareError> {
@@ -212,16 +222,24 @@ impl ShareLeader {
     }
 
     /// Releases all locks of an owner.
-    pub fn release(&mut self, owner: LockOwner) {
-        self.change_all(|queue| queue.release(owner));
+    pub fn release(&mut self, now: Moment, owner: LockOwner) {
+        self.change_all(|queue| queue.release(now, owner));
     }
 
-    /// Releases the locks that have expired.
-    pub fn tick(&mut self, now: Time) {
-        self.change_all(|queue| queue.tick(now));
+    /// Releases the locks that have expired, and ends the delays of records that are due or before the start of the log. Returns
+    /// whether records have come due.
+    pub fn tick(&mut self, now: Moment, log_start: Offset) -> bool {
+        let mut has_due = false;
+        self.change_all(|queue| has_due |= queue.tick(now, log_start));
+        has_due
     }
 
-    /// When to call [`tick`](Self::tick).
+    /// The wall time at which to call [`tick`](Self::tick) for delayed records.
+    pub fn next_due_ms(&self) -> Option<i64> {
+        self.busy().filter_map(|(_, group)| group.queue.delayed.next_due_ms()).min()
+    }
+
+    /// When to call [`tick`](Self::tick) for locks.
     pub fn next_deadline(&self) -> Option<Time> {
         self.busy().filter_map(|(_, group)| group.queue.next_deadline).min()
     }
@@ -231,11 +249,23 @@ impl ShareLeader {
         self.groups.get(&group).map_or(0, |group| group.queue.locked())
     }
 
+    /// The soft state of a group that has begun this reset or a later one.
+    pub(super) fn queue(&self, of: Subscription) -> Option<&Queue> {
+        self.groups.get(&of.group).filter(|group| group.reset >= of.reset).map(|group| &group.queue)
+    }
+
+    /// The groups that have as many delayed records as they may.
+    pub fn at_delay_bound(&self) -> Vec<Subscription> {
+        let full = self.busy().filter(|(_, group)| group.queue.room_to_delay() == 0);
+        full.map(|(number, group)| Subscription { group: *number, reset: group.reset }).collect()
+    }
+
     /// For each group that has any, up to `most` records that wait for its dead-letter topic.
     pub fn archiving(&self, most: usize) -> Vec<Archiving> {
         let of_group = |(number, group): (&u64, &Group)| {
             let records = group.queue.archiving().flat_map(|(offsets, cause)| {
-                (0..count(offsets).min(most as u64) as u32).map(|nth| (offsets.start.plus(nth), *cause))
+                (0..count(offsets).min(most as u64) as u32)
+                    .map(|nth| (offsets.start.plus(nth), cause.clone()))
             });
             let records: Vec<_> = records.take(most).collect();
             (!records.is_empty())
@@ -249,7 +279,7 @@ impl ShareLeader {
         let outcome = if has_letters { Outcome::DeadLettered } else { Outcome::Archived };
         if self.groups.get(&done.of.group).is_some_and(|group| group.reset == done.of.reset) {
             self.change(done.of.group, |queue| {
-                done.records.iter().for_each(|(at, _)| queue.finish_archiving(&(*at..at.plus(1)), outcome));
+                done.records.iter().for_each(|(at, _)| queue.finish_archiving(&(*at..at.plus(1)), &outcome));
             });
         }
     }
@@ -299,12 +329,12 @@ impl ShareLeader {
         for position in self.undecided.drain(..due) {
             let Change { of, transition } = &mut self.changes[(position - self.committed) as usize];
             if let (Some(group), Transition::Records(_, outcome)) = (self.groups.get(&of.group), transition)
-                && let Outcome::Archiving(cause) = *outcome
+                && let Outcome::Archiving(cause) = outcome.clone()
             {
                 *outcome = match cause {
                     _ if !self.is_in_doubt => group.queue.policy.verdict(cause),
                     // The host asks the managers again before it gives the letter up.
-                    Cause::Rejected(_) => Outcome::Archiving(cause),
+                    Cause::Rejected(_) | Cause::Explained(..) => Outcome::Archiving(cause),
                     Cause::Exhausted(count) => Outcome::Failed(count),
                 };
             }
@@ -321,12 +351,13 @@ impl ShareLeader {
         Some(result)
     }
 
-    fn change_all(&mut self, change: impl Fn(&mut Queue)) {
+    fn change_all(&mut self, mut change: impl FnMut(&mut Queue)) {
         let known = self.issued();
         self.busy.retain(|number| {
             let Some(group) = self.groups.get_mut(number) else { return false };
             change(&mut group.queue);
             self.changes.extend(group.take_changes(*number));
+            self.asking.extend(group.queue.has_exhausted().then_some(*number));
             group.queue.is_busy()
         });
         self.hold_back(known);

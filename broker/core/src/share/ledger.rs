@@ -6,7 +6,7 @@ use std::ops::Range;
 use rangemap::RangeMap;
 use serde::{Deserialize, Serialize};
 
-use super::settle::{Cause, Change, Outcome, Subscription, Transition};
+use super::settle::{Cause, Change, Delay, Outcome, Subscription, Transition};
 use crate::record::Offset;
 use crate::service::share::ShareProgress;
 
@@ -22,15 +22,15 @@ pub struct GroupLedger {
     reset: u64,
     /// Kafka's share-partition start offset. All records before it are settled.
     start: Offset,
-    /// The records from there on that were delivered or skipped.
+    /// The records from there on that were delivered, delayed or skipped.
     #[serde(with = "listed")]
     states: RangeMap<Offset, RecordState>,
     archived: u64,
     dead_lettered: u64,
 }
 
-/// The replicated state of a record. It only rises in this order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The replicated state of a record. Snapshots have its postcard encoding, so never reorder the variants.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecordState {
     /// It can be acquired, after this many failed deliveries.
     Available(u16),
@@ -38,6 +38,23 @@ pub enum RecordState {
     Archiving(Cause),
     /// It is never delivered again.
     Settled,
+    /// It can be acquired once its time has come. Coming due changes nothing here.
+    Delayed(Delay),
+}
+
+impl RecordState {
+    /// The state of a record only moves to one of a higher rank. So a repeated delay does not move its time.
+    pub fn rank(&self) -> u32 {
+        match self {
+            Self::Available(failures) => 2 * u32::from(*failures),
+            Self::Delayed(delay) => 2 * u32::from(delay.failures) + 1,
+            Self::Archiving(cause) => match cause {
+                Cause::Rejected(count) | Cause::Explained(count, _) => (2 << 16) + u32::from(*count),
+                Cause::Exhausted(count) => (3 << 16) + u32::from(*count),
+            },
+            Self::Settled => u32::MAX,
+        }
+    }
 }
 
 impl Ledger {
@@ -50,7 +67,7 @@ impl Ledger {
             }
             (Transition::Forget, Some(known)) if known.reset == reset => drop(self.groups.remove(&group)),
             (Transition::Records(offsets, outcome), Some(known)) if known.reset == reset => {
-                known.advance(offsets, *outcome);
+                known.advance(offsets, outcome);
             }
             _ => {}
         }
@@ -94,18 +111,24 @@ impl GroupLedger {
         self.start
     }
 
+    /// The offset after the last record that was delivered, delayed or skipped.
+    pub fn end(&self) -> Offset {
+        self.states.last_range_value().map_or(self.start, |(last, _)| last.end)
+    }
+
     /// The state of one record.
     pub fn state(&self, offset: Offset) -> RecordState {
         let unlisted = if offset < self.start { RecordState::Settled } else { RecordState::Available(0) };
-        self.states.get(&offset).copied().unwrap_or(unlisted)
+        self.states.get(&offset).cloned().unwrap_or(unlisted)
     }
 
-    /// The records after the start that were delivered or skipped.
+    /// The records after the start that were delivered, delayed or skipped.
     pub fn states(&self) -> impl Iterator<Item = (&Range<Offset>, &RecordState)> {
         self.states.iter()
     }
 
-    /// Counts the records, of which the group can read the offsets `readable`. Only the leader knows the locked ones.
+    /// Counts the records, of which the group can read the offsets `readable`. Only the leader knows which are locked, or
+    /// still delayed.
     pub fn progress(&self, readable: Range<Offset>) -> ShareProgress {
         let from = self.start.max(readable.start);
         let mut progress = ShareProgress {
@@ -118,7 +141,8 @@ impl GroupLedger {
         for (offsets, state) in self.states() {
             let (all, kept) = (count(offsets), offsets.end.min(readable.end).since(offsets.start.max(from)));
             match state {
-                RecordState::Available(_) => progress.retried += kept,
+                RecordState::Delayed(Delay { failures: 0, .. }) => {}
+                RecordState::Available(_) | RecordState::Delayed(_) => progress.retried += kept,
                 // Its letter is written even if retention has deleted the record.
                 RecordState::Archiving(_) => {
                     progress.archiving += all;
@@ -130,25 +154,29 @@ impl GroupLedger {
         progress
     }
 
-    fn advance(&mut self, offsets: &Range<Offset>, outcome: Outcome) {
+    fn advance(&mut self, offsets: &Range<Offset>, outcome: &Outcome) {
         let offsets = offsets.start.max(self.start)..offsets.end;
-        if offsets.is_empty() || outcome == Outcome::Failed(0) {
+        if offsets.is_empty() || *outcome == Outcome::Failed(0) {
             return;
         }
         let state = match outcome {
-            Outcome::Failed(count) => RecordState::Available(count),
-            Outcome::Archiving(cause) => RecordState::Archiving(cause),
-            Outcome::Settled | Outcome::Archived | Outcome::DeadLettered => RecordState::Settled,
+            Outcome::Failed(count) => RecordState::Available(*count),
+            Outcome::Delayed(delay) => RecordState::Delayed(*delay),
+            Outcome::Archiving(cause) => RecordState::Archiving(cause.clone()),
+            Outcome::Settled | Outcome::Archived | Outcome::DeadLettered | Outcome::Expired => {
+                RecordState::Settled
+            }
         };
-        let further = self.states.overlapping(&offsets).filter(|(_, known)| **known >= state);
-        let further: Vec<_> = further.map(|(range, known)| (overlap(range, &offsets), *known)).collect();
+        let further = self.states.overlapping(&offsets).filter(|(_, known)| known.rank() >= state.rank());
+        let further: Vec<_> =
+            further.map(|(range, known)| (overlap(range, &offsets), known.clone())).collect();
         let moved = count(&offsets) - further.iter().map(|(range, _)| count(range)).sum::<u64>();
         self.states.insert(offsets, state);
         self.states.extend(further);
         if matches!(outcome, Outcome::Archived | Outcome::DeadLettered) {
             self.archived = self.archived.saturating_add(moved);
         }
-        if outcome == Outcome::DeadLettered {
+        if *outcome == Outcome::DeadLettered {
             self.dead_lettered = self.dead_lettered.saturating_add(moved);
         }
         if let Some((first, RecordState::Settled)) = self.states.get_key_value(&self.start) {

@@ -7,10 +7,13 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 
 use super::settle::{Cause, Subscription};
-use crate::record::builder::{self, NewRecord, Sequence};
+use crate::record::builder::{self, Header, NewRecord, Sequence};
 use crate::record::{Batch, Batches, Content, HEADER_BYTES, MAX_BATCH_BYTES, Offset, contents};
 use crate::search::{examine, is_quick};
 use crate::service::{PartitionError, PartitionRead, ReadLimit};
+
+/// What the names of a letter's own headers begin with.
+pub const LETTER_HEADERS: &str = "__dlq.errors.";
 
 /// How much is read for one batch of letters.
 const READ_BYTES: usize = 1 << 20;
@@ -69,8 +72,8 @@ impl DeadLetters<'_> {
                     end = record.offset;
                     break;
                 }
-                bytes += [&record.key, &record.value].into_iter().flatten().map(Bytes::len).sum::<usize>();
-                originals.insert(record.offset, Content { headers: Bytes::new(), ..record });
+                bytes += record.size();
+                originals.insert(record.offset, record);
             }
             (originals, end)
         })
@@ -79,8 +82,8 @@ impl DeadLetters<'_> {
         Ok(originals)
     }
 
-    /// One batch with the letters of the first records. Drops the others from `archiving`. With `originals`, a letter has the key
-    /// and the value of its record, or a header that says why not.
+    /// One batch with the letters of the first records. Drops the others from `archiving`. With `originals`, a letter has the key,
+    /// the value and the headers of its record, or a header that says why not.
     pub fn encode(
         &self,
         archiving: &mut Archiving,
@@ -89,7 +92,7 @@ impl DeadLetters<'_> {
         let most = self.max_bytes.saturating_sub(HEADER_BYTES);
         let (mut letters, mut bytes) = (Vec::new(), 0);
         for (offset, cause) in &archiving.records {
-            let mut letter = self.letter(*offset, *cause);
+            let mut letter = self.letter(*offset, cause);
             if let Some(originals) = &mut originals {
                 letter = with_copy(letter, originals.remove(offset), most);
             }
@@ -103,9 +106,9 @@ impl DeadLetters<'_> {
         builder::encode(Sequence { producer: -1, epoch: -1, first: -1 }, &letters)
     }
 
-    fn letter(&self, offset: Offset, cause: Cause) -> NewRecord {
+    fn letter(&self, offset: Offset, cause: &Cause) -> NewRecord {
         let (delivery_count, message) = match cause {
-            Cause::Rejected(count) => (count, "Offset rejected by client."),
+            Cause::Rejected(count) | Cause::Explained(count, _) => (count, "Offset rejected by client."),
             Cause::Exhausted(count) => (count, "Offset delivery count exceeded the threshold."),
         };
         let headers = [
@@ -116,24 +119,38 @@ impl DeadLetters<'_> {
             ("delivery.count", delivery_count.to_string()),
             ("message", message.to_owned()),
         ];
-        let headers = headers.map(|(name, value)| (format!("__dlq.errors.{name}"), Some(value.into_bytes())));
-        NewRecord { headers: headers.into(), ..NewRecord::default() }
+        let reason =
+            if let Cause::Explained(_, reason) = cause { Some(("reason", reason.clone())) } else { None };
+        let headers = headers.into_iter().chain(reason).map(|(name, value)| header(name, value));
+        NewRecord { headers: headers.collect(), ..NewRecord::default() }
     }
 }
 
-/// Adds the key and the value of the original if the letter then has at most `most` bytes, and otherwise the reason.
-fn with_copy(mut letter: NewRecord, original: Option<Content>, most: usize) -> NewRecord {
-    let why = match original {
-        Some(Content { key, value, .. }) => {
-            let bytes: usize = [&key, &value].into_iter().flatten().map(Bytes::len).sum();
-            let copy = NewRecord { key, value, ..letter.clone() };
-            if copy.size() <= most {
-                return copy;
-            }
-            format!("Key and value have {bytes} bytes, too many for max.message.bytes of this topic.")
-        }
-        None => "The record is deleted, or its batch is too large to decompress.".to_owned(),
+fn header(name: &str, value: String) -> Header {
+    (format!("{LETTER_HEADERS}{name}"), Some(value.into_bytes()))
+}
+
+/// Adds as much of the original as fits into a letter of `most` bytes, and says what is left out.
+fn with_copy(letter: NewRecord, original: Option<Content>, most: usize) -> NewRecord {
+    let omitting = |why: String| {
+        let headers = letter.headers.iter().cloned().chain([header("copy.omitted", why)]);
+        NewRecord { headers: headers.collect(), ..NewRecord::default() }
     };
-    letter.headers.push(("__dlq.errors.copy.omitted".to_owned(), Some(why.into_bytes())));
-    letter
+    let Some(original) = original else {
+        return omitting("The record is deleted, or its batch is too large to decompress.".to_owned());
+    };
+    if let Some(mut copy) = NewRecord::copy_of(&original, most) {
+        // The job may itself be a letter.
+        copy.headers.retain(|(name, _)| !name.starts_with(LETTER_HEADERS));
+        copy.headers.extend(letter.headers.iter().cloned());
+        if copy.size() <= most {
+            return copy;
+        }
+    }
+    let too_many =
+        |what, bytes| format!("{what} have {bytes} bytes, too many for max.message.bytes of this topic.");
+    let bytes = original.size() - original.headers.len();
+    let without_headers = omitting(too_many("The headers", original.headers.len()));
+    let copy = NewRecord { key: original.key, value: original.value, ..without_headers };
+    if copy.size() <= most { copy } else { omitting(too_many("Key and value", bytes)) }
 }

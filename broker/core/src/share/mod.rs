@@ -14,31 +14,40 @@
 //! Acquiring and renewing write nothing. Every other end of a lock is a [`Change`], and no member can acquire the record until
 //! that is committed. A new leader has no locks, so it delivers all unsettled records again.
 //!
+//! A backoff, a release with a delay and a timestamp in the future all give a record a [`Delay`], which is a change like the others.
+//! So a new leader knows all times without reading a record. Coming due writes nothing.
+//!
 //! A broker's copy of the group configs may be old. So the leader asks the managers a [`Question`] before it takes a decision that
 //! a newer config would change, and that cannot be undone: it archives a record without a letter or for its delivery count, or
 //! delivers one that `read_committed` would hide. While it gets no answer, only such records wait.
 //!
 //! [`ShareRuntime`] runs a [`ShareLeader`], and leaves all I/O and time to a [`ShareHost`]: the broker, or the simulator.
-//! Decision 47 explains the design.
+//! Decisions 47 and 49 explain the design.
 
+mod acquiring;
 mod dead_letters;
+mod delayed;
 mod handle;
 mod host;
 mod leader;
 mod ledger;
 mod letter;
 mod offer;
+mod policy;
 mod queue;
 mod runtime;
 mod settle;
+mod survey;
 #[cfg(test)]
 mod tests;
 
-pub use host::{ShareConfigs, ShareHost, Work};
+pub use delayed::Moment;
+pub use host::{Dropped, ShareConfigs, ShareHost, Work};
 pub use leader::{Question, ShareLeader};
 pub use ledger::{GroupLedger, Ledger, RecordState};
-pub use letter::{Archiving, DeadLetters};
-pub use offer::Offer;
-pub use queue::{ARCHIVING_RANGES_MAX, SharePolicy};
+pub use letter::{Archiving, DeadLetters, LETTER_HEADERS};
+pub use offer::{Offer, Schedule};
+pub use policy::SharePolicy;
+pub use queue::ARCHIVING_RANGES_MAX;
 pub use runtime::ShareRuntime;
-pub use settle::{Cause, Change, Outcome, Settle, Subscription, Transition};
+pub use settle::{Cause, Change, Delay, Outcome, Settle, Subscription, Transition};

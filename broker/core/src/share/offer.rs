@@ -1,10 +1,13 @@
 //! The result of a read, as the offsets that a share group can acquire.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::record::{Batch, BatchError, Batches, Offset, Visibility, excerpt, record_offsets};
+use super::delayed::later;
+use super::settle::Delay;
+use crate::record::{Batch, BatchError, Batches, DecodedBatch, Offset, Visibility, excerpt, record_offsets};
 use crate::service::CommittedRead;
 use crate::service::share::AcquiredRecords;
 
@@ -15,23 +18,72 @@ pub struct Offer {
     /// It covers these offsets.
     pub(super) offsets: Range<Offset>,
     /// The batches that the group sees, with the offsets of their records.
-    pub(super) batches: Vec<(Batch, Vec<Range<Offset>>)>,
+    pub(super) batches: Vec<(Batch, Vec<Run>)>,
+}
+
+/// Consecutive records that are due, or that have the same time.
+#[derive(Clone, Debug)]
+pub(super) struct Run {
+    pub(super) offsets: Range<Offset>,
+    /// `None` if they are due.
+    pub(super) not_before_ms: Option<i64>,
+}
+
+/// Tells which records of a topic with `share.delivery.delay.ms` are due.
+#[derive(Clone, Copy, Debug)]
+pub struct Schedule {
+    /// That config.
+    pub delay: Duration,
+    /// The leader's wall clock, in milliseconds since 1970.
+    pub wall_ms: i64,
+}
+
+impl Schedule {
+    /// The rounded time of a record with this timestamp. `None` if it is due, or has no timestamp.
+    fn not_before_ms(&self, timestamp_ms: i64) -> Option<i64> {
+        let due_ms = later(timestamp_ms, self.delay);
+        (timestamp_ms >= 0 && due_ms > self.wall_ms).then(|| Delay::until(due_ms, 0).due_ms)
+    }
+}
+
+/// The records of a batch. If they cannot be read, all have the time of its largest timestamp.
+fn runs(batch: &Batch, schedule: Option<Schedule>) -> Vec<Run> {
+    let time_of = |timestamp_ms| schedule?.not_before_ms(timestamp_ms);
+    let (latest, mut runs) = (time_of(batch.header().max_timestamp), Vec::<Run>::new());
+    let mut note = |offset: Offset, not_before_ms| match runs.last_mut() {
+        Some(last) if (last.offsets.end, last.not_before_ms) == (offset, not_before_ms) => {
+            last.offsets.end = offset.plus(1);
+        }
+        _ => runs.push(Run { offsets: offset..offset.plus(1), not_before_ms }),
+    };
+    let is_read = latest.is_some()
+        && DecodedBatch::new(batch)
+            .and_then(|it| it.for_each(|record| note(record.offset, time_of(record.timestamp_ms))))
+            .is_ok();
+    if is_read {
+        return runs;
+    }
+    record_offsets(batch).into_iter().map(|offsets| Run { offsets, not_before_ms: latest }).collect()
 }
 
 impl Offer {
     /// Takes a read from `offsets.start`, which has returned a batch if there is one below `offsets.end`. Decompresses the batches
-    /// that compaction has left with gaps.
+    /// that compaction has left with gaps, and those with a record that is not due.
     ///
     /// # Errors
     /// If the bytes are not whole batches.
-    pub fn new(mut offsets: Range<Offset>, read: CommittedRead) -> Result<Self, BatchError> {
+    pub fn new(
+        mut offsets: Range<Offset>,
+        read: CommittedRead,
+        schedule: Option<Schedule>,
+    ) -> Result<Self, BatchError> {
         let mut visibility = Visibility::new(read.aborted.iter().map(|it| (it.first_offset, it.producer)));
         let mut batches = Vec::new();
         for batch in read.batches.into_iter().flat_map(Batches::new) {
             let batch = batch?;
             offsets.end = batch.end_offset();
             if visibility.shows(&batch) {
-                let records = record_offsets(&batch);
+                let records = runs(&batch, schedule);
                 batches.push((batch, records));
             }
         }
@@ -40,11 +92,11 @@ impl Offer {
 
     /// The batches to send for the acquired records. A member that gets one record of a thousand is not sent all of them.
     pub fn cut(&self, acquired: &[AcquiredRecords]) -> Vec<Bytes> {
-        let cut = |(batch, records): &(Batch, Vec<Range<Offset>>)| {
+        let cut = |(batch, records): &(Batch, Vec<Run>)| {
             let first = acquired.partition_point(|it| it.offsets.end <= batch.base_offset());
             let within = acquired[first..].iter().take_while(|it| it.offsets.start < batch.end_offset());
             let wanted: Vec<_> = within.map(|it| it.offsets.clone()).collect();
-            let is_wanted = |run: &Range<Offset>| {
+            let is_wanted = |Run { offsets: run, .. }: &Run| {
                 let next = wanted.get(wanted.partition_point(|it| it.end <= run.start));
                 next.is_some_and(|it| it.start <= run.start && run.end <= it.end)
             };

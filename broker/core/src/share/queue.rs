@@ -1,74 +1,30 @@
-//! The records of one share group on the leader: which are available, and who has locked the others.
+//! The records of one share group on the leader: which are available, which are delayed, and who has locked the others.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-use manager_metadata::groups::GroupConfigs;
-use raft_core::{LogIndex, Time};
+use raft_core::Time;
 use rangemap::{RangeMap, RangeSet};
-use serde::{Deserialize, Serialize};
 
+use super::delayed::{Delayed, Moment, later};
 use super::ledger::{GroupLedger, RecordState, count, overlap};
-use super::offer::Offer;
-use super::settle::{Cause, Outcome};
+use super::offer::{Offer, Run};
+use super::policy::SharePolicy;
+use super::settle::{Cause, Delay, Outcome};
 use crate::record::{Isolation, Offset};
 use crate::service::PartitionView;
 use crate::service::share::{
     AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, LockOwner, ShareError,
 };
 
-/// While this many ranges of records wait for the dead-letter topic or the managers, the group acquires nothing. With the limit of
-/// locks, that bounds the replicated state.
+/// While this many ranges of records wait for the dead-letter topic or the managers, the group acquires nothing. With the limits of
+/// locks and delayed records, that bounds the replicated state.
 pub const ARCHIVING_RANGES_MAX: usize = 4_096;
 /// For how many of the last ranges of settled records the leader remembers who has accepted them, and may repeat that.
 const REMEMBERED_RANGES_MAX: usize = 4_096;
 /// The end of all offsets.
 const END: Offset = Offset::new(i64::MAX);
-
-/// The configs of a group that a leader needs. Brokers exchange the postcard encoding, so never reorder the fields.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SharePolicy {
-    /// `share.record.lock.duration.ms`
-    pub lock_duration: Duration,
-    /// `share.delivery.count.limit`
-    pub delivery_count_limit: u16,
-    /// `share.partition.max.record.locks`
-    pub max_record_locks: u32,
-    /// `share.renew.acknowledge.enable`
-    pub is_renew_enabled: bool,
-    /// `share.isolation.level`
-    pub isolation: Isolation,
-    /// Whether it has `errors.deadletterqueue.topic.name`.
-    pub has_dead_letters: bool,
-    /// The version of the metadata that it is from.
-    pub as_of: LogIndex,
-}
-
-impl SharePolicy {
-    /// What becomes of a record that was rejected or seemed to have run out of deliveries, if this policy is current.
-    pub(super) fn verdict(&self, cause: Cause) -> Outcome {
-        match cause {
-            Cause::Exhausted(count) if count < self.delivery_count_limit => Outcome::Failed(count),
-            _ if self.has_dead_letters => Outcome::Archiving(cause),
-            _ => Outcome::Archived,
-        }
-    }
-}
-
-impl From<&GroupConfigs> for SharePolicy {
-    fn from(configs: &GroupConfigs) -> Self {
-        Self {
-            lock_duration: configs.lock_duration,
-            delivery_count_limit: configs.delivery_count_limit,
-            max_record_locks: configs.max_record_locks,
-            is_renew_enabled: configs.is_renew_enabled,
-            isolation: Isolation::from_wire(configs.reads_committed.into()),
-            has_dead_letters: configs.dead_letter_topic.is_some(),
-            as_of: LogIndex::ZERO,
-        }
-    }
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Lock {
@@ -77,15 +33,21 @@ struct Lock {
     delivery_count: u16,
 }
 
-/// An offset is in at most one of `available`, `locks`, `settling`, `exhausted` and `archiving`. If it is in none, it is settled.
+/// An offset is in at most one of `available`, `locks`, `settling`, `delayed`, `exhausted` and `archiving`. If it is in none, it
+/// is settled.
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) policy: SharePolicy,
     /// With the number of failed deliveries. It includes all future records.
     available: RangeMap<Offset, u16>,
     locks: RangeMap<Offset, Lock>,
-    /// Their locks have ended, and the outcome is not committed yet.
+    /// Their locks have ended, or their timestamps delay them, and the outcome is not committed yet.
     settling: RangeSet<Offset>,
+    pub(super) delayed: Delayed,
+    /// How many of `settling` will be delayed.
+    delaying: u64,
+    /// The group has not come to the records from here on. Only their timestamps count, and only they wait at the bound.
+    pub(super) unseen: Offset,
     /// They have failed this often, which is the limit unless the managers know a higher one.
     exhausted: RangeMap<Offset, u16>,
     archiving: RangeMap<Offset, Cause>,
@@ -97,7 +59,7 @@ pub(super) struct Queue {
     remembered_order: VecDeque<Range<Offset>>,
     /// Whether `remembered` has grown since the last [`rest`](Self::rest).
     has_remembered: bool,
-    /// The number of offsets in `locks` and `settling`.
+    /// The number of offsets in `locks`, and of those in `settling` that were locked.
     held: u64,
     /// No lock ends earlier.
     pub(super) next_deadline: Option<Time>,
@@ -106,12 +68,15 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn load(ledger: &GroupLedger, policy: SharePolicy) -> Self {
+    pub(super) fn load(ledger: &GroupLedger, policy: SharePolicy, wall_ms: i64) -> Self {
         let mut queue = Self {
             policy,
             available: [(ledger.start()..END, 0)].into_iter().filter(|(all, _)| !all.is_empty()).collect(),
             locks: RangeMap::new(),
             settling: RangeSet::new(),
+            delayed: Delayed::default(),
+            delaying: 0,
+            unseen: ledger.end(),
             exhausted: RangeMap::new(),
             archiving: RangeMap::new(),
             disputed_from: END,
@@ -126,7 +91,10 @@ impl Queue {
             queue.available.remove(offsets.clone());
             match state {
                 RecordState::Available(failures) => queue.failed(offsets.clone(), *failures),
-                RecordState::Archiving(cause) => queue.archiving.insert(offsets.clone(), *cause),
+                RecordState::Archiving(cause) => queue.archiving.insert(offsets.clone(), cause.clone()),
+                RecordState::Delayed(delay) => {
+                    queue.delayed.insert(offsets.clone(), delay.inherited(wall_ms))
+                }
                 RecordState::Settled => {}
             }
         }
@@ -139,9 +107,19 @@ impl Queue {
         if is_blocked { 0 } else { u64::from(self.policy.max_record_locks).saturating_sub(self.held) }
     }
 
-    /// Whether it may have locks, or has records for the dead-letter topic.
+    /// The number of delayed records, with those whose delay is not committed yet.
+    pub(super) fn delayed_count(&self) -> u64 {
+        self.delayed.count() + self.delaying
+    }
+
+    /// How many more records can be delayed before the group stops reading.
+    pub(super) fn room_to_delay(&self) -> u64 {
+        u64::from(self.policy.max_delayed_records).saturating_sub(self.delayed_count())
+    }
+
+    /// Whether it may have locks, or has records that are delayed or wait for the dead-letter topic.
     pub(super) fn is_busy(&self) -> bool {
-        self.next_deadline.is_some() || !self.archiving.is_empty()
+        self.next_deadline.is_some() || !self.archiving.is_empty() || self.delayed.count() > 0
     }
 
     /// Forgets who has accepted which records, unless one was settled since the last call.
@@ -157,11 +135,12 @@ impl Queue {
 
     /// The offset at which deliveries end. In doubt, that is where the isolation levels begin to differ.
     pub(super) fn end(&self, view: &PartitionView, is_in_doubt: bool) -> Offset {
-        if is_in_doubt && self.policy.isolation == Isolation::ReadUncommitted {
+        let end = if is_in_doubt && self.policy.isolation == Isolation::ReadUncommitted {
             view.last_stable.min(self.disputed_from)
         } else {
             view.end(self.policy.isolation)
-        }
+        };
+        if self.room_to_delay() == 0 { end.min(self.unseen) } else { end }
     }
 
     /// Takes a policy, unless it has a newer one.
@@ -194,12 +173,13 @@ impl Queue {
         while let Some((first, _)) = self.available.first_range_value().filter(|(first, _)| first.start < end)
         {
             let skipped = first.start..first.end.min(end);
-            self.available.remove(skipped.clone());
+            self.take(&skipped);
             self.outcomes.push((skipped, Outcome::Settled));
         }
     }
 
-    /// Locks the first available records. Taking no others first is what bounds the ranges between the unsettled ones.
+    /// Locks the first available records, and delays those among them that are not due. Taking no others first is what bounds the
+    /// ranges between the unsettled ones.
     pub(super) fn acquire(
         &mut self,
         now: Time,
@@ -217,11 +197,22 @@ impl Queue {
                 true => limit.records,
                 false => u64::MAX,
             };
-            for run in runs {
+            for Run { offsets: run, not_before_ms } in runs {
                 self.skip_to(run.start);
                 while let Some((first, &failures)) = self.available.first_range_value()
                     && first.start < run.end
                 {
+                    let (start, end) = (first.start, first.end.min(run.end));
+                    let is_unseen = start >= self.unseen;
+                    if is_unseen && self.room_to_delay() == 0 {
+                        return acquired;
+                    }
+                    if let Some(time_ms) = not_before_ms.filter(|_| is_unseen) {
+                        let room = u32::try_from(self.room_to_delay()).unwrap_or(u32::MAX);
+                        self.schedule(start..end.min(start.plus(room)), Delay::until(time_ms, 0));
+                        continue;
+                    }
+                    let end = if is_unseen { end } else { end.min(self.unseen) };
                     // If it crashes its consumer again, no other record is archived with it.
                     let is_last = failures >= self.policy.delivery_count_limit.saturating_sub(1).max(2);
                     let room = self.room().min(most.saturating_sub(taken));
@@ -229,11 +220,11 @@ impl Queue {
                         return acquired;
                     }
                     let room = if is_last { 1 } else { u32::try_from(room).unwrap_or(u32::MAX) };
-                    let offsets = first.start..first.end.min(run.end).min(first.start.plus(room));
+                    let offsets = start..end.min(start.plus(room));
                     let delivery_count = failures.saturating_add(1);
                     taken += count(&offsets);
                     self.held += count(&offsets);
-                    self.available.remove(offsets.clone());
+                    self.take(&offsets);
                     self.lock(offsets.clone(), Lock { owner, deadline, delivery_count });
                     match acquired.records.last_mut() {
                         Some(last)
@@ -256,8 +247,8 @@ impl Queue {
     /// `is_inherited` says that the records were acquired from an earlier leader, who may have committed their acceptance.
     pub(super) fn acknowledge(
         &mut self,
-        now: Time,
-        Acknowledgements { owner, ranges, .. }: &Acknowledgements,
+        now: Moment,
+        Acknowledgements { owner, ranges, remarks, .. }: &Acknowledgements,
         is_inherited: bool,
     ) -> Result<(), ShareError> {
         let mut ended = Vec::new();
@@ -276,7 +267,7 @@ impl Queue {
             for (locked, lock) in self.locks.overlapping(offsets) {
                 let locked = overlap(locked, offsets);
                 may_repeat(next..locked.start)?;
-                if lock.owner != *owner || lock.deadline <= now {
+                if lock.owner != *owner || lock.deadline <= now.time {
                     return Err(ShareError::LockLost(locked.start));
                 }
                 next = locked.end;
@@ -291,29 +282,40 @@ impl Queue {
                     self.remember(offsets.clone(), Some(*owner));
                     self.unlock(offsets, Outcome::Settled);
                 }
-                AcknowledgeType::Release => self.unlock(offsets, self.failure(lock)),
+                AcknowledgeType::Release => self.unlock(offsets, self.failure(now, lock, remarks.delay)),
                 AcknowledgeType::Return => self.unlock(offsets, Outcome::Failed(lock.delivery_count - 1)),
                 AcknowledgeType::Reject => {
-                    self.unlock(offsets, Outcome::Archiving(Cause::Rejected(lock.delivery_count)))
+                    let cause = match &remarks.reason {
+                        Some(reason) => Cause::Explained(lock.delivery_count, reason.clone()),
+                        None => Cause::Rejected(lock.delivery_count),
+                    };
+                    self.unlock(offsets, Outcome::Archiving(cause));
                 }
                 AcknowledgeType::Renew => {
-                    self.lock(offsets, Lock { deadline: now.after(self.policy.lock_duration), ..lock });
+                    self.lock(offsets, Lock { deadline: now.time.after(self.policy.lock_duration), ..lock });
                 }
             }
         }
         Ok(())
     }
 
-    /// Releases the locks that have expired.
-    pub(super) fn tick(&mut self, now: Time) {
-        if self.next_deadline.is_some_and(|deadline| deadline <= now) {
-            self.release_if(|lock| lock.deadline <= now);
+    /// Releases the locks that have expired, and ends the delays of records that are due or deleted. Returns whether any came due.
+    pub(super) fn tick(&mut self, now: Moment, log_start: Offset) -> bool {
+        if self.next_deadline.is_some_and(|deadline| deadline <= now.time) {
+            self.release_if(now, |lock| lock.deadline <= now.time);
             self.next_deadline = self.locks.iter().map(|(_, lock)| lock.deadline).min();
         }
+        let deleted = self.delayed.take_before(log_start);
+        self.outcomes.extend(deleted.into_iter().map(|offsets| (offsets, Outcome::Expired)));
+        let delayed = self.delayed.count();
+        while let Some((offsets, failures)) = self.delayed.pop_due(now.wall_ms) {
+            self.failed(offsets, failures);
+        }
+        self.delayed.count() < delayed
     }
 
-    pub(super) fn release(&mut self, owner: LockOwner) {
-        self.release_if(|lock| lock.owner == owner);
+    pub(super) fn release(&mut self, now: Moment, owner: LockOwner) {
+        self.release_if(now, |lock| lock.owner == owner);
     }
 
     /// The first records that wait for the dead-letter topic.
@@ -322,27 +324,33 @@ impl Queue {
     }
 
     /// Settles those of the records that wait for the dead-letter topic.
-    pub(super) fn finish_archiving(&mut self, offsets: &Range<Offset>, outcome: Outcome) {
+    pub(super) fn finish_archiving(&mut self, offsets: &Range<Offset>, outcome: &Outcome) {
         let waiting: Vec<_> =
             self.archiving.overlapping(offsets).map(|(it, _)| overlap(it, offsets)).collect();
         for offsets in waiting {
             self.archiving.remove(offsets.clone());
             self.remember(offsets.clone(), None);
-            self.outcomes.push((offsets, outcome));
+            self.outcomes.push((offsets, outcome.clone()));
         }
     }
 
     /// Takes note that one of its outcomes is committed.
     pub(super) fn committed(&mut self, offsets: Range<Offset>, outcome: Outcome) {
         if self.settling.contains(&offsets.start) {
-            self.held -= count(&offsets);
+            if !matches!(outcome, Outcome::Delayed(Delay { failures: 0, .. })) {
+                self.held -= count(&offsets);
+            }
             self.settling.remove(offsets.clone());
         }
         match outcome {
             Outcome::Failed(failures) => self.failed(offsets, failures),
             Outcome::Archiving(cause) => self.archiving.insert(offsets, cause),
+            Outcome::Delayed(delay) => {
+                self.delaying -= count(&offsets);
+                self.delayed.insert(offsets, delay);
+            }
             Outcome::Archived => self.remember(offsets, None),
-            Outcome::Settled | Outcome::DeadLettered => {}
+            Outcome::Settled | Outcome::DeadLettered | Outcome::Expired => {}
         }
     }
 
@@ -353,6 +361,18 @@ impl Queue {
         }
     }
 
+    /// Removes the first available offsets.
+    fn take(&mut self, offsets: &Range<Offset>) {
+        self.available.remove(offsets.clone());
+        self.unseen = self.unseen.max(offsets.end);
+    }
+
+    /// Delays the first available records, which were never delivered.
+    fn schedule(&mut self, offsets: Range<Offset>, delay: Delay) {
+        self.take(&offsets);
+        self.propose(offsets, Outcome::Delayed(delay));
+    }
+
     fn lock(&mut self, offsets: Range<Offset>, lock: Lock) {
         self.next_deadline = Some(self.next_deadline.map_or(lock.deadline, |next| next.min(lock.deadline)));
         self.locks.insert(offsets, lock);
@@ -360,21 +380,35 @@ impl Queue {
 
     fn unlock(&mut self, offsets: Range<Offset>, outcome: Outcome) {
         self.locks.remove(offsets.clone());
+        self.propose(offsets, outcome);
+    }
+
+    fn propose(&mut self, offsets: Range<Offset>, outcome: Outcome) {
+        if matches!(outcome, Outcome::Delayed(_)) {
+            self.delaying += count(&offsets);
+        }
         self.settling.insert(offsets.clone());
         self.outcomes.push((offsets, outcome));
     }
 
-    fn release_if(&mut self, is_over: impl Fn(&Lock) -> bool) {
+    fn release_if(&mut self, now: Moment, is_over: impl Fn(&Lock) -> bool) {
         let over = self.locks.iter().filter(|(_, lock)| is_over(lock));
         for (offsets, lock) in over.map(|(offsets, lock)| (offsets.clone(), *lock)).collect::<Vec<_>>() {
-            self.unlock(offsets, self.failure(lock));
+            self.unlock(offsets, self.failure(now, lock, None));
         }
     }
 
-    fn failure(&self, Lock { delivery_count, .. }: Lock) -> Outcome {
-        match delivery_count >= self.policy.delivery_count_limit {
-            true => Outcome::Archiving(Cause::Exhausted(delivery_count)),
-            false => Outcome::Failed(delivery_count),
+    /// What becomes of a record whose delivery has failed. A `delay` replaces the backoff.
+    fn failure(&self, now: Moment, Lock { delivery_count, .. }: Lock, delay: Option<Duration>) -> Outcome {
+        if delivery_count >= self.policy.delivery_count_limit {
+            return Outcome::Archiving(Cause::Exhausted(delivery_count));
+        }
+        match delay.unwrap_or_else(|| self.policy.backoff(delivery_count)) {
+            Duration::ZERO => Outcome::Failed(delivery_count),
+            // The clock has dropped the fraction of the present millisecond.
+            delay => {
+                Outcome::Delayed(Delay::until(later(now.wall_ms.saturating_add(1), delay), delivery_count))
+            }
         }
     }
 
@@ -398,6 +432,7 @@ impl Queue {
     fn is_settled(&self, offsets: &Range<Offset>) -> bool {
         !(self.available.overlaps(offsets)
             || self.settling.overlaps(offsets)
+            || self.delayed.overlaps(offsets)
             || self.exhausted.overlaps(offsets)
             || self.archiving.overlaps(offsets)
             || self.remembered.overlaps(offsets))

@@ -5,12 +5,13 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use raft_core::Time;
 use tokio::sync::{Notify, Semaphore, watch};
 
-use super::host::{ShareHost, Work};
+use super::delayed::Moment;
+use super::host::{Dropped, ShareHost, Work};
 use super::leader::ShareLeader;
-use super::settle::{Outcome, Settle, Transition};
+use super::ledger::count;
+use super::settle::{Change, Outcome, Settle, Transition};
 use crate::clock::within;
 use crate::record::LeaderEpoch;
 use crate::service::{Leadership, PartitionError, PartitionRead, PartitionView};
@@ -21,6 +22,9 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 const SETTLE_BACKOFF: Duration = Duration::from_millis(50);
 /// The pause before a question is repeated.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
+
+/// The longest sleep while records are delayed. The wall clock may jump, and retention may delete them.
+const LOOK_AGAIN_MS: i64 = 1_000;
 
 /// A running [`ShareLeader`].
 pub struct ShareRuntime {
@@ -35,7 +39,7 @@ pub struct ShareRuntime {
     committed: watch::Sender<Option<u64>>,
     /// There are changes, or there is an earlier deadline.
     has_work: Notify,
-    /// A commit has made records available.
+    /// Records have become available.
     pub(super) has_records: Notify,
     pub(super) has_letters: Notify,
     has_question: Notify,
@@ -90,7 +94,7 @@ impl ShareRuntime {
     }
 
     /// Uses the leader. What that changes is replicated.
-    pub fn with<T>(&self, call: impl FnOnce(&mut ShareLeader, Time) -> T) -> T {
+    pub fn with<T>(&self, call: impl FnOnce(&mut ShareLeader, Moment) -> T) -> T {
         let mut leader = self.lock();
         let (had_changes, deadline) = (leader.has_changes(), leader.next_deadline());
         let result = call(&mut leader, self.now());
@@ -146,8 +150,8 @@ impl ShareRuntime {
         self.leader.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn now(&self) -> Time {
-        self.host.clock().now()
+    fn now(&self) -> Moment {
+        Moment { time: self.host.clock().now(), wall_ms: self.host.wall_ms() }
     }
 
     async fn replicate(&self) {
@@ -155,19 +159,23 @@ impl ShareRuntime {
             // The panic of a client's task only closes its connection. That of this task ends the broker, whose locks can no
             // longer be trusted.
             assert!(!self.leader.is_poisoned(), "a share-partition has panicked while it handled a request");
-            let (settle, deadline) = {
+            let (now, log_start) = (self.now(), self.view.borrow().log_start);
+            let (has_due, settle, pause) = {
                 let mut leader = self.lock();
-                leader.tick(self.now());
+                let has_due = leader.tick(now, log_start);
                 self.wake_for_question(&leader);
-                (leader.next_settle(), leader.next_deadline())
+                (has_due, leader.next_settle(), pause(&leader, now))
             };
+            if has_due {
+                self.has_records.notify_waiters();
+            }
             match settle {
                 Some(settle) if self.host.settle(&settle).await => self.settled(&settle),
                 Some(_) => self.host.clock().sleep(SETTLE_BACKOFF).await,
                 None => tokio::select! {
                     biased;
                     () = self.has_work.notified() => {}
-                    () = self.until(deadline) => {}
+                    () = self.sleep(pause) => {}
                 },
             }
         }
@@ -219,19 +227,28 @@ impl ShareRuntime {
         if has_records {
             self.has_records.notify_waiters();
         }
-        if settle
-            .changes
-            .iter()
-            .any(|it| matches!(it.transition, Transition::Records(_, Outcome::Archiving(_))))
-        {
-            self.has_letters.notify_one();
+        for Change { of, transition } in &settle.changes {
+            let Transition::Records(offsets, outcome) = transition else { continue };
+            match outcome {
+                Outcome::Archiving(_) => self.has_letters.notify_one(),
+                Outcome::Archived => self.host.dropped(of.group, Dropped::Archived, count(offsets)),
+                Outcome::Expired => self.host.dropped(of.group, Dropped::Expired, count(offsets)),
+                _ => {}
+            }
         }
     }
 
-    async fn until(&self, deadline: Option<Time>) {
-        match deadline {
-            Some(deadline) => self.host.clock().sleep(deadline.since(self.now())).await,
+    async fn sleep(&self, pause: Option<Duration>) {
+        match pause {
+            Some(pause) => self.host.clock().sleep(pause).await,
             None => pending().await,
         }
     }
+}
+
+/// The time until the next [tick](ShareLeader::tick) has something to do.
+fn pause(leader: &ShareLeader, now: Moment) -> Option<Duration> {
+    let due = leader.next_due_ms().map(|due_ms| due_ms.saturating_sub(now.wall_ms).clamp(1, LOOK_AGAIN_MS));
+    let due = due.map(|millis| Duration::from_millis(millis.unsigned_abs()));
+    leader.next_deadline().map(|deadline| deadline.since(now.time)).into_iter().chain(due).min()
 }

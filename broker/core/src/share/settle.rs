@@ -8,7 +8,7 @@ use crate::record::{LeaderEpoch, Offset};
 
 /// Changes of any share groups of a partition. Applying it twice changes nothing.
 ///
-/// Propose it only from feature level 9 on.
+/// Propose it only from feature level 9 on, and with a delay or a reason only from level 10 on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settle {
     /// The leader that made it. It is ignored in an entry of another one, to which a node may have forwarded it.
@@ -47,7 +47,7 @@ pub enum Transition {
 }
 
 /// What has become of a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     /// This many deliveries have failed, and it is available again.
     Failed(u16),
@@ -59,13 +59,28 @@ pub enum Outcome {
     Archiving(Cause),
     /// It is in the dead-letter topic.
     DeadLettered,
+    /// It is available from some time on.
+    Delayed(Delay),
+    /// The log has deleted it while it was delayed.
+    Expired,
+}
+
+/// Until when a record waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delay {
+    /// How many of its deliveries have failed. 0 if its timestamp delays it.
+    pub failures: u16,
+    /// When it is due by the wall clock of the leader, in milliseconds since 1970.
+    pub due_ms: i64,
 }
 
 /// Why a record is archived, with the number of its last delivery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Cause {
     /// A member has rejected it.
     Rejected(u16),
     /// It has reached the delivery count limit.
     Exhausted(u16),
+    /// A member has rejected it, and has given this reason.
+    Explained(u16, String),
 }

@@ -30,6 +30,8 @@ pub(crate) async fn register(
         start: Option<Start>,
         lock_ms: Option<u32>,
         max_deliveries: Option<u32>,
+        backoff_ms: Option<u32>,
+        max_backoff_ms: Option<u32>,
         dead_letter_topic: Option<String>,
     }
     #[derive(Serialize)]
@@ -38,12 +40,21 @@ pub(crate) async fn register(
         topic: &'a str,
     }
     Query::parse(&uri, &[])?;
-    let Wanted { topic, consumer: name, shared, start, lock_ms, max_deliveries, dead_letter_topic } =
-        gateway.receive_json(&principal, request, r#"{"topic": "lines", "consumer": "reader"}"#).await?;
-    let settings = Settings { start, lock_ms, max_deliveries, dead_letter_topic };
+    let Wanted {
+        topic,
+        consumer: name,
+        shared,
+        start,
+        lock_ms,
+        max_deliveries,
+        backoff_ms,
+        max_backoff_ms,
+        dead_letter_topic,
+    } = gateway.receive_json(&principal, request, r#"{"topic": "lines", "consumer": "reader"}"#).await?;
+    let settings = Settings { start, lock_ms, max_deliveries, backoff_ms, max_backoff_ms, dead_letter_topic };
     if !shared && settings != Settings::default() {
         return Err(HttpError::invalid(
-            r#"start, lock_ms, max_deliveries and dead_letter_topic need "shared": true"#,
+            r#"start, lock_ms, max_deliveries, backoff_ms, max_backoff_ms and dead_letter_topic need "shared": true"#,
         ));
     }
     let name = name.unwrap_or_else(|| Uuid::new_v4().to_string());

@@ -96,6 +96,8 @@ pub(crate) async fn describe(
         json!({
             "topic": topic, "partition": number, "member": member, "members": members, "committed": committed,
             "end": end, "lag": lag, "records": records.map(|it| share::counts(&it, '_')),
+            "oldest_waiting_ms": records.map(|it| it.oldest_waiting_ms), "next_due_ms": records.and_then(|it| it.next_due_ms),
+            "at_delay_bound": records.map(|it| it.is_at_delay_bound),
         })
     });
     let partitions: Value = partitions.collect();

@@ -2,7 +2,7 @@
 //! own. They are a crate of their own so that `--release` need not optimise them.
 //!
 //! - `topics`, `topic`, `groups`, `group`, `group_configs`, `cluster`, `access`: list, describe and change.
-//! - `consumers`, `shared`: register a consumer.
+//! - `consumers`, `shared`: register a consumer. `redrive`: sends its dead letters again.
 //! - `monitor`, `metrics`, `uncommitted`: the series and the notice that name a topic or a group.
 #![forbid(unsafe_code)]
 
@@ -15,6 +15,7 @@ mod group_configs;
 mod groups;
 mod metrics;
 mod monitor;
+mod redrive;
 mod shared;
 mod topic;
 mod topics;
@@ -34,6 +35,7 @@ pub fn routes(gateway: Arc<Gateway>) -> Router {
     Router::new()
         .route("/topics", get(topics::list).post(topics::create))
         .route("/topics/{topic}", get(topic::describe).patch(topic::alter).delete(topics::delete))
+        .route("/topics/{topic}/redrive", post(redrive::redrive))
         .route("/consumers", post(consumers::register))
         .route("/groups", get(groups::list))
         .route("/groups/{group}", get(group::describe).patch(group_configs::alter).delete(group::delete))

@@ -36,11 +36,26 @@ const FRESH: Duration = Duration::from_millis(500);
 /// The name, the help text and the value of a metric.
 type ShareGauge = (&'static str, &'static str, fn(&ShareProgress) -> u64);
 
-const SHARE_GAUGES: [ShareGauge; 6] = [
+const SHARE_GAUGES: [ShareGauge; 9] = [
     (
         "flotilla_share_group_waiting_records",
         "Records of a topic that wait for a worker of a share group. Only the group's coordinator reports it.",
         ShareProgress::waiting,
+    ),
+    (
+        "flotilla_share_group_oldest_waiting_seconds",
+        "How long the first waiting record of any partition has been due, by its timestamp. 0 if none waits.",
+        |it| it.oldest_waiting_ms / 1_000,
+    ),
+    (
+        "flotilla_share_group_delayed_records",
+        "Records that wait for their time: after a backoff, a release with a delay, or by their timestamp.",
+        |it| it.delayed,
+    ),
+    (
+        "flotilla_share_group_at_delay_bound",
+        "1 if a partition has share.partition.max.delayed.records, so that the group reads no new record there.",
+        |it| it.is_at_delay_bound.into(),
     ),
     (
         "flotilla_share_group_locked_records",

@@ -27,6 +27,8 @@ pub(crate) struct Settings {
     pub(crate) start: Option<Start>,
     pub(crate) lock_ms: Option<u32>,
     pub(crate) max_deliveries: Option<u32>,
+    pub(crate) backoff_ms: Option<u32>,
+    pub(crate) max_backoff_ms: Option<u32>,
     pub(crate) dead_letter_topic: Option<String>,
 }
 
@@ -38,6 +40,8 @@ impl Settings {
             (START, start.map(str::to_owned)),
             ("share.record.lock.duration.ms", self.lock_ms.map(|it| it.to_string())),
             ("share.delivery.count.limit", self.max_deliveries.map(|it| it.to_string())),
+            ("share.retry.backoff.ms", self.backoff_ms.map(|it| it.to_string())),
+            ("share.retry.backoff.max.ms", self.max_backoff_ms.map(|it| it.to_string())),
             ("errors.deadletterqueue.topic.name", self.dead_letter_topic.clone()),
             (
                 "errors.deadletterqueue.copy.record.enable",

@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use broker_core::service::share::{REASON_BYTES_MAX, Remarks};
+use manager_metadata::FeatureLevel;
+use manager_metadata::configs::table::MAX_DELAY_MS;
 use serde::{Deserialize, Serialize};
 
 use super::receipt::Receipt;
@@ -27,9 +31,30 @@ struct Acks {
     release: Vec<String>,
     reject: Vec<String>,
     renew: Vec<String>,
+    delay_ms: Option<u64>,
+    reason: Option<String>,
 }
 
 impl Acks {
+    fn remarks(&mut self) -> Result<Remarks, HttpError> {
+        if self.delay_ms.is_some_and(|millis| millis > MAX_DELAY_MS.unsigned_abs().into()) {
+            return Err(HttpError::invalid(format!(
+                "invalid delay_ms: use 0 to {MAX_DELAY_MS}, which is 7 days"
+            )));
+        }
+        if self.delay_ms.is_some() && self.release.is_empty() && !self.renew.is_empty() {
+            return Err(HttpError::invalid(
+                "delay_ms is for release: a renewed lock lasts for the group's lock_ms",
+            ));
+        }
+        // A worker that sends a whole stack trace must not fail to reject its job.
+        if let Some(reason) = &mut self.reason {
+            let end = (0..=REASON_BYTES_MAX).rfind(|at| reason.is_char_boundary(*at));
+            reason.truncate(end.unwrap_or(0));
+        }
+        Ok(Remarks { delay: self.delay_ms.map(Duration::from_millis), reason: self.reason.take() })
+    }
+
     fn verdicts(self) -> Result<BTreeMap<Receipt, Verdict>, HttpError> {
         let lists = [
             (self.accept, Verdict::Accept),
@@ -68,14 +93,19 @@ pub(crate) async fn acknowledge(
     request: Request,
 ) -> Result<Response, HttpError> {
     let query = Query::parse(&uri, &["consumer"])?;
-    let verdicts = gateway.receive_json::<Acks>(&principal, request, EXAMPLE).await?.verdicts()?;
+    let mut acks: Acks = gateway.receive_json(&principal, request, EXAMPLE).await?;
+    let (remarks, verdicts) = (acks.remarks()?, acks.verdicts()?);
     let consumer = consumer(query.text("consumer"))?;
     gateway.check_reader(&principal, &name, consumer)?;
     let topic = gateway.topic(&name).await?;
+    if remarks != Remarks::default() && gateway.backend.feature_level() < FeatureLevel::DELAYS {
+        let why = "delay_ms and reason need feature level 10: upgrade all managers and brokers";
+        return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why));
+    }
     gateway.check_registered(&topic, consumer).await?;
     let (own, foreign): (BTreeMap<_, _>, BTreeMap<_, _>) =
         verdicts.into_iter().partition(|(receipt, _)| receipt.is_of(topic.id));
-    let (mut results, trouble) = gateway.settle(&topic, consumer, own).await;
+    let (mut results, trouble) = gateway.settle(&topic, consumer, own, &remarks).await;
     results.extend(foreign.into_keys().map(|receipt| (receipt, Outcome::Lost)));
     let error = error_of(&results.values().copied().collect::<Vec<_>>(), trouble);
     let status = error.as_ref().map_or(StatusCode::OK, |error| error.status);

@@ -9,6 +9,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use broker_core::service::TopicInfo;
+use broker_core::service::share::Remarks;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
@@ -71,7 +72,7 @@ pub(crate) async fn lease(
         }
         round.turn = None;
         let Acquired { unused, unreadable, .. } = round.acquired;
-        gateway.settle(&topic, consumer, unused).await;
+        gateway.settle(&topic, consumer, unused, &Remarks::default()).await;
         if let Some((partition, offset)) = unreadable {
             return Err(too_large(partition, offset));
         }
@@ -135,7 +136,9 @@ impl Leases {
         drop((jobs, turn));
         if !unused.is_empty() {
             // If this fails or takes long, the locks expire.
-            let _ = timeout(DISPLAY_TIMEOUT, Box::pin(self.settle(topic, consumer, unused))).await;
+            let _ =
+                timeout(DISPLAY_TIMEOUT, Box::pin(self.settle(topic, consumer, unused, &Remarks::default())))
+                    .await;
         }
         Ok(([(CONTENT_TYPE, "application/json")], body?).into_response())
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker_client::text;
 use broker_core::service::TopicInfo;
-use broker_core::service::share::{LEASE_EPOCH_TAG, NO_SESSION};
+use broker_core::service::share::{LEASE_EPOCH_TAG, NO_SESSION, Remarks};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use kafka_protocol::ResponseError;
@@ -31,6 +31,7 @@ impl Leases {
         topic: &Arc<TopicInfo>,
         consumer: &str,
         verdicts: BTreeMap<Receipt, Verdict>,
+        remarks: &Remarks,
     ) -> (BTreeMap<Receipt, Outcome>, Option<HttpError>) {
         let (mut verdicts, deadline) = (Verdicts::new(verdicts), Instant::now() + RETRY_TIMEOUT);
         while Instant::now() < deadline {
@@ -40,7 +41,7 @@ impl Leases {
             }
             let attempts = stream::iter(batches).map(|batch| async move {
                 let answer = if Instant::now() < deadline {
-                    self.send_shared(topic, consumer, &batch).await
+                    self.send_shared(topic, consumer, &batch, remarks).await
                 } else {
                     Err(Failed::Again("the leaders did not answer in time".to_owned()))
                 };
@@ -65,6 +66,7 @@ impl Gateway {
         consumer: &str,
         holder: Holder,
         verdicts: &[(Receipt, Verdict)],
+        remarks: &Remarks,
     ) -> Result<Answer, Failed> {
         let Holder { partition, term, owner } = holder;
         let leader = self.leader(&topic.name, partition)?;
@@ -77,6 +79,7 @@ impl Gateway {
         let acknowledged = AcknowledgePartition::default()
             .with_partition_index(partition)
             .with_acknowledgement_batches(ranges.collect())
+            .with_unknown_tagged_fields(remarks.tags().collect())
             .with_unknown_tagged_field(LEASE_EPOCH_TAG, Bytes::copy_from_slice(&term.to_be_bytes()));
         let acknowledged =
             AcknowledgeTopic::default().with_topic_id(topic.id.as_uuid()).with_partitions(vec![acknowledged]);

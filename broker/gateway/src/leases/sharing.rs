@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use broker_core::service::TopicInfo;
+use broker_core::service::share::Remarks;
 use futures_util::future::BoxFuture;
 use manager_metadata::TopicId;
 
@@ -87,7 +88,7 @@ fn split(round: Round, wanted: impl Iterator<Item = usize>) -> Vec<Option<Round>
 }
 
 impl Part for Acks {
-    type Key = (TopicId, String, Holder);
+    type Key = (TopicId, String, Holder, Remarks);
     /// `None` if the leader has refused all, perhaps because of another worker's.
     type Outcome = Option<Result<Answer, Failed>>;
 
@@ -105,10 +106,10 @@ impl Part for Acks {
         parts: Vec<Self>,
     ) -> BoxFuture<'a, Vec<Self::Outcome>> {
         Box::pin(async move {
-            let (_, consumer, holder) = key;
+            let (_, consumer, holder, remarks) = key;
             let mut all: Vec<_> = parts.iter().flat_map(|part| part.verdicts.iter().copied()).collect();
             all.sort_unstable_by_key(|(receipt, _)| receipt.offset);
-            let answer = gateway.send_verdicts(&parts[0].topic, consumer, *holder, &all).await;
+            let answer = gateway.send_verdicts(&parts[0].topic, consumer, *holder, &all, remarks).await;
             let is_known =
                 parts.len() == 1 || !matches!(answer, Ok(Answer::LockLost) | Err(Failed::Refused(_)));
             vec![is_known.then_some(answer); parts.len()]
@@ -138,17 +139,19 @@ impl Leases {
         self.acquire(client, Queue { topic, consumer }, most).await
     }
 
-    /// Sends a batch, together with others for the same holder.
+    /// Sends a batch, together with others for the same holder and with the same remarks.
     pub(super) async fn send_shared(
         &self,
         topic: &Arc<TopicInfo>,
         consumer: &str,
         batch: &AckBatch,
+        remarks: &Remarks,
     ) -> Result<Answer, Failed> {
         let acks = Acks { topic: topic.clone(), verdicts: batch.verdicts.clone() };
-        match self.acks.run(self, (topic.id, consumer.to_owned(), batch.holder), acks).await {
+        match self.acks.run(self, (topic.id, consumer.to_owned(), batch.holder, remarks.clone()), acks).await
+        {
             Some(Some(answer)) => answer,
-            Some(None) => self.send_verdicts(topic, consumer, batch.holder, &batch.verdicts).await,
+            Some(None) => self.send_verdicts(topic, consumer, batch.holder, &batch.verdicts, remarks).await,
             None => Err(Failed::Unknown("its request has failed".to_owned())),
         }
     }

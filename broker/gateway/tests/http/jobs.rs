@@ -18,6 +18,11 @@ async fn a_bad_request_of_a_worker_is_refused_with_its_cause() {
         (acks, json!({"accept": [RECEIPT, long]}), "invalid receipt"),
         (acks, json!({"accept": [RECEIPT], "reject": [RECEIPT]}), "appears twice"),
         (acks, json!({"accept": vec![RECEIPT; 501], "renew": vec![RECEIPT; 500]}), "at most 1000 receipts"),
+        (acks, json!({"release": [RECEIPT], "delay_ms": 604_800_001}), "use 0 to 604800000"),
+        (acks, json!({"renew": [RECEIPT], "delay_ms": 1}), "delay_ms is for release"),
+        ("/topics/lines/messages?delay_ms=1", json!({}), "share.delivery.delay.ms"),
+        ("/topics/lines/messages?delay_ms=1&timestamp_ms=1", json!({}), "not both"),
+        ("/topics/lines/redrive?consumer=workers&max=1001", json!({}), "use 1 to 1000"),
         ("/consumers", json!({"topic": "lines", "lock_ms": 5000}), r#"need "shared": true"#),
         ("/consumers", json!({"topic": "lines", "shared": true, "start": "now"}), "`earliest` or `latest`"),
     ];

@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::share::{
-    AcknowledgeType, Acknowledgements, LEASE_EPOCH_TAG, LockOwner, NO_SESSION, ShareError, SharePartition,
+    AcknowledgeType, Acknowledgements, LEASE_EPOCH_TAG, LockOwner, NO_SESSION, Remarks, ShareError,
+    SharePartition,
 };
 use broker_core::service::{BrokerAddress, PartitionError, TopicKey};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
+use manager_metadata::FeatureLevel;
 use manager_metadata::access::Operation;
 
 use super::call::Call;
@@ -156,12 +158,18 @@ impl ShareConsumer {
         if self.session.is_some() && ranges.iter().any(|(_, kind)| *kind == AcknowledgeType::Return) {
             return Err(Failure::invalid("unknown acknowledge type"));
         }
+        let remarks = if self.session.is_none() { named.remarks.clone() } else { Some(Remarks::default()) };
+        let remarks = remarks.ok_or_else(|| Failure::invalid("invalid delay or reason"))?;
+        // The gateway has checked the level, but its broker may have heard of it first.
+        if remarks != Remarks::default() && call.backend().feature_level() < FeatureLevel::DELAYS {
+            return Err(ShareError::from(PartitionError::NotReady).into());
+        }
         let partition = match self.open(call, named.key) {
             Err(ShareError::NotSubscribed) => Err(ShareError::LockLost(ranges[0].0.start)),
             opened => opened,
         }?;
         let leased_in = named.leased_in.filter(|_| self.session.is_none());
-        Ok(partition.acknowledge(&Acknowledgements { owner: self.owner, leased_in, ranges }).await?)
+        Ok(partition.acknowledge(&Acknowledgements { owner: self.owner, leased_in, ranges, remarks }).await?)
     }
 }
 
@@ -170,6 +178,8 @@ pub(super) struct Named<'a> {
     pub(super) key: PartitionKey,
     pub(super) batches: Vec<AcknowledgementBatch<'a>>,
     leased_in: Option<LeaderEpoch>,
+    /// `None` if they are invalid.
+    remarks: Option<Remarks>,
 }
 
 impl<'a> Named<'a> {
@@ -179,7 +189,8 @@ impl<'a> Named<'a> {
         tags: &BTreeMap<i32, Bytes>,
     ) -> Self {
         let epoch = tags.get(&LEASE_EPOCH_TAG).and_then(|bytes| bytes[..].try_into().ok());
-        Self { key, batches, leased_in: epoch.map(i32::from_be_bytes).and_then(LeaderEpoch::from_wire) }
+        let leased_in = epoch.map(i32::from_be_bytes).and_then(LeaderEpoch::from_wire);
+        Self { key, batches, leased_in, remarks: Remarks::from_tags(tags) }
     }
 
     /// Each partition once, in the order of the request.

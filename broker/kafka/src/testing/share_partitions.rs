@@ -30,6 +30,10 @@ impl ShareHost for AtOnce {
         &self.0
     }
 
+    fn delivery_delay(&self) -> Option<Duration> {
+        None
+    }
+
     async fn settle(&self, _: &Settle) -> bool {
         true
     }
@@ -67,7 +71,7 @@ impl SharePartitions for FakeBroker {
         let mut runtimes = lock(&self.share_runtimes);
         runtimes.retain(|_, runtime| !runtime.has_ended());
         let runtime = runtimes.entry((group.to_owned(), topic, index)).or_insert_with(|| {
-            let leader = ShareLeader::load(epoch, &Ledger::default(), |_| SharePolicy::from(&configs));
+            let leader = ShareLeader::load(epoch, &Ledger::default(), 0, |_| SharePolicy::from(&configs));
             let (turns, host) = (Arc::new(Semaphore::new(1)), Box::new(AtOnce::default()));
             let runtime = ShareRuntime::new(leader, epoch, Box::new(partition), turns, host);
             tokio::spawn(runtime.clone().run());
@@ -88,6 +92,6 @@ impl SharePartitions for FakeBroker {
     fn release_locks(&self, owner: LockOwner) {
         lock(&self.share_runtimes)
             .values()
-            .for_each(|runtime| runtime.with(|leader, _| leader.release(owner)));
+            .for_each(|runtime| runtime.with(|leader, now| leader.release(now, owner)));
     }
 }

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use broker_coordinators::calls::Way;
 use broker_core::clock::{Clock, TokioClock};
 use broker_core::service::{PartitionError, PartitionRead, Partitions, TopicKey};
-use broker_core::share::{Archiving, DeadLetters, Settle, ShareConfigs, ShareHost, Work};
+use broker_core::share::{Archiving, DeadLetters, Dropped, Settle, ShareConfigs, ShareHost, Work};
 use manager_metadata::{Metadata, Topic};
 use raft_core::GroupId;
 use raft_net::Outcome;
@@ -31,6 +31,11 @@ pub(super) struct Host {
 impl ShareHost for Host {
     fn clock(&self) -> &dyn Clock {
         &self.clock
+    }
+
+    fn delivery_delay(&self) -> Option<Duration> {
+        let metadata = self.backend.upgrade()?.metadata();
+        metadata.topic_configs(metadata.partition_of(self.group)?.0).delivery_delay()
     }
 
     async fn settle(&self, settle: &Settle) -> bool {
@@ -94,6 +99,16 @@ impl ShareHost for Host {
                 format!("group '{}': {why}", name.escape_debug())
             }),
         }
+    }
+
+    fn dropped(&self, group: u64, why: Dropped, records: u64) {
+        let Some(backend) = self.backend.upgrade() else { return };
+        backend.shares.setbacks.dropped(group, why, records, || {
+            let metadata = backend.metadata();
+            let name = metadata.share_group_by_number(group).map_or("", |it| &it.name);
+            let topic = metadata.partition_of(self.group).map_or("", |(topic, _)| topic.name.as_str());
+            (name.to_owned(), topic.to_owned())
+        });
     }
 }
 

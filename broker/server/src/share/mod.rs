@@ -1,7 +1,8 @@
 //! Share groups on one broker. The locks are in [`broker_core::share`], and the members in [`broker_coordinators::share`].
 //!
 //! - `partitions` takes ShareFetch and ShareAcknowledge to the runtime of a partition. `host` gives that runtime its log, the
-//!   managers (`configs`) and the dead-letter topics. `upkeep` looks after the runtimes while no member asks.
+//!   managers (`configs`) and the dead-letter topics. `upkeep` looks after the runtimes while no member asks. `setbacks` tells
+//!   the operator of dropped records.
 //! - `groups` takes the requests for a group's coordinator. It asks the leaders for their `progress`, and runs the `expiry`.
 
 mod configs;
@@ -10,5 +11,6 @@ mod groups;
 mod host;
 mod partitions;
 mod progress;
+mod setbacks;
 pub(crate) mod state;
 mod upkeep;

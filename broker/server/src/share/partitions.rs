@@ -7,13 +7,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_core::clock::TokioClock;
 use broker_core::partition::PartitionReader;
-use broker_core::record::Offset;
+use broker_core::record::{Offset, now_ms};
 use broker_core::service::share::{LockOwner, ShareError, SharePartition, SharePartitions, ShareProgress};
-use broker_core::service::{Leadership, PartitionError, PartitionRead, TopicKey};
-use broker_core::share::{GroupLedger, ShareLeader, SharePolicy, ShareRuntime};
+use broker_core::service::{PartitionError, PartitionRead, TopicKey};
+use broker_core::share::{GroupLedger, ShareLeader, SharePolicy, ShareRuntime, Subscription};
 use manager_metadata::groups::{ShareStart, StartAt};
 use manager_metadata::{Metadata, PartitionId, TopicId};
 use raft_core::GroupId;
+use tokio::time::{Instant, timeout_at};
 
 use super::configs::configs_in;
 use super::host::Host;
@@ -36,7 +37,7 @@ impl ClusterBackend {
         let metadata = self.metadata();
         let leader = reader
             .state()
-            .ledger(|ledger| ShareLeader::load(epoch, ledger, |number| policy(&metadata, number)));
+            .ledger(|ledger| ShareLeader::load(epoch, ledger, now_ms(), |number| policy(&metadata, number)));
         let host = Box::new(Host { backend: self.this.clone(), group, clock: TokioClock::default() });
         let runtime = ShareRuntime::new(
             leader,
@@ -51,22 +52,22 @@ impl ClusterBackend {
     }
 
     /// Counts the records of a share-partition that this broker leads. A reset counts as soon as this broker's metadata has it.
-    ///
-    /// # Errors
-    /// Unless this broker serves the partition.
-    pub fn share_progress(
+    /// What takes a read is left out after `deadline`.
+    pub(super) async fn share_progress(
         &self,
         group: &str,
-        topic: TopicId,
-        partition: PartitionId,
+        (topic, partition): (TopicId, PartitionId),
+        deadline: Instant,
     ) -> Result<ShareProgress, PartitionError> {
         let index = i32::try_from(partition.as_u32()).map_err(|_| PartitionError::Absent)?;
         let (raft_group, reader) = self.hosted(TopicKey::Id(topic), index, Usage::Read)?;
-        let (metadata, view) = (self.metadata(), *reader.watch().borrow());
-        view.serving()?;
+        let (metadata, runtime) = (self.metadata(), self.share_runtime(raft_group, &reader)?);
         let Some((number, start)) = start_of(&metadata, group, topic, partition) else {
             return Ok(ShareProgress::default());
         };
+        let of = Subscription { group: number, reset: start.reset };
+        until(deadline, runtime.look_ahead(of)).await;
+        let view = *reader.watch().borrow();
         let readable = view.log_start..view.end(policy(&metadata, number).isolation);
         let committed = reader.state().ledger(|ledger| {
             ledger
@@ -74,18 +75,21 @@ impl ClusterBackend {
                 .filter(|it| it.reset() >= start.reset)
                 .map(|it| it.progress(readable.clone()))
         });
-        let runtime = self.shares.runtimes().get(&raft_group).cloned();
-        let runtime = runtime.filter(|runtime| view.leadership == Leadership::Serving(runtime.epoch()));
-        let locked = runtime.map_or(0, |runtime| runtime.with(|leader, _| leader.locked(number)));
-        Ok(match (committed, start.at) {
-            (Some(committed), _) => ShareProgress { locked, ..committed },
+        let counted = match (committed, start.at) {
+            (Some(committed), _) => runtime.count(of, committed),
             (None, StartAt::Offset(offset)) => {
                 GroupLedger::new(start.reset, Offset::new(offset)).progress(readable)
             }
             (None, StartAt::Earliest) => GroupLedger::new(start.reset, Offset::ZERO).progress(readable),
             (None, StartAt::Configured) => ShareProgress::default(),
-        })
+        };
+        Ok(until(deadline, runtime.with_age(of, counted)).await.unwrap_or(counted))
     }
+}
+
+/// Does not begin the work after the deadline.
+async fn until<T>(deadline: Instant, work: impl Future<Output = T>) -> Option<T> {
+    if Instant::now() < deadline { timeout_at(deadline, work).await.ok() } else { None }
 }
 
 #[async_trait]
@@ -115,7 +119,7 @@ impl SharePartitions for ClusterBackend {
 
     fn release_locks(&self, owner: LockOwner) {
         for runtime in self.shares.running() {
-            runtime.with(|leader, _| leader.release(owner));
+            runtime.with(|leader, now| leader.release(now, owner));
         }
     }
 }

@@ -18,6 +18,8 @@ const PARTITIONS_PER_CALL: usize = 1_024;
 /// How long a leader may take to answer, and how long it waits for the metadata that the question names.
 const CALL_TIME: Duration = Duration::from_secs(1);
 const CATCH_UP_TIME: Duration = Duration::from_millis(500);
+/// How long it reads records for one question.
+pub(super) const READ_TIME: Duration = Duration::from_millis(300);
 /// For so long, partitions without an answer are asked again. That is enough for an election.
 const RETRY_TIME: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
@@ -104,11 +106,16 @@ impl ClusterBackend {
         let mut view = self.client.view().clone();
         let current = view.wait_for(|metadata| metadata.changed_at() >= question.changed_at);
         let Ok(Ok(metadata)) = timeout(CATCH_UP_TIME, current).await else { return Vec::new() };
-        let progress = |partition: &GroupId| {
-            let (topic, id) = metadata.partition_of(*partition)?;
-            self.share_progress(&question.group, topic.id, id).ok()
-        };
-        question.partitions.iter().take(PARTITIONS_PER_CALL).map(progress).collect()
+        let (deadline, mut all) = (Instant::now() + READ_TIME, Vec::new());
+        for partition in question.partitions.iter().take(PARTITIONS_PER_CALL) {
+            all.push(match metadata.partition_of(*partition) {
+                Some((topic, id)) => {
+                    self.share_progress(&question.group, (topic.id, id), deadline).await.ok()
+                }
+                None => None,
+            });
+        }
+        all
     }
 }
 

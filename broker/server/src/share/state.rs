@@ -8,9 +8,12 @@ use broker_core::share::ShareRuntime;
 use raft_core::GroupId;
 use tokio::sync::Semaphore;
 
+use super::setbacks::Setbacks;
+
 pub(crate) struct Shares {
     /// The members of the groups that this broker coordinates.
     pub(crate) coordinator: ShareCoordinator,
+    pub(crate) setbacks: Setbacks,
     runtimes: Mutex<HashMap<GroupId, Arc<ShareRuntime>>>,
     recent_uses: Mutex<RecentUses>,
     /// One permit for each batch that may be decompressed at the same time.
@@ -22,6 +25,7 @@ impl Shares {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             coordinator: ShareCoordinator::default(),
+            setbacks: Setbacks::default(),
             runtimes: Mutex::default(),
             recent_uses: Mutex::default(),
             decompressions: Arc::new(Semaphore::new(cores)),

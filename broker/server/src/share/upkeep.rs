@@ -1,5 +1,7 @@
-//! What share-partitions need while no member asks: a runtime on each new leader, current configs, and the removal
-//! of deleted and expired groups. An idle group costs work only when the metadata changes.
+//! What share-partitions need while no member asks: a runtime on each new leader, current configs, a look at those
+//! that hold records back, and the removal of deleted and expired groups.
+//!
+//! An idle group costs work only when the metadata changes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,13 +12,19 @@ use broker_core::share::{ShareRuntime, Subscription};
 use flotilla_ops::rounds;
 use manager_metadata::Metadata;
 use raft_core::{GroupId, LogIndex};
+use tokio::time::Instant;
 
 use super::partitions::policy;
+use super::progress::READ_TIME;
 use crate::backend::ClusterBackend;
+use crate::overdue::describe_partition;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The rounds after which a leader frees the memory of groups that no client has used in all of them.
 const ROUNDS_TO_REST: u32 = 300;
+
+/// A record that was due this long ago, and waits at the bound of delayed records, is a notice in the status.
+const HELD_BACK_MS: u64 = 10_000;
 
 /// The state of a share group in a partition.
 type Found = (GroupId, Arc<ShareRuntime>, Subscription);
@@ -33,6 +41,7 @@ impl ClusterBackend {
                 for _ in 0..ROUNDS_TO_REST {
                     ticks.tick().await;
                     self.forget_deleted(self.refresh_share_partitions(&mut checked)).await;
+                    self.review_setbacks().await;
                 }
                 for runtime in self.shares.running() {
                     runtime.with(|leader, _| leader.rest());
@@ -40,6 +49,27 @@ impl ClusterBackend {
             }
         };
         tokio::join!(rounds, self.expire_share_groups());
+    }
+
+    async fn review_setbacks(&self) {
+        let (metadata, deadline) = (self.metadata(), Instant::now() + READ_TIME);
+        let mut full = Vec::new();
+        for (partition, runtime) in self.shares.runtimes().iter() {
+            let groups = runtime.with(|leader, _| leader.at_delay_bound());
+            full.extend(groups.into_iter().map(|of| (*partition, of.group)));
+        }
+        for (partition, number) in full {
+            if let (Some(group), Some((topic, id))) =
+                (metadata.share_group_by_number(number), metadata.partition_of(partition))
+                && let Ok(progress) = self.share_progress(&group.name, (topic.id, id), deadline).await
+                && progress.is_at_delay_bound
+                && progress.oldest_waiting_ms >= HELD_BACK_MS
+            {
+                let partition = describe_partition(&metadata, self.handle(), partition);
+                return self.shares.setbacks.review(Some((&group.name, partition)));
+            }
+        }
+        self.shares.setbacks.review(None);
     }
 
     /// Returns the states that this broker's metadata does not know.

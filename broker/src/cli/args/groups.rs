@@ -18,7 +18,7 @@ pub enum GroupCommand {
         at: Bootstrap,
     },
     /// Show how far a group has read each partition, how many records are left, and which member reads it. For a share
-    /// group, show how many records are waiting, locked, retried and dead-lettered.
+    /// group, show how many records are waiting, delayed, locked, retried and dead-lettered.
     Describe {
         /// The group's name: the `group.id` of its consumers.
         name: String,
@@ -29,6 +29,8 @@ pub enum GroupCommand {
     /// Let a group continue elsewhere: at the earliest or latest record, at an offset or a time. Stop its consumers first.
     #[command(visible_alias = "seek")]
     ResetOffsets(ResetArgs),
+    /// Send the jobs of a share group's dead letters again, as new records. It continues where the last redrive has stopped.
+    Redrive(RedriveArgs),
     /// Delete a group and its offsets for good. Stop its consumers first. Asks for confirmation in a terminal.
     Delete {
         /// The group's name.
@@ -76,6 +78,28 @@ pub enum GroupCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
+}
+
+/// The flags of `flotilla group redrive`.
+#[derive(Debug, Args)]
+pub struct RedriveArgs {
+    /// The share group's name.
+    pub name: String,
+    /// Send only the jobs of this topic. Default: those of all topics that the group reads.
+    #[arg(long)]
+    pub topic: Option<String>,
+    /// Send them to this topic, and not to the one that they were in.
+    #[arg(long, value_name = "TOPIC")]
+    pub to: Option<String>,
+    /// Send them although other groups read the topic, and will get them too.
+    #[arg(long)]
+    pub force: bool,
+    /// Read at most this many dead letters for each topic.
+    #[arg(long, short = 'n', value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub max: Option<u64>,
+    /// The broker to connect to.
+    #[command(flatten)]
+    pub at: Bootstrap,
 }
 
 /// The flags of `flotilla group reset-offsets`.

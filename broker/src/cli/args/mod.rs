@@ -24,7 +24,7 @@ pub use bootstrap::Bootstrap;
 pub use checks::{BenchArgs, VerifyArgs};
 pub(crate) use dev::DEFAULT_HTTP;
 pub use dev::{ClusterArgs, DevArgs, DevCommand, DevNodeArgs};
-pub use groups::{GroupCommand, ResetArgs};
+pub use groups::{GroupCommand, RedriveArgs, ResetArgs};
 pub use quotas::{QuotaCommand, WhoseArgs};
 pub use records::{ConsumeArgs, ProduceArgs};
 pub use serve::{BrokerOptions, ServeArgs};

@@ -77,6 +77,10 @@ pub struct ConsumeArgs {
     /// group begins with the first record.
     #[arg(long, short)]
     pub group: Option<String>,
+    /// Work as a member of this share group: take records that no other member gets, and accept each once it is printed. A new
+    /// group begins with the first record.
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "start", "partition", "isolation"])]
+    pub share: Option<String>,
     /// Wait for new records after the last one. This is the default if no flag says where to begin.
     #[arg(long)]
     pub follow: bool,

@@ -4,6 +4,7 @@ use std::io::Write;
 
 use broker_client::Client;
 use broker_client::groups::{GroupView, PartitionLag, share};
+use broker_core::record::now_ms;
 use broker_core::service::group::GroupType;
 use broker_core::service::share::ShareProgress;
 use flotilla_ops::note;
@@ -36,6 +37,11 @@ struct Progress {
     /// The records of a share group by their state.
     #[serde(serialize_with = "counts")]
     records: Option<ShareProgress>,
+    /// How long its first waiting record has been due, and when its next delayed one will be, in milliseconds since 1970.
+    oldest_waiting_ms: Option<u64>,
+    next_due_ms: Option<i64>,
+    /// Whether it reads no new record, because too many are delayed.
+    at_delay_bound: Option<bool>,
 }
 
 fn counts<S: Serializer>(records: &Option<ShareProgress>, serializer: S) -> Result<S::Ok, S::Error> {
@@ -72,7 +78,19 @@ pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<()
             count(uncommitted, "partition")
         );
     }
-    let archiving = share::total(partitions.iter().filter_map(|it| it.records)).archiving;
+    let ShareProgress { archiving, next_due_ms, is_at_delay_bound, .. } =
+        share::total(partitions.iter().filter_map(|it| it.records));
+    if let Some(due_ms) = next_due_ms {
+        note!(
+            "The next delayed record is due in {}.",
+            seconds(due_ms.saturating_sub(now_ms()).max(0).unsigned_abs())
+        );
+    }
+    if is_at_delay_bound {
+        note!(
+            "Hint: a partition has share.partition.max.delayed.records, so the group reads no new record there until some are due"
+        );
+    }
     if archiving > 0 {
         note!(
             "Hint: {} not in the dead-letter topic yet. If that lasts, check that the topic exists and has \
@@ -94,9 +112,25 @@ fn partitions(group: &GroupView, client: &Client) -> Result<Vec<Progress>, Failu
     let partitions = found.known.into_iter().map(|((topic, partition), lag)| {
         let PartitionLag { committed, end, lag, members, records } = lag;
         let member = members.last().filter(|_| group.group_type != GroupType::Share).cloned();
-        Progress { topic, partition, committed, end, lag, member, members, records }
+        Progress {
+            topic,
+            partition,
+            committed,
+            end,
+            lag,
+            member,
+            members,
+            records,
+            oldest_waiting_ms: records.map(|it| it.oldest_waiting_ms),
+            next_due_ms: records.and_then(|it| it.next_due_ms),
+            at_delay_bound: records.map(|it| it.is_at_delay_bound),
+        }
     });
     Ok(partitions.collect())
+}
+
+fn seconds(millis: u64) -> String {
+    format!("{}s", millis / 1_000)
 }
 
 fn cell(value: Option<impl ToString>) -> String {
@@ -124,6 +158,8 @@ fn share_table(partitions: &[Progress]) -> Table {
         "ARCHIVED",
         "DEAD-LETTERED",
         "MEMBERS",
+        "DELAYED",
+        "OLDEST",
     ]);
     for Progress { topic, partition, committed, end, members, records, .. } in partitions {
         table.row([
@@ -137,6 +173,8 @@ fn share_table(partitions: &[Progress]) -> Table {
             cell(records.map(|it| it.archived)),
             cell(records.map(|it| it.dead_lettered)),
             members.len().to_string(),
+            cell(records.map(|it| it.delayed)),
+            cell(records.filter(|it| it.waiting() > 0).map(|it| seconds(it.oldest_waiting_ms))),
         ]);
     }
     table

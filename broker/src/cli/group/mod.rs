@@ -4,6 +4,7 @@ mod configs;
 mod delete;
 mod describe;
 mod list;
+mod redrive;
 mod refusal;
 mod reset;
 
@@ -20,6 +21,7 @@ pub(super) fn run(command: GroupCommand, out: &mut impl Write) -> Result<(), Fai
         GroupCommand::List { at } => list::run(&at, out),
         GroupCommand::Describe { name, at } => describe::run(&name, &at, out),
         GroupCommand::ResetOffsets(args) => reset::run(&args, out),
+        GroupCommand::Redrive(args) => redrive::run(&args, out),
         GroupCommand::Delete { name, yes, at } => delete::group(&name, yes, &at, out),
         GroupCommand::DeleteOffsets { name, topic, yes, at } => delete::offsets(&name, &topic, yes, &at, out),
         GroupCommand::Configs { name, at } => configs::show(&name, &at, out),

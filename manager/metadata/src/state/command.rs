@@ -291,6 +291,12 @@ impl Command {
                 ("change cluster configs", FeatureLevel::CLUSTER_CONFIGS)
             }
             Self::ReportConfigFile { .. } => ("change cluster configs", FeatureLevel::CLUSTER_CONFIGS),
+            Self::AlterConfigs { changes, .. }
+            | Self::ChangeGroup { change: GroupChange::Configs(changes), .. }
+                if changes.iter().any(ConfigChange::sets_delay) =>
+            {
+                ("delay the records of share groups", FeatureLevel::DELAYS)
+            }
             Self::AlterConfigs { .. } => ("change configs", FeatureLevel::KAFKA_PARITY),
             Self::SetReplicas { .. } => ("move a partition", FIRST),
             Self::RaiseLevel { .. } => ("raise the feature level", FIRST),
@@ -344,7 +350,7 @@ impl Command {
             Self::AlterConfigs { changes, .. } => changes.iter().any(ConfigChange::is_of_policy),
             _ => false,
         };
-        if may_compact { FeatureLevel::COMPACTION } else { self.level() }
+        if may_compact { self.level().max(FeatureLevel::COMPACTION) } else { self.level() }
     }
 
     /// The bytes for the log.

@@ -43,6 +43,9 @@ impl FeatureLevel {
     /// Adds the cluster configs, the entries that expire what clients leave behind, and relayed calls between brokers.
     pub const CLUSTER_CONFIGS: Self = Self(10);
 
+    /// Adds the delayed records of share groups, their configs, and the reasons of rejections.
+    pub const DELAYS: Self = Self::CLUSTER_CONFIGS;
+
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::CLUSTER_CONFIGS;
 

@@ -76,7 +76,8 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
             | Mutant::M114
             | Mutant::M151
             | Mutant::M152
-            | Mutant::M180),
+            | Mutant::M180
+            | Mutant::M182),
         ) => Hosted::new(FaultyPartition { real, end, mutant, pass: 0 }, view),
         _ => Hosted::new(real, view),
     };

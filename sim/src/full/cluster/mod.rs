@@ -22,6 +22,7 @@ mod members;
 mod processes;
 mod producers;
 mod runtimes;
+mod share_delays;
 mod share_expiry;
 mod share_host;
 mod share_steps;
@@ -203,7 +204,7 @@ impl Cluster {
         let hosts: Vec<Host> = (0..plan.nodes).map(host).collect();
         let (mut oracle, cleaners) = (Oracle::default(), Cleaners::new(seed, &plan));
         let (transactions, mut shares) =
-            (Transactions::new(seed), Shares::new(seed, &plan, options.has_shares()));
+            (Transactions::new(seed), Shares::new(seed, &plan, options.has_shares(), options.mutant));
         for group in &plan.groups {
             let is_compacted =
                 if plan.has_transactions() { group.group == PARTITIONS[0] } else { options.has_cleaners() };

@@ -1,15 +1,19 @@
 //! A simulated broker as the [`ShareHost`] of the real runtime: its log, its reads, the managers and the dead-letter topic.
 
 use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_core::clock::Clock;
 use broker_core::record::{Isolation, LeaderEpoch, Offset};
 use broker_core::service::{CommittedRead, PartitionError, PartitionRead, PartitionView, ReadLimit};
 use broker_core::share::{
-    Archiving, Change, Outcome as Fate, Settle, ShareConfigs, ShareHost, SharePolicy, Transition,
+    Archiving, Change, Delay, Outcome as Fate, Settle, ShareConfigs, ShareHost, SharePolicy, Transition,
 };
 use bytes::Bytes;
+use raft_core::Time;
 use raft_net::Outcome;
 use tokio::sync::watch;
 
@@ -34,13 +38,21 @@ pub(super) struct Leader {
     pub(super) view: watch::Receiver<PartitionView>,
     /// The configs in its metadata when it began to lead.
     pub(super) known: Vec<SharePolicy>,
-    /// Set by a mutant.
+    pub(super) topic_delay: Option<Duration>,
+    /// How far its wall clock is ahead.
+    pub(super) skew_ms: i64,
+    /// Set by mutants. The second is added to the next reading of the wall clock.
     pub(super) ignores_letters: bool,
+    pub(super) leap_ms: Option<Arc<AtomicI64>>,
 }
 
 fn configs(policy: SharePolicy) -> ShareConfigs {
     let dead_letter_topic = policy.has_dead_letters.then(|| "letters".to_owned());
     ShareConfigs { policy, dead_letter_topic, copies_dead_letters: false }
+}
+
+fn is_delay(change: &Change) -> bool {
+    matches!(change.transition, Transition::Records(_, Fate::Delayed(_)))
 }
 
 #[async_trait]
@@ -49,7 +61,26 @@ impl ShareHost for Leader {
         &self.io
     }
 
+    fn wall_ms(&self) -> i64 {
+        let leap_ms = self.leap_ms.as_ref().map_or(0, |leap| leap.swap(0, Ordering::Relaxed));
+        self.io.now().since(Time::ZERO).as_millis() as i64 + self.skew_ms + leap_ms
+    }
+
+    fn delivery_delay(&self) -> Option<Duration> {
+        self.topic_delay
+    }
+
     async fn settle(&self, settle: &Settle) -> bool {
+        if let Some(leap) = self.leap_ms.as_ref().filter(|_| settle.changes.iter().any(is_delay)) {
+            let (host, settle) = (self.host, settle.clone());
+            self.io
+                .look(move |it| {
+                    it.soon(it.place(host), move |it| it.submit_settle(host, settle, Box::new(|_, _| Ok(()))))
+                })
+                .await;
+            leap.store(10_000, Ordering::Relaxed);
+            return true;
+        }
         let (host, settle) = (self.host, settle.clone());
         self.io.ask(move |it, respond| it.submit_settle(host, settle, respond)).await
     }
@@ -167,7 +198,14 @@ impl Cluster {
         })
     }
 
-    fn submit_settle(&mut self, host: usize, settle: Settle, mut respond: Then<bool>) -> Checked {
+    fn submit_settle(&mut self, host: usize, mut settle: Settle, mut respond: Then<bool>) -> Checked {
+        for change in settle.changes.iter_mut().filter(|_| self.mutant == Some(Mutant::M183)) {
+            if let Transition::Records(_, fate @ Fate::Delayed(Delay { failures: 0, .. })) =
+                &mut change.transition
+            {
+                *fate = Fate::Settled;
+            }
+        }
         let is_release = |it: &Change| matches!(it.transition, Transition::Records(_, Fate::Failed(_)));
         if self.mutant == Some(Mutant::M154) && settle.changes.iter().all(is_release) {
             std::mem::replace(&mut respond, Box::new(|_, _| Ok(())))(self, true)?;

@@ -2,15 +2,16 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use broker_core::record::LeaderEpoch;
+use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::share::{
-    Acknowledgements, AcquireLimit, Acquired, LockOwner, ShareError, SharePartition,
+    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, LockOwner, ShareError, SharePartition,
 };
-use broker_core::share::{ShareLeader, ShareRuntime, Subscription};
+use broker_core::share::{Delay, RecordState, ShareLeader, ShareRuntime, Subscription};
 use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
 use tokio::sync::Semaphore;
 
@@ -51,12 +52,16 @@ impl Cluster {
             (0..self.shares.starts.len() as u64).map(|it| self.shares.known_policy(host, it)).collect();
         let (leader, resets) = replica.shared.state.ledger(|ledger| {
             let resets = ledger.groups().map(|(of, _)| (of.group, of.reset)).collect();
-            (ShareLeader::load(epoch, ledger, |group| known[group as usize]), resets)
+            (ShareLeader::load(epoch, ledger, self.clocks(host).1, |group| known[group as usize]), resets)
         });
         self.note(host, "share+", self.shares.partition, 0, || format!("epoch {epoch}"));
         let ignores_letters = self.mutant == Some(Mutant::M159) && !leader.archiving(1).is_empty();
         let (io, view) = (self.io(host).with_slack(TIMER_SLACK), replica.shared.view.clone());
-        let broker = Box::new(Leader { io, host, view, known, ignores_letters });
+        let (topic_delay, skew_ms) =
+            (self.shares.book.borrow().topic_delay, self.shares.delays.skew_ms(host));
+        let leap_ms = (self.mutant == Some(Mutant::M187)).then(Arc::default);
+        let broker =
+            Box::new(Leader { io, host, view, known, topic_delay, skew_ms, ignores_letters, leap_ms });
         let runtime = ShareRuntime::new(leader, epoch, broker.clone(), Arc::new(Semaphore::new(1)), broker);
         let running =
             Running { runtime: runtime.clone(), place: replica.place, resets: Rc::new(RefCell::new(resets)) };
@@ -70,8 +75,26 @@ impl Cluster {
         let is_behind = self.healing.is_none() && self.shares.rng.chance(200);
         let reset = self.shares.current(group).reset.saturating_sub(is_behind.into());
         let at = StartAt::Offset(self.shares.starts[group as usize][reset as usize].as_i64());
-        let policy = self.shares.known_policy(host, group);
+        let mut policy = self.shares.known_policy(host, group);
+        if self.mutant == Some(Mutant::M185)
+            && self.delays(host, group).len() < policy.max_delayed_records as usize
+        {
+            policy.max_delayed_records = u32::MAX;
+        }
         (running.runtime.open(group, ShareStart { reset, at }, policy, AutoOffsetReset::Earliest), reset)
+    }
+
+    /// The delayed ranges in the ledger of a host, for mutants.
+    fn delays(&self, host: usize, group: u64) -> Vec<(Range<Offset>, Delay)> {
+        let Some(replica) = self.replica(host, self.shares.group()) else { return Vec::new() };
+        replica.shared.state.ledger(|ledger| {
+            let states = ledger.group(group).into_iter().flat_map(|group| group.states());
+            let delayed = states.filter_map(|(offsets, state)| match state {
+                RecordState::Delayed(delay) => Some((offsets.clone(), *delay)),
+                _ => None,
+            });
+            delayed.collect()
+        })
     }
 
     /// A worker asks for records. It gets `None` if there are none, or if this host does not lead.
@@ -83,21 +106,33 @@ impl Cluster {
         respond: Then<Option<Lease>>,
     ) -> Checked {
         let Some(running) = self.share_runtime(host)? else { return respond(self, None) };
+        let is_at_bound =
+            || running.runtime.with(|leader, _| leader.at_delay_bound().iter().any(|of| of.group == group));
+        if self.mutant == Some(Mutant::M186) && is_at_bound() {
+            return respond(self, None);
+        }
         let ((partition, reset), known_owner) =
             (self.open_shared(host, group, &running), self.as_leader_knows(owner));
         running.resets.borrow_mut().entry(group).and_modify(|it| *it = reset.max(*it)).or_insert(reset);
         self.spawn(host, async move { partition.acquire(known_owner, limit).await }, move |it, acquired| {
-            let Some(acquired) = acquired.ok().filter(|it| !it.records.is_empty()) else {
+            let Some(mut acquired) = acquired.ok().filter(|it| !it.records.is_empty()) else {
                 return respond(it, None);
             };
+            if it.mutant == Some(Mutant::M188) {
+                let (delays, first) = (it.delays(host, group), &mut acquired.records[0]);
+                let is_scheduled =
+                    delays.iter().any(|(at, delay)| delay.failures == 0 && at.contains(&first.offsets.start));
+                first.delivery_count += u16::from(is_scheduled);
+            }
             let (epoch, of) =
                 (running.runtime.epoch(), Subscription { group, reset: running.resets.borrow()[&group] });
             it.note(host, "acquire", it.shares.partition, acquired.count(), || {
                 format!("{of:?} {owner:?} {:?}", acquired.records)
             });
+            let clocks = it.clocks(host);
             let records = it.oracle.model(it.shares.group()).records().expect("share groups keep them");
             let checked =
-                it.shares.book.borrow_mut().delivered(it.now, (epoch, of), owner, &acquired, records);
+                it.shares.book.borrow_mut().delivered(clocks, (epoch, of), owner, &acquired, records);
             checked.map_err(|breach| it.share_violation(host, breach))?;
             respond(it, Some((epoch, acquired)))
         })
@@ -124,12 +159,23 @@ impl Cluster {
         if matches!(first, Poll::Ready(Err(ShareError::Partition(_)))) {
             return respond(self, false);
         }
-        let is_taken = !matches!(first, Poll::Ready(Err(_)));
+        let seems_settled = self.mutant == Some(Mutant::M184)
+            && acks.leased_in.is_some_and(|it| it < running.runtime.epoch())
+            && {
+                let delays = self.delays(host, group);
+                let is_delayed = |offsets: &Range<Offset>| {
+                    delays.iter().any(|(at, _)| at.start <= offsets.start && offsets.end <= at.end)
+                };
+                acks.ranges
+                    .iter()
+                    .all(|(offsets, kind)| *kind == AcknowledgeType::Accept && is_delayed(offsets))
+            };
+        let is_taken = seems_settled || !matches!(first, Poll::Ready(Err(_)));
         // If the metadata has a later reset than the leader, the worker has no locks under it.
         let reset = running.resets.borrow().get(&group).map_or(known_reset, |reset| known_reset.max(*reset));
         let at = (running.runtime.epoch(), Subscription { group, reset });
         self.note(host, "ack", self.shares.partition, is_taken.into(), || format!("{acks:?}: {first:?}"));
-        let checked = self.shares.book.borrow_mut().acknowledged(self.now, at, &acks, is_taken);
+        let checked = self.shares.book.borrow_mut().acknowledged(self.clocks(host), at, &acks, is_taken);
         checked.map_err(|breach| self.share_violation(host, breach))?;
         let waits = first.is_pending() && self.mutant != Some(Mutant::M150);
         let committing = async move { if waits { acknowledging.await.is_ok() } else { is_taken } };
@@ -144,7 +190,7 @@ impl Cluster {
     /// The connection of a worker has closed.
     pub(super) fn end_session(&mut self, host: usize, owner: LockOwner) -> Checked {
         if let Some(running) = self.share_runtime(host)? {
-            running.runtime.with(|leader, _| leader.release(owner));
+            running.runtime.with(|leader, now| leader.release(now, owner));
             self.shares.book.borrow_mut().released(running.runtime.epoch(), owner);
         }
         Ok(())

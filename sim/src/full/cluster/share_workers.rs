@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use broker_core::record::Offset;
-use broker_core::service::share::{AcknowledgeType, Acknowledgements, AcquireLimit, LockOwner};
+use broker_core::service::share::{AcknowledgeType, Acknowledgements, AcquireLimit, LockOwner, Remarks};
 
 use super::Cluster;
 use super::share_steps::Lease;
@@ -98,6 +98,7 @@ impl Cluster {
             owner,
             leased_in: worker.session.is_none().then_some(epoch),
             ranges: Vec::new(),
+            remarks: if worker.session.is_none() { self.shares.delays.remarks() } else { Remarks::default() },
         };
         self.work(worker, held, acquired.records.iter().flat_map(|it| each(&it.offsets)).collect());
     }

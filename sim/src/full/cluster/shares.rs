@@ -3,6 +3,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | `share_workers` | the clients |
+//! | `share_delays` | which records wait for their time |
 //! | `share_steps`, `share_host` | run the real [`ShareRuntime`](broker_core::share::ShareRuntime), and do its I/O |
 
 use std::cell::RefCell;
@@ -16,10 +17,12 @@ use broker_core::share::{Settle, SharePolicy, Subscription};
 use raft_core::{GroupId, LogIndex};
 
 use super::Cluster;
+use super::share_delays::Delays;
 use super::share_steps::Running;
 use super::tasks::Place;
 use crate::full::app::Model;
 use crate::full::app::shares::{Book, BrokenInvariant, SharedPartition};
+use crate::full::mutant::Mutant;
 use crate::full::plan::{Micros, PARTITIONS, Plan};
 use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream};
@@ -29,6 +32,7 @@ const RESETS: Micros = 3_000_000;
 
 pub(super) struct Shares {
     pub(super) rng: Rng,
+    pub(super) delays: Delays,
     /// The one partition that the share groups read. `None` if the history has none.
     pub(super) partition: Option<GroupId>,
     pub(super) book: Rc<RefCell<Book>>,
@@ -49,8 +53,9 @@ pub(super) struct Shares {
 }
 
 impl Shares {
-    pub(super) fn new(seed: u64, plan: &Plan, has_shares: bool) -> Self {
+    pub(super) fn new(seed: u64, plan: &Plan, has_shares: bool, mutant: Option<Mutant>) -> Self {
         let mut rng = Rng::new(seed, Stream::Shares);
+        let mut delays = Delays::new(seed, plan.nodes, mutant);
         let partition =
             if plan.has_transactions() { PARTITIONS[rng.below(2) as usize] } else { GroupId::ROOT };
         let policies: Vec<_> = (0..rng.between(1, 2))
@@ -58,6 +63,9 @@ impl Shares {
                 lock_duration: Duration::from_millis(rng.between(40, 500)),
                 delivery_count_limit: rng.between(2, 5) as u16,
                 max_record_locks: rng.between(8, 80) as u32,
+                max_delayed_records: 1,
+                retry_backoff: Duration::ZERO,
+                retry_backoff_max: Duration::ZERO,
                 is_renew_enabled: rng.chance(850),
                 isolation: if rng.chance(600) {
                     Isolation::ReadCommitted
@@ -67,12 +75,13 @@ impl Shares {
                 has_dead_letters: rng.chance(600),
                 as_of: LogIndex::ZERO,
             })
+            .map(|policy| delays.of_group(policy))
             .collect();
         Self {
             partition: has_shares.then_some(partition),
             starts: vec![vec![Offset::ZERO]; policies.len()],
             cut_off: (rng.below(plan.nodes as u64) as usize, policies.clone()),
-            book: Rc::new(RefCell::new(Book::new(policies))),
+            book: Rc::new(RefCell::new(Book::new(policies, delays.of_topic()))),
             leaders: BTreeMap::new(),
             settles: Vec::new(),
             submitted_at: 0,
@@ -80,6 +89,7 @@ impl Shares {
             refusals: rng.below(900),
             is_unreadable: false,
             rng,
+            delays,
         }
     }
 
@@ -158,22 +168,27 @@ impl Cluster {
         self.oracle.model(self.shares.group()).records().expect("share groups keep them").offsets()
     }
 
+    /// The present time, and the wall clock of a host in milliseconds.
+    pub(super) fn clocks(&self, host: usize) -> (Micros, i64) {
+        (self.now, (self.now / 1_000) as i64 + self.shares.delays.skew_ms(host))
+    }
+
     pub(super) fn share_violation(&self, host: usize, (invariant, seen): BrokenInvariant) -> Box<Violation> {
         Violation::by(self.hosts[host].id(), invariant, seen).within(self.shares.group())
     }
 
-    /// In a healed cluster, each group settles all records (X19).
+    /// In a healed cluster, each group settles all records that come due (X19).
     pub(super) fn check_shares(&mut self) -> Checked {
         let Some(partition) = self.shares.partition else { return Ok(()) };
-        let (end, mut book) = (self.shared_offsets().end, self.shares.book.borrow_mut());
+        let (kept, mut book) = (self.shared_offsets(), self.shares.book.borrow_mut());
+        let mut groups = (0..self.shares.starts.len()).map(|group| self.shares.current(group as u64));
+        let checked = groups.try_for_each(|of| book.check_done(of, kept.clone()));
         book.marks.drain(..).for_each(|mark| self.summary.marks.hit(mark));
-        for of in (0..self.shares.starts.len()).map(|group| self.shares.current(group as u64)) {
-            let start = book.start(of);
-            if start != Some(end) && !self.shares.is_unreadable {
-                let seen = format!("{of:?} stays at {start:?}, and the partition ends at {end}");
-                return Err(Violation::new(Invariant::X19, seen).within(partition));
+        match checked {
+            Err(seen) if !self.shares.is_unreadable => {
+                Err(Violation::new(Invariant::X19, seen).within(partition))
             }
+            _ => Ok(()),
         }
-        Ok(())
     }
 }

@@ -634,6 +634,55 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "KAFKA-10101, the recovery point that overtakes the flush",
         "L8",
     ),
+    info(
+        182,
+        "delay above settled",
+        "The delayed state ranks above all others, so a record that was once delayed never settles.",
+        "the design of delays",
+        "X20",
+    ),
+    info(
+        183,
+        "future record taken for a gap",
+        "A record that is not due is left out of the offer, and the leader settles its offset.",
+        "the design of delays",
+        "X19",
+    ),
+    info(
+        184,
+        "delayed taken for settled",
+        "A new leader finds a delayed record in none of its maps, and confirms the accept of an old receipt.",
+        "the design of delays",
+        "X17",
+    ),
+    info(
+        185,
+        "bound counts ranges",
+        "One range holds any number of delayed records. Each then fails at another time, and the state grows.",
+        "the design of delays",
+        "X27",
+    ),
+    info(
+        186,
+        "due records wait at the bound",
+        "A group at its bound delivers nothing, so records that are due wait for those of next week.",
+        "the design of delays",
+        "X19",
+    ),
+    info(
+        187,
+        "acquired before its delay commits",
+        "A record is available while its delay is on the way to the log.",
+        "the design of delays",
+        "X26",
+    ),
+    info(
+        188,
+        "schedule counts as a delivery",
+        "The first delivery of a scheduled record has the count 2.",
+        "the design of delays",
+        "X19",
+    ),
 ];
 
 const fn info(

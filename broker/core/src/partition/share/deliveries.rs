@@ -61,7 +61,7 @@ mod tests {
     use crate::partition::{BatchRead, PartitionMachine};
     use crate::record::{LeaderEpoch, Offset};
     use crate::service::ReadLimit;
-    use crate::share::{Cause, Change, Outcome, Subscription, Transition};
+    use crate::share::{Cause, Change, Delay, Outcome, RecordState, Subscription, Transition};
     use crate::testing::sample::{self, Sample};
 
     fn settle(term: u64, transitions: impl IntoIterator<Item = Transition>) -> Body {
@@ -126,6 +126,15 @@ mod tests {
         restored.restore(&mut &state[..]).expect("its own format");
         assert_eq!(restored.state().ledger(Ledger::clone), machine.state().ledger(Ledger::clone));
         assert_eq!(snapshot(&restored), state);
+    }
+
+    /// Every later version must read these bytes.
+    #[test]
+    fn the_outcomes_of_level_10_keep_their_bytes() {
+        let (delay, cause) = (Delay { failures: 2, due_ms: 100 }, Cause::Explained(1, "x".to_owned()));
+        let outcomes = [Outcome::Delayed(delay), Outcome::Expired, Outcome::Archiving(cause)];
+        let bytes = postcard::to_allocvec(&(outcomes, RecordState::Delayed(delay))).expect("bytes");
+        assert_eq!(bytes, [5, 2, 200, 1, 6, 3, 2, 1, 1, b'x', 3, 2, 200, 1]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Acquiring the records of a share-partition, and acknowledging them.
 
+use std::collections::BTreeMap;
 use std::hash::Hasher;
 use std::ops::Range;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use manager_metadata::TopicId;
+use manager_metadata::configs::table::MAX_DELAY_MS;
 use siphasher::sip128::{Hasher128, SipHasher13};
 
 use crate::record::{LeaderEpoch, Offset};
@@ -21,6 +23,12 @@ pub const RETURN_TYPE: i8 = 100;
 
 /// A tagged field of a partition in a ShareAcknowledge without a session: the leader epoch in which its records were acquired.
 pub const LEASE_EPOCH_TAG: i32 = 10_002;
+
+/// Tagged fields beside [`LEASE_EPOCH_TAG`], with the [`Remarks`]: milliseconds in 4 bytes, and text.
+const RELEASE_DELAY_TAG: i32 = 10_004;
+const REJECT_REASON_TAG: i32 = 10_005;
+/// The longest reason of a rejection, in bytes. It stays in the replicated state until its dead letter is written.
+pub const REASON_BYTES_MAX: usize = 512;
 
 /// Who holds an acquisition lock: a share session, or a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +86,41 @@ pub struct Acknowledgements {
     pub leased_in: Option<LeaderEpoch>,
     /// Sorted, not empty and not overlapping.
     pub ranges: Vec<(Range<Offset>, AcknowledgeType)>,
+    /// What it says about all its releases and rejections.
+    pub remarks: Remarks,
+}
+
+/// What a worker over HTTP can add to its acknowledgements. Kafka has no such fields. They need feature level 10.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Remarks {
+    /// How long a released record waits, in place of the group's backoff.
+    pub delay: Option<Duration>,
+    /// Why a record is rejected, for its dead letter.
+    pub reason: Option<String>,
+}
+
+impl Remarks {
+    /// Reads the tagged fields of a partition. `None` if one is invalid.
+    pub fn from_tags(tags: &BTreeMap<i32, Bytes>) -> Option<Self> {
+        let mut remarks = Self::default();
+        if let Some(bytes) = tags.get(&RELEASE_DELAY_TAG) {
+            let millis = i32::from_be_bytes(bytes[..].try_into().ok()?);
+            let millis = u64::try_from(millis).ok().filter(|_| millis <= MAX_DELAY_MS)?;
+            remarks.delay = Some(Duration::from_millis(millis));
+        }
+        if let Some(bytes) = tags.get(&REJECT_REASON_TAG) {
+            let reason = std::str::from_utf8(bytes).ok().filter(|it| it.len() <= REASON_BYTES_MAX)?;
+            remarks.reason = Some(reason.to_owned());
+        }
+        Some(remarks)
+    }
+
+    /// Its tagged fields.
+    pub fn tags(&self) -> impl Iterator<Item = (i32, Bytes)> {
+        let millis = self.delay.map(|delay| i32::try_from(delay.as_millis()).unwrap_or(i32::MAX));
+        let delay = millis.map(|millis| (RELEASE_DELAY_TAG, Bytes::copy_from_slice(&millis.to_be_bytes())));
+        delay.into_iter().chain(self.reason.clone().map(|reason| (REJECT_REASON_TAG, reason.into())))
+    }
 }
 
 /// How much one call may acquire.

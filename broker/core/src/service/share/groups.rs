@@ -119,3 +119,7 @@ pub trait ShareGroups: Send + Sync {
     /// Makes a group without members forget how far it has come in these topics.
     async fn delete_share_offsets(&self, group: GroupName, topics: Vec<TopicId>) -> Result<(), GroupError>;
 }
+
+/// The consumer group `GROUP.redrive.TOPIC` keeps how far the dead letters of a share group are redriven. It may keep its offsets
+/// for longer than `offsets.retention.minutes`, because old letters would return without them.
+pub const REDRIVE_INFIX: &str = ".redrive.";

@@ -6,10 +6,10 @@ mod progress;
 
 pub use delivery::{
     AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, LEASE_EPOCH_TAG, LockOwner,
-    NO_SESSION, RETURN_TYPE, ShareError, SharePartition, SharePartitions,
+    NO_SESSION, REASON_BYTES_MAX, RETURN_TYPE, Remarks, ShareError, SharePartition, SharePartitions,
 };
 pub use groups::{
-    ShareAssignment, ShareGroupDescription, ShareGroups, ShareHeartbeat, ShareMemberDescription,
-    ShareMembership,
+    REDRIVE_INFIX, ShareAssignment, ShareGroupDescription, ShareGroups, ShareHeartbeat,
+    ShareMemberDescription, ShareMembership,
 };
 pub use progress::{SHARE_PROGRESS_TAG, ShareProgress};

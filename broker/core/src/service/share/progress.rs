@@ -24,11 +24,19 @@ pub struct ShareProgress {
     pub dead_lettered: u64,
     /// The records that wait to be written to the dead-letter topic. They are part of `lag`.
     pub archiving: u64,
+    /// The records that wait for their time. They are part of `lag`.
+    pub delayed: u64,
+    /// When the next of them is due, in milliseconds since 1970.
+    pub next_due_ms: Option<i64>,
+    /// Whether they have reached `share.partition.max.delayed.records`, so that the group reads no new record.
+    pub is_at_delay_bound: bool,
+    /// How long ago the first record that waits for a member was due by its timestamp. 0 if none waits.
+    pub oldest_waiting_ms: u64,
 }
 
 impl ShareProgress {
     /// The offsets that wait for a member.
     pub const fn waiting(&self) -> u64 {
-        self.lag.saturating_sub(self.locked).saturating_sub(self.archiving)
+        self.lag.saturating_sub(self.locked).saturating_sub(self.archiving).saturating_sub(self.delayed)
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::record::builder::{self, NewRecord, Sequence};
 use crate::record::{Batches, CheckedBatch, Content, contents};
 
 const WITH_LETTERS: SharePolicy = SharePolicy { has_dead_letters: true, delivery_count_limit: 2, ..POLICY };
@@ -37,9 +38,13 @@ fn a_record_waits_for_its_letter_across_leaders_and_retention_while_others_go_on
         (expected.to_vec(), 2, 2)
     );
     bench.leader.archived(&bench.leader.archiving(100)[0], true);
-    let late =
-        Acknowledgements { owner: ANN, leased_in: Some(epoch(1)), ranges: vec![(offsets(1..2), Accept)] };
-    assert_eq!(bench.leader.acknowledge(bench.now, bench.of, &late), lost(1));
+    let late = Acknowledgements {
+        owner: ANN,
+        leased_in: Some(epoch(1)),
+        ranges: vec![(offsets(1..2), Accept)],
+        remarks: Remarks::default(),
+    };
+    assert_eq!(bench.leader.acknowledge(bench.moment(), bench.of, &late), lost(1));
     let settle = bench.leader.next_settle().expect("a command");
     bench.apply(&settle);
     bench.commit();
@@ -99,4 +104,35 @@ fn letters_have_kafkas_headers_and_a_copy_if_that_fits() {
             "__dlq.errors.message=Offset delivery count exceeded the threshold.",
         ]
     );
+}
+
+#[test]
+fn a_letter_keeps_the_headers_of_its_job_if_they_fit_and_carries_the_reason() {
+    let read =
+        |bytes| contents(&Batches::new(bytes).next().unwrap().unwrap(), 0).unwrap().next().unwrap().unwrap();
+    let letter = |trace_bytes: usize| {
+        let headers = [("trace", vec![b'x'; trace_bytes]), ("__dlq.errors.topic", b"earlier".to_vec())];
+        let job = NewRecord {
+            headers: headers.map(|(name, value)| (name.to_owned(), Some(value))).into(),
+            ..NewRecord::of("job")
+        };
+        let job = read(builder::encode(Sequence { producer: -1, epoch: -1, first: -1 }, &[job]));
+        let records = vec![(Offset::ZERO, Cause::Explained(1, "no such file".to_owned()))];
+        let mut archiving = Archiving { of: Subscription { group: 7, reset: 1 }, records };
+        let letters = DeadLetters { group: "workers", topic: "jobs", partition: 2, max_bytes: 1_000 };
+        let letter = read(letters.encode(&mut archiving, Some([(Offset::ZERO, job)].into())));
+        assert_eq!(letter.value, Some("job".into()));
+        let text = String::from_utf8_lossy;
+        letter
+            .headers()
+            .map(|(name, value)| format!("{}={}", text(name), text(value.unwrap())))
+            .collect::<Vec<_>>()
+    };
+    let (small, large) = (letter(1), letter(900));
+    assert_eq!(
+        [&small[0], &small[1], &small[7]],
+        ["trace=x", "__dlq.errors.topic=jobs", "__dlq.errors.reason=no such file"]
+    );
+    assert_eq!(large[..7], small[1..]);
+    assert!(large[7].starts_with("__dlq.errors.copy.omitted=The headers have"), "{large:?}");
 }

@@ -78,7 +78,7 @@ fn a_lock_does_not_expire_while_its_acceptance_is_replicated() {
         bench.acknowledge(ANN, 0..1, Accept).expect("locked");
         let settle = bench.leader.next_settle().expect("a command");
         bench.pass(LOCK * 2);
-        bench.leader.release(ANN);
+        bench.leader.release(bench.moment(), ANN);
         assert_eq!((bench.leader.next_settle(), bench.acquire(BOB, 1)), (Some(settle.clone()), vec![]));
         if is_committed {
             bench.apply(&settle);
@@ -101,11 +101,12 @@ fn a_repeated_acceptance_waits_for_the_first_one() {
     bench.elect();
     let again = |bench: &mut Bench, range, leased_in| {
         let acks = Acknowledgements {
+            remarks: Remarks::default(),
             owner: ANN,
             leased_in: Some(epoch(leased_in)),
             ranges: vec![(offsets(range), Accept)],
         };
-        bench.leader.acknowledge(bench.now, bench.of, &acks)
+        bench.leader.acknowledge(bench.moment(), bench.of, &acks)
     };
     assert_eq!(again(&mut bench, 0..2, 1), Ok(0), "the earlier leader has committed it");
     assert_eq!(again(&mut bench, 0..2, 2), lost(0), "this leader has never leased it");
@@ -124,14 +125,18 @@ fn a_record_that_crashes_each_consumer_is_archived_alone() {
     let mut bench = Bench::new(&[3], POLICY);
     for delivery in 1..=4 {
         assert_eq!(bench.acquire(ANN, 3), [(0, 2, delivery)]);
-        bench.leader.release(ANN);
+        bench.leader.release(bench.moment(), ANN);
         bench.commit();
     }
     assert_eq!(bench.acquire_with(ANN, AcquireLimit { is_first: false, ..strictly(3) }), Acquired::default());
     for (offset, crashes) in [(0, false), (1, true), (2, false)] {
         let acquired = bench.acquire_with(ANN, strictly(3));
         assert_eq!((listed(&acquired), acquired.is_alone), (vec![(offset, offset, 5)], true));
-        if crashes { bench.leader.release(ANN) } else { bench.settle(ANN, offset..offset + 1, Accept) }
+        if crashes {
+            bench.leader.release(bench.moment(), ANN)
+        } else {
+            bench.settle(ANN, offset..offset + 1, Accept)
+        }
     }
     assert_eq!((bench.start(), bench.progress().archived, bench.progress().dead_lettered), (3, 1, 0));
 }

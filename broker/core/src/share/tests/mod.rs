@@ -1,6 +1,7 @@
 //! A leader and its ledger over a log in memory, in virtual time.
 
 mod confirming;
+mod delays;
 mod letters;
 mod locks;
 mod model;
@@ -16,7 +17,7 @@ use raft_core::{LogIndex, Time};
 use super::*;
 use crate::record::{Isolation, LeaderEpoch, Offset};
 use crate::service::share::AcknowledgeType::{self, *};
-use crate::service::share::{Acknowledgements, AcquireLimit, Acquired, LockOwner, ShareError};
+use crate::service::share::{Acknowledgements, AcquireLimit, Acquired, LockOwner, Remarks, ShareError};
 use crate::service::{CommittedRead, Leadership, PartitionView};
 use crate::testing::sample::{self, Sample};
 
@@ -27,6 +28,9 @@ const POLICY: SharePolicy = SharePolicy {
     lock_duration: LOCK,
     delivery_count_limit: 5,
     max_record_locks: 2_000,
+    max_delayed_records: 10_000,
+    retry_backoff: Duration::ZERO,
+    retry_backoff_max: Duration::from_secs(900),
     is_renew_enabled: true,
     isolation: Isolation::ReadUncommitted,
     has_dead_letters: false,
@@ -70,6 +74,11 @@ struct Bench {
     confirmed: Option<SharePolicy>,
     of: Subscription,
     now: Time,
+    wall_ms: i64,
+    /// The topic's `share.delivery.delay.ms`.
+    topic_delay: Option<Duration>,
+    /// Goes with each acknowledgement.
+    remarks: Remarks,
 }
 
 impl Bench {
@@ -84,9 +93,22 @@ impl Bench {
         let (end, of) = (Offset::new(end), Subscription { group: 7, reset: 1 });
         let empty = PartitionView::empty(Leadership::Serving(epoch(1)));
         let view = PartitionView { high_watermark: end, last_stable: end, ..empty };
-        let leader = ShareLeader::load(epoch(1), &Ledger::default(), |_| policy);
+        let leader = ShareLeader::load(epoch(1), &Ledger::default(), 0, |_| policy);
         let (ledger, confirmed) = (Ledger::default(), Some(policy));
-        let mut bench = Self { log, view, ledger, leader, epoch: 1, policy, confirmed, of, now: Time::ZERO };
+        let mut bench = Self {
+            log,
+            view,
+            ledger,
+            leader,
+            epoch: 1,
+            policy,
+            confirmed,
+            of,
+            now: Time::ZERO,
+            wall_ms: 0,
+            topic_delay: None,
+            remarks: Remarks::default(),
+        };
         bench.leader.begin(of, Offset::ZERO, policy);
         bench.commit();
         bench
@@ -97,7 +119,8 @@ impl Bench {
         let Some((wanted, _)) = self.leader.wanted(self.of.group, &self.view) else {
             return Acquired::default();
         };
-        let offer = Offer::new(wanted, self.log.clone()).expect("whole batches");
+        let schedule = self.topic_delay.map(|delay| Schedule { delay, wall_ms: self.wall_ms });
+        let offer = Offer::new(wanted, self.log.clone(), schedule).expect("whole batches");
         let acquired = self.leader.acquire(self.now, self.of.group, owner, &offer, limit);
         Acquired { batches: offer.cut(&acquired.records), ..acquired }
     }
@@ -112,7 +135,8 @@ impl Bench {
         ranges: &[(Range<i64>, AcknowledgeType)],
     ) -> Result<u64, ShareError> {
         let ranges = ranges.iter().map(|(range, kind)| (offsets(range.clone()), *kind)).collect();
-        self.leader.acknowledge(self.now, self.of, &Acknowledgements { owner, leased_in: None, ranges })
+        let acks = Acknowledgements { owner, leased_in: None, ranges, remarks: self.remarks.clone() };
+        self.leader.acknowledge(self.moment(), self.of, &acks)
     }
 
     fn acknowledge(
@@ -153,7 +177,12 @@ impl Bench {
 
     fn pass(&mut self, time: Duration) {
         self.now = self.now.after(time);
-        self.leader.tick(self.now);
+        self.wall_ms += time.as_millis() as i64;
+        self.leader.tick(self.moment(), self.view.log_start);
+    }
+
+    fn moment(&self) -> Moment {
+        Moment { time: self.now, wall_ms: self.wall_ms }
     }
 
     /// Another replica takes over, from a snapshot.
@@ -161,7 +190,7 @@ impl Bench {
         self.epoch += 1;
         self.ledger =
             postcard::from_bytes(&postcard::to_allocvec(&self.ledger).expect("bytes")).expect("a ledger");
-        self.leader = ShareLeader::load(epoch(self.epoch), &self.ledger, |_| self.policy);
+        self.leader = ShareLeader::load(epoch(self.epoch), &self.ledger, self.wall_ms, |_| self.policy);
     }
 
     fn group(&self) -> &GroupLedger {

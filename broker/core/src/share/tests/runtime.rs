@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::*;
 use crate::clock::{Clock, TokioClock};
 use crate::record::now_ms;
-use crate::service::share::SharePartition;
+use crate::service::share::{SharePartition, ShareProgress};
 use crate::service::transaction::AbortedTxn;
 use crate::service::{PartitionError, PartitionRead, ReadLimit};
 
@@ -49,6 +49,9 @@ type Proposal = (Settle, oneshot::Sender<bool>);
 
 struct Host {
     clock: TokioClock,
+    /// How far the wall clock is ahead of it.
+    wall_offset_ms: watch::Receiver<i64>,
+    topic_delay: Option<Duration>,
     /// Gets each command. Without it, they are committed at once.
     log: Option<mpsc::UnboundedSender<Proposal>>,
     /// The isolation level that the managers know, if they answer.
@@ -57,10 +60,33 @@ struct Host {
     letters: Option<mpsc::UnboundedSender<oneshot::Sender<bool>>>,
 }
 
+impl Default for Host {
+    fn default() -> Self {
+        let (wall_offset_ms, managers) =
+            (watch::channel(0).1, watch::channel(Some(Isolation::ReadUncommitted)).1);
+        Self {
+            clock: TokioClock::default(),
+            wall_offset_ms,
+            topic_delay: None,
+            log: None,
+            managers,
+            letters: None,
+        }
+    }
+}
+
 #[async_trait]
 impl ShareHost for Host {
     fn clock(&self) -> &dyn Clock {
         &self.clock
+    }
+
+    fn wall_ms(&self) -> i64 {
+        self.clock.now().since(Time::ZERO).as_millis() as i64 + *self.wall_offset_ms.borrow()
+    }
+
+    fn delivery_delay(&self) -> Option<Duration> {
+        self.topic_delay
     }
 
     async fn settle(&self, settle: &Settle) -> bool {
@@ -97,11 +123,11 @@ fn run(
     log: Option<mpsc::UnboundedSender<Proposal>>,
     managers: watch::Receiver<Option<Isolation>>,
 ) -> Arc<ShareRuntime> {
-    run_on(partition, Host { clock: TokioClock::default(), log, managers, letters: None })
+    run_on(partition, Host { log, managers, ..Host::default() })
 }
 
 fn run_on(partition: impl PartitionRead, host: Host) -> Arc<ShareRuntime> {
-    let leader = ShareLeader::load(epoch(1), &Ledger::default(), |_| POLICY);
+    let leader = ShareLeader::load(epoch(1), &Ledger::default(), 0, |_| POLICY);
     let runtime =
         ShareRuntime::new(leader, epoch(1), Box::new(partition), Arc::new(Semaphore::new(1)), Box::new(host));
     tokio::spawn(runtime.clone().run());
@@ -137,7 +163,12 @@ async fn answer(log: &mut mpsc::UnboundedReceiver<Proposal>, is_applied: bool) -
 }
 
 fn accepting(range: Range<i64>) -> Acknowledgements {
-    Acknowledgements { owner: ANN, leased_in: None, ranges: vec![(offsets(range), Accept)] }
+    Acknowledgements {
+        owner: ANN,
+        leased_in: None,
+        ranges: vec![(offsets(range), Accept)],
+        remarks: Remarks::default(),
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -190,8 +221,7 @@ async fn a_rejected_record_is_archived_only_once_its_dead_letter_is_written() {
     let (_view, watch) = watch::channel(Bench::new(&[3], POLICY).view);
     let ((commands, mut log), (letters, mut attempts)) =
         (mpsc::unbounded_channel(), mpsc::unbounded_channel());
-    let managers = watch::channel(Some(Isolation::ReadUncommitted)).1;
-    let host = Host { clock: TokioClock::default(), log: Some(commands), managers, letters: Some(letters) };
+    let host = Host { log: Some(commands), letters: Some(letters), ..Host::default() };
     let policy = SharePolicy { has_dead_letters: true, ..default_policy() };
     let start = ShareStart { reset: 1, at: StartAt::Earliest };
     let partition = run_on(OneBatch(watch), host).open(7, start, policy, AutoOffsetReset::Latest);
@@ -266,4 +296,74 @@ async fn an_aborted_or_open_record_is_delivered_only_if_the_managers_confirm_rea
         assert_eq!(acquire().await, [rest]);
         assert!(!open().is_ready());
     }
+}
+
+/// A million records in batches of a thousand, all with the timestamp 0. It counts its reads.
+struct Million(watch::Receiver<PartitionView>, watch::Sender<u32>);
+
+#[async_trait]
+impl PartitionRead for Million {
+    fn watch(&self) -> watch::Receiver<PartitionView> {
+        self.0.clone()
+    }
+
+    async fn read(&self, from: Offset, _: ReadLimit) -> Result<Vec<Bytes>, PartitionError> {
+        self.1.send_modify(|reads| *reads += 1);
+        let base_offset = from.as_i64() / 1_000 * 1_000;
+        Ok(vec![sample::batch(&Sample { base_offset, timestamps: vec![0; 1_000], ..Sample::default() })])
+    }
+
+    async fn read_committed(&self, from: Offset, limit: ReadLimit) -> Result<CommittedRead, PartitionError> {
+        Ok(CommittedRead { batches: self.read(from, limit).await?, aborted: Vec::new() })
+    }
+
+    fn bytes_from(&self, _: Offset) -> u64 {
+        100
+    }
+
+    fn latest(&self) -> Option<Offset> {
+        None
+    }
+
+    fn end_of_epoch(&self, _: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        None
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_million_records_wait_at_the_bound_and_wake_a_member_when_the_wall_clock_jumps_to_their_time() {
+    const HOUR_MS: i64 = 3_600_000;
+    let end = Offset::new(1_000_000);
+    let (_view, view) = watch::channel(PartitionView {
+        high_watermark: end,
+        last_stable: end,
+        ..Bench::new(&[1], POLICY).view
+    });
+    let ((counter, reads), (wall, wall_offset_ms)) = (watch::channel(0), watch::channel(0));
+    let host =
+        Host { wall_offset_ms, topic_delay: Some(Duration::from_millis(HOUR_MS as u64)), ..Host::default() };
+    let (runtime, of) = (run_on(Million(view, counter), host), Subscription { group: 7, reset: 1 });
+    let partition =
+        runtime.open(7, ShareStart { reset: 1, at: StartAt::Earliest }, POLICY, AutoOffsetReset::Latest);
+    assert_eq!(partition.acquire(ANN, strictly(1)).await, Ok(Acquired::default()));
+    assert_eq!(*reads.borrow(), 2, "a call reads little, so that its request keeps its deadline");
+
+    runtime.look_ahead(of).await;
+    tokio::time::advance(Duration::from_secs(10)).await;
+    let progress = async || {
+        runtime.with_age(of, runtime.count(of, ShareProgress { lag: 1_000_000, ..Default::default() })).await
+    };
+    let ShareProgress { delayed, is_at_delay_bound, oldest_waiting_ms, .. } = progress().await;
+    assert_eq!(
+        (delayed, is_at_delay_bound, oldest_waiting_ms, partition.is_ready()),
+        (1_000_000, true, 0, false)
+    );
+
+    let jumped_at = Instant::now();
+    wall.send_replace(HOUR_MS);
+    partition.ready().await;
+    assert!(jumped_at.elapsed() <= Duration::from_secs(1));
+    assert_eq!(partition.acquire(ANN, strictly(2)).await.map(|it| listed(&it)), Ok(vec![(0, 1, 1)]));
+    let progress = progress().await;
+    assert_eq!((progress.waiting(), progress.oldest_waiting_ms / 10_000), (999_998, 1));
 }

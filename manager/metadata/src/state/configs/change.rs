@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::definition::{ConfigDef, excerpt, items, join_distinct};
+use super::{group_table, table};
 use crate::state::{BrokerId, SettingError, TopicId};
 
 /// What has configs.
@@ -52,7 +53,18 @@ impl ConfigChange {
 
     /// Whether it changes `cleanup.policy`, or sets it again.
     pub fn is_of_policy(&self) -> bool {
-        self.name == super::table::CLEANUP_POLICY.name
+        self.name == table::CLEANUP_POLICY.name
+    }
+
+    /// Whether it sets a config that delays the records of share groups. Nodes of feature level 9 know none of these.
+    pub fn sets_delay(&self) -> bool {
+        let configs = [
+            table::SHARE_DELIVERY_DELAY_MS,
+            group_table::SHARE_MAX_DELAYED_RECORDS,
+            group_table::SHARE_RETRY_BACKOFF_MAX_MS,
+            group_table::SHARE_RETRY_BACKOFF_MS,
+        ];
+        self.operation != ConfigOperation::Delete && configs.iter().any(|config| config.name == self.name)
     }
 
     /// Whether it changes a cluster config.

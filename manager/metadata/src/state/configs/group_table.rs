@@ -1,8 +1,8 @@
-//! The table of every group config of Kafka 4.4.
+//! The table of group configs: all of Kafka 4.4, and our own for delays.
 //!
 //! A test generates `docs/reference/group-configs.md` from it.
 
-use super::table::{config, int, long};
+use super::table::{MAX_DELAY_MS, config, int, long};
 use super::{ConfigDef, Syntax};
 
 /// All group configs, sorted by name.
@@ -19,9 +19,12 @@ pub const GROUP_CONFIGS: &[ConfigDef] = &[
     SHARE_DELIVERY_COUNT_LIMIT,
     SHARE_HEARTBEAT_INTERVAL_MS,
     SHARE_ISOLATION_LEVEL,
+    SHARE_MAX_DELAYED_RECORDS,
     SHARE_MAX_RECORD_LOCKS,
     SHARE_LOCK_DURATION_MS,
     SHARE_RENEW_ENABLE,
+    SHARE_RETRY_BACKOFF_MAX_MS,
+    SHARE_RETRY_BACKOFF_MS,
     SHARE_SESSION_TIMEOUT_MS,
     streams("streams.acceptable.recovery.lag", "group.streams.acceptable.recovery.lag", long(10_000, 0)),
     assignment_interval("streams.assignment.interval.ms", "group.streams.assignment.interval.ms", NO_STREAMS),
@@ -65,7 +68,7 @@ pub const DEAD_LETTER_COPY_ENABLE: ConfigDef = config(
     "errors.deadletterqueue.copy.record.enable",
     None,
     Syntax::Boolean,
-    "Whether a dead letter has the key and the value of its record. Otherwise it has only the headers that say where the record is.",
+    "Whether a dead letter has the key, the value and the headers of its record. Otherwise it has only the headers that say where the record is.",
 );
 
 /// `errors.deadletterqueue.topic.name`
@@ -113,6 +116,14 @@ pub const SHARE_ISOLATION_LEVEL: ConfigDef = config(
     "With `read_committed`, a share group waits for open transactions and skips aborted ones.",
 );
 
+/// `share.partition.max.delayed.records`
+pub const SHARE_MAX_DELAYED_RECORDS: ConfigDef = config(
+    "share.partition.max.delayed.records",
+    None,
+    int(10_000, 1, 50_000),
+    "Not in Kafka. While this many records of one partition are delayed, a share group reads no new one.",
+);
+
 /// `share.partition.max.record.locks`
 pub const SHARE_MAX_RECORD_LOCKS: ConfigDef = config(
     "share.partition.max.record.locks",
@@ -132,6 +143,22 @@ pub const SHARE_LOCK_DURATION_MS: ConfigDef = config(
 /// `share.renew.acknowledge.enable`
 pub const SHARE_RENEW_ENABLE: ConfigDef =
     config("share.renew.acknowledge.enable", None, Syntax::Enabled, "Whether members may renew their locks.");
+
+/// `share.retry.backoff.max.ms`
+pub const SHARE_RETRY_BACKOFF_MAX_MS: ConfigDef = config(
+    "share.retry.backoff.max.ms",
+    None,
+    int(15 * 60 * 1000, 0, MAX_DELAY_MS),
+    "Not in Kafka. The backoff stops doubling at this time. It is never below `share.retry.backoff.ms`.",
+);
+
+/// `share.retry.backoff.ms`
+pub const SHARE_RETRY_BACKOFF_MS: ConfigDef = config(
+    "share.retry.backoff.ms",
+    None,
+    int(0, 0, MAX_DELAY_MS),
+    "Not in Kafka. How long a record waits after its first failed delivery. The time doubles with each further failure.",
+);
 
 /// `share.session.timeout.ms`
 pub const SHARE_SESSION_TIMEOUT_MS: ConfigDef = config(

@@ -1,4 +1,4 @@
-//! The table of configs: every topic config of Kafka 4.4, and the throttles of brokers.
+//! The table of configs: every topic config of Kafka 4.4, our own for delays, and the throttles of brokers.
 //!
 //! A test generates `docs/reference/topic-configs.md` from it.
 
@@ -72,6 +72,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         "Cannot matter: beginning a segment is too cheap to need spreading out.",
     ),
     SEGMENT_MS,
+    SHARE_DELIVERY_DELAY_MS,
     config(
         "unclean.leader.election.enable",
         Some("unclean.leader.election.enable"),
@@ -261,6 +262,14 @@ pub const SEGMENT_MS: ConfigDef = config(
     "A partition begins a new segment file once the current one is this old. The cleaner then takes even a small dirty part.",
 );
 
+/// `share.delivery.delay.ms`
+pub const SHARE_DELIVERY_DELAY_MS: ConfigDef = config(
+    "share.delivery.delay.ms",
+    None,
+    int(-1, 0, MAX_DELAY_MS),
+    "Not in Kafka. Share groups get a record only this long after its timestamp. With -1, timestamps delay nothing.",
+);
+
 /// `follower.replication.throttled.rate`
 pub const FOLLOWER_THROTTLED_RATE: ConfigDef = config(
     "follower.replication.throttled.rate",
@@ -276,6 +285,9 @@ pub const LEADER_THROTTLED_RATE: ConfigDef = config(
     long(i64::MAX, 0),
     "The bytes per second that this broker's throttled leaders send to new replicas, in all.",
 );
+
+/// The longest delay of a topic, a backoff or a release: 7 days.
+pub const MAX_DELAY_MS: i32 = 7 * DAY_MS as i32;
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 

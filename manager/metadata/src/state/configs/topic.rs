@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -117,6 +118,9 @@ impl TopicSettings {
 
     /// The feature level that can store these configs.
     pub fn level(&self) -> FeatureLevel {
+        if self.own(&table::SHARE_DELIVERY_DELAY_MS).is_some() {
+            return FeatureLevel::DELAYS;
+        }
         let exact = SettingKey::ALL.into_iter().filter_map(|key| self.exactly(key)).count();
         if exact == self.values.len() { FeatureLevel::FIRST } else { FeatureLevel::KAFKA_PARITY }
     }
@@ -134,6 +138,11 @@ impl TopicSettings {
     /// `errors.deadletterqueue.group.enable`
     pub fn takes_dead_letters(&self) -> bool {
         self.get(&table::DEAD_LETTERS_ENABLE) == Some("true")
+    }
+
+    /// `share.delivery.delay.ms`. `None` if timestamps delay nothing.
+    pub fn delivery_delay(&self) -> Option<Duration> {
+        self.number(&table::SHARE_DELIVERY_DELAY_MS).try_into().ok().map(Duration::from_millis)
     }
 
     /// `retention.ms`. `None` means no limit.

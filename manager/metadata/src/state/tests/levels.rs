@@ -58,3 +58,26 @@ fn a_command_of_a_higher_level_is_told_from_one_that_is_unreadable() {
     assert_eq!(Command::decode(&longer, first), Err(CommandError::Unknown), "a field is not dropped");
     assert_eq!(Command::decode(&[], first), Err(CommandError::Unknown));
 }
+
+#[test]
+fn a_config_that_delays_records_needs_level_10_and_its_deletion_does_not() {
+    use crate::state::configs::{ConfigChange, ConfigResource};
+    use crate::state::groups::GroupChange;
+
+    let of_topic = |change| Command::AlterConfigs {
+        resource: ConfigResource::Topic(TopicId::random()),
+        changes: vec![change],
+    };
+    let of_group =
+        |change| Command::ChangeGroup { name: "g".to_owned(), change: GroupChange::Configs(vec![change]) };
+    let (delay, backoff) = ("share.delivery.delay.ms", "share.retry.backoff.ms");
+    let commands = [
+        of_topic(ConfigChange::set(delay, "0")),
+        of_group(ConfigChange::set(backoff, "1")),
+        of_topic(ConfigChange::delete(delay)),
+        of_group(ConfigChange::delete(backoff)),
+    ];
+    assert_eq!(commands.map(|command| command.level().as_u16()), [10, 10, 5, 9]);
+    let created = TopicSettings::default().altered(&[ConfigChange::set(delay, "0")]).unwrap();
+    assert_eq!(created.level(), FeatureLevel::DELAYS);
+}

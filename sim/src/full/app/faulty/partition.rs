@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use broker_core::partition::{AgeProducers, Answer, BatchRead, BeginPass, Keep, PartitionMachine};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::ReadLimit;
-use broker_core::share::{GroupLedger, Settle, Transition};
+use broker_core::share::{GroupLedger, RecordState, Settle, Transition};
 use bytes::Bytes;
 use raft_core::{LogId, LogIndex, SoftState};
 use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};
@@ -31,10 +31,19 @@ impl FaultyPartition {
         self.end.store(self.real.appended_end().as_i64(), Ordering::Relaxed);
     }
 
-    /// The same command, as if it were of the present term or the present resets.
+    /// The same command, as if it were of the present term or the present resets, or without its changes of delayed records.
     fn renewed(&self, id: LogId, mut settle: Settle) -> Body {
         if self.mutant == Mutant::M151 {
             settle.epoch = LeaderEpoch::from_term(id.term);
+        } else if self.mutant == Mutant::M182 {
+            self.real.state().ledger(|ledger| {
+                settle.changes.retain(|change| match (&change.transition, ledger.group(change.of.group)) {
+                    (Transition::Records(offsets, _), Some(group)) => {
+                        !matches!(group.state(offsets.start), RecordState::Delayed(_))
+                    }
+                    _ => true,
+                });
+            });
         } else {
             for change in
                 settle.changes.iter_mut().filter(|it| matches!(it.transition, Transition::Records(..)))

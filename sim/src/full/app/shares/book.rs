@@ -1,22 +1,31 @@
-//! What the workers of share groups may rely on (X17 to X20).
+//! What the workers of share groups may rely on (X17 to X20, X26 and X27).
 //!
 //! The book hears of each delivery and acknowledgement from the leader that made it. An entry of the log may move a record only as
 //! its last delivery has ended, or because the group cannot see the record.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
 
 use broker_core::record::{Isolation, LeaderEpoch, Offset};
 use broker_core::service::share::{AcknowledgeType, Acknowledgements, Acquired, LockOwner};
 use broker_core::share::{
-    Archiving, Cause, Change, Ledger, Outcome, RecordState, Settle, SharePolicy, Subscription, Transition,
+    Archiving, Cause, Change, Delay, Ledger, Outcome, RecordState, Settle, SharePolicy, Subscription,
+    Transition,
 };
 
+use super::delivery::{Delivery, backoff};
 use super::each;
 use super::tally::Tally;
 use crate::full::app::compaction::{Ledger as Records, records_of};
 use crate::full::marks::Mark;
 use crate::full::plan::Micros;
-use crate::invariant::Invariant::{self, X17, X18, X19, X20};
+use crate::invariant::Invariant::{self, X17, X18, X19, X20, X26, X27};
+
+/// The most by which the wall clocks of two leaders differ, in milliseconds.
+pub(crate) const SKEW_MS: i64 = 300;
+/// No history lasts until this wall time.
+const NEVER_MS: i64 = 24 * 3_600_000;
 
 /// A broken invariant, and a sentence about the node that showed it.
 pub(crate) type BrokenInvariant = (Invariant, String);
@@ -29,44 +38,14 @@ macro_rules! demand {
     };
 }
 
-/// The last delivery of a record by one leader.
-#[derive(Clone, Copy, Debug)]
-struct Delivery {
-    owner: LockOwner,
-    count: u16,
-    deadline: Micros,
-    /// How its owner has ended it.
-    end: Option<AcknowledgeType>,
-    /// What the managers had when the owner was last heard of. No older configs may decide about the record.
-    policy: SharePolicy,
-}
-
-impl Delivery {
-    fn is_locked(&self, now: Micros) -> bool {
-        self.end.is_none() && now < self.deadline
-    }
-
-    fn is_failure(&self) -> bool {
-        !matches!(self.end, Some(AcknowledgeType::Accept | AcknowledgeType::Reject))
-    }
-
-    /// Whether this may become of the record when the lock is over. Limits only rise, and dead-letter topics stay.
-    fn allows(&self, outcome: Outcome) -> bool {
-        let cause = match self.end {
-            Some(AcknowledgeType::Accept) => return outcome == Outcome::Settled,
-            Some(AcknowledgeType::Reject) => Cause::Rejected(self.count),
-            _ if outcome == Outcome::Failed(self.count) => return true,
-            _ if self.count < self.policy.delivery_count_limit => return false,
-            _ => Cause::Exhausted(self.count),
-        };
-        outcome == Outcome::Archiving(cause) || outcome == Outcome::Archived && !self.policy.has_dead_letters
-    }
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct Book {
     /// What the managers have, by the number of the group.
     pub(crate) policies: Vec<SharePolicy>,
+    /// The lowest delivery count limit that each group has had.
+    first_limits: Vec<u16>,
+    /// The topic's `share.delivery.delay.ms`.
+    pub(crate) topic_delay: Option<Duration>,
     /// The groups after the last entry of each epoch, because a deposed leader goes on with what it had.
     tallies: BTreeMap<LeaderEpoch, BTreeMap<u64, Tally>>,
     deliveries: BTreeMap<(LeaderEpoch, Subscription, Offset), Delivery>,
@@ -80,14 +59,15 @@ pub(crate) struct Book {
 }
 
 impl Book {
-    pub(crate) fn new(policies: Vec<SharePolicy>) -> Self {
-        Self { policies, ..Self::default() }
+    pub(crate) fn new(policies: Vec<SharePolicy>, topic_delay: Option<Duration>) -> Self {
+        let first_limits = policies.iter().map(|policy| policy.delivery_count_limit).collect();
+        Self { policies, first_limits, topic_delay, ..Self::default() }
     }
 
     /// A leader has locked records for a worker.
     pub(crate) fn delivered(
         &mut self,
-        now: Micros,
+        (now, wall_ms): (Micros, i64),
         (epoch, of): (LeaderEpoch, Subscription),
         owner: LockOwner,
         acquired: &Acquired,
@@ -102,19 +82,46 @@ impl Book {
             demand!(accepted.is_none_or(|it| it > epoch), X17, "{}, after an accept in {accepted:?}", what());
             self.hit_if(accepted.is_some(), Mark::DeposedLeaderDelivered);
             let deadline = now + policy.lock_duration.as_micros() as Micros;
-            let last = self
-                .deliveries
-                .insert((epoch, of, offset), Delivery { owner, count, deadline, end: None, policy });
+            let (wait, may_seem_last) =
+                ((backoff(&policy, count), wall_ms), count >= self.first_limits[of.group as usize]);
+            let delivery = Delivery {
+                owner,
+                count,
+                deadline,
+                end: None,
+                has_reason: false,
+                policy,
+                wait,
+                may_seem_last,
+            };
+            let last = self.deliveries.insert((epoch, of, offset), delivery);
             demand!(last.is_none_or(|last| !last.is_locked(now)), X18, "{}, during {last:?}", what());
             let state = self.tally(epoch, of).map(|tally| tally.state(offset));
-            let is_next = count.checked_sub(1).is_some_and(|it| state == Some(RecordState::Available(it)));
+            let original = records.original(offset, policy.isolation == Isolation::ReadCommitted);
+            // An earlier leader may have found it due by another clock.
+            let scheduled_ms = original.and_then(|it| self.scheduled_ms(it.timestamp_ms));
+            demand!(
+                scheduled_ms.is_none_or(|it| it <= wall_ms + SKEW_MS),
+                X26,
+                "{}, at {wall_ms} for {scheduled_ms:?}",
+                what()
+            );
+            let failures = match state {
+                Some(RecordState::Available(failures)) => Some(failures),
+                Some(RecordState::Delayed(Delay { failures, due_ms })) => {
+                    demand!(due_ms <= wall_ms, X26, "{}, at {wall_ms}; the log has {state:?}", what());
+                    self.hit_if(true, Mark::DelayedDelivered);
+                    Some(failures)
+                }
+                _ => None,
+            };
+            let is_next = failures.is_some_and(|failures| failures + 1 == count);
             demand!(
                 is_next && count <= policy.delivery_count_limit,
                 X19,
                 "{}; the log has {state:?}",
                 what()
             );
-            let original = records.original(offset, policy.isolation == Isolation::ReadCommitted);
             let found = sent.iter().find(|record| record.offset == offset);
             demand!(found.is_some() && found == original, X19, "{}, with {found:?} for {original:?}", what());
         }
@@ -124,7 +131,7 @@ impl Book {
     /// A leader has taken acknowledgements, or has refused all of them.
     pub(crate) fn acknowledged(
         &mut self,
-        now: Micros,
+        (now, wall_ms): (Micros, i64),
         (epoch, of): (LeaderEpoch, Subscription),
         acks: &Acknowledgements,
         is_taken: bool,
@@ -149,7 +156,11 @@ impl Book {
                     AcknowledgeType::Renew => {
                         last.deadline = now + policy.lock_duration.as_micros() as Micros
                     }
-                    _ => (last.end, last.policy) = (Some(kind), policy),
+                    _ => {
+                        (last.end, last.has_reason, last.policy) =
+                            (Some(kind), acks.remarks.reason.is_some(), policy);
+                        last.wait = (acks.remarks.delay.unwrap_or(last.wait.0), wall_ms);
+                    }
                 },
                 last => {
                     let last = last.map(|last| *last);
@@ -195,7 +206,7 @@ impl Book {
     /// The dead-letter topic has committed letters.
     pub(crate) fn written(&mut self, Archiving { of, records }: &Archiving) {
         for (offset, cause) in records {
-            let is_new = self.letters.insert((*of, *offset, *cause));
+            let is_new = self.letters.insert((*of, *offset, cause.clone()));
             self.hit_if(!is_new, Mark::LetterRepeated);
         }
     }
@@ -220,8 +231,8 @@ impl Book {
                 }
                 (Transition::Records(offsets, outcome), Some(tally)) if tally.reset == of.reset => {
                     for offset in each(offsets) {
-                        if let Some(former) = tally.advance(offset, *outcome) {
-                            self.moved((epoch, *of, offset), former, *outcome, records)?;
+                        if let Some(former) = tally.advance(offset, outcome) {
+                            self.moved((epoch, *of, offset), former, outcome, records)?;
                         }
                     }
                 }
@@ -231,13 +242,41 @@ impl Book {
         }
         let found: BTreeMap<_, _> = ledger.groups().map(|(of, it)| (of.group, Tally::of(it))).collect();
         demand!(found == tallies, X20, "has {found:?} after {settle:?}, and not {tallies:?}");
+        for (group, tally) in &tallies {
+            let (policy, begun) =
+                (self.policies[*group as usize], tally.begun(self.first_limits[*group as usize]));
+            let most = u64::from(policy.max_delayed_records + policy.max_record_locks);
+            demand!(
+                begun <= most,
+                X27,
+                "has {begun} records under way in group {group}, which allows {most}"
+            );
+        }
         self.tallies.insert(epoch, tallies);
         Ok(())
     }
 
-    /// The first offset that a group has not settled. `None` unless it is at this reset.
-    pub(crate) fn start(&self, of: Subscription) -> Option<Offset> {
-        self.tally(*self.tallies.keys().next_back()?, of).map(|tally| tally.start)
+    /// Checks that a group has nothing left to do in a partition with these offsets. Records of next week stay, and so do all that
+    /// the group has not come to if those fill its bound.
+    pub(crate) fn check_done(&mut self, of: Subscription, kept: Range<Offset>) -> Result<(), String> {
+        let tally = self.tallies.keys().next_back().and_then(|epoch| self.tally(*epoch, of));
+        let tally = tally.ok_or_else(|| format!("{of:?} has not begun"))?;
+        let far: BTreeSet<_> =
+            tally.delayed_beyond(NEVER_MS).filter(|offset| *offset >= kept.start).collect();
+        let is_at_bound = far.len() >= self.policies[of.group as usize].max_delayed_records as usize;
+        let end = if is_at_bound { tally.end() } else { kept.end };
+        if let Some(offset) =
+            each(&(tally.start..end)).find(|at| tally.state(*at) != RecordState::Settled && !far.contains(at))
+        {
+            return Err(format!("{of:?} has {:?} for offset {offset} of {kept:?}", tally.state(offset)));
+        }
+        self.hit_if(is_at_bound, Mark::DelayBoundReached);
+        Ok(())
+    }
+
+    /// When a record with this timestamp is due, if the topic delays it.
+    fn scheduled_ms(&self, timestamp_ms: i64) -> Option<i64> {
+        self.topic_delay.filter(|_| timestamp_ms >= 0).map(|delay| timestamp_ms + delay.as_millis() as i64)
     }
 
     fn tally(&self, epoch: LeaderEpoch, of: Subscription) -> Option<&Tally> {
@@ -249,14 +288,26 @@ impl Book {
         &mut self,
         key @ (_, of, offset): (LeaderEpoch, Subscription, Offset),
         former: RecordState,
-        outcome: Outcome,
+        outcome: &Outcome,
         records: &Records,
     ) -> Result<(), BrokenInvariant> {
         let earlier = self.ended.get(&(of, offset)).copied();
+        if let Outcome::Delayed(Delay { failures: 0, due_ms }) = outcome {
+            let wanted = records.original(offset, false).and_then(|it| self.scheduled_ms(it.timestamp_ms));
+            let is_right = wanted.is_some_and(|wanted| (wanted..wanted + 100).contains(due_ms));
+            demand!(is_right, X26, "delays offset {offset} of {of:?} until {due_ms}, and not {wanted:?}");
+            return Ok(());
+        }
+        if *outcome == Outcome::Expired {
+            let is_right = matches!(former, RecordState::Delayed(_)) && offset < records.offsets().start;
+            demand!(is_right, X19, "takes offset {offset} of {of:?} for expired, after {former:?}");
+            self.hit_if(true, Mark::DelayedRecordDeleted);
+            return Ok(());
+        }
         if let RecordState::Archiving(cause) = former {
             let is_done = match outcome {
                 Outcome::DeadLettered => self.letters.contains(&(of, offset, cause)),
-                _ => outcome == Outcome::Archived && earlier.is_some_and(|it| it.allows(outcome)),
+                _ => *outcome == Outcome::Archived && earlier.is_some_and(|it| it.allows(outcome)),
             };
             demand!(is_done, X19, "has {outcome:?} for offset {offset} of {of:?}, which has no letter");
             return Ok(());
@@ -268,9 +319,14 @@ impl Book {
         self.ended.extend(last.map(|last| ((of, offset), last)));
         let is_gone = records.is_gone(offset, policy.isolation == Isolation::ReadCommitted);
         demand!(
-            is_ended || is_gone && outcome == Outcome::Settled,
+            is_ended || is_gone && *outcome == Outcome::Settled,
             X19,
             "has {outcome:?} for offset {offset} of {of:?}, whose last delivery is {last:?}"
+        );
+        demand!(
+            last.is_none_or(|last| last.waits(outcome)),
+            X26,
+            "has {outcome:?} for offset {offset} of {of:?}, after {last:?}"
         );
         self.hit_if(is_ended && is_gone, Mark::LockedRecordDeleted);
         self.hit_if(matches!(outcome, Outcome::Archiving(Cause::Exhausted(_))), Mark::DeliveriesExhausted);

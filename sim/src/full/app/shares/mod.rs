@@ -3,9 +3,11 @@
 //! | module | what it knows |
 //! |---|---|
 //! | `tally` | the state of each record, as the log has it |
+//! | `delivery` | what may become of a record after a delivery |
 //! | `book` | what leaders have told workers, and whether the log agrees with that |
 
 mod book;
+mod delivery;
 mod tally;
 
 use std::cell::RefCell;
@@ -23,7 +25,8 @@ use super::{Effect, Hosted, Model, Verdict, decode, encode};
 use crate::invariant::Invariant;
 use crate::rng::Rng;
 
-pub(crate) use book::{Book, BrokenInvariant};
+pub(crate) use book::{Book, BrokenInvariant, SKEW_MS};
+pub(crate) use delivery::REASON;
 
 /// Lets clients see the ledger of a partition, too. So all replicas and snapshots must agree on it.
 pub(crate) fn with_ledger(Hosted { machine, view, readers }: Hosted) -> Hosted {

@@ -233,6 +233,17 @@ fn a_client_cannot_keep_offsets_longer_than_others() {
     assert_eq!(broker.store.expirable(later, RETENTION, 1), [group()]);
 }
 
+/// Without its position, a redrive would send old dead letters again.
+#[test]
+fn a_redrive_keeps_its_position_for_as_long_as_it_asks() {
+    let mut broker = Broker::new();
+    let (group, retention) = (GroupName::new("workers.redrive.jobs"), Some(100 * RETENTION));
+    let ticket = broker.start_commit(CommitOffsets { group, retention, ..commit(7) });
+    assert_eq!(broker.committed(ticket), Ok(()));
+    let later = LogTime::from_millis(99 * RETENTION.as_millis() as u64);
+    assert_eq!(broker.store.expirable(later, RETENTION, 1), []);
+}
+
 #[test]
 fn a_transaction_needs_the_current_generation_if_it_names_one_and_no_rebalance_stops_it() {
     let mut broker = Broker::new();

@@ -24,7 +24,10 @@ const COARSE: &[(&str, i64, ConfigDef)] = &[
 const OWN_NAMES: &[(&str, &str)] = &[
     (group_table::SHARE_AUTO_OFFSET_RESET.name, "group.share.auto.offset.reset"),
     (group_table::SHARE_ISOLATION_LEVEL.name, "group.share.isolation.level"),
+    (group_table::SHARE_MAX_DELAYED_RECORDS.name, "group.share.partition.max.delayed.records"),
     (group_table::SHARE_RENEW_ENABLE.name, "group.share.renew.acknowledge.enable"),
+    (group_table::SHARE_RETRY_BACKOFF_MAX_MS.name, "group.share.retry.backoff.max.ms"),
+    (group_table::SHARE_RETRY_BACKOFF_MS.name, "group.share.retry.backoff.ms"),
 ];
 
 /// The group configs that an operator can bound, with the names of the lower and the upper bound.

@@ -1,0 +1,58 @@
+//! The encoding of [`ShareProgress`] between brokers: a list with the fields of feature level 9, and then one with the later
+//! fields. A broker of level 9 does not send the second list, and ignores it.
+
+use broker_core::service::share::ShareProgress;
+use serde::Serialize;
+
+type Counts = (Option<i64>, [u64; 6]);
+type Delays = (u64, Option<i64>, bool, u64);
+
+pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
+    let counts = |it: ShareProgress| {
+        (it.start_offset, [it.lag, it.locked, it.retried, it.archived, it.dead_lettered, it.archiving])
+    };
+    let delays =
+        |it: &ShareProgress| (it.delayed, it.next_due_ms, it.is_at_delay_bound, it.oldest_waiting_ms);
+    let counts: Vec<Option<Counts>> = all.iter().map(|it| it.map(counts)).collect();
+    (counts, all.iter().flatten().map(delays).collect::<Vec<Delays>>())
+}
+
+pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
+    let (counts, rest): (Vec<Option<Counts>>, _) = postcard::take_from_bytes(bytes).ok()?;
+    let mut delays = postcard::from_bytes::<Vec<Delays>>(rest).unwrap_or_default().into_iter();
+    let progress = |counts: Option<Counts>| {
+        let (start_offset, [lag, locked, retried, archived, dead_lettered, archiving]) = counts?;
+        let (delayed, next_due_ms, is_at_delay_bound, oldest_waiting_ms) = delays.next().unwrap_or_default();
+        Some(ShareProgress {
+            start_offset,
+            lag,
+            locked,
+            retried,
+            archived,
+            dead_lettered,
+            archiving,
+            delayed,
+            next_due_ms,
+            is_at_delay_bound,
+            oldest_waiting_ms,
+        })
+    };
+    Some(counts.into_iter().map(progress).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_of_level_9_come_first_and_are_enough() {
+        let old =
+            ShareProgress { start_offset: Some(1), lag: 9, locked: 2, archiving: 3, ..Default::default() };
+        let new = ShareProgress { delayed: 4, next_due_ms: Some(5), oldest_waiting_ms: 6, ..old };
+        let (level_9, delays) = ([2, 0, 1, 1, 2, 9, 2, 0, 0, 0, 3], [1, 4, 1, 10, 0, 6]);
+        let bytes = postcard::to_allocvec(&encoded(&[None, Some(new)])).unwrap();
+        assert_eq!(bytes, [&level_9[..], &delays].concat());
+        assert_eq!(decode(&bytes), Some(vec![None, Some(new)]));
+        assert_eq!(decode(&level_9), Some(vec![None, Some(old)]));
+    }
+}

@@ -1,0 +1,69 @@
+//! The configs of a share group, as its leaders use them.
+
+use std::time::Duration;
+
+use manager_metadata::groups::GroupConfigs;
+use raft_core::LogIndex;
+use serde::{Deserialize, Serialize};
+
+use super::settle::{Cause, Outcome};
+use crate::record::Isolation;
+
+/// The configs of a group that a leader needs. Brokers exchange the postcard encoding, so never reorder the fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharePolicy {
+    /// `share.record.lock.duration.ms`
+    pub lock_duration: Duration,
+    /// `share.delivery.count.limit`
+    pub delivery_count_limit: u16,
+    /// `share.partition.max.record.locks`
+    pub max_record_locks: u32,
+    /// `share.partition.max.delayed.records`
+    pub max_delayed_records: u32,
+    /// `share.retry.backoff.ms`
+    pub retry_backoff: Duration,
+    /// `share.retry.backoff.max.ms`
+    pub retry_backoff_max: Duration,
+    /// `share.renew.acknowledge.enable`
+    pub is_renew_enabled: bool,
+    /// `share.isolation.level`
+    pub isolation: Isolation,
+    /// Whether it has `errors.deadletterqueue.topic.name`.
+    pub has_dead_letters: bool,
+    /// The version of the metadata that it is from.
+    pub as_of: LogIndex,
+}
+
+impl SharePolicy {
+    /// How long a record waits after this many failed deliveries.
+    pub(super) fn backoff(&self, failures: u16) -> Duration {
+        let factor = 2u32.saturating_pow(failures.saturating_sub(1).into());
+        self.retry_backoff.saturating_mul(factor).min(self.retry_backoff_max).max(self.retry_backoff)
+    }
+
+    /// What becomes of a record that was rejected or seemed to have run out of deliveries, if this policy is current.
+    pub(super) fn verdict(&self, cause: Cause) -> Outcome {
+        match cause {
+            Cause::Exhausted(count) if count < self.delivery_count_limit => Outcome::Failed(count),
+            _ if self.has_dead_letters => Outcome::Archiving(cause),
+            _ => Outcome::Archived,
+        }
+    }
+}
+
+impl From<&GroupConfigs> for SharePolicy {
+    fn from(configs: &GroupConfigs) -> Self {
+        Self {
+            lock_duration: configs.lock_duration,
+            delivery_count_limit: configs.delivery_count_limit,
+            max_record_locks: configs.max_record_locks,
+            max_delayed_records: configs.max_delayed_records,
+            retry_backoff: configs.retry_backoff,
+            retry_backoff_max: configs.retry_backoff_max,
+            is_renew_enabled: configs.is_renew_enabled,
+            isolation: Isolation::from_wire(configs.reads_committed.into()),
+            has_dead_letters: configs.dead_letter_topic.is_some(),
+            as_of: LogIndex::ZERO,
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! What only the leader can tell an operator about a group: its locks, its delays, and how long its first record has waited.
+
+use std::sync::Arc;
+
+use super::delayed::later;
+use super::queue::Queue;
+use super::runtime::ShareRuntime;
+use super::settle::Subscription;
+use crate::record::{Offset, first_from};
+use crate::search::{examine, first_batch, is_quick};
+use crate::service::share::{AcquireLimit, LockOwner, ShareProgress};
+
+/// Locks nothing.
+const NO_RECORDS: AcquireLimit = AcquireLimit { records: 0, is_strict: true, bytes: 1 << 20, is_first: true };
+
+impl ShareRuntime {
+    /// Delays the next records of a group up to the first one that is due, as a member's fetch would. So they count as delayed
+    /// also while the group has no members. It can be cancelled at any time.
+    pub async fn look_ahead(self: &Arc<Self>, of: Subscription) {
+        let unseen = || self.lock().queue(of).map(|queue| queue.unseen);
+        while self.host.delivery_delay().is_some()
+            && let Some(before) = unseen()
+            && self.acquire(of.group, LockOwner(0), NO_RECORDS).await.is_ok()
+            && unseen() > Some(before)
+        {}
+    }
+
+    /// Adds the locks and the delays to the counts of the ledger.
+    pub fn count(&self, of: Subscription, committed: ShareProgress) -> ShareProgress {
+        let leader = self.lock();
+        let Some(queue) = leader.queue(of) else { return committed };
+        ShareProgress {
+            locked: queue.locked(),
+            delayed: queue.delayed_count(),
+            next_due_ms: queue.delayed.next_due_ms(),
+            is_at_delay_bound: queue.room_to_delay() == 0,
+            ..committed
+        }
+    }
+
+    /// Reads the first record that waits for a member, and adds its age to the [counts](Self::count). If it is not due and the
+    /// group is at its bound, it and all later ones count as delayed.
+    pub async fn with_age(&self, of: Subscription, mut progress: ShareProgress) -> ShareProgress {
+        let Ok(view) = self.serving() else { return progress };
+        let first = self.lock().queue(of).map(Queue::first_available);
+        let Some(first) = first.or(progress.start_offset.map(Offset::new)).filter(|_| progress.waiting() > 0)
+        else {
+            return progress;
+        };
+        let Some(timestamp_ms) = self.timestamp_at(first.max(view.log_start)).await else { return progress };
+        let due_ms = later(timestamp_ms, self.host.delivery_delay().unwrap_or_default());
+        match u64::try_from(self.host.wall_ms().saturating_sub(due_ms)) {
+            Ok(age_ms) => progress.oldest_waiting_ms = age_ms,
+            Err(_) if progress.is_at_delay_bound => progress.delayed += progress.waiting(),
+            Err(_) => {}
+        }
+        progress
+    }
+
+    /// The timestamp of the first record from an offset on, if it has one and can be read.
+    async fn timestamp_at(&self, offset: Offset) -> Option<i64> {
+        let batch = first_batch(&*self.partition, offset).await.ok()??;
+        let found = examine(&self.turns, is_quick(&batch), move || first_from(&batch, offset, i64::MIN));
+        Some(found.await.ok()??.timestamp_ms).filter(|timestamp_ms| *timestamp_ms >= 0)
+    }
+}

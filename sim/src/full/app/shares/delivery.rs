@@ -1,0 +1,72 @@
+//! One delivery of a record, and what may become of the record after it.
+
+use std::time::Duration;
+
+use broker_core::service::share::{AcknowledgeType, LockOwner};
+use broker_core::share::{Cause, Delay, Outcome, SharePolicy};
+
+use crate::full::plan::Micros;
+
+/// The reason that workers give for some rejections.
+pub(crate) const REASON: &str = "no such customer";
+
+/// The last delivery of a record by one leader.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Delivery {
+    pub(super) owner: LockOwner,
+    pub(super) count: u16,
+    pub(super) deadline: Micros,
+    /// How its owner has ended it, and whether with the [`REASON`].
+    pub(super) end: Option<AcknowledgeType>,
+    pub(super) has_reason: bool,
+    /// What the managers had when the owner was last heard of. No older configs may decide about the record.
+    pub(super) policy: SharePolicy,
+    /// After a failure, the record waits for so long, from this time of its leader's wall clock or a later one.
+    pub(super) wait: (Duration, i64),
+    /// Whether a leader with old configs may take this for the last delivery. A record that then gets another one does not wait.
+    pub(super) may_seem_last: bool,
+}
+
+/// The backoff after this many failures.
+pub(super) fn backoff(policy: &SharePolicy, failures: u16) -> Duration {
+    let most = policy.retry_backoff_max.max(policy.retry_backoff);
+    (1..failures).fold(policy.retry_backoff, |wait, _| most.min(2 * wait))
+}
+
+impl Delivery {
+    pub(super) fn is_locked(&self, now: Micros) -> bool {
+        self.end.is_none() && now < self.deadline
+    }
+
+    pub(super) fn is_failure(&self) -> bool {
+        !matches!(self.end, Some(AcknowledgeType::Accept | AcknowledgeType::Reject))
+    }
+
+    /// Whether this may become of the record when the lock is over. Limits only rise, and dead-letter topics stay.
+    pub(super) fn allows(&self, outcome: &Outcome) -> bool {
+        let cause = match (self.end, outcome) {
+            (Some(AcknowledgeType::Accept), _) => return *outcome == Outcome::Settled,
+            (Some(AcknowledgeType::Reject), _) if self.has_reason => {
+                Cause::Explained(self.count, REASON.to_owned())
+            }
+            (Some(AcknowledgeType::Reject), _) => Cause::Rejected(self.count),
+            (_, Outcome::Failed(failures) | Outcome::Delayed(Delay { failures, .. })) => {
+                return *failures == self.count;
+            }
+            _ if self.count < self.policy.delivery_count_limit => return false,
+            _ => Cause::Exhausted(self.count),
+        };
+        *outcome == Outcome::Archiving(cause)
+            || *outcome == Outcome::Archived && !self.policy.has_dead_letters
+    }
+
+    /// Whether the record waits for long enough after this outcome.
+    pub(super) fn waits(&self, outcome: &Outcome) -> bool {
+        let (wait, since_ms) = self.wait;
+        match outcome {
+            Outcome::Failed(_) => wait.is_zero() || self.may_seem_last,
+            Outcome::Delayed(delay) => delay.due_ms >= since_ms + wait.as_millis() as i64,
+            _ => true,
+        }
+    }
+}

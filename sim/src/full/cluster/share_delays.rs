@@ -1,0 +1,66 @@
+//! The delays of a history with share groups: the configs, the wall clocks, and what workers add to their acknowledgements.
+
+use std::time::Duration;
+
+use broker_core::service::share::Remarks;
+use broker_core::share::SharePolicy;
+
+use crate::full::app::shares::{REASON, SKEW_MS};
+use crate::full::mutant::Mutant;
+use crate::rng::{Rng, Stream};
+
+const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+pub(super) struct Delays {
+    rng: Rng,
+    /// Half of the histories have none.
+    is_on: bool,
+    /// The chance in a thousand that a release with a delay is for next week.
+    far: u64,
+    /// How far the wall clock of each host is ahead.
+    skews_ms: Vec<i64>,
+}
+
+impl Delays {
+    pub(super) fn new(seed: u64, hosts: usize, mutant: Option<Mutant>) -> Self {
+        let mut rng = Rng::new(seed, Stream::Delays);
+        let is_on = rng.chance(500) || mutant.is_some_and(Mutant::needs_delays);
+        let far = if rng.chance(300) { rng.below(800) } else { 0 };
+        let skews_ms = (0..hosts).map(|_| rng.below(SKEW_MS as u64) as i64).collect();
+        Self { rng, is_on, far, skews_ms }
+    }
+
+    /// The topic's `share.delivery.delay.ms`. The timestamps of records are below a few seconds.
+    pub(super) fn of_topic(&mut self) -> Option<Duration> {
+        (self.is_on && self.rng.chance(600)).then(|| Duration::from_millis(self.rng.below(4_000)))
+    }
+
+    /// Adds a bound and perhaps a backoff.
+    pub(super) fn of_group(&mut self, policy: SharePolicy) -> SharePolicy {
+        if !self.is_on {
+            return policy;
+        }
+        let backoff_ms = if self.rng.chance(700) { self.rng.between(1, 300) } else { 0 };
+        SharePolicy {
+            max_delayed_records: self.rng.between(2, 40) as u32,
+            retry_backoff: Duration::from_millis(backoff_ms),
+            retry_backoff_max: Duration::from_millis(self.rng.below(1_000)),
+            ..policy
+        }
+    }
+
+    /// What a worker over HTTP adds to an acknowledgement.
+    pub(super) fn remarks(&mut self) -> Remarks {
+        let rng = &mut self.rng;
+        let delay = if rng.chance(self.far) { WEEK } else { Duration::from_millis(rng.below(800)) };
+        let remarks = Remarks {
+            delay: rng.chance(500).then_some(delay),
+            reason: rng.chance(500).then(|| REASON.to_owned()),
+        };
+        if self.is_on { remarks } else { Remarks::default() }
+    }
+
+    pub(super) fn skew_ms(&self, host: usize) -> i64 {
+        self.skews_ms[host % self.skews_ms.len()]
+    }
+}
