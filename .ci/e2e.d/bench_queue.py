@@ -7,7 +7,8 @@ from contextlib import ExitStack, closing
 
 from beside_kafka import spread
 from cluster import Cluster
-from jobs import groups, second_consumer
+from job_queue.queue import Queue
+from jobs import groups, scheduled, second_consumer
 from jobs.crew import Crew
 from jobs.program import program
 from jobs.rabbitmq import RabbitMq
@@ -15,8 +16,10 @@ from paired import side, warmup
 from paired.side import Servers, Side
 from stage import Stage
 
-PARTS = ("single", "join", "rabbitmq", "failover", "backlog")
+PARTS = ("single", "join", "rabbitmq", "failover", "backlog", "delays")
 BACKLOGS = (1_000_000, 10_000_000)
+# The delay of such backlogs. It is longer than the time to fill them.
+BACKLOG_DELAY_SECONDS = 60
 IN_FLIGHT = 100
 # The first load makes Java compile most of what the second needs, which gets this share of its warm-up.
 LATER_WARM_UP = 0.25
@@ -51,6 +54,10 @@ def measure(seconds: float, rounds: int, warm: float, scale: float, parts: Colle
                 bench.failover(Cluster(stage).start().wait_ready())
         if "backlog" in parts:
             bench.backlog([round(jobs * scale) for jobs in BACKLOGS])
+        if "delays" in parts:
+            with Stage("bench") as stage:
+                bench.scheduled(Cluster(stage, over_http=True).start().wait_ready())
+            bench.one_delay([round(jobs * scale) for jobs in BACKLOGS], BACKLOG_DELAY_SECONDS * scale)
     return "\n\n".join(["\n".join(HEAD + bench.rows), *bench.notes])
 
 
@@ -115,6 +122,34 @@ class Bench:
         (small, large), what, beside = crews, f"a backlog of {sizes[1]:,} jobs", f"{sizes[0]:,} jobs"
         self._add(f"{what}, {large.name}: jobs/s", rates[large], beside, rates[small], "1")
         self._add(f"{what}: MB of the largest broker", memory[large], beside, memory[small], "1")
+
+    def scheduled(self, cluster: Cluster) -> None:
+        late = [scheduled.lateness(cluster, f"scattered-{turn}") for turn in range(self._rounds)]
+        self._add(f"{scheduled.BOUND:,} jobs with scattered times: ms late, p99", late, "", [], "under 250")
+        times = [scheduled.failover(cluster, f"bounded-{turn}") for turn in range(self._rounds)]
+        self._add("SIGKILL of the leader at the bound of delayed jobs, until deliveries go on: s", times, "", [], "under 1 s")
+
+    def one_delay(self, sizes: list[int], delay: float) -> None:
+        """Each size has a cluster of its own. The larger one also has a queue without a delay."""
+        with ExitStack() as stack:
+            clusters = [Cluster(stack.enter_context(Stage("bench")), over_http=True).start().wait_ready() for _ in sizes]
+            sides = [Side("Flotilla", cluster.stage, cluster.bootstrap) for cluster in clusters]
+            crews = [stack.enter_context(closing(self._share(one, 1, IN_FLIGHT))) for one in sides]
+            memory = []
+            for cluster, crew, size in zip(clusters, crews, sizes, strict=True):
+                waiting = Queue(cluster, crew.queue, crew.queue)
+                waiting.send("PATCH", f"/topics/{crew.queue}", configs={scheduled.DELAY: round(delay * 1000)})
+                waiting.register()
+                crew.fill(size)
+                self.notes.append(f"Of {size:,} jobs with one delay: {waiting.records()}.")
+                memory.append([_broker_megabytes(crew.side)])
+            what = f"{sizes[1]:,} jobs with one delay"
+            self._add(f"{what}: MB of the largest broker", memory[1], f"{sizes[0]:,} jobs", memory[0], "1")
+            plain = stack.enter_context(closing(self._share(sides[1], 1, IN_FLIGHT)))
+            _warm_briefly(plain)
+            crews[1].join()
+            crews[1].name = f"{what}, once they are due"
+            self._compare(crews[1], plain, "no delay", "at least 0.7")
 
     def _share(self, one: Side, workers: int, held: int, client: str = "default") -> Crew:
         topic = one.create_topic(1)

@@ -32,6 +32,7 @@ GUIDES = (
     "docs/operate/local.md",
     "docs/reference/http.md",
     "docs/job-queue.md",
+    "docs/job-delays.md",
     "docs/embedding.md",
     "docs/atm.md",
     "docs/testing.md",

@@ -38,13 +38,19 @@ def _share_group(visitor, api):
     receipts = leased(6)
     api("POST", f"/topics/{TOPIC}/acks?consumer={NAME}", reject=receipts[:1], release=receipts[1:3])
     visitor.visit(f"#/groups/{NAME}")
-    counts = [["1", "10", "6", "3", "2", "1", "1"]]
-    visitor.sees("the records of a share group's partition", lambda: visitor.rows(*range(2, 9)), counts)
+    counts = [["1", "10", "6", "3", "0", "2", "1", "1"]]
+    visitor.sees("the records of a share group's partition", lambda: visitor.rows(*range(2, 10)), counts)
     titles = ("Type", "Waiting", "Locked", "Retried", "Dead-lettered")
     visitor.sees("their sums", lambda: [*map(visitor.figure, titles)], ["share", "6", "3", "2", "1"])
     visitor.check_no_markup("the name of a share group")
     visitor.visit(f"#/topics/{TOPIC}/groups")
     visitor.sees("a share group in a list", lambda: visitor.rows(0, 1, 4), [[GROUP, "share", "9"]])
+
+    visitor.visit(f"#/groups/{NAME}")
+    api("POST", f"/topics/{TOPIC}/acks?consumer={NAME}", release=receipts[3:4], delay_ms=7_200_000)
+    visitor.sees("a delayed record", lambda: [*map(visitor.figure, ("Delayed", "Next due in"))], ["1", "2 h"])
+    visitor.click("Redrive dead letters")
+    visitor.completes("that a dead letter is redriven", "Redrove 1 job.")
 
     visitor.visit(f"#/groups/{NAME}/configs?q=count.limit")
     visitor.click("Change", "#page td button")

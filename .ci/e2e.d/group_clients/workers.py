@@ -1,6 +1,7 @@
 """Scenarios for share consumers. Each has a topic with one partition, and a group of the same name."""
 
 import itertools
+import time
 
 from confluent_kafka import Producer
 
@@ -228,4 +229,26 @@ def leader_killed(report: Report, admin: Admin, libraries: list[Library]) -> Non
         queue.check(report, "no accepted record comes again from the next leader", again[queue], [])
 
 
-SCENARIOS = [acknowledgements, many_workers, lock_timeout, renewal, transactional_topic]
+def delays(report: Report, admin: Admin, library: Library) -> None:
+    """One compressed batch has jobs for now, for soon and for much later."""
+    topic, soon_ms, backoff_ms = f"timed-{library.label}", 8000, 1500
+    admin.create_topic(topic, configs={"share.delivery.delay.ms": "0"})
+    queue = Queue(admin, library, "timed", {"share.retry.backoff.ms": str(backoff_ms)}, topic)
+    producer = Producer(admin.config | {"compression.type": "gzip", "linger.ms": 1000})
+    producer.list_topics(topic, WITHIN)
+    begun = time.time()
+    for job, delay_ms in (("retry", soon_ms), ("accept", 0), ("accept", 1_800_000), ("accept", 0)):
+        producer.produce(topic, job, "key" * 100, partition=0, timestamp=int(begun * 1000) + delay_ms)
+    assert producer.flush(WITHIN) == 0
+    ann, lasted = queue.join("ann"), []
+    for count in (1, 2):
+        admin.wait(f"delivery {count} of the scheduled job", lambda count=count: count in queue.deliveries().get(0, []))
+        lasted.append((time.time() - begun) * 1000)
+    admin.wait("three jobs are accepted", lambda: len(queue.accepted()) == 3)
+    queue.close()
+    queue.check(report, "gets only the jobs that are due", (queue.deliveries(), ann.errors()), ({0: [1, 2], 1: [1], 3: [1]}, ""))
+    is_early = [lasted[0] < soon_ms, lasted[1] < soon_ms + backoff_ms]
+    queue.check(report, "a job waits for its timestamp, and then for the backoff", is_early, [False, False])
+
+
+SCENARIOS = [acknowledgements, delays, many_workers, lock_timeout, renewal, transactional_topic]

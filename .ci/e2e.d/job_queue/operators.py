@@ -19,8 +19,11 @@ class Operator:
     def __init__(self, cluster):
         self.cluster = cluster
 
+    def run(self, *words):
+        return run([binary("flotilla"), *words, "--bootstrap", self.cluster.bootstrap])
+
     def group(self, *words):
-        return run([binary("flotilla"), "group", *words, "--bootstrap", self.cluster.bootstrap])
+        return self.run("group", *words)
 
     def json(self, *words):
         done = self.group(*words, "--json")
@@ -74,11 +77,11 @@ def _share_group(report, operator, queue):
     leased = queue.lease(5)
     same(report, "a reset creates a share group", leased[0]["value"], "job 1")
     queue.ack(accept=leased[:1], reject=leased[1:2], release=leased[2:3])
-    records = {"waiting": 5, "locked": 2, "retried": 1, "archiving": 0, "archived": 1, "dead-lettered": 0}
+    records = {"waiting": 5, "delayed": 0, "locked": 2, "retried": 1, "archiving": 0, "archived": 1, "dead-lettered": 0}
     (partition,) = operator.json("describe", "shared")["partitions"]
     same(report, "`group describe` counts its records", partition["records"], records)
     printed = operator.group("describe", "shared").stdout.splitlines()
-    same(report, "also in its table", printed[2].split(), [TOPIC, "0", "3", "10", "5", "2", "1", "1", "0", "0"])
+    same(report, "also in its table", printed[2].split()[:-1], [TOPIC, *"0 3 10 5 2 1 1 0 0 0".split()])
 
     def gauges():
         names = {state: f"share_group_{state.replace('-', '_')}_records" for state in records}

@@ -33,6 +33,9 @@ class Queue:
             status, answer = self.http.send("POST", f"/topics/{self.topic}/messages{query}", value.encode())
             assert status == 201, answer
 
+    def post(self, value, query):
+        return self.http.send("POST", f"/topics/{self.topic}/messages?{query}", value.encode())
+
     def try_lease(self, most=1, wait_ms=0):
         return self.send("POST", f"/topics/{self.topic}/leases?consumer={self.consumer}&max={most}&wait_ms={wait_ms}")
 
@@ -41,10 +44,11 @@ class Queue:
         assert status == 200, answer
         return answer["messages"]
 
-    def ack(self, **messages):
+    def ack(self, remarks=(), **messages):
         """Returns the status, and the result for each message in the order of the arguments."""
         receipts = {verdict: [message["receipt"] for message in listed] for verdict, listed in messages.items()}
-        status, answer = self.send("POST", f"/topics/{self.topic}/acks?consumer={self.consumer}", **receipts)
+        body = receipts | dict(remarks)
+        status, answer = self.send("POST", f"/topics/{self.topic}/acks?consumer={self.consumer}", **body)
         return status, [answer.get("results", {}).get(receipt) for listed in receipts.values() for receipt in listed]
 
     def group(self):

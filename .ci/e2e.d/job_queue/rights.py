@@ -64,6 +64,12 @@ def play(stage, report):
         patched = allowed("/groups/workers", {"configs": {"errors.deadletterqueue.topic.name": topic}}, "PATCH")
         registered = allowed("/consumers", shared | {"dead_letter_topic": topic})
         same(report, f"a dead-letter topic needs {right}", [patched, registered], [users, users])
+    redrive = "/topics/jobs/redrive?consumer=workers"
+    for right in ("read group workers.redrive.jobs", "write topic jobs", "read topic failed"):
+        same(report, f"a redrive needs {right}", allowed(redrive), [])
+        acl = dict(zip(("operation", "resource", "name"), right.split(), strict=True), user="owner", effect="allow")
+        assert send("root", "/acls", {"add": [acl]}, "PATCH")[0] == 200
+    soon(report, "and no more", lambda: allowed(redrive), ["owner"])
     seen = {user: send(user, "/groups/workers", method="GET")[1] for user in ("worker", "owner", "group-only")}
     same(report, "configs need DescribeConfigs", [user for user in seen if seen[user]["configs"]], ["owner"])
     same(report, "partitions need a right to their topic", [user for user in seen if seen[user]["partitions"]], both)

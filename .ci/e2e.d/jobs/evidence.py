@@ -1,5 +1,6 @@
 """What the notes of the workers and the dead letters prove about each job. README.md gives the reasoning."""
 
+import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
@@ -12,6 +13,9 @@ class Delivery:
     count: int
     # The request that got the job was sent after this time.
     asked: int
+    # It had arrived by this time, so many milliseconds after its timestamp.
+    arrived: int
+    age_ms: int
 
 
 @dataclass(frozen=True)
@@ -29,6 +33,8 @@ class Job:
     sent: set[tuple[int, str]] = field(default_factory=set)
     # The confirmed acceptances and rejections.
     settled: list[Confirmation] = field(default_factory=list)
+    # For each delivery count with a confirmed release, a time before that was sent.
+    released: dict[int, int] = field(default_factory=dict)
     # The delivery count of each dead letter.
     letters: list[int] = field(default_factory=list)
 
@@ -48,12 +54,14 @@ class Evidence:
         self.failures: list[str] = []
         for note in notes:
             match note.split():
-                case ["delivered", job, count, asked]:
-                    self.jobs[job].deliveries.append(Delivery(int(count), int(asked)))
+                case ["delivered", job, count, asked, arrived, age_ms]:
+                    self.jobs[job].deliveries.append(Delivery(int(count), int(asked), int(arrived), int(age_ms)))
                 case ["sending", job, count, status]:
                     self.jobs[job].sent.add((int(count), status))
-                case ["confirmed", job, count, status, at] if status in FINAL:
+                case ["confirmed", job, count, status, at, _] if status in FINAL:
                     self.jobs[job].settled.append(Confirmation(int(count), status, int(at)))
+                case ["confirmed", job, count, "release", _, sent]:
+                    self.jobs[job].released[int(count)] = int(sent)
                 case ["failed", _, _, *error]:
                     self.failures.append(" ".join(error).strip('"'))
         for job, count in letters:
@@ -81,6 +89,15 @@ class Evidence:
             has_reason = job.may_have_got("reject") or all(count >= limit for count in job.letters)
             if job.letters and (job.is_confirmed("accept") or not has_reason):
                 yield f"job {name}: {job}"
+
+    def early(self, delay_ms: int, backoff_ms: int) -> Iterator[str]:
+        """The deliveries before the topic's delay had passed, or the backoff after a release."""
+        for name, job in self.jobs.items():
+            for delivery in job.deliveries:
+                released = job.released.get(delivery.count - 1)
+                waited_ms = math.inf if released is None else (delivery.arrived - released) / 1e6
+                if delivery.age_ms < delay_ms or waited_ms < backoff_ms * 2 ** (delivery.count - 2):
+                    yield f"job {name}: {delivery}, {waited_ms} ms after its release"
 
     def beyond(self, limit: int) -> Iterator[str]:
         for name, job in self.jobs.items():

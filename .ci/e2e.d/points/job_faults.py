@@ -36,7 +36,9 @@ SECONDS = int(1200 + LASTS)
 GROUP, TOPIC, DEAD = "workers", "jobs", "dlq.jobs"
 WORKERS, JOBS_PER_SECOND = 20, 100
 LOCK_SECONDS, SESSION_SECONDS, DELIVERY_LIMIT = 15, 45, 4
+DELAY_MS, BACKOFF_MS = 1500, 500
 CONFIGS = {
+    "share.retry.backoff.ms": BACKOFF_MS,
     "share.record.lock.duration.ms": LOCK_SECONDS * 1000,
     "share.delivery.count.limit": DELIVERY_LIMIT,
     "errors.deadletterqueue.topic.name": DEAD,
@@ -89,7 +91,8 @@ class Queue:
         self.cluster = cluster
         self.happened: Counter[str] = Counter()
         admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
-        for topic, config in ((TOPIC, {}), (DEAD, {"errors.deadletterqueue.group.enable": "true"})):
+        configs = {TOPIC: {"share.delivery.delay.ms": DELAY_MS}, DEAD: {"errors.deadletterqueue.group.enable": "true"}}
+        for topic, config in configs.items():
             admin.create_topics([NewTopic(topic, 1, 3, config=config)])[topic].result(WITHIN)
         groups.configure(admin, GROUP, CONFIGS)
         argv = [program(), "worker", cluster.bootstrap, GROUP, TOPIC]
@@ -178,6 +181,7 @@ def _check(report: Report, queue: Queue, produced: list[str]) -> None:
     )
     report.check_none(f"each of {len(kinds)} jobs is accepted or dead-lettered", list(evidence.lost(kinds)))
     report.check_none("no job comes again after its acceptance or rejection was confirmed", list(evidence.repeated()))
+    report.check_none("no job comes before its delay or its backoff", list(evidence.early(DELAY_MS, BACKOFF_MS)))
     report.check_none("no delivery count passes the limit", list(evidence.beyond(DELIVERY_LIMIT)))
     report.check_none("each dead letter is rejected or exhausted", list(evidence.wrongly_dead(DELIVERY_LIMIT)))
 

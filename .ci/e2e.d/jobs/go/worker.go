@@ -48,12 +48,13 @@ func runWorker(bootstrap, group, topic string) {
 			job, kind, _ := strings.Cut(string(record.Value), " ")
 			status := perform(kind, record)
 			fmt.Println("sending", job, record.DeliveryCount(), status)
+			sent := now()
 			record.Ack(status)
 			check(client.FlushAcks(context.Background()))
 			if err := answers.take(); err != nil {
 				fmt.Printf("failed %s %d %q\n", job, record.DeliveryCount(), err)
 			} else {
-				fmt.Println("confirmed", job, record.DeliveryCount(), status, now())
+				fmt.Println("confirmed", job, record.DeliveryCount(), status, now(), sent)
 			}
 		}
 	}
@@ -76,15 +77,15 @@ func perform(kind string, record *kgo.Record) kgo.AckStatus {
 	return kgo.AckAccept
 }
 
-// fetchWitness notes each delivery with a time before its ShareFetch was sent. The client has one fetch at a time, and
-// buffers its records before it sends the next.
+// fetchWitness notes each delivery with a time before its ShareFetch was sent, one after its arrival, and its age. The
+// client has one fetch at a time, and buffers its records before it sends the next.
 type fetchWitness struct {
 	asked atomic.Int64
 }
 
 func (w *fetchWitness) OnFetchRecordBuffered(record *kgo.Record) {
 	job, _, _ := strings.Cut(string(record.Value), " ")
-	fmt.Println("delivered", job, record.DeliveryCount(), w.asked.Load())
+	fmt.Println("delivered", job, record.DeliveryCount(), w.asked.Load(), now(), time.Since(record.Timestamp).Milliseconds())
 }
 
 func (w *fetchWitness) dial(ctx context.Context, network, address string) (net.Conn, error) {
