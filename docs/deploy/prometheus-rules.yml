@@ -210,6 +210,12 @@ groups:
         annotations:
           summary: "The share group {{ $labels.group }} cannot write {{ $value | humanize }} records of {{ $labels.topic }} to its dead-letter topic. Check that this topic exists, has a leader, and has `errors.deadletterqueue.group.enable=true`."
 
+      - alert: FlotillaJobsDropped
+        expr: increase(flotilla_share_dropped_records_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Share groups on {{ $labels.instance }} have given up about {{ $value | humanize }} records without a dead letter ({{ $labels.reason }}). `flotilla cluster status` names the groups."
+
       - alert: FlotillaLagNotMonitored
         expr: flotilla_named_series_hidden == 1 and flotilla_healthy == 1
         for: 5m
