@@ -127,12 +127,16 @@ class Bench:
         late = [scheduled.lateness(cluster, f"scattered-{turn}") for turn in range(self._rounds)]
         self._add(f"{scheduled.BOUND:,} jobs with scattered times: ms late, p99", late, "", [], "under 250")
         times = [scheduled.failover(cluster, f"bounded-{turn}") for turn in range(self._rounds)]
-        self._add("SIGKILL of the leader at the bound of delayed jobs, until deliveries go on: s", times, "", [], "under 1 s")
+        self._add(
+            "SIGKILL of the leader at the bound of delayed jobs, until deliveries go on: s", times, "", [], "under 1 s"
+        )
 
     def one_delay(self, sizes: list[int], delay: float) -> None:
         """Each size has a cluster of its own. The larger one also has a queue without a delay."""
         with ExitStack() as stack:
-            clusters = [Cluster(stack.enter_context(Stage("bench")), over_http=True).start().wait_ready() for _ in sizes]
+            clusters = [
+                Cluster(stack.enter_context(Stage("bench")), over_http=True).start().wait_ready() for _ in sizes
+            ]
             sides = [Side("Flotilla", cluster.stage, cluster.bootstrap) for cluster in clusters]
             crews = [stack.enter_context(closing(self._share(one, 1, IN_FLIGHT))) for one in sides]
             memory = []

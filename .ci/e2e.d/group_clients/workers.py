@@ -246,7 +246,9 @@ def delays(report: Report, admin: Admin, library: Library) -> None:
         lasted.append((time.time() - begun) * 1000)
     admin.wait("three jobs are accepted", lambda: len(queue.accepted()) == 3)
     queue.close()
-    queue.check(report, "gets only the jobs that are due", (queue.deliveries(), ann.errors()), ({0: [1, 2], 1: [1], 3: [1]}, ""))
+    queue.check(
+        report, "gets only the jobs that are due", (queue.deliveries(), ann.errors()), ({0: [1, 2], 1: [1], 3: [1]}, "")
+    )
     is_early = [lasted[0] < soon_ms, lasted[1] < soon_ms + backoff_ms]
     queue.check(report, "a job waits for its timestamp, and then for the backoff", is_early, [False, False])
 

@@ -63,7 +63,9 @@ def _scheduled(report, operator):
     (partition,) = operator.json("describe", queue.consumer)["partitions"]
     report.check("with its time", 0 <= partition["next-due-ms"] - begun - 30 * MINUTE_MS < MINUTE_MS, partition)
     queue.post("old", f"timestamp_ms={begun - 10 * MINUTE_MS}")
-    report.check("the oldest waiting job has an age", 10 <= queue.group()["partitions"][0]["oldest_waiting_ms"] / MINUTE_MS < 12)
+    report.check(
+        "the oldest waiting job has an age", 10 <= queue.group()["partitions"][0]["oldest_waiting_ms"] / MINUTE_MS < 12
+    )
 
     def gauges():
         delayed, age = (operator.metric(f"share_group_{it}") for it in ("delayed_records", "oldest_waiting_seconds"))
@@ -91,7 +93,12 @@ def _bound(report, operator):
     queue.register()
     for query in (*[f"delay_ms={30 * MINUTE_MS}"] * 2, f"timestamp_ms={_now_ms() - MINUTE_MS}"):
         queue.post("job", query)
-    same(report, "at the bound, the group reads no new job", (queue.lease(), queue.records()), ([], {"delayed": 2, "waiting": 1}))
+    same(
+        report,
+        "at the bound, the group reads no new job",
+        (queue.lease(), queue.records()),
+        ([], {"delayed": 2, "waiting": 1}),
+    )
     soon(report, "and the status says so", lambda: "share.partition.max.delayed.records" in _notices(operator), True)
     queue.send("PATCH", f"/topics/{queue.topic}", configs={"retention.bytes": 0})
     soon(report, "retention ends the delays", lambda: "deleted while they were delayed" in _notices(operator), True)
@@ -112,7 +119,14 @@ def _consume(report, operator):
     queue = Queue(operator.cluster, "printed", "printers").create(partitions=3)
     jobs = [f"job {number}" for number in range(7)]
     queue.add(jobs)
-    printed = [operator.run("consume", queue.topic, "--share", queue.consumer, "-n", str(it), "--json") for it in (2, 5)]
+    printed = [
+        operator.run("consume", queue.topic, "--share", queue.consumer, "-n", str(it), "--json") for it in (2, 5)
+    ]
     found = [json.loads(line) for done in printed for line in done.stdout.splitlines()]
-    same(report, "`consume --share` prints each job once", (values(found), [it.stderr for it in printed]), (jobs, ["", ""]))
+    same(
+        report,
+        "`consume --share` prints each job once",
+        (values(found), [it.stderr for it in printed]),
+        (jobs, ["", ""]),
+    )
     same(report, "accepts it, and leaves the group", (queue.records(), queue.group()["members"]), ({}, []))

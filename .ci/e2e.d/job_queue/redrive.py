@@ -40,7 +40,12 @@ def _round_trip(report, operator, queue, letters):
     found = {(_headers(it)["trace"], _headers(it)["__dlq.errors.reason"]) for it in letters.messages()}
     same(report, "a dead letter has its job's headers, and the reason", found, {(it, "é" * 256) for it in "012"})
     same(report, "a redrive takes up to `max`", _redrive(queue, "&max=1"), {"redriven": 1, "remaining": 2})
-    same(report, "the command takes the rest", operator.group("redrive", queue.consumer).stdout, "redrove 2 jobs of orders\n")
+    same(
+        report,
+        "the command takes the rest",
+        operator.group("redrive", queue.consumer).stdout,
+        "redrove 2 jobs of orders\n",
+    )
     same(report, "and then none is left", _redrive(queue), {})
     found = sorted((it["partition"], it["key"], it["value"], _headers(it)) for it in _fail(report, queue, letters))
     wanted = [(it, "k", f"job {it}", {"trace": str(it), "__dlq.redrives": "1"}) for it in range(3)]

@@ -43,7 +43,9 @@ class JobEvidence(unittest.TestCase):
         self.assertEqual(broken([*REJECTED, "delivered 7 1 201 900 9"], letters=[1]), ["repeated"])
 
     def test_a_frozen_worker_may_see_a_job_late_that_it_fetched_before(self) -> None:
-        self.assertEqual(broken([*ACCEPTED, "delivered 7 1 50 900 9", "sending 7 1 accept", 'failed 7 1 "refused"']), [])
+        self.assertEqual(
+            broken([*ACCEPTED, "delivered 7 1 50 900 9", "sending 7 1 accept", 'failed 7 1 "refused"']), []
+        )
 
     def test_a_waiting_fetch_that_gets_a_later_delivery_is_found_by_its_count(self) -> None:
         self.assertEqual(broken([*ACCEPTED, "delivered 7 2 50 900 9"]), ["repeated"])

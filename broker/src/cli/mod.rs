@@ -44,8 +44,9 @@ use flotilla_ops::task::ServerRuntime;
 
 pub use args::{
     AclCommand, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, ClusterArgs, Command, ConsumeArgs, DevArgs,
-    DevCommand, DevNodeArgs, GroupCommand, LogCommand, ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs, ResetArgs,
-    RightArgs, ServeArgs, TokenArgs, TopicCommand, TransactionCommand, UserCommand, VerifyArgs, WhoseArgs,
+    DevCommand, DevNodeArgs, GroupCommand, LogCommand, ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs,
+    ResetArgs, RightArgs, ServeArgs, TokenArgs, TopicCommand, TransactionCommand, UserCommand, VerifyArgs,
+    WhoseArgs,
 };
 pub use failure::Failure;
 pub use password::{Password, PasswordError};

@@ -1,4 +1,4 @@
-//! Which job a dead letter stands for. Whoever may write to the dead-letter topic can forge one, so it never chooses a topic.
+//! Which job a dead letter stands for. Any writer of the dead-letter topic can forge one, so it never chooses a topic.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::str::FromStr;

@@ -12,6 +12,11 @@ use crate::service::{CommittedRead, PartitionError, PartitionView, ReadLimit};
 
 /// How much a read takes beyond its estimate after it has found only markers, aborted records and records that are not due.
 const SKIP_BYTES: usize = 256 << 10;
+/// The most reads for one call.
+const READS_MAX: usize = 64;
+
+/// The offsets that a read was for, and its result.
+type Read = (Range<Offset>, CommittedRead);
 
 impl ShareRuntime {
     /// Locks the first records that are due, and delays those before them that are not.
@@ -26,39 +31,60 @@ impl ShareRuntime {
             let view = self.serving()?;
             let wanted = self.with(|leader, _| {
                 leader.start_at(group, view.log_start);
-                leader.wanted(group, &view).zip(leader.policy(group))
+                let ((offsets, room), policy) = leader.wanted(group, &view).zip(leader.policy(group))?;
+                let records = limit.records.min(room);
+                Some((offsets, records, policy.isolation, leader.returned(group, records)))
             });
-            let Some(((offsets, room), policy)) = wanted else { break };
-            let bytes = self.read_limit(&offsets, limit.records.min(room), least_bytes..limit.bytes);
-            let read = match policy.isolation {
-                Isolation::ReadCommitted => {
-                    self.partition.read_committed(offsets.start, bytes).await.map(Some)
-                }
-                Isolation::ReadUncommitted => self.read_uncommitted(group, &offsets, &view, bytes).await,
-            };
-            let read = match read {
-                Ok(Some(read)) => read,
-                Ok(None) | Err(PartitionError::OffsetOutOfRange { .. }) => continue,
-                Err(error) => return Err(error),
-            };
-            if !limit.is_first && read.batches.iter().map(|it| it.len()).sum::<usize>() > limit.bytes {
+            let Some((offsets, records, isolation, returned)) = wanted else { break };
+            let reader = Reader { runtime: self, group, isolation, view };
+            let bytes = self.read_limit(&offsets, records, least_bytes..limit.bytes);
+            let Some(first) = reader.read(&offsets, bytes).await? else { continue };
+            if !limit.is_first && size(&first) > limit.bytes {
                 break;
             }
-            let (is_quick, runtime) = (batches_of(&read).all(|batch| is_quick(&batch)), self.clone());
-            let schedule =
-                self.host.delivery_delay().map(|delay| Schedule { delay, wall_ms: self.host.wall_ms() });
-            let acquired = examine(&self.turns, is_quick, move || {
-                let offer = Offer::new(offsets, read, schedule).map_err(|_| PartitionError::Storage)?;
-                let acquired =
-                    runtime.with(|leader, now| leader.acquire(now.time, group, owner, &offer, limit));
-                Ok::<_, PartitionError>(Acquired { batches: offer.cut(&acquired.records), ..acquired })
-            });
-            let acquired = acquired.await??;
+            let mut reads = vec![(offsets, first)];
+            if returned.len() > 1 {
+                Box::pin(reader.read_scattered(&mut reads, returned, limit.bytes)).await;
+            }
+            let is_quick = reads.iter().all(|(_, read)| batches_of(read).all(|batch| is_quick(&batch)));
+            let runtime = self.clone();
+            let acquired =
+                examine(&self.turns, is_quick, move || runtime.lock_records(group, owner, reads, limit))
+                    .await??;
             if !acquired.records.is_empty() {
                 return Ok(acquired);
             }
         }
         Ok(Acquired::default())
+    }
+
+    /// Locks the records of ascending reads at one moment.
+    fn lock_records(
+        &self,
+        group: u64,
+        owner: LockOwner,
+        reads: Vec<Read>,
+        mut limit: AcquireLimit,
+    ) -> Result<Acquired, PartitionError> {
+        let schedule =
+            self.host.delivery_delay().map(|delay| Schedule { delay, wall_ms: self.host.wall_ms() });
+        let offers = reads.into_iter().map(|(offsets, read)| Offer::new(offsets, read, schedule));
+        let offers = offers.collect::<Result<Vec<_>, _>>().map_err(|_| PartitionError::Storage)?;
+        let mut all = Acquired::default();
+        self.with(|leader, now| {
+            for offer in &offers {
+                let acquired = leader.acquire(now.time, group, owner, offer, limit);
+                limit.records = limit.records.saturating_sub(acquired.count());
+                limit.is_first &= acquired.records.is_empty();
+                all.records.extend(acquired.records);
+                all.is_alone = acquired.is_alone;
+                if all.is_alone || limit.records == 0 {
+                    break;
+                }
+            }
+        });
+        all.batches = offers.iter().flat_map(|offer| offer.cut(&all.records)).collect();
+        Ok(all)
     }
 
     /// About as many bytes as `records` records take.
@@ -69,36 +95,91 @@ impl ShareRuntime {
             usize::try_from(each.saturating_mul(records.saturating_add(records / 4))).unwrap_or(usize::MAX);
         ReadLimit::AtLeastOneBatch(estimate.max(bytes.start).min(bytes.end))
     }
+}
+
+/// Reads for one group.
+struct Reader<'a> {
+    runtime: &'a ShareRuntime,
+    group: u64,
+    isolation: Isolation,
+    view: PartitionView,
+}
+
+impl Reader<'_> {
+    /// `None` if the group gets nothing of this read, or retention has overtaken it.
+    async fn read(
+        &self,
+        offsets: &Range<Offset>,
+        limit: ReadLimit,
+    ) -> Result<Option<CommittedRead>, PartitionError> {
+        let read = match self.isolation {
+            Isolation::ReadCommitted => {
+                self.runtime.partition.read_committed(offsets.start, limit).await.map(Some)
+            }
+            Isolation::ReadUncommitted => self.read_uncommitted(offsets, limit).await,
+        };
+        if matches!(read, Err(PartitionError::OffsetOutOfRange { .. })) { Ok(None) } else { read }
+    }
+
+    /// Adds a read for each of these ranges that the earlier ones do not cover, up to `most` bytes in all. Records that come due
+    /// together may lie far apart, and would otherwise each take a request.
+    async fn read_scattered(&self, reads: &mut Vec<Read>, ranges: Vec<Range<Offset>>, most: usize) {
+        let mut bytes = size(&reads[0].1);
+        for range in ranges {
+            let (covered, last) = &reads[reads.len() - 1];
+            let end = batches_of(last).last().map_or(covered.end, |batch| batch.end_offset());
+            let offsets = range.start.max(end)..covered.end;
+            if offsets.start >= range.end.min(offsets.end) {
+                continue;
+            }
+            let limit = self.runtime.read_limit(
+                &offsets,
+                range.end.since(offsets.start),
+                0..most.saturating_sub(bytes),
+            );
+            let Ok(Some(read)) = self.read(&offsets, limit).await else { return };
+            bytes += size(&read);
+            if bytes <= most {
+                reads.push((offsets, read));
+            }
+            if bytes >= most || reads.len() >= READS_MAX {
+                return;
+            }
+        }
+    }
 
     /// Reads for a group that is `read_uncommitted` as far as this broker knows. It gets a record that `read_committed` would hide
     /// only if the managers confirm that. `None` if it gets nothing of this read.
     async fn read_uncommitted(
         &self,
-        group: u64,
         offsets: &Range<Offset>,
-        view: &PartitionView,
         limit: ReadLimit,
     ) -> Result<Option<CommittedRead>, PartitionError> {
-        let stable = self.partition.read_committed(offsets.start, limit).await?;
+        let Self { runtime, group, view, .. } = *self;
+        let stable = runtime.partition.read_committed(offsets.start, limit).await?;
         let ends_before = |end| batches_of(&stable).last().is_some_and(|last| last.end_offset() < end);
         if stable.aborted.is_empty() && (offsets.end <= view.last_stable || ends_before(view.last_stable)) {
             return Ok(Some(stable));
         }
-        if Box::pin(self.confirm(group)).await {
-            if self.lock().policy(group).is_none_or(|it| it.isolation == Isolation::ReadCommitted) {
+        if Box::pin(runtime.confirm(group)).await {
+            if runtime.lock().policy(group).is_none_or(|it| it.isolation == Isolation::ReadCommitted) {
                 return Ok(None);
             }
-            let batches = self.partition.read(offsets.start, limit).await?;
+            let batches = runtime.partition.read(offsets.start, limit).await?;
             return Ok(Some(CommittedRead { batches, aborted: Vec::new() }));
         }
         let aborted = stable.aborted.iter().map(|it| it.first_offset).min();
         if let Some(aborted) = aborted {
-            self.with(|leader, _| leader.dispute(group, aborted));
+            runtime.with(|leader, _| leader.dispute(group, aborted));
         }
         let undisputed = batches_of(&stable).take_while(|it| aborted.is_none_or(|at| it.end_offset() <= at));
         let batches: Vec<_> = undisputed.map(|batch| batch.bytes().clone()).collect();
         Ok((!batches.is_empty()).then_some(CommittedRead { batches, aborted: Vec::new() }))
     }
+}
+
+fn size(read: &CommittedRead) -> usize {
+    read.batches.iter().map(|it| it.len()).sum()
 }
 
 fn batches_of(read: &CommittedRead) -> impl Iterator<Item = Batch> {

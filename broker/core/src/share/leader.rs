@@ -177,6 +177,11 @@ impl ShareLeader {
         (!offsets.is_empty() && queue.room() > 0).then(|| (offsets, queue.room()))
     }
 
+    /// The first ranges of records that have become available again or have come due, with about `most` records.
+    pub(super) fn returned(&self, group: u64, most: u64) -> Vec<Range<Offset>> {
+        self.groups.get(&group).map(|group| group.queue.returned(most)).unwrap_or_default()
+    }
+
     /// Frees the memory of the groups that have settled no record since the last call.
     pub fn rest(&mut self) {
         self.groups.values_mut().for_each(|group| group.queue.rest());

@@ -133,6 +133,17 @@ impl Queue {
         self.available.first_range_value().map_or(END, |(first, _)| first.start)
     }
 
+    /// The first available ranges that the group has come to before, with about `most` records.
+    pub(super) fn returned(&self, mut most: u64) -> Vec<Range<Offset>> {
+        let seen = self.available.iter().map(|(offsets, _)| offsets.start..offsets.end.min(self.unseen));
+        let is_wanted = |offsets: &Range<Offset>| {
+            let has_room = most > 0;
+            most = most.saturating_sub(count(offsets));
+            has_room && !offsets.is_empty()
+        };
+        seen.take_while(is_wanted).collect()
+    }
+
     /// The offset at which deliveries end. In doubt, that is where the isolation levels begin to differ.
     pub(super) fn end(&self, view: &PartitionView, is_in_doubt: bool) -> Offset {
         let end = if is_in_doubt && self.policy.isolation == Isolation::ReadUncommitted {

@@ -367,3 +367,27 @@ async fn a_million_records_wait_at_the_bound_and_wake_a_member_when_the_wall_clo
     let progress = progress().await;
     assert_eq!((progress.waiting(), progress.oldest_waiting_ms / 10_000), (999_998, 1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_call_gets_records_that_have_returned_in_different_batches() {
+    let end = Offset::new(1_000_000);
+    let (_view, view) = watch::channel(PartitionView {
+        high_watermark: end,
+        last_stable: end,
+        ..Bench::new(&[1], POLICY).view
+    });
+    let runtime = run_on(Million(view, watch::channel(0).0), Host::default());
+    let policy = SharePolicy { max_record_locks: 10_000, ..POLICY };
+    let partition =
+        runtime.open(7, ShareStart { reset: 1, at: StartAt::Earliest }, policy, AutoOffsetReset::Latest);
+    for _ in 0..4 {
+        partition.acquire(ANN, strictly(1_000)).await.expect("records");
+    }
+    let ranges = [5, 7, 2_500, 3_999].map(|at| (offsets(at..at + 1), Release)).into();
+    partition.acknowledge(&Acknowledgements { ranges, ..accepting(0..1) }).await.expect("it has the locks");
+    let acquired = partition.acquire(BOB, strictly(9)).await.expect("records");
+    assert_eq!(
+        (listed(&acquired), acquired.batches.len()),
+        ([5, 7, 2_500, 3_999].map(|at| (at, at, 2)).into(), 3)
+    );
+}
