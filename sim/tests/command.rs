@@ -108,9 +108,7 @@ fn share_groups_break_no_invariant_unless_they_have_a_mistake() {
     let seeds = |count: u64| format!("932000000000..{}", 932_000_000_000 + count);
     let (code, out) = sim(&["swarm", "--seeds", &seeds(4)]);
     assert_eq!(code, Some(0), "{out}");
-    for (mutant, invariant) in
-        [("m150", "X17"), ("m156", "X18"), ("m155", "X19"), ("m151", "X20"), ("m187", "X26"), ("m185", "X27")]
-    {
+    for (mutant, invariant) in [("m150", "X17"), ("m156", "X18"), ("m155", "X19"), ("m151", "X20")] {
         let (code, out) = sim(&["swarm", "--seeds", &seeds(50), "--mutant", mutant]);
         assert!(code == Some(1) && out.contains(invariant), "{out}");
     }

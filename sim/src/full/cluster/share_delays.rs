@@ -25,7 +25,7 @@ impl Delays {
     pub(super) fn new(seed: u64, hosts: usize, mutant: Option<Mutant>) -> Self {
         let mut rng = Rng::new(seed, Stream::Delays);
         let is_on = rng.chance(500) || mutant.is_some_and(Mutant::needs_delays);
-        let far = if rng.chance(300) { rng.below(800) } else { 0 };
+        let far = if rng.chance(400) { rng.between(500, 1_000) } else { 0 };
         let skews_ms = (0..hosts).map(|_| rng.below(SKEW_MS as u64) as i64).collect();
         Self { rng, is_on, far, skews_ms }
     }
@@ -42,7 +42,7 @@ impl Delays {
         }
         let backoff_ms = if self.rng.chance(700) { self.rng.between(1, 300) } else { 0 };
         SharePolicy {
-            max_delayed_records: self.rng.between(2, 40) as u32,
+            max_delayed_records: self.rng.between(2, if self.far > 0 { 6 } else { 40 }) as u32,
             retry_backoff: Duration::from_millis(backoff_ms),
             retry_backoff_max: Duration::from_millis(self.rng.below(1_000)),
             ..policy
