@@ -3,6 +3,7 @@
 //! Each module uses only those before it:
 //!
 //! - [`record`]: record batches as bytes.
+//! - [`link`]: how a partition follows one of another cluster.
 //! - [`service`]: the traits through which the protocol reaches a broker. Start here.
 //! - [`participant`]: the rules by which partitions and groups take part in transactions.
 //! - [`search`]: finds records by time.
@@ -11,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 pub mod clock;
+pub mod link;
 pub mod participant;
 pub mod partition;
 pub mod record;

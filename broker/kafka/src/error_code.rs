@@ -65,7 +65,9 @@ pub(crate) fn of_partition(error: &PartitionError) -> ResponseError {
         PartitionError::Absent => ResponseError::UnknownTopicOrPartition,
         PartitionError::AbsentId => ResponseError::UnknownTopicId,
         PartitionError::Internal => ResponseError::InvalidTopicException,
-        PartitionError::Compacted => ResponseError::PolicyViolation,
+        PartitionError::Compacted | PartitionError::Linked | PartitionError::NotLinked => {
+            ResponseError::PolicyViolation
+        }
         // After this error, all clients send an early batch again with the same sequence, behind its predecessors.
         // After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka would give all of them new sequences.
         PartitionError::NotLeader { .. }
@@ -78,7 +80,9 @@ pub(crate) fn of_partition(error: &PartitionError) -> ResponseError {
         PartitionError::FencedProducer { .. } => ResponseError::InvalidProducerEpoch,
         PartitionError::Transaction(error) => of_joining(*error, true),
         PartitionError::TooLarge { .. } => ResponseError::MessageTooLarge,
-        PartitionError::OffsetOutOfRange { .. } => ResponseError::OffsetOutOfRange,
+        PartitionError::OffsetOutOfRange { .. } | PartitionError::StaleCopy => {
+            ResponseError::OffsetOutOfRange
+        }
         PartitionError::FencedLeaderEpoch { .. } => ResponseError::FencedLeaderEpoch,
         PartitionError::UnknownLeaderEpoch { .. } => ResponseError::UnknownLeaderEpoch,
         PartitionError::Storage => ResponseError::KafkaStorageError,

@@ -8,6 +8,7 @@ use manager_metadata::usage::Usage;
 
 use crate::backend::ClusterBackend;
 use crate::replicas::cleaner::Cleaner;
+use crate::replicas::linked::Linked;
 use crate::replicas::retention;
 use crate::transactions;
 
@@ -43,6 +44,9 @@ impl Findings {
         findings.notices.extend(registry.stalls.notice(&metadata));
         findings.notices.extend(groups.notice());
         findings.notices.extend(backend.shares.setbacks.notices());
+        let linked = Linked::of(&metadata, registry);
+        findings.problems.extend(linked.problem());
+        findings.notices.extend(linked.notice());
         port.add_refusals(&mut findings.problems, &mut findings.notices);
         findings.problems.extend(findings.usage.iter().filter_map(Usage::problem));
         findings.notices.extend(findings.usage.iter().filter_map(Usage::notice));

@@ -27,6 +27,7 @@ use crate::backend::ClusterBackend;
 use crate::capacity::Capacity;
 use crate::findings::Findings;
 use crate::replicas::cleaner::Cleaner;
+use crate::replicas::linked::Linked;
 use crate::transactions;
 
 /// What the pages are made from.
@@ -181,6 +182,7 @@ impl Monitor {
         );
         transactions::metrics::add(registry, &mut page);
         self.backend.shares.setbacks.add_metrics(&mut page);
+        Linked::of(&self.backend.metadata(), registry).add_metrics(&mut page);
         let findings =
             Findings::gather(&self.backend, &self.port, &self.cleaner, &self.gateway, &self.groups);
         page.limits(findings.usage.iter().map(|usage| (usage.name, usage.used, usage.max)));

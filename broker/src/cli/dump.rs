@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
 
+use broker_core::link::CopyStep;
 use broker_core::partition::{BeginPass, Keep, Step};
 use broker_core::record::{Batches, ControlBatch};
 use broker_core::service::transaction::Txn;
@@ -150,6 +151,9 @@ fn describe(step: Step) -> String {
     match step {
         Step::Keep(Keep { pass, from, to, .. }) => {
             format!(" keep pass={pass} range={from}..{}", to.as_i64() - 1)
+        }
+        Step::Copy(CopyStep { from, to, start, stop, .. }) => {
+            format!(" copy from={from} to={to} start={start}{}", if stop.is_some() { " stopped" } else { "" })
         }
         Step::Begin(begin) => format!(" open {}", named(begin.txn)),
         Step::End { marker, .. } => format!(" close={} {}", outcome(marker.commit), named(marker.txn)),

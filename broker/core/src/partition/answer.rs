@@ -66,6 +66,9 @@ pub enum BatchRefusal {
     /// The batch is not transactional although its producer has an open transaction, or repeats one of an earlier transaction.
     #[error("the batch does not belong to its producer's open transaction")]
     OutsideTransaction,
+    /// A link's step does not begin at the end of the partition, or the link has ended.
+    #[error("the step does not continue the copy")]
+    StaleCopy,
 }
 
 impl Answer {

@@ -1,5 +1,6 @@
 //! Logs and snapshots that no partition writes.
 
+use bytes::Bytes;
 use manager_metadata::groups::GroupConfigs;
 use raft_core::{LogId, LogIndex, RoleKind, SoftState, Term, Time};
 use raft_net::{Body, LogMachine, Prepared};
@@ -9,6 +10,7 @@ use super::{
     AgeProducers, BeginPass, Command, Keep, PartitionMachine, ProducerPolicy, Retention, Seal, Step,
     UseTransactions, producers_of,
 };
+use crate::link::{CheckedCopy, CopyStep, LinkState, LinkStop};
 use crate::participant::{Begin, MarkerCount};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::ProducerIdentity;
@@ -113,6 +115,7 @@ pub fn partition(input: &[u8]) {
             }
             .to_vec(),
             3 if kind / 32 % 2 == 1 => UseTransactions { closed_max: 1 }.to_bytes().to_vec(),
+            0 | 2 if kind / 8 % 8 == 6 => copy(replica.machine.appended_end(), kind / 64).to_vec(),
             2 if kind / 8 % 2 == 1 => {
                 let (from, to) = (
                     Offset::new(i64::from(kind / 16 % 2) * 3),
@@ -145,6 +148,7 @@ pub fn partition(input: &[u8]) {
             _ => Vec::new(),
         };
         rest = edited(&mut bytes, edits);
+        let _ = CheckedCopy::parse(bytes.clone().into());
         match kind % 8 {
             // A client sends a batch, and the leader appends it.
             0 | 1 => {
@@ -166,6 +170,18 @@ pub fn partition(input: &[u8]) {
             _ => replica.apply(),
         }
         replica.read();
+    }
+}
+
+/// A link's step with a gap, with a later start, or without records.
+fn copy(from: Offset, choice: u8) -> Bytes {
+    let (to, step) =
+        (from.plus(5), LinkState { end: from, ..LinkState::default() }.stopping(LinkStop::Denied));
+    let chunk = [sample::batch(&sample::Sample { base_offset: from.plus(2).as_i64(), ..Default::default() })];
+    match choice {
+        0 => step.encode(&[]),
+        1 => CopyStep { to, start: to, stop: None, ..step }.encode(&[]),
+        _ => CopyStep { to, start: from.plus(u32::from(choice)), stop: None, ..step }.encode(&chunk),
     }
 }
 

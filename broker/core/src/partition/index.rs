@@ -108,9 +108,8 @@ impl StoredIndex {
 
 impl BatchIndex {
     /// Adds the next committed batch, which has `bytes` bytes. With `begins_block`, it gets a mark.
-    pub(crate) fn note(&mut self, place: BatchPosition, bytes: u64, max_timestamp: i64, begins_block: bool) {
+    pub(crate) fn note(&mut self, place: BatchPosition, bytes: u64, latest: Latest, begins_block: bool) {
         let at = Counted { place, bytes_before: self.bytes };
-        let latest = Latest { timestamp: max_timestamp, base_offset: place.base_offset };
         let last = self.pages.back().and_then(|page| page.marks.last());
         if begins_block || last.is_none_or(|last| self.bytes - last.at.bytes_before >= MARK_EVERY_BYTES) {
             self.push(Mark { at, latest });
@@ -278,7 +277,7 @@ mod tests {
             index.note(
                 BatchPosition { base_offset: Offset::new(at * 10), index: LogIndex::new(at as u64) },
                 100,
-                0,
+                Latest { timestamp: 0, base_offset: Offset::new(at * 10) },
                 false,
             );
         }
@@ -295,7 +294,7 @@ mod tests {
         let mut index = BatchIndex::default();
         for at in 0..100 {
             let place = BatchPosition { base_offset: Offset::new(at), index: LogIndex::new(at as u64 + 1) };
-            index.note(place, 100, 0, at % 10 == 0);
+            index.note(place, 100, Latest { timestamp: 0, base_offset: place.base_offset }, at % 10 == 0);
         }
         index.start_at(Offset::new(95));
         let stored = index.store();
@@ -317,7 +316,7 @@ mod tests {
             let mut next = Offset::ZERO;
             for (at, (records, bytes, time)) in (1..).zip(&batches) {
                 let place = BatchPosition { base_offset: next, index: LogIndex::new(at * 2) };
-                index.note(place, *bytes, *time, at % 7 == 0);
+                index.note(place, *bytes, Latest { timestamp: *time, base_offset: place.base_offset }, at % 7 == 0);
                 all.push((place, next.plus(*records), *time, *bytes));
                 next = next.plus(*records);
             }

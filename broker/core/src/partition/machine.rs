@@ -26,6 +26,7 @@ use tokio::sync::watch;
 use super::answer::{Answer, BatchRefusal};
 use super::command::Command;
 use super::index::BatchIndex;
+use super::link::entries::with_epoch;
 use super::producers::ages::Ages;
 use super::producers::early::{EarlyBatches, INSISTS, UNKNOWN_INSISTS};
 use super::producers::table::{
@@ -37,6 +38,7 @@ use super::step::{Step, is_step};
 use super::summary::{BatchKind, BatchSummary, Placed};
 use super::transactions::open::TxnEvent;
 use super::transactions::validator::TransactionValidator;
+use crate::link::CopyStep;
 use crate::record::{LeaderEpoch, Offset, patch};
 use crate::service::{ActiveProducer, Leadership, OpenTransaction, PartitionView};
 
@@ -98,7 +100,7 @@ impl PartitionMachine {
 
     /// The offset of the next batch.
     pub fn appended_end(&self) -> Offset {
-        self.uncommitted.back().map_or(self.committed_end, |last| last.summary.end())
+        self.uncommitted.back().map_or(self.committed_end, |last| last.summary.end)
     }
 
     /// The last batches of a producer, including those that are not committed yet.
@@ -151,9 +153,15 @@ impl PartitionMachine {
             || self.state.producers.lock().expected.get(&batch.producer) == Some(&first)
     }
 
-    /// Summarises a batch, if the entry is one and has the offset `end`.
-    fn facts_at(end: Offset, id: LogId, bytes: &[u8]) -> Option<BatchSummary> {
-        let summary = BatchSummary::of(bytes);
+    /// Whether a link's step begins at the appended end, and all records before it came from a link.
+    fn continues_copy(&self, step: &CopyStep) -> bool {
+        step.from == self.appended_end()
+            && self.uncommitted.back().is_none_or(|last| last.summary.kind == BatchKind::Copied)
+            && self.state.takes_copies()
+    }
+
+    /// The summary of an entry, if it has one with the offset `end`.
+    fn facts_at(end: Offset, id: LogId, summary: Option<BatchSummary>) -> Option<BatchSummary> {
         if summary.is_none_or(|summary| summary.base_offset != end) {
             let found = summary.map(|summary| summary.base_offset.as_i64());
             tracing::error!(%id, expected = %end, ?found, "skip: the log entry is not the next batch");
@@ -194,7 +202,23 @@ impl PartitionMachine {
                 producers.expected.remove(&numbered.producer);
             }
         }
-        self.committed_end = batch.summary.end();
+        self.committed_end = batch.summary.end;
+    }
+
+    /// Applies a link's step, which is `batch` in the log.
+    fn commit_copy(&mut self, step: &CopyStep, batch: &Placed) {
+        if batch.summary.bytes > 0 {
+            self.commit(batch);
+        } else if step.to > step.from {
+            // No reader may look for the offsets in between, so the start must move with the end.
+            (self.start, self.stable, self.committed_end) = (step.to, step.to, step.to);
+            self.publish();
+            self.state.note_copy(step);
+            self.first_needed = self.state.start_at(step.to);
+            return;
+        }
+        self.state.note_copy(step);
+        self.start_at(step.start);
     }
 
     /// Passes a command to its section. The leader of `epoch` has appended it.
@@ -265,7 +289,7 @@ impl PartitionMachine {
         let mut numbered = 0;
         for batch in &self.uncommitted {
             assert_eq!(batch.summary.base_offset, end, "offsets of uncommitted batches have no gaps");
-            end = batch.summary.end();
+            end = batch.summary.end;
             numbered += usize::from(batch.summary.numbered.is_some());
         }
         let in_flight: usize = self.in_flight.values().map(VecDeque::len).sum();
@@ -301,7 +325,14 @@ impl LogMachine for PartitionMachine {
                     self.appended_end(),
                     LeaderEpoch::from_term(at.term),
                 ),
-                Some((Step::Keep(_), _)) | None => refused(BatchRefusal::NoBatch),
+                Some((Step::Copy(step), _)) if !self.continues_copy(&step) => {
+                    refused(BatchRefusal::StaleCopy)
+                }
+                Some((Step::Copy(step), chunk)) if step.summary(chunk).is_some() => {
+                    let chunk_bytes = chunk.len();
+                    Prepared::Append(with_epoch(batch, chunk_bytes, LeaderEpoch::from_term(at.term)))
+                }
+                Some((Step::Keep(_) | Step::Copy(_), _)) | None => refused(BatchRefusal::NoBatch),
             };
         };
         if let Err(why) = self.validator.check(&summary) {
@@ -348,12 +379,14 @@ impl LogMachine for PartitionMachine {
 
     fn appended(&mut self, id: LogId, body: &Body) {
         let Body::Batch(bytes) = body else { return };
-        if is_step(bytes) {
-            return self
-                .validator
-                .appended(id.index, Step::decode(bytes).and_then(|(step, _)| TxnEvent::of_step(step)));
-        }
-        let Some(summary) = Self::facts_at(self.appended_end(), id, bytes) else { return };
+        let summary = match is_step(bytes).then(|| Step::decode(bytes)) {
+            None => BatchSummary::of(bytes),
+            Some(Some((Step::Copy(step), chunk))) => step.summary(chunk),
+            Some(step) => {
+                return self.validator.appended(id.index, step.and_then(|(step, _)| TxnEvent::of_step(step)));
+            }
+        };
+        let Some(summary) = Self::facts_at(self.appended_end(), id, summary) else { return };
         self.validator.appended(id.index, TxnEvent::of(&summary));
         if let Some(numbered) = &summary.numbered {
             let batch = Remembered::of(numbered, summary.base_offset, id.index);
@@ -411,7 +444,10 @@ impl LogMachine for PartitionMachine {
                 if let Some(numbered) = &batch.summary.numbered {
                     self.drop_first_in_flight(numbered.producer);
                 }
-                self.commit(batch);
+                match step {
+                    Some((Step::Copy(step), _)) => self.commit_copy(&step, batch),
+                    _ => self.commit(batch),
+                }
                 Answer::appended(batch.summary.base_offset).to_bytes()
             }
             (None, Body::Batch(_)) => Answer::Refused(BatchRefusal::NoBatch).to_bytes(),
@@ -426,7 +462,7 @@ impl LogMachine for PartitionMachine {
     }
 
     fn snapshot(&self) -> Option<WriteState> {
-        let Inner { index, epochs, start, end, seals, base, transactions, deliveries } =
+        let Inner { index, epochs, start, end, seals, base, transactions, deliveries, link, link_heard: _ } =
             self.state.with(Inner::clone);
         let shared = self.state.producers.lock();
         let (applied, producers, ages) = (self.applied, shared.table.store(), shared.ages.clone());
@@ -443,6 +479,7 @@ impl LogMachine for PartitionMachine {
                 transactions,
                 deliveries,
                 ages,
+                link,
             }
             .write(out)
         }))
@@ -462,6 +499,7 @@ impl LogMachine for PartitionMachine {
             transactions,
             deliveries,
             ages,
+            link,
         } = stored.ok_or_else(newer)?;
         let inner = Inner {
             index: BatchIndex::restore(index),
@@ -472,6 +510,8 @@ impl LogMachine for PartitionMachine {
             base,
             transactions,
             deliveries,
+            link,
+            link_heard: None,
         };
         (self.first_needed, self.stable) = (inner.first_needed(), inner.stable());
         (self.applied, self.start, self.committed_end) = (applied, start, end);

@@ -10,8 +10,8 @@
 //! Readers see the records below the high watermark. That is the commit index, expressed as an offset. With
 //! `read_committed` they stop earlier, at the first record of an open transaction.
 //!
-//! Each feature is a *section* with a folder: `producers`, `retention`, `compaction`, `transactions` and `share`. It has the
-//! feature's state, its entries, and its part of the snapshot.
+//! Each feature is a *section* with a folder: `producers`, `retention`, `compaction`, `transactions`, `share` and `link`. It has
+//! the feature's state, its entries, and its part of the snapshot.
 
 mod answer;
 mod command;
@@ -22,6 +22,7 @@ mod followed;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 mod index;
+mod link;
 mod machine;
 mod membership;
 mod producers;

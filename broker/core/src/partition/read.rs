@@ -12,8 +12,9 @@ use super::compaction::rows::Row;
 use super::index::BatchPosition;
 use super::state::{LogRange, PartitionState, Source};
 use super::step::is_step;
-use super::summary::BatchSummary;
-use crate::record::{Batches, Offset};
+use super::summary::{BatchKind, BatchSummary};
+use crate::link::CopyStep;
+use crate::record::{BatchHeader, Batches, Offset};
 use crate::service::{CommittedRead, ReadLimit};
 
 /// The smallest and the largest number of bytes that are read from the log at once.
@@ -123,10 +124,11 @@ impl<'a> BatchRead<'a> {
     /// The batches, and the aborted transactions among them. Chunks have none. `None` if a pass has overtaken the read, and has
     /// forgotten some of those: read again.
     pub fn finish_committed(self) -> Option<CommittedRead> {
-        let aborted = match (self.end, self.batches.first().and_then(|first| BatchSummary::of(first))) {
+        let aborted = match (self.end, self.batches.first().and_then(|first| BatchHeader::parse(first).ok()))
+        {
             (Some(end), Some(first)) => self.state.with(|inner| {
                 let Some(transactions) = &inner.transactions else { return Some(Vec::new()) };
-                let from = first.base_offset.max(self.asked_from);
+                let from = Offset::new(first.base_offset).max(self.asked_from);
                 // Retention moves the end of the base too, but the caller checks the log start.
                 (inner.base_end() <= from.max(inner.start))
                     .then(|| transactions.aborted.listed(from, end.base_offset))
@@ -140,20 +142,28 @@ impl<'a> BatchRead<'a> {
         let payload = entry.payload.clone().into_bytes();
         let (_, chunk) = Keep::decode(&payload).ok_or(MissingRecords(self.from))?;
         self.from = self.from.max(row.from);
-        for batch in Batches::new(payload.slice_ref(chunk)) {
-            let batch = batch.map_err(|_| MissingRecords(self.from))?;
-            if batch.end_offset() > self.from {
-                if batch.base_offset() >= self.until || !self.fits(batch.bytes().len()) {
-                    return Ok(None);
-                }
-                self.push(batch.bytes().clone(), batch.end_offset());
-            }
+        if !self.take_batches(payload.slice_ref(chunk))? {
+            return Ok(None);
         }
         if self.from < row.to {
             return Err(MissingRecords(self.from));
         }
         let next = self.state.locate(self.from);
         Ok(next.filter(|next| matches!(next, Source::Chunk(row) if self.fits(row.bytes as usize))))
+    }
+
+    /// Returns whether it has come to the end of the chunk.
+    fn take_batches(&mut self, chunk: Bytes) -> Result<bool, MissingRecords> {
+        for batch in Batches::new(chunk) {
+            let batch = batch.map_err(|_| MissingRecords(self.from))?;
+            if batch.end_offset() > self.from {
+                if batch.base_offset() >= self.until || !self.fits(batch.bytes().len()) {
+                    return Ok(false);
+                }
+                self.push(batch.bytes().clone(), batch.end_offset());
+            }
+        }
+        Ok(true)
     }
 
     fn take_dirty(
@@ -167,18 +177,25 @@ impl<'a> BatchRead<'a> {
             read += entry.payload.len();
             range.from.index = entry.id.index.next();
             // An entry with another offset is one that the state machine has skipped.
-            let summary =
-                (entry.kind == EntryKind::Batch).then(|| BatchSummary::of(&entry.payload)).flatten();
+            let summary = (entry.kind == EntryKind::Batch).then(|| with_records(&entry.payload)).flatten();
             let Some(summary) = summary.filter(|it| it.base_offset == range.from.base_offset) else {
                 has_passed |= entry.kind == EntryKind::Command || is_step(&entry.payload);
                 continue;
             };
-            (range.from.base_offset, has_passed) = (summary.end(), false);
-            if summary.end() > self.from {
-                if summary.end() > self.until || !self.fits(entry.payload.len()) {
+            (range.from.base_offset, has_passed) = (summary.end, false);
+            if summary.end > self.from && summary.kind == BatchKind::Copied {
+                let step = entry.payload.clone().into_bytes();
+                let is_whole = self.take_batches(step.slice(step.len() - summary.bytes as usize..))?;
+                // No place lies within a step. And no aborted transaction lies before one.
+                self.end = is_whole.then_some(range.from);
+                if !is_whole {
                     return Ok(None);
                 }
-                self.push(entry.payload.clone().into_bytes(), summary.end());
+            } else if summary.end > self.from {
+                if summary.end > self.until || !self.fits(entry.payload.len()) {
+                    return Ok(None);
+                }
+                self.push(entry.payload.clone().into_bytes(), summary.end);
                 self.end = Some(range.from);
             }
         }
@@ -213,4 +230,12 @@ impl<'a> BatchRead<'a> {
         let must_fit = matches!(self.limit, ReadLimit::AtLeastOneBatch(_)) && self.batches.is_empty();
         must_fit || bytes <= self.room()
     }
+}
+
+/// Summarises a batch, or a link's step with a chunk.
+fn with_records(entry: &[u8]) -> Option<BatchSummary> {
+    BatchSummary::of(entry).or_else(|| {
+        let (step, chunk) = CopyStep::decode(entry).filter(|(_, chunk)| !chunk.is_empty())?;
+        step.summary(chunk)
+    })
 }

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use super::read::{BatchRead, PIECE_MIN, WantedEntries};
 use super::read_ahead::{Entries, PIECE_BYTES, ReadAhead};
 use super::state::PartitionState;
+use crate::link::LinkState;
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::{
     CommittedRead, CompactionStatus, Leadership, PartitionError, PartitionRead, PartitionView, ReadLimit,
@@ -187,6 +188,10 @@ impl PartitionRead for PartitionReader {
 
     fn compaction(&self) -> Option<CompactionStatus> {
         self.log.as_ref().map(|_| self.state.compaction())
+    }
+
+    fn link(&self) -> Option<LinkState> {
+        self.state.link()
     }
 
     fn latest_from(&self, from: Offset) -> Option<Offset> {

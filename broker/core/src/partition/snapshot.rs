@@ -15,6 +15,7 @@ use super::retention::seals::Seals;
 use super::section::Section;
 use super::share::deliveries::Deliveries;
 use super::transactions::open::Transactions;
+use crate::link::LinkState;
 use crate::record::Offset;
 
 /// The first byte of a snapshot is its format. Only the log chooses it, never the feature level, which replicas learn at different
@@ -50,12 +51,14 @@ pub(super) struct Stored {
     pub(super) deliveries: Option<Deliveries>,
     #[serde(skip)]
     pub(super) ages: Option<Ages>,
+    #[serde(skip)]
+    pub(super) link: Option<LinkState>,
 }
 
 impl Stored {
     pub(super) fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
-        let written =
-            if self.ages.is_some() { self.write_sections(out) } else { self.write_for_level_9(out) };
+        let needs_sections = self.ages.is_some() || self.link.is_some();
+        let written = if needs_sections { self.write_sections(out) } else { self.write_for_level_9(out) };
         written.map_err(io::Error::other)
     }
 
@@ -87,6 +90,7 @@ impl Stored {
             tagged(&self.transactions),
             tagged(&self.deliveries),
             tagged(&self.ages),
+            tagged(&self.link),
         ];
         let sections: Vec<_> = sections.into_iter().flatten().collect::<postcard::Result<_>>()?;
         postcard::to_io(&(FORMAT_WITH_SECTIONS, self, sections), out).map(drop)
@@ -102,6 +106,7 @@ impl Stored {
                 Transactions::TAG => stored.transactions = Some(decode(bytes)?),
                 Deliveries::TAG => stored.deliveries = Some(decode(bytes)?),
                 Ages::TAG => stored.ages = Some(decode(bytes)?),
+                LinkState::TAG => stored.link = Some(decode(bytes)?),
                 _ => return None,
             }
         }
@@ -159,6 +164,7 @@ impl Stored {
             && self.agrees_with(&self.transactions)
             && self.agrees_with(&self.deliveries)
             && self.agrees_with(&self.ages)
+            && self.agrees_with(&self.link)
     }
 
     fn agrees_with(&self, section: &Option<impl Section>) -> bool {

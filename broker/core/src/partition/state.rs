@@ -18,6 +18,7 @@ use super::retention::seals::Seals;
 use super::share::deliveries::Deliveries;
 use super::summary::Placed;
 use super::transactions::open::{OpenTxns, Transactions, TxnEvent};
+use crate::link::LinkState;
 use crate::record::{LeaderEpoch, Offset};
 
 /// The positions of a partition's committed batches, and its leader epochs. Each section adds its methods in its
@@ -47,6 +48,9 @@ pub(crate) struct Inner {
     pub(crate) base: Option<Base>,
     pub(crate) transactions: Option<Transactions>,
     pub(crate) deliveries: Option<Deliveries>,
+    pub(crate) link: Option<LinkState>,
+    /// The same after a step that is not in the log. Not replicated.
+    pub(crate) link_heard: Option<LinkState>,
 }
 
 impl Inner {
@@ -157,10 +161,10 @@ impl PartitionState {
         inner.index.note(
             place,
             batch.summary.bytes,
-            batch.summary.max_timestamp,
+            Latest { timestamp: batch.summary.max_timestamp, base_offset: batch.summary.newest },
             follows_seal || follows_step || follows_settles,
         );
-        inner.end = batch.summary.end();
+        inner.end = batch.summary.end;
         inner.stable()
     }
 
@@ -252,7 +256,8 @@ mod tests {
             let base_offset = Offset::new(offset);
             let summary = BatchSummary {
                 base_offset,
-                records: 1,
+                end: base_offset.plus(1),
+                newest: base_offset,
                 bytes: 100,
                 max_timestamp: 5,
                 numbered: None,

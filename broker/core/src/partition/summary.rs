@@ -5,17 +5,19 @@ use raft_core::LogIndex;
 use super::producers::table::{NO_EPOCH, ProducerId, ProducerSequence, sequence_plus};
 use crate::record::{BatchHeader, ControlBatch, Offset};
 
-/// A summary of a batch in the log.
+/// A summary of a batch in the log, or of all batches in a link's step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchSummary {
     /// Offset of its first record.
     pub(crate) base_offset: Offset,
-    /// Number of offsets that it takes; at least 1.
-    pub(crate) records: u32,
+    /// Offset after its last record.
+    pub(crate) end: Offset,
     /// Its size in bytes.
     pub(crate) bytes: u64,
     /// The largest timestamp of its records, in milliseconds.
     pub(crate) max_timestamp: i64,
+    /// Offset of the first batch with that timestamp.
+    pub(crate) newest: Offset,
     /// Producer and sequences; `None` if the producer is not idempotent, and for a control batch.
     pub(crate) numbered: Option<ProducerSequence>,
     pub(crate) kind: BatchKind,
@@ -26,7 +28,12 @@ pub(crate) struct BatchSummary {
 pub(crate) enum BatchKind {
     Plain,
     Transactional,
-    Control { producer: i64, commit: bool },
+    Control {
+        producer: i64,
+        commit: bool,
+    },
+    /// Nothing any more: it is from a link, which copies only what is committed.
+    Copied,
 }
 
 impl BatchSummary {
@@ -56,19 +63,16 @@ impl BatchSummary {
         if numbered.is_some_and(|numbered| numbered.base_sequence < 0 || numbered.epoch < NO_EPOCH) {
             return None;
         }
+        let base_offset = Offset::new(header.base_offset);
         Some(Self {
-            base_offset: Offset::new(header.base_offset),
-            records: last_delta.checked_add(1)?,
+            base_offset,
+            end: base_offset.plus(last_delta.checked_add(1)?),
+            newest: base_offset,
             bytes: bytes.len() as u64,
             max_timestamp: header.max_timestamp,
             numbered,
             kind,
         })
-    }
-
-    /// Offset after its last record.
-    pub(crate) fn end(&self) -> Offset {
-        self.base_offset.plus(self.records)
     }
 }
 

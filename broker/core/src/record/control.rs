@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::header::{BatchHeader, CONTROL, HEADER_BYTES, TRANSACTIONAL};
 use super::position::{LeaderEpoch, Offset};
+use super::walk::Records;
 
 /// Length, attributes, two deltas, the key and the value with their lengths, and no headers.
 const ABORT_RECORD: [u8; 17] = [32, 0, 0, 0, 8, 0, 0, 0, 0, 12, 0, 0, 0, 0, 0, 0, 0];
@@ -52,7 +53,9 @@ impl ControlBatch {
     /// Decodes a whole batch. `None` if it is no marker of a transaction.
     pub fn decode(batch: &[u8]) -> Option<Self> {
         let header = BatchHeader::parse(batch).ok().filter(BatchHeader::is_control)?;
-        let kind = *batch.get(HEADER_BYTES + TYPE_AT).filter(|kind| **kind <= 1)?;
+        // The key has no fixed place: a delete horizon, which Kafka's cleaner sets, lengthens the timestamp delta.
+        let key = Records::new(batch.get(HEADER_BYTES..)?).next_whole()?.key?;
+        let [_, _, 0, kind @ (0 | 1), ..] = *key else { return None };
         let BatchHeader { producer_id, producer_epoch, max_timestamp: timestamp_ms, .. } = header;
         Some(Self { producer_id, producer_epoch, commit: kind == 1, timestamp_ms })
     }

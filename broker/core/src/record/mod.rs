@@ -16,9 +16,11 @@
 //! - `control`, `isolation`: the markers of transactions, and what consumers do with them.
 //! - `excerpt`: cuts single records out of a batch, for share groups.
 //! - `decoded`, `rewrite`: read, filter and merge stored batches, for the cleaner.
+//! - `chunk`: takes the committed records of another cluster, for links.
 
 pub mod builder;
 mod checked;
+mod chunk;
 mod compressed;
 mod compression;
 mod content;
@@ -42,6 +44,7 @@ mod walk;
 
 pub use checked::CheckedBatch;
 pub use checked::{Validated, now_ms};
+pub use chunk::{CHUNK_BYTES, Chunk};
 pub use compression::Compression;
 pub use content::{Content, contents};
 pub use control::ControlBatch;
@@ -53,6 +56,7 @@ pub use isolation::{Isolation, Visibility};
 pub use lookup::{Located, first_at_or_after, newest};
 pub use lookup::{first_from, newest_from};
 pub use patch::patch;
+pub(crate) use patch::patch_epochs;
 pub use position::{LeaderEpoch, Offset};
 pub use rewrite::Rewriter;
 pub use rules::RecordRules;

@@ -4,7 +4,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::header::{EPOCH_AT, HEADER_BYTES};
+use super::header::{BatchHeader, EPOCH_AT, HEADER_BYTES};
 use super::position::{LeaderEpoch, Offset};
 
 /// Writes `base_offset` and `epoch` into the batch. If `batch` is the only reference to its bytes, they are changed in
@@ -17,6 +17,14 @@ pub fn patch(batch: Bytes, base_offset: Offset, epoch: LeaderEpoch) -> Option<By
     batch[..8].copy_from_slice(&base_offset.as_i64().to_be_bytes());
     batch[EPOCH_AT..EPOCH_AT + 4].copy_from_slice(&epoch.as_i32().to_be_bytes());
     Some(batch.freeze())
+}
+
+/// Writes `epoch` into each of these whole batches.
+pub(crate) fn patch_epochs(mut batches: &mut [u8], epoch: LeaderEpoch) {
+    while let Ok(header) = BatchHeader::parse(batches) {
+        batches[EPOCH_AT..EPOCH_AT + 4].copy_from_slice(&epoch.as_i32().to_be_bytes());
+        batches = batches.get_mut(header.size() as usize..).unwrap_or_default();
+    }
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use super::compaction::CompactionStatus;
 use super::security::Denied;
 use super::transaction::{AbortedTxn, TransactionError};
+use crate::link::LinkState;
 use crate::record::{Isolation, LeaderEpoch, Offset};
 
 /// Whether this replica may serve clients, and under which epoch.
@@ -151,6 +152,11 @@ pub trait PartitionRead: Send + Sync + 'static {
         None
     }
 
+    /// How far a link has come. `None` if none has written to the partition.
+    fn link(&self) -> Option<LinkState> {
+        None
+    }
+
     /// Base offset of a batch at `from` or later with a large timestamp: where to begin a search for the largest one, if
     /// the batch of [`latest`](Self::latest) is deleted.
     fn latest_from(&self, from: Offset) -> Option<Offset> {
@@ -177,6 +183,15 @@ pub enum PartitionError {
     /// The topic is only compacted, so its records must not be deleted by offset.
     #[error("the topic's cleanup.policy is compact: add delete to it before you delete records")]
     Compacted,
+    /// The topic follows another cluster, so only its link may change it.
+    #[error("the topic is linked to another cluster, so it is read-only until `flotilla link promote`")]
+    Linked,
+    /// A link's step is for a topic that is not linked, or no longer.
+    #[error("the topic is not linked to another cluster")]
+    NotLinked,
+    /// A link's step is repeated or late, another link was faster, or the link has ended.
+    #[error("the step does not continue the copy")]
+    StaleCopy,
     /// Another broker leads the partition, or there is no leader.
     #[error("this broker does not lead the partition")]
     NotLeader {

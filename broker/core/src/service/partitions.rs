@@ -10,6 +10,7 @@ use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::partition::{PartitionError, PartitionRead};
+use crate::link::CheckedCopy;
 use crate::record::{CheckedBatch, DEFAULT_MAX_BATCH_BYTES, LeaderEpoch, Offset, RecordRules};
 
 /// A committed batch.
@@ -140,6 +141,21 @@ pub trait Partitions: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<Pending, PartitionError> {
         self.start_produce(topic, partition, batch, timeout).await
+    }
+
+    /// Like [`start_produce`](Self::start_produce) for the step of a link.
+    ///
+    /// # Errors
+    /// Also [`PartitionError::NotLinked`] and [`PartitionError::StaleCopy`].
+    async fn start_copy(
+        &self,
+        topic: TopicKey<'_>,
+        partition: i32,
+        step: CheckedCopy,
+        timeout: Duration,
+    ) -> Result<Pending, PartitionError> {
+        let _ = (topic, partition, step, timeout);
+        Err(PartitionError::NotLinked)
     }
 
     /// Deletes the records before an offset for good, or all records if it is `None`. Returns the offset of the first

@@ -63,7 +63,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     call.answer(&AlterConfigsResponse::default().with_responses(results))
 }
 
-/// Sets the configs that the resource names, and deletes all others.
+/// Sets the configs that the resource names, and deletes all others. But it never promotes a linked topic.
 fn replacement(resource: &AlterConfigsResource) -> Result<Vec<ConfigChange>, TopicError> {
     let set = |config: &AlterableConfig| {
         Ok(ConfigChange::set(&config.name, &configs::required(config.value.as_deref())?))
@@ -77,6 +77,7 @@ fn replacement(resource: &AlterConfigsResource) -> Result<Vec<ConfigChange>, Top
     let others = known
         .iter()
         .chain(of_cluster)
+        .filter(|known| **known != table::LINK_SOURCE)
         .filter(|known| !resource.configs.iter().any(|config| config.name.as_str() == known.name));
     resource
         .configs

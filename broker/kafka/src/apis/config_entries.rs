@@ -84,7 +84,7 @@ impl From<Assigned<'_>> for Synonym {
     }
 }
 
-/// All configs of a topic.
+/// All configs of a topic. Only a linked one has `flotilla.link.source`, as read-only, so that no tool copies that.
 pub(super) fn of_topic(configs: &TopicConfigs, cluster: &ClusterConfigs) -> Vec<Entry> {
     let none = ClusterConfigs::default();
     let cluster = if configs.is_internal { &none } else { cluster };
@@ -93,9 +93,12 @@ pub(super) fn of_topic(configs: &TopicConfigs, cluster: &ClusterConfigs) -> Vec<
         let in_force = own.map(str::to_owned).or_else(|| cluster.default_of(config));
         let default = configs.default_value(config);
         let synonyms = synonyms(config, own.map(|value| (Source::DynamicTopic, value)), cluster, &default);
-        Entry { value: in_force.unwrap_or(default), ..Entry::new(config, synonyms) }
+        let is_read_only = *config == table::LINK_SOURCE;
+        Entry { value: in_force.unwrap_or(default), is_read_only, ..Entry::new(config, synonyms) }
     };
-    table::TOPIC_CONFIGS.iter().map(entry).collect()
+    let is_listed =
+        |config: &&ConfigDef| **config != table::LINK_SOURCE || configs.set.link_source().is_some();
+    table::TOPIC_CONFIGS.iter().filter(is_listed).map(entry).collect()
 }
 
 /// All configs of a group.

@@ -10,6 +10,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use broker_core::link::LINK_TAG;
 use broker_core::record::{Isolation, LeaderEpoch, Located, Offset};
 use broker_core::search::{Search, first_batch};
 use broker_core::service::{Backend, PartitionError, PartitionView, TopicKey};
@@ -146,13 +147,23 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
                 .map_err(|error| error_code::of_partition(&error)),
                 Err(error) => Err(error),
             };
-            partitions.push(response(partition, found, version));
+            let is_link_wanted = found.is_ok() && partition.unknown_tagged_fields.contains_key(&LINK_TAG);
+            let mut response = response(partition, found, version);
+            if is_link_wanted && let Some(state) = link_state(call.backend(), &topic.name, partition) {
+                response.unknown_tagged_fields.insert(LINK_TAG, state.into());
+            }
+            partitions.push(response);
         }
         topics.push(
             ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions),
         );
     }
     call.answer(&ListOffsetsResponse::default().with_topics(topics))
+}
+
+/// The content of [`LINK_TAG`].
+fn link_state(backend: &dyn Backend, topic: &str, requested: &ListOffsetsPartition) -> Option<Vec<u8>> {
+    serde_json::to_vec(&backend.partition(topic.into(), requested.partition_index).ok()?.link()?).ok()
 }
 
 /// Confirms that this broker still leads each partition: see [`Partitions::confirm_leader`]. The confirmations run together,

@@ -61,7 +61,7 @@ impl Configs for ClusterBackend {
                 let name = name.to_string();
                 let topic = metadata.topic(&name).ok_or_else(|| TopicError::Absent { name: name.clone() })?;
                 let before = metadata.topic_configs(topic);
-                let after = before.altered(&changes)?;
+                let after = before.altered_later(&changes)?;
                 topic
                     .partitions
                     .iter()

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use broker_core::link::CheckedCopy;
 use broker_core::partition::{Aging, Command, PartitionReader, producers_of};
 use broker_core::record::{
     CheckedBatch, Compression, LeaderEpoch, MAX_BATCH_BYTES, Offset, RecordRules, now_ms,
 };
 use broker_core::service::{
     ActiveProducer, BatchRules, Leadership, PartitionError, PartitionRead, PartitionView, Partitions,
-    Pending, RackBrokers, TopicKey,
+    Pending, Produced, RackBrokers, TopicKey,
 };
 use bytes::Bytes;
 use manager_metadata::configs::table;
@@ -32,7 +33,11 @@ const BARRIER: Bytes = Bytes::from_static(b"barrier");
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Usage {
     Read,
+    /// A share group reads it, and keeps its delivery state there.
+    Share,
     Write,
+    /// A link writes to it.
+    Copy,
 }
 
 impl ClusterBackend {
@@ -72,10 +77,16 @@ impl ClusterBackend {
             TopicKey::Id(_) => PartitionError::AbsentId,
         })?;
         let group = topic.partition(number).ok_or(PartitionError::Absent)?.group;
-        let reader = match topic.kind.internal() {
-            None => self.registry.get(group),
-            Some(_) if usage == Usage::Write => return Err(PartitionError::Internal),
-            Some(_) => self.registry.internal(group),
+        let reader = match (&topic.kind, usage) {
+            (TopicKind::Records(configs), Usage::Write) if configs.link_source().is_some() => {
+                return Err(PartitionError::Linked);
+            }
+            (TopicKind::Records(configs), Usage::Copy) if configs.link_source().is_none() => {
+                return Err(PartitionError::NotLinked);
+            }
+            (TopicKind::Records(_), _) => self.registry.get(group),
+            (_, Usage::Read) => self.registry.internal(group),
+            (_, Usage::Share | Usage::Write | Usage::Copy) => return Err(PartitionError::Internal),
         };
         Ok((group, reader.ok_or_else(|| self.not_leader(group))?))
     }
@@ -246,6 +257,25 @@ impl Partitions for ClusterBackend {
         timeout: Duration,
     ) -> Result<Pending, PartitionError> {
         self.append(topic, partition, batch, timeout, ProposeOptions::default().inline(true)).await
+    }
+
+    async fn start_copy(
+        &self,
+        topic: TopicKey<'_>,
+        partition: i32,
+        step: CheckedCopy,
+        timeout: Duration,
+    ) -> Result<Pending, PartitionError> {
+        let (group, reader) = self.hosted(topic, partition, Usage::Copy)?;
+        let view = reader.watch();
+        let PartitionView { leadership, log_start, .. } = *view.borrow();
+        match leadership {
+            Leadership::Elsewhere { .. } => Err(self.not_leader(group)),
+            Leadership::Serving(_) if reader.state().hear(&step.step) => {
+                Ok(Box::pin(std::future::ready(Ok(Produced { base_offset: step.step.from, log_start }))))
+            }
+            _ => self.producing.start(group, view, step.bytes, timeout, ProposeOptions::default()).await,
+        }
     }
 
     async fn delete_records(

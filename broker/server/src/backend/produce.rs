@@ -151,6 +151,7 @@ fn answered(answer: &[u8]) -> Result<Offset, PartitionError> {
         // The next attempt asks the coordinator, which knows whether the transaction has ended.
         Some(Answer::Refused(BatchRefusal::NotOpen)) => Err(TransactionError::Concurrent.into()),
         Some(Answer::Refused(BatchRefusal::OutsideTransaction)) => Err(TransactionError::InvalidState.into()),
+        Some(Answer::Refused(BatchRefusal::StaleCopy)) => Err(PartitionError::StaleCopy),
         Some(Answer::Refused(BatchRefusal::NoBatch) | Answer::Stepped) | None => Err(PartitionError::Storage),
     }
 }

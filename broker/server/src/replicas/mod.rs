@@ -9,6 +9,7 @@
 
 pub(crate) mod balance;
 pub(crate) mod cleaner;
+pub(crate) mod linked;
 #[cfg(test)]
 mod loading_tests;
 pub(crate) mod members;

@@ -226,7 +226,7 @@ async fn submit(handle: &NodeHandle, commands: Vec<(GroupId, Bytes)>) {
 /// What the partitions of a topic keep.
 fn retention_of(topic: &Topic) -> Retention {
     match &topic.kind {
-        TopicKind::Records(configs) if configs.deletes() => {
+        TopicKind::Records(configs) if configs.expires() => {
             Retention { bytes: configs.retention_bytes(), ms: configs.retention_ms() }
         }
         _ => Retention { bytes: None, ms: None },

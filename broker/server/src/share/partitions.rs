@@ -100,7 +100,7 @@ impl SharePartitions for ClusterBackend {
         topic: TopicId,
         partition: i32,
     ) -> Result<Box<dyn SharePartition>, ShareError> {
-        let (raft_group, reader) = self.hosted(TopicKey::Id(topic), partition, Usage::Write)?;
+        let (raft_group, reader) = self.hosted(TopicKey::Id(topic), partition, Usage::Share)?;
         reader.watch().borrow().serving()?;
         let (metadata, partition) =
             (self.metadata(), PartitionId::from_kafka(partition).ok_or(PartitionError::Absent)?);

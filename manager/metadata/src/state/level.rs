@@ -46,6 +46,9 @@ impl FeatureLevel {
     /// Adds the delayed records of share groups, their configs, and the reasons of rejections.
     pub const DELAYS: Self = Self::CLUSTER_CONFIGS;
 
+    /// Adds linked topics, and the steps that copy their records.
+    pub const LINKS: Self = Self::CLUSTER_CONFIGS;
+
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::CLUSTER_CONFIGS;
 

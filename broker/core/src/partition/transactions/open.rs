@@ -36,7 +36,7 @@ pub(crate) enum TxnEvent {
 impl TxnEvent {
     pub(crate) fn of_step(step: Step) -> Option<Self> {
         match step {
-            Step::Keep(_) => None,
+            Step::Keep(_) | Step::Copy(_) => None,
             Step::Begin(begin) => Some(Self::Begin(begin.txn)),
             Step::End { marker, .. } => Some(Self::Close(marker.txn)),
         }
@@ -45,7 +45,7 @@ impl TxnEvent {
     pub(crate) fn of(batch: &BatchSummary) -> Option<Self> {
         let (offset, timestamp_ms) = (batch.base_offset, batch.max_timestamp);
         match batch.kind {
-            BatchKind::Plain => None,
+            BatchKind::Plain | BatchKind::Copied => None,
             BatchKind::Transactional => {
                 Some(Self::Records { producer: batch.numbered?.producer.as_i64(), offset, timestamp_ms })
             }

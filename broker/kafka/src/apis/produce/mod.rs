@@ -4,14 +4,16 @@
 //! Between the two, the connection starts the client's next Produce requests, so that many batches can be in flight. A
 //! batch is acknowledged only after its [`Pending`] has ended with `Ok`.
 
+mod copy;
 pub(crate) mod request;
 mod response;
 mod transaction;
 
 use std::time::Duration;
 
+use broker_core::link::CheckedCopy;
 use broker_core::record::{BatchError, CheckedBatch, Compression, Validated, now_ms};
-use broker_core::service::{Backend, PartitionError, Pending};
+use broker_core::service::{Backend, PartitionError, Pending, TopicKey};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
@@ -36,7 +38,11 @@ use crate::wire::{Api, Request};
 pub(super) const API: Api = Api {
     key: ApiKey::Produce,
     versions: 0..=13,
-    needs: &[Need::topic(Operation::Write), Need::transactional_id(Operation::Write)],
+    needs: &[
+        Need::topic(Operation::Write),
+        Need::topic(Operation::Delete),
+        Need::transactional_id(Operation::Write),
+    ],
     fields: &[],
 };
 
@@ -164,6 +170,19 @@ pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
         for ((index, records), position) in partitions.into_iter().zip(&mut positions) {
             let outcome = match refused.clone().or_else(|| outside.remove(&position)) {
                 Some(refused) => Err(refused),
+                None if records.as_deref().is_some_and(CheckedCopy::is_step) => {
+                    // A step also moves the log start.
+                    let allowed = authorizer.topic(Operation::Delete, &name);
+                    let (topic, step) =
+                        (id.map_or(TopicKey::Name(&name), TopicKey::Id), detached(records, frame_bytes));
+                    match allowed {
+                        // Boxed, so that it does not enlarge the future of every batch.
+                        Ok(()) => Box::pin(copy::start(context, topic, index, step, deadline))
+                            .await
+                            .map(|(pending, volume)| Appending { pending, append_time: None, volume }),
+                        Err(denied) => Err(Refused::new(error_code::of_denied(denied), &denied)),
+                    }
+                }
                 None => match check(context, version, &name, detached(records, frame_bytes)).await {
                     Ok(batch) => match unknown_id() {
                         Some(refused) => Err(refused),

@@ -72,8 +72,10 @@ impl Metadata {
             ConfigResource::Topic(topic) => {
                 let found =
                     self.topic_by_id(topic).cloned().ok_or(AlterSettingsRefused::Unknown { topic })?;
-                let altered =
-                    self.topic_configs(&found).altered(changes).map_err(AlterSettingsRefused::Setting)?;
+                let altered = self
+                    .topic_configs(&found)
+                    .altered_later(changes)
+                    .map_err(AlterSettingsRefused::Setting)?;
                 let Some(internal) = found.kind.internal() else {
                     return self.put_settings(
                         at,

@@ -1,4 +1,4 @@
-//! The table of configs: every topic config of Kafka 4.4, our own for delays, and the throttles of brokers.
+//! The table of configs: every topic config of Kafka 4.4, our own for delays and links, and the throttles of brokers.
 //!
 //! A test generates `docs/reference/topic-configs.md` from it.
 
@@ -24,6 +24,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         long(60_000, 0),
         "Cannot matter: a segment that is deleted disturbs no reader.",
     ),
+    LINK_SOURCE,
     config("flush.messages", Some("log.flush.interval.messages"), long(i64::MAX, 1), ALWAYS_SYNCED),
     config("flush.ms", Some("log.flush.interval.ms"), long(i64::MAX, 0), ALWAYS_SYNCED),
     FOLLOWER_THROTTLED_REPLICAS,
@@ -268,6 +269,14 @@ pub const SHARE_DELIVERY_DELAY_MS: ConfigDef = config(
     None,
     int(-1, 0, MAX_DELAY_MS),
     "Not in Kafka. Share groups get a record only this long after its timestamp. With -1, timestamps delay nothing.",
+);
+
+/// `flotilla.link.source`
+pub const LINK_SOURCE: ConfigDef = config(
+    "flotilla.link.source",
+    None,
+    Syntax::List,
+    "Not in Kafka. The ids of the cluster and the topic that a link copies. While it is set, the topic is read-only and has no retention of its own. Only a new topic can get it.",
 );
 
 /// `follower.replication.throttled.rate`

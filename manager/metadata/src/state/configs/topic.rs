@@ -108,6 +108,20 @@ impl TopicSettings {
         Ok(altered)
     }
 
+    /// Like [`Self::altered`], for a topic that exists. No broker may ever have known a linked topic as a writable one.
+    ///
+    /// # Errors
+    /// Also if the changes set `flotilla.link.source`.
+    pub fn altered_later(&self, changes: &[ConfigChange]) -> Result<Self, SettingError> {
+        let altered = self.altered(changes)?;
+        match altered.link_source() {
+            Some(source) if self.link_source() != Some(source) => {
+                Err(table::LINK_SOURCE.invalid(source, "it only for a new topic".to_owned()))
+            }
+            _ => Ok(altered),
+        }
+    }
+
     /// The changes of level 1 that lead from these configs to `wanted`. `None` if `wanted` needs a higher level.
     pub fn changes_to(&self, wanted: &Self) -> Option<Vec<SettingChange>> {
         let differs = |key: &SettingKey| self.values.get(key.as_str()) != wanted.values.get(key.as_str());
@@ -121,6 +135,9 @@ impl TopicSettings {
         if self.own(&table::SHARE_DELIVERY_DELAY_MS).is_some() {
             return FeatureLevel::DELAYS;
         }
+        if self.link_source().is_some() {
+            return FeatureLevel::LINKS;
+        }
         let exact = SettingKey::ALL.into_iter().filter_map(|key| self.exactly(key)).count();
         if exact == self.values.len() { FeatureLevel::FIRST } else { FeatureLevel::KAFKA_PARITY }
     }
@@ -133,6 +150,16 @@ impl TopicSettings {
     /// Whether `cleanup.policy` includes `delete`, as it does by default.
     pub fn deletes(&self) -> bool {
         self.get(&table::CLEANUP_POLICY).is_none_or(|policy| policy.contains("delete"))
+    }
+
+    /// Whether retention applies. The log start of a linked topic follows that of its source instead.
+    pub fn expires(&self) -> bool {
+        self.deletes() && self.link_source().is_none()
+    }
+
+    /// `flotilla.link.source`. `None` unless the topic is linked.
+    pub fn link_source(&self) -> Option<&str> {
+        self.own(&table::LINK_SOURCE)
     }
 
     /// `errors.deadletterqueue.group.enable`

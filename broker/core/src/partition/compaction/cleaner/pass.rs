@@ -133,6 +133,8 @@ pub struct Pass {
     stage: Stage,
     /// All transactions with records before the limit have ended, so this does not change.
     aborted: AbortedRanges,
+    /// The records before this offset came from a link.
+    linked_until: Offset,
     /// Batches that were read and not used yet, and the offset that they were read for or have come to.
     batches: VecDeque<Batch>,
     at: Offset,
@@ -171,6 +173,7 @@ impl Pass {
             needed_bytes: if stepped_at > dirty_from { clean_bytes } else { 0 },
             stage,
             aborted: aborted.map(|list| list.ranges(limit)).unwrap_or_default(),
+            linked_until: state.link().map_or(Offset::ZERO, |link| link.end),
             batches: VecDeque::new(),
             at: from,
             work: Work::default(),
@@ -288,11 +291,14 @@ impl Pass {
     }
 
     fn take(&mut self, batch: &Batch) -> Result<(), CleanerError> {
-        // Dirty offsets have no gaps, and the clean part ends with a record.
+        // Dirty offsets have no gaps unless a link has copied them, and the clean part ends with a record.
         let Span { dirty_from, limit, .. } = self.span;
         let is_next = match self.at < dirty_from {
             true => batch.end_offset() <= dirty_from,
-            false => batch.base_offset() <= self.at && batch.end_offset() <= limit,
+            false => {
+                (batch.base_offset() <= self.at || batch.end_offset() <= self.linked_until)
+                    && batch.end_offset() <= limit
+            }
         };
         if !is_next || batch.end_offset() <= self.at {
             return Err(CleanerError::Missing { offset: self.at });

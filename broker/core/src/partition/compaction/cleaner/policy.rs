@@ -33,7 +33,7 @@ impl Policy {
             min_dirty_ratio: configs.min_cleanable_dirty_ratio(),
             segment_bytes: configs.segment_bytes(),
             segment_ms: configs.segment_ms(),
-            retention_ms: configs.retention_ms().filter(|_| configs.deletes()),
+            retention_ms: configs.retention_ms().filter(|_| configs.expires()),
         }
     }
 }

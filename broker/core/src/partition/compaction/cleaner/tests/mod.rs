@@ -1,5 +1,6 @@
 //! The real cleaner, state machine and reads, on a log in memory that drops every entry as soon as it may.
 
+mod links;
 mod model;
 mod passes;
 mod reading;
