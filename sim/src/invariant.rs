@@ -138,6 +138,8 @@ invariants! {
     X26 = "no record of a share group is delivered before its time",
     /// So its ledger has at most twice as many ranges.
     X27 = "a share group has begun no more records than its delayed ones, its locks and its archiving ones allow",
+    /// Unless it has stopped. It misses no tombstone, and takes no step behind the batch of a producer.
+    X28 = "a linked partition has the committed records of its source at their offsets, and no others",
 }
 
 impl fmt::Display for Invariant {

@@ -218,11 +218,21 @@ pub enum Mutant {
     M187,
     /// The first delivery of a scheduled record has the count 2.
     M188,
+    /// A link goes on after its source has lost records and has grown again.
+    M189,
+    /// A new producer with the id of a copied one is acknowledged, and nothing is appended.
+    M190,
+    /// A step is taken behind the batch of a producer.
+    M191,
+    /// A repeated step, or that of a second link, is appended behind one that is not committed.
+    M192,
+    /// A link that was away for longer than delete.retention.ms goes on.
+    M193,
 }
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 99] = [
+    pub const ALL: [Mutant; 104] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -322,6 +332,11 @@ impl Mutant {
         Self::M186,
         Self::M187,
         Self::M188,
+        Self::M189,
+        Self::M190,
+        Self::M191,
+        Self::M192,
+        Self::M193,
     ];
 
     /// Whether the bug is one of moving partitions.
@@ -361,6 +376,11 @@ impl Mutant {
     /// Whether the bug is one of delayed records.
     pub(crate) fn needs_delays(self) -> bool {
         (Self::M182 as u8..=Self::M188 as u8).contains(&(self as u8))
+    }
+
+    /// Whether the bug is one of links.
+    pub(crate) fn needs_links(self) -> bool {
+        (Self::M189 as u8..=Self::M193 as u8).contains(&(self as u8))
     }
 
     /// Whether the bug is one of a machine on disk.

@@ -8,6 +8,7 @@ mod cluster_configs;
 pub(crate) mod compaction;
 mod faulty;
 pub(crate) mod groups;
+mod link;
 mod metadata;
 pub(crate) mod partition;
 mod producer_ages;
@@ -52,6 +53,8 @@ pub(crate) enum App {
     TxnPartition,
     /// The offsets that they commit.
     TxnOffsets,
+    /// A partition of `broker` that copies one of another cluster.
+    Linked,
 }
 
 /// What clients see of an application: bytes that are equal for equal states.
@@ -182,6 +185,7 @@ impl App {
             Self::TxnStore => txn_store::host(),
             Self::TxnPartition => txn_partition::host(mutant),
             Self::TxnOffsets => txn_offsets::host(mutant),
+            Self::Linked => link::host(mutant),
         }
     }
 
@@ -201,6 +205,7 @@ impl App {
             Self::TxnStore => Box::new(txn_store::Decisions),
             Self::TxnPartition => Box::new(txn_partition::Consumers::new(register.clone(), compaction)),
             Self::TxnOffsets => Box::new(txn_offsets::Offsets::new(register.clone())),
+            Self::Linked => Box::new(link::Links::new(mutant)),
         }
     }
 }

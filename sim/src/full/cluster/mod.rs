@@ -139,6 +139,13 @@ impl RunOptions {
         self.mutant.map_or(is_chosen, Mutant::needs_shares)
     }
 
+    /// Whether links fill a partition. This is so in one more 32nd of the seeds.
+    fn has_links(&self) -> bool {
+        let is_chosen =
+            self.seed % 32 == 13 && self.seed < TRANSACTIONS_FROM.min(SUBSCRIBERS_FROM).min(SHARES_FROM);
+        self.mutant.map_or(is_chosen, Mutant::needs_links)
+    }
+
     /// Whether flushes often write the segments of several groups.
     fn has_lanes(&self) -> bool {
         let is_chosen = self.seed % 32 == 21 && self.seed < SUBSCRIBERS_FROM;
@@ -194,6 +201,7 @@ impl Cluster {
         let plan = if options.has_transactions() { plan.with_transactions(seed) } else { plan };
         let plan = if options.has_subscribers() { plan.with_subscribers() } else { plan };
         let plan = if options.has_shares() { plan.with_shares() } else { plan };
+        let plan = if options.has_links() { plan.with_links() } else { plan };
         let plan = if options.has_lanes() { plan.with_lanes() } else { plan };
         let host = |at: usize| {
             let id = u128::from(mix(seed ^ ((at as u64 + 1) << 32)));

@@ -683,6 +683,41 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "the design of delays",
         "X19",
     ),
+    info(
+        189,
+        "source's epoch not checked",
+        "A link goes on after its source has lost records and has grown again.",
+        "KIP-320",
+        "X28",
+    ),
+    info(
+        190,
+        "copied producers remembered",
+        "A new producer with the id of a copied one is acknowledged, and nothing is appended.",
+        "redpanda#31659",
+        "X28",
+    ),
+    info(
+        191,
+        "step after the promotion",
+        "A step is taken behind the batch of a producer.",
+        "the design of links",
+        "X28",
+    ),
+    info(
+        192,
+        "step checked against the committed end",
+        "A repeated step, or that of a second link, is appended behind one that is not committed.",
+        "the design of links",
+        "X28",
+    ),
+    info(
+        193,
+        "missed tombstones ignored",
+        "A link that was away for longer than delete.retention.ms goes on.",
+        "the design of links",
+        "X28",
+    ),
 ];
 
 const fn info(

@@ -4,6 +4,7 @@
 //! another. Rates and sizes differ from seed to seed. Each seed has two crashes and a partition at least.
 
 mod broker_events;
+mod links;
 mod membership_requests;
 mod shares;
 mod subscribers;
