@@ -16,6 +16,7 @@ FORBIDDEN = {
     "broker-coordinators": {"axum", "clap", "kafka-protocol"},
     "manager-metadata": {"axum", "clap"},
     "broker-client": {"broker-kafka", "broker-server"},
+    "broker-link": {"broker-kafka", "broker-server"},
     "broker-gateway": {"broker-server", "manager"},
     "broker-gateway-admin": {"broker-server", "manager"},
     "broker-server": {"manager"},

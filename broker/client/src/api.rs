@@ -56,12 +56,12 @@ apis! {
     DescribeShareGroupOffsetsRequest 0..=0,
     DescribeTransactionsRequest 0..=0,
     DescribeUserScramCredentialsRequest 0..=0,
-    FetchRequest 10..=11 => throttle_time_ms,
     FindCoordinatorRequest 1..=3,
     ListGroupsRequest 4..=5,
     ListTransactionsRequest 0..=0,
     MetadataRequest 9..=12,
     OffsetFetchRequest 8..=8,
+    OffsetForLeaderEpochRequest 3..=4,
     ShareGroupDescribeRequest 1..=1,
 }
 
@@ -84,11 +84,36 @@ apis! {
     JoinGroupRequest 2..=5,
     LeaveGroupRequest 0..=2,
     OffsetDeleteRequest 0..=0,
-    ProduceRequest 8..=9 => throttle_time_ms,
     ShareAcknowledgeRequest 1..=1,
     ShareFetchRequest 1..=1 => throttle_time_ms,
     ShareGroupHeartbeatRequest 1..=1,
     SyncGroupRequest 0..=3,
+}
+
+impl Api for FetchRequest {
+    const IS_READ: bool = true;
+
+    /// Version 13 has the ids of topics instead of their names.
+    fn versions(&self) -> RangeInclusive<i16> {
+        if self.topics.iter().any(|topic| topic.topic_id.is_nil()) { 10..=11 } else { 10..=13 }
+    }
+
+    fn is_throttled(response: &FetchResponse) -> bool {
+        response.throttle_time_ms > 0
+    }
+}
+
+impl Api for ProduceRequest {
+    const IS_READ: bool = false;
+
+    /// Version 13 has the ids of topics instead of their names.
+    fn versions(&self) -> RangeInclusive<i16> {
+        if self.topic_data.iter().any(|topic| !topic.topic_id.is_nil()) { 13..=13 } else { 8..=9 }
+    }
+
+    fn is_throttled(response: &ProduceResponse) -> bool {
+        response.throttle_time_ms > 0
+    }
 }
 
 impl Api for ListOffsetsRequest {

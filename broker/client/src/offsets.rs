@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use broker_core::link::{LINK_TAG, LinkState};
 use broker_core::record::Isolation;
 use broker_core::service::KEEP_BYTES_TAG;
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse as Answer;
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse};
 
 use crate::api::{TopicPartition, text};
@@ -32,6 +34,8 @@ pub enum OffsetSpec {
     Time(i64),
     /// The last one from which on the partition has this many bytes. Only Flotilla knows it.
     KeepingBytes(u64),
+    /// The end, with the state of the partition's link: see [`Client::link_states`].
+    Link,
 }
 
 impl OffsetSpec {
@@ -45,6 +49,7 @@ impl OffsetSpec {
         match self {
             Self::Start => wanted.with_timestamp(-2),
             Self::End | Self::LastStable => wanted.with_timestamp(-1),
+            Self::Link => wanted.with_timestamp(-1).with_unknown_tagged_field(LINK_TAG, Bytes::new()),
             Self::Time(time) => wanted.with_timestamp(time),
             // A broker that does not know the tag refuses this timestamp.
             Self::KeepingBytes(bytes) => wanted
@@ -116,6 +121,12 @@ impl<T> Found<T> {
         by_number(self.known)
     }
 
+    fn map<U>(self, convert: impl Fn(&T) -> U) -> Found<U> {
+        let mut known = BTreeMap::new();
+        known.extend(self.known.into_iter().map(|(partition, value)| (partition, convert(&value))));
+        Found { known, failure: self.failure }
+    }
+
     /// Keeps the first failure that may pass, or else the first one.
     fn fail(&mut self, error: impl Into<Error>) {
         let error = error.into();
@@ -145,6 +156,16 @@ type Led<'a> = BTreeMap<&'a str, Vec<i32>>;
 impl Client {
     /// Finds an offset in each of these partitions. It follows leaders that change, until it is time to give up.
     pub async fn offsets(&self, partitions: &[TopicPartition], spec: OffsetSpec) -> Found<i64> {
+        self.answers(partitions, spec).await.map(|answer| answer.offset)
+    }
+
+    /// How far a link has come in each of these partitions. `None` for one to which no link has written.
+    pub async fn link_states(&self, partitions: &[TopicPartition]) -> Found<Option<LinkState>> {
+        let answers = self.answers(partitions, OffsetSpec::Link).await;
+        answers.map(|answer| serde_json::from_slice(answer.unknown_tagged_fields.get(&LINK_TAG)?).ok())
+    }
+
+    async fn answers(&self, partitions: &[TopicPartition], spec: OffsetSpec) -> Found<Answer> {
         let (mut found, mut attempts) = (Found { known: BTreeMap::new(), failure: None }, self.retry.begin());
         let mut missing: Vec<&TopicPartition> = partitions.iter().collect();
         loop {
@@ -211,7 +232,7 @@ impl Client {
     }
 
     /// Sends each leader one request.
-    async fn ask_leaders(&self, partitions: &[&TopicPartition], spec: OffsetSpec, found: &mut Found<i64>) {
+    async fn ask_leaders(&self, partitions: &[&TopicPartition], spec: OffsetSpec, found: &mut Found<Answer>) {
         let by_leader = self.by_leader(partitions, found);
         let requests: Vec<_> =
             by_leader.iter().map(|(leader, led)| (*leader, self.list_offsets(led, spec))).collect();
@@ -232,7 +253,7 @@ impl Client {
     fn by_leader<'a>(
         &self,
         partitions: &[&'a TopicPartition],
-        found: &mut Found<i64>,
+        found: &mut Found<Answer>,
     ) -> BTreeMap<BrokerId, Led<'a>> {
         let mut by_leader = BTreeMap::<_, Led<'_>>::new();
         for of_topic in partitions.chunk_by(|one, next| one.0 == next.0) {
@@ -269,7 +290,7 @@ impl Client {
 }
 
 /// Takes note of a leader's response.
-fn take(response: &ListOffsetsResponse, led: &Led<'_>, found: &mut Found<i64>) {
+fn take(response: &ListOffsetsResponse, led: &Led<'_>, found: &mut Found<Answer>) {
     let answers = response.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|answer| ((topic.name.as_str(), answer.partition_index), answer))
     });
@@ -277,8 +298,8 @@ fn take(response: &ListOffsetsResponse, led: &Led<'_>, found: &mut Found<i64>) {
     for (topic, partition) in led.iter().flat_map(|(topic, numbers)| numbers.iter().map(|it| (*topic, *it))) {
         let answer = answers.get(&(topic, partition));
         let topic = topic.to_owned();
-        match answer.map(|answer| (ResponseError::try_from_code(answer.error_code), answer.offset)) {
-            Some((None, offset)) => drop(found.known.insert((topic, partition), offset)),
+        match answer.map(|answer| (ResponseError::try_from_code(answer.error_code), *answer)) {
+            Some((None, answer)) => drop(found.known.insert((topic, partition), answer.clone())),
             Some((Some(error), _)) if !error.is_retriable() => {
                 found.fail(ErrorKind::TopicRefused { topic, error })
             }

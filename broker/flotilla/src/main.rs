@@ -133,6 +133,7 @@ fn run() -> Result<ExitCode, String> {
     let environment = layers::environment();
     let program = Cli::command();
     let args = subject::as_argument(&program, std::env::args_os().collect());
+    let args = profile::of_source(args, &environment)?;
     let matches = profile::apply(program, args.iter().cloned(), &environment)?.get_matches_from(args);
     Ok(match Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command {
         Command::Serve(args) => {

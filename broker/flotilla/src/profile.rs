@@ -57,6 +57,30 @@ pub(crate) fn apply(
     Ok(program.mut_subcommand(subject, |command| with_defaults(command, &values)))
 }
 
+/// Replaces `link ... --from PROFILE` by the flags that the profile stands for, unless they are given. An address has a port.
+pub(crate) fn of_source(mut args: Vec<OsString>, environment: &Environment) -> Result<Vec<OsString>, String> {
+    let words: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
+    let place = |flag: &str| words.iter().position(|word| word.split('=').next() == Some(flag));
+    let Some(at) = place("--from").filter(|at| words[..*at].iter().any(|word| word == "link")) else {
+        return Ok(args);
+    };
+    let joined = words[at].strip_prefix("--from=").map(|name| (name, at));
+    let name = joined.or_else(|| Some((words.get(at + 1)?.as_str(), at + 1)));
+    let Some((name, last)) = name.filter(|(name, _)| !name.contains(':') && !name.starts_with('-')) else {
+        return Ok(args);
+    };
+    let values =
+        read(Some(name), environment).map_err(|why| format!("--from takes HOST:PORT or a profile: {why}"))?;
+    let addresses =
+        values.get("bootstrap").ok_or_else(|| format!("the profile '{name}' has no key 'bootstrap'"))?;
+    let others = ["certs", "user", "password-file"]
+        .into_iter()
+        .filter(|key| place(&format!("--from-{key}")).is_none());
+    let others = others.filter_map(|key| Some(format!("--from-{key}={}", values.get(key)?)));
+    args.splice(at..=last, others.chain([format!("--from={addresses}")]).map(OsString::from));
+    Ok(args)
+}
+
 fn with_defaults(command: Command, values: &BTreeMap<&str, String>) -> Command {
     let value_of = |id: &str| KEYS.iter().find(|(_, flag)| *flag == id).and_then(|(key, _)| values.get(key));
     command.mut_subcommands(|inner| with_defaults(inner, values)).mut_args(|arg| {

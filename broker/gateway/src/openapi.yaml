@@ -115,6 +115,24 @@ paths:
                     type: [array, 'null']
                     items: {$ref: '#/components/schemas/Config'}
                     description: Null without `describe-configs` on the topic
+                  link:
+                    type: object
+                    description: Only while the topic is linked to another cluster
+                    required: [source, records, lag, lag_ms, missed, stopped]
+                    properties:
+                      source: {type: string, description: The id of that cluster}
+                      records: {type: integer, description: The offsets that the copy has}
+                      lag: {type: integer, description: The offsets that it lacked when the link last asked}
+                      lag_ms: {type: [integer, 'null'], description: The time since it had all committed records}
+                      missed: {type: integer, description: The offsets that were deleted before they were copied}
+                      stopped:
+                        type: array
+                        items:
+                          type: object
+                          required: [partition, cause]
+                          properties:
+                            partition: {type: integer}
+                            cause: {type: string}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}

@@ -19,6 +19,7 @@ mod format;
 mod group;
 mod held_back;
 mod lines;
+mod link;
 mod password;
 mod principal;
 mod printer;
@@ -44,9 +45,9 @@ use flotilla_ops::task::ServerRuntime;
 
 pub use args::{
     AclCommand, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, ClusterArgs, Command, ConsumeArgs, DevArgs,
-    DevCommand, DevNodeArgs, GroupCommand, LogCommand, ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs,
-    ResetArgs, RightArgs, ServeArgs, TokenArgs, TopicCommand, TransactionCommand, UserCommand, VerifyArgs,
-    WhoseArgs,
+    DevCommand, DevNodeArgs, GroupCommand, LinkArgs, LinkCommand, LogCommand, ProduceArgs, QueueCommand,
+    QuotaCommand, RedriveArgs, ResetArgs, RightArgs, SaslMechanism, ServeArgs, SourceArgs, TokenArgs,
+    TopicCommand, TopicPatterns, TransactionCommand, UserCommand, VerifyArgs, WhoseArgs,
 };
 pub use failure::Failure;
 pub use password::{Password, PasswordError};
@@ -78,6 +79,7 @@ impl QueueCommand {
             Self::Topic(command) => topic::run(command, &mut std::io::stdout()),
             Self::Group(command) => group::run(command, &mut out()),
             Self::Transaction(command) => transaction::run(command, &mut out()),
+            Self::Link(command) => on_runtime(link::run(*command)),
             Self::User(command) => user::run(command, &mut out()),
             Self::Acl(command) => acl::run(command, &mut out()),
             Self::Quota(command) => quota::run(command, &mut out()),

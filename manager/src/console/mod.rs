@@ -57,6 +57,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/group.js", SCRIPT, include_str!("group.js")),
     ("/groups.js", SCRIPT, include_str!("groups.js")),
     ("/held.js", SCRIPT, include_str!("held.js")),
+    ("/link.js", SCRIPT, include_str!("link.js")),
     ("/page.js", SCRIPT, include_str!("page.js")),
     ("/partition.js", SCRIPT, include_str!("partition.js")),
     ("/record.js", SCRIPT, include_str!("record.js")),

@@ -8,6 +8,7 @@ import { consumersTab } from "./consumers.js";
 import { openDialog, warning } from "./dialog.js";
 import { number, rate, size, total } from "./format.js";
 import { heldBack, stallWarning } from "./held.js";
+import { linkBanner } from "./link.js";
 import { count, make } from "./page.js";
 import { recordsTab } from "./records.js";
 import { sendRecord } from "./send.js";
@@ -17,6 +18,7 @@ import { PAST_MS, Throughput } from "./throughput.js";
 import { badge, bar, button, field, figures, heading, input, subject, summary } from "./widgets.js";
 
 /** @import { Config } from "./configs.js" */
+/** @import { Link } from "./link.js" */
 /** @import { Tab, View } from "./tabs.js" */
 
 /**
@@ -31,7 +33,7 @@ import { badge, bar, button, field, figures, heading, input, subject, summary } 
  * @property {number | null} bytes
  */
 
-/** @typedef {{name: string, partitions: Partition[], configs: Config[] | null}} Topic */
+/** @typedef {{name: string, partitions: Partition[], configs: Config[] | null, link?: Link}} Topic */
 
 /** @param {Partition} partition */
 const records = ({ start, end }) => (start === null || end === null ? null : end - start);
@@ -60,6 +62,7 @@ export function topicPage(signal, name) {
     button("Delete topic", () => deleteTopic(topic), { className: "danger" }),
   ];
   const stall = stallWarning(signal, name);
+  const link = linkBanner();
   const page = subject(actions, summary(facts.element, chart.element), views.element);
   const reload = poll(
     signal,
@@ -71,10 +74,11 @@ export function topicPage(signal, name) {
       facts.update(figuresOf(topic));
       throughput.add(topic.partitions);
       views.update(topic);
+      link.update(topic.link);
       await stall.update(topic.partitions);
     },
   );
-  return [heading(name, ...actions), stall.element, ...page.content];
+  return [heading(name, ...actions), link.element, stall.element, ...page.content];
 }
 
 /** @param {Topic} topic */

@@ -4,8 +4,10 @@ use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use broker_client::offsets::partitions;
 use broker_client::retention::{Deletion, Limits};
-use broker_core::record::Isolation;
+use broker_core::link::LinkTotals;
+use broker_core::record::{Isolation, now_ms};
 use broker_core::service::{ConfigTarget, Intent, TopicConfigs, TopicInfo};
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
@@ -14,7 +16,7 @@ use broker_kafka::check_promise;
 use manager_metadata::TopicName;
 use manager_metadata::access::{Operation, Resource};
 use manager_metadata::configs::ConfigChange;
-use manager_metadata::configs::table::TOPIC_CONFIGS;
+use manager_metadata::configs::table::{LINK_SOURCE, TOPIC_CONFIGS};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -49,13 +51,30 @@ pub(crate) async fn describe(
     let may_see_configs = gateway.may(&principal, Operation::DescribeConfigs, &Resource::Topic(&name));
     let configs =
         gateway.backend.topic_configs(&name).filter(|_| may_see_configs).map(|configs| described(&configs));
-    Ok(json(
-        StatusCode::OK,
-        &json!({"name": name, "partitions": partitions.collect::<Value>(), "configs": configs}),
-    ))
+    let mut shown = json!({"name": name, "partitions": partitions.collect::<Value>(), "configs": configs});
+    if let Some(link) = gateway.link(&topic.name, &numbers).await {
+        shown["link"] = link;
+    }
+    Ok(json(StatusCode::OK, &shown))
 }
 
 impl Admin {
+    /// How far a linked topic has come, by the partitions whose leaders answer.
+    async fn link(&self, topic: &str, numbers: &[i32]) -> Option<Value> {
+        let configs = self.backend.topic_configs(topic)?;
+        let source = configs.set.link_source()?.split(',').next();
+        let states = self.display.link_states(&partitions(topic, numbers.iter().copied())).await.known;
+        let LinkTotals { records, lag_records, lag_ms, missed_records, .. } =
+            LinkTotals::of(states.values().flatten(), now_ms());
+        let stopped = states.iter().filter_map(|((_, number), state)| {
+            Some(json!({"partition": number, "cause": (*state)?.stop?.to_string()}))
+        });
+        Some(json!({
+            "source": source, "records": records, "lag": lag_records, "lag_ms": lag_ms, "missed": missed_records,
+            "stopped": stopped.collect::<Value>(),
+        }))
+    }
+
     /// What these changes of its configs would delete from a topic. `None` if they shorten no retention.
     async fn deletion(&self, topic: &TopicInfo, changes: &[(&str, Option<String>)]) -> Option<Deletion> {
         let configs = self.backend.topic_configs(&topic.name)?;
@@ -76,8 +95,9 @@ impl Admin {
     }
 }
 
+/// Without `flotilla.link.source`, which an editor of configs should not offer to reset.
 fn described(configs: &TopicConfigs) -> Value {
-    let all = TOPIC_CONFIGS.iter().map(|config| {
+    let all = TOPIC_CONFIGS.iter().filter(|config| **config != LINK_SOURCE).map(|config| {
         let set = configs.set.own(config);
         let value = configs.set.get(config).map_or_else(|| configs.default_value(config), str::to_owned);
         json!({"name": config.name, "value": value, "is_default": set.is_none(), "documentation": config.documentation})

@@ -55,6 +55,6 @@ fn authority(dir: &str) -> Result<Arc<ClientConfig>, CertificateError> {
 }
 
 /// The list as `HOST:PORT,HOST:PORT`.
-fn addresses(text: &str) -> Result<String, AddressError> {
+pub(super) fn addresses(text: &str) -> Result<String, AddressError> {
     Ok(address::list::<KAFKA_PORT>(text)?.iter().map(HostPort::to_string).collect::<Vec<_>>().join(","))
 }

@@ -10,6 +10,7 @@ mod bootstrap;
 mod checks;
 mod dev;
 mod groups;
+mod links;
 mod quotas;
 mod records;
 mod serve;
@@ -25,6 +26,7 @@ pub use checks::{BenchArgs, VerifyArgs};
 pub(crate) use dev::DEFAULT_HTTP;
 pub use dev::{ClusterArgs, DevArgs, DevCommand, DevNodeArgs};
 pub use groups::{GroupCommand, RedriveArgs, ResetArgs};
+pub use links::{LinkArgs, LinkCommand, SaslMechanism, SourceArgs, TopicPatterns};
 pub use quotas::{QuotaCommand, WhoseArgs};
 pub use records::{ConsumeArgs, ProduceArgs};
 pub use serve::{BrokerOptions, ServeArgs};
@@ -79,6 +81,9 @@ pub enum QueueCommand {
     /// List, describe and abort transactions, through any broker.
     #[command(subcommand)]
     Transaction(TransactionCommand),
+    /// Copy a cluster of Apache Kafka or Flotilla at the same offsets, to move in or to keep a standby.
+    #[command(subcommand)]
+    Link(Box<LinkCommand>),
     /// Create, list and delete users that can log in, through any broker.
     #[command(subcommand)]
     User(UserCommand),

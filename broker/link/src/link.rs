@@ -1,0 +1,78 @@
+//! The two clusters of a link, and how it reports.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use broker_client::Client;
+
+use crate::filter::Filter;
+
+/// How long a warning is not repeated, and how many different ones are remembered.
+const QUIET: Duration = Duration::from_secs(600);
+const REMEMBERED: usize = 10_000;
+
+/// What to copy, from where to where.
+#[derive(Clone)]
+pub struct Link {
+    /// The cluster to copy.
+    pub source: Client,
+    /// The cluster that gets the copy.
+    pub here: Client,
+    /// The topics to copy, among those that are not internal.
+    pub topics: Filter,
+    /// The groups whose offsets to copy.
+    pub groups: Filter,
+    /// Whether to add the ACLs of the source.
+    pub copies_acls: bool,
+    /// Where it reports.
+    pub notes: Notes,
+}
+
+/// Why a command of a link has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A request to the source has failed.
+    #[error("at the source: {0}")]
+    Source(broker_client::Error),
+    /// A request to the cluster of the copy has failed.
+    #[error(transparent)]
+    Here(broker_client::Error),
+    /// Both clients reach one cluster.
+    #[error("the source is the cluster that should get the copy")]
+    SameCluster,
+    /// A promotion would lose these things.
+    #[error("the copy is not complete:\n  {}", .0.join("\n  "))]
+    Incomplete(Vec<String>),
+}
+
+/// Tells the operator what a link does, a line at a time. The lines have text from both clusters.
+#[derive(Clone)]
+pub struct Notes {
+    write: fn(&str),
+    warned: Arc<Mutex<HashMap<String, Instant>>>,
+}
+
+impl Notes {
+    /// Passes each line to `write`.
+    pub fn new(write: fn(&str)) -> Self {
+        Self { write, warned: Arc::default() }
+    }
+
+    pub(crate) fn say(&self, line: &str) {
+        (self.write)(line);
+    }
+
+    /// A link finds the same problem every few seconds, and mentions it only now and then.
+    pub(crate) fn warn(&self, problem: &str) {
+        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        if warned.get(problem).is_some_and(|at| at.elapsed() < QUIET) {
+            return;
+        }
+        if warned.len() >= REMEMBERED {
+            warned.clear();
+        }
+        warned.insert(problem.to_owned(), Instant::now());
+        self.say(&format!("Warning: {problem}"));
+    }
+}

@@ -1,0 +1,96 @@
+//! How far the linked topics of a cluster have come. It needs neither the source nor a running link.
+
+use std::time::Duration;
+
+use broker_client::Client;
+use broker_core::link::{LinkState, LinkTotals};
+use broker_core::record::now_ms;
+
+use crate::filter::Filter;
+use crate::link::Error;
+use crate::survey::Inventory;
+
+/// A linked topic.
+#[derive(Clone, Debug)]
+pub struct TopicStatus {
+    /// Its name.
+    pub name: String,
+    /// The id of the cluster that it copies.
+    pub source: String,
+    /// The state of each partition. `None` if its leader has not answered.
+    pub partitions: Vec<Option<LinkState>>,
+}
+
+impl TopicStatus {
+    /// Why some partitions do not go on, by their numbers.
+    pub fn stops(&self) -> impl Iterator<Item = (usize, String)> {
+        self.partitions.iter().enumerate().filter_map(|(number, state)| match state {
+            None => Some((number, "it has no leader here".to_owned())),
+            Some(state) => Some((number, state.stop?.to_string())),
+        })
+    }
+}
+
+/// The sum of their partitions now.
+pub fn totals(topics: &[TopicStatus]) -> LinkTotals {
+    LinkTotals::of(topics.iter().flat_map(|topic| topic.partitions.iter().flatten()), now_ms())
+}
+
+/// The linked topics among the chosen ones, sorted by name.
+///
+/// # Errors
+/// If the cluster does not describe one of the chosen topics, which may then be linked.
+pub async fn status(here: &Client, topics: &Filter) -> Result<Vec<TopicStatus>, Error> {
+    let mut inventory = Inventory::read(here, topics).await.map_err(Error::Here)?;
+    if let Some((_, error)) = inventory.unknown.pop_first() {
+        return Err(Error::Here(error));
+    }
+    inventory.topics.retain(|_, topic| topic.source().is_some());
+    let partitions: Vec<_> =
+        inventory.topics.iter().flat_map(|(name, topic)| topic.partitions(name)).collect();
+    let states = here.with_stale_offsets().link_states(&partitions).await.known;
+    let status = inventory.topics.iter().map(|(name, topic)| TopicStatus {
+        name: name.clone(),
+        source: topic.source().unwrap_or_default().0.to_owned(),
+        partitions: topic
+            .partitions(name)
+            .iter()
+            .map(|at| Some(states.get(at)?.unwrap_or_default()))
+            .collect(),
+    });
+    Ok(status.collect())
+}
+
+/// When the lag will be gone, if it goes on falling as it has within `elapsed`. `None` if it has not fallen.
+pub fn time_left(before: &LinkTotals, now: &LinkTotals, elapsed: Duration) -> Option<Duration> {
+    let fallen = before.lag_records.checked_sub(now.lag_records).filter(|fallen| *fallen > 0)?;
+    Duration::try_from_secs_f64(elapsed.as_secs_f64() * now.lag_records as f64 / fallen as f64).ok()
+}
+
+/// The progress of a copy that is behind, as a sentence.
+pub fn in_words(totals: &LinkTotals, time_left: Option<Duration>) -> String {
+    let LinkTotals { records, lag_records, .. } = *totals;
+    let all = records.saturating_add(lag_records);
+    let left = match time_left.map(|left| left.as_secs() + 1) {
+        None => String::new(),
+        Some(seconds @ ..120) => format!(", about {seconds} s left"),
+        Some(seconds) => format!(", about {} min left", seconds / 60),
+    };
+    format!(
+        "Copied {records} of {all} records ({} %){left}.",
+        u128::from(records) * 100 / u128::from(all.max(1))
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_left_follows_from_how_fast_the_lag_falls() {
+        let at = |records, lag_records| LinkTotals { records, lag_records, ..LinkTotals::default() };
+        let left = time_left(&at(0, 1_000), &at(300, 900), Duration::from_secs(20));
+        assert_eq!(in_words(&at(300, 900), left), "Copied 300 of 1200 records (25 %), about 3 min left.");
+        assert_eq!(time_left(&at(0, 1_000), &at(300, 1_000), Duration::from_secs(20)), None);
+    }
+}
