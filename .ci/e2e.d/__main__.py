@@ -67,6 +67,8 @@ POINTS = {
     "flink": "flink",
     "connect-source": "connect_source",
     "mirror": "mirrored",
+    "move-in": "move_in",
+    "standby": "standby",
     "own-client": "own_client",
     "verify": "checked",
     "outside": "outside",
@@ -89,7 +91,7 @@ POINTS = {
 # Points that take much time. .ci/long runs them.
 ONLY_BY_NAME = ["frameworks", "restored", "exactly-once", "flink", "connect-source", "scarce-cpu", "mirror", "upgrade"]
 ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-faults", "follower-fetch"]
-ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry", "own-client"]
+ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry", "own-client", "move-in", "standby"]
 ONLY_BY_NAME += ["aging", "large", "power-cuts", "lasting-cuts"]
 
 

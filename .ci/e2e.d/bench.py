@@ -17,6 +17,7 @@ import time
 sys.dont_write_bytecode = True
 
 import bench_compaction  # noqa: E402
+import bench_links  # noqa: E402
 import bench_queue  # noqa: E402
 import bench_transactions  # noqa: E402
 import beside_etcd  # noqa: E402
@@ -69,7 +70,10 @@ def main():
         "--compaction", type=int, metavar="N", help="only measure compaction beside Apache Kafka, in N rounds; needs Java and Maven"
     )
     words.add_argument(
-        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --queue: for the backlogs (default: 1)"
+        "--links", type=int, metavar="N", help="only measure links beside MirrorMaker 2, in N rounds; needs Java, Maven and 25 GB"
+    )
+    words.add_argument(
+        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --queue: for the backlogs; with --links: for the first copy (default: 1)"
     )
     words.add_argument(
         "--transactions", type=int, metavar="N", help="only measure transactions beside Apache Kafka, in N rounds; needs Java and Maven"
@@ -104,6 +108,9 @@ def main():
     if given.compaction:
         say(machine)
         return print(bench_compaction.measure(given.compaction, given.scale))
+    if given.links:
+        say(machine)
+        return print(bench_links.measure(given.links, given.scale))
     say(f"{machine}; loads of {given.seconds:g} s")
     if given.etcd:
         return print(beside_etcd.measure(round(given.seconds), given.etcd))

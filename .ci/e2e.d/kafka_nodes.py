@@ -22,11 +22,11 @@ log.dirs={data}
 """
 
 
-def install():
+def install(source="kafka"):
     """Copies Kafka from Maven's repository, unless that was done before. Returns the directory."""
     if missing := [tool for tool in ("java", "mvn") if shutil.which(tool) is None]:
         sys.exit(f"missing: {' '.join(missing)}\nHint: apt-get install default-jre-headless maven")
-    pom, jars = repository() / ".ci/e2e.d/kafka/pom.xml", target_directory() / "e2e/kafka"
+    pom, jars = repository() / f".ci/e2e.d/{source}/pom.xml", target_directory() / f"e2e/{source}"
     done = jars / "pom.xml"
     if not done.exists() or done.read_bytes() != pom.read_bytes():
         shutil.rmtree(jars, ignore_errors=True)
@@ -37,10 +37,13 @@ def install():
 
 
 class KafkaNodes:
-    """Formats the disks of three nodes and starts them. `settings` are further lines of their properties."""
+    """Formats the disks of three nodes and starts them. `settings` are further lines of their properties.
 
-    def __init__(self, stage, settings="", java_flags=()):
-        java = [*JAVA, *java_flags, "-cp", f"{install()}/*"]
+    `source` is the directory whose pom.xml names the version.
+    """
+
+    def __init__(self, stage, settings="", java_flags=(), source="kafka"):
+        java = [*JAVA, *java_flags, "-cp", f"{install(source)}/*"]
         ports = {node: (stage.port(), stage.port()) for node in NODES}
         voters = ",".join(f"{node}@127.0.0.1:{controller}" for node, (_, controller) in ports.items())
         files = []

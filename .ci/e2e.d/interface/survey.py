@@ -10,7 +10,7 @@ from . import commands, recording, reference
 from .conformance import Exchange
 from .observer import Observer
 from .programs import PROGRAMS, counterpart
-from .scenarios import atm, broker_commands, broker_http, config, dev, job_queue, kafka, logs, manager, sim
+from .scenarios import atm, broker_commands, broker_http, config, dev, job_queue, kafka, links, logs, manager, sim
 
 
 @dataclass(frozen=True)
@@ -40,7 +40,7 @@ def _play_scenarios(observer: Observer, stage: Stage) -> None:
     config.play(observer, stage)
     cluster = Cluster(stage, managers=(manager.ID,), over_http=True).start().wait_ready()
     # Each of these builds on the topics and groups of those before it.
-    for scenario in (broker_http, broker_commands, job_queue, kafka, manager):
+    for scenario in (broker_http, broker_commands, job_queue, links, kafka, manager):
         scenario.play(observer, cluster)
     cluster.kill_all()
     logs.play(observer, "broker", cluster.data(1))

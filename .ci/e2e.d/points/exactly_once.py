@@ -95,7 +95,7 @@ class Bank:
         bootstrap = self.cluster.bootstrap
         orders, brokers, instances = (random.Random(self.luck.random()) for _ in range(3))
         spread = {"sticky.partitioning.linger.ms": 0}
-        customers = PythonProducer(bootstrap, self.input, _transfers(orders), TRANSFERS_PER_SECOND, spread)
+        customers = PythonProducer(bootstrap, self.input, random_transfers(orders), TRANSFERS_PER_SECOND, spread)
         with self.follower:
             customers.start()
             take_turns(self._progress())
@@ -215,7 +215,7 @@ class Bank:
     def _check(self, report: Report, transfers: list[str], ledger: Records) -> None:
         name, bootstrap = self.name, self.cluster.bootstrap
         entries = [(account, *value.split()) for records in ledger.values() for _, account, value in records]
-        report.check_none(f"{name}: each of {len(transfers)} transfers is booked once", _misbooked(transfers, entries))
+        report.check_none(f"{name}: each of {len(transfers)} transfers is booked once", misbooked(transfers, entries))
         left = until("the group has stable offsets", lambda: [self._unprocessed()], WITHIN, ignoring=KafkaException)
         report.check(f"{name}: the group's offsets are at the end", left == [0], f"{left[0]} transfers are left")
         report.check_none(
@@ -225,7 +225,7 @@ class Bank:
         aborted = committed.count_aborted(bootstrap, self.ledger)
         report.check(f"{name}: `read_uncommitted` also shows aborted entries", aborted > 0, str(aborted))
         if name == "streams":
-            report.check_none(f"{name}: each balance follows from the one before", _miscounted(entries))
+            report.check_none(f"{name}: each balance follows from the one before", miscounted(entries))
             changelog = committed.read(bootstrap, f"{name}-balances-changelog")
             kept = {account: int(value.split()[2]) for records in changelog.values() for _, account, value in records}
             booked = {account: int(balance) for account, _, _, balance in entries}
@@ -239,7 +239,7 @@ class Bank:
         report.check(f"{name}: the sum of all accounts is conserved", total == 0, f"it has changed by {total}")
 
 
-def _transfers(luck: random.Random) -> Iterator[str]:
+def random_transfers(luck: random.Random) -> Iterator[str]:
     for number in range(sys.maxsize):
         source, target = luck.sample(range(ACCOUNTS), 2)
         yield f"{number} account-{source} account-{target} {luck.randint(1, 1000)}"
@@ -261,7 +261,7 @@ def restart(processes: list[Process], stop: signal.Signals, luck: random.Random)
         process.start()
 
 
-def _misbooked(transfers: list[str], entries: list[tuple[str, ...]]) -> list[str]:
+def misbooked(transfers: list[str], entries: list[tuple[str, ...]]) -> list[str]:
     expected: Counter[tuple[str, ...]] = Counter()
     for number, source, target, amount in map(str.split, transfers):
         expected.update([(source, number, f"-{amount}"), (target, number, amount)])
@@ -270,7 +270,7 @@ def _misbooked(transfers: list[str], entries: list[tuple[str, ...]]) -> list[str
     return [f"{' '.join(entry)}: {found[entry]} times, for {expected[entry]}" for entry in wrong]
 
 
-def _miscounted(entries: list[tuple[str, ...]]) -> list[str]:
+def miscounted(entries: list[tuple[str, ...]]) -> list[str]:
     balances: Counter[str] = Counter()
     problems = []
     for account, number, change, balance in entries:
