@@ -216,6 +216,20 @@ groups:
         annotations:
           summary: "Share groups on {{ $labels.instance }} have given up about {{ $value | humanize }} records without a dead letter ({{ $labels.reason }}). `flotilla cluster status` names the groups."
 
+      - alert: FlotillaLinkStopped
+        expr: flotilla_link_stopped_partitions > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} linked partitions on {{ $labels.instance }} no longer follow their source. `flotilla link status` says why."
+
+      - alert: FlotillaLinkBehind
+        expr: flotilla_link_lag_seconds > 300 and flotilla_link_stopped_partitions == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Linked partitions on {{ $labels.instance }} are {{ $value | humanizeDuration }} behind their source. Check that `flotilla link run` is running."
+
       - alert: FlotillaLagNotMonitored
         expr: flotilla_named_series_hidden == 1 and flotilla_healthy == 1
         for: 5m
