@@ -91,8 +91,8 @@ impl Links {
             // The links are away for a while.
             775..785 => {
                 (0..rng.between(1, 8)).for_each(|_| self.source.append(self.now, rng));
+                self.source.clean(self.now);
                 self.now += 2 * DELETE_RETENTION as i64;
-                self.source.append(self.now, rng);
                 self.source.clean(self.now);
             }
             _ => {}

@@ -22,7 +22,8 @@ const TRANSACTIONAL: i16 = 1 << 4;
 #[derive(Clone, Debug)]
 pub(super) struct Record {
     pub(super) content: Content,
-    written_at: i64,
+    /// When the cleaner first came to it. As in Kafka, the time of a tombstone counts from then.
+    cleaned_at: Option<i64>,
     /// Whether the cleaner has removed it.
     pub(super) is_removed: bool,
 }
@@ -85,7 +86,7 @@ impl Source {
             let records = records_of(&batch).expect("its own batch").into_iter();
             self.records.extend(records.map(|content| Record {
                 content,
-                written_at: now,
+                cleaned_at: None,
                 is_removed: false,
             }));
         }
@@ -123,10 +124,12 @@ impl Source {
         self.cleaned_until = self.end;
         let limit = self.batches.last().map_or(Offset::ZERO, |last| last.base);
         let mut later = BTreeSet::new();
-        for Record { content, written_at, is_removed } in self.records.iter_mut().rev() {
+        for Record { content, cleaned_at, is_removed } in self.records.iter_mut().rev() {
             let is_replaced = content.key.is_some() && !later.insert(content.key.clone());
-            let is_expired = content.value.is_none() && now - *written_at > DELETE_RETENTION as i64;
-            *is_removed |= content.offset < limit && (is_replaced || is_expired);
+            if content.offset < limit {
+                let age = now - *cleaned_at.get_or_insert(now);
+                *is_removed |= is_replaced || content.value.is_none() && age > DELETE_RETENTION as i64;
+            }
         }
         let is_removed = |offset| {
             let found = self.records.binary_search_by_key(&offset, |record| record.content.offset);
