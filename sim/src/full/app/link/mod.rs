@@ -1,6 +1,6 @@
 //! A linked partition of `broker`, two links that race to fill it, and the producers that follow its promotion (X28).
 //!
-//! The links run the real [`broker_core::link`] against a [`Source`]. They send steps without waiting, repeat old ones, pause for
+//! The links run the real [`broker_core::link`] against a [`Source`]. They act on old states, repeat steps, pause for
 //! long, and go on after the promotion.
 
 mod source;
@@ -39,15 +39,6 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
     }
 }
 
-/// What a link knows.
-#[derive(Clone, Copy, Debug, Default)]
-struct Link {
-    /// The state after its last step, which may not be committed.
-    state: LinkState,
-    /// The leader epoch of the source in which it has checked that state.
-    checked_in: Option<i32>,
-}
-
 /// A step, and the committed records of the source when it was made.
 #[derive(Clone, Debug)]
 struct Sent {
@@ -59,7 +50,8 @@ struct Sent {
 pub(super) struct Links {
     mutant: Option<Mutant>,
     source: Source,
-    links: [Link; 2],
+    /// What each link has last heard from the partition.
+    links: [LinkState; 2],
     /// The number of batches and steps so far.
     now: i64,
     is_promoted: bool,
@@ -101,14 +93,12 @@ impl Links {
 
     fn next_step(&mut self, rng: &mut Rng) -> Bytes {
         let (source, link) = (&self.source, &mut self.links[usize::from(rng.chance(200))]);
-        if rng.chance(400) {
-            // One that is careless takes the high watermark for the end of the copy.
-            *link = Link { state: LinkState { end: self.end, ..self.state }, checked_in: None };
+        if rng.chance(800) {
+            // After the promotion, it takes the high watermark for the end of the copy.
+            *link = LinkState { end: self.end, ..self.state };
         }
-        let state = link.state;
-        let unchecked = state
-            .source_epoch
-            .filter(|_| link.checked_in != Some(source.epoch()) && self.mutant != Some(Mutant::M189));
+        let state = *link;
+        let unchecked = state.source_epoch.filter(|_| self.mutant != Some(Mutant::M189));
         let (step, chunk) = match unchecked.map(|epoch| state.check_epoch(Some(source.end_of(epoch)))) {
             Some(Err(stop)) => (state.stopping(stop), Vec::new()),
             _ => match source.fetch(state.end, rng.below(400) as usize, self.now) {
@@ -118,9 +108,7 @@ impl Links {
                 None => (state.out_of_range(source.start, self.now), Vec::new()),
             },
         };
-        let encoded = step.encode(&chunk);
-        *link = Link { state: state.after(&step), checked_in: step.stop.is_none().then(|| source.epoch()) };
-        encoded
+        step.encode(&chunk)
     }
 
     fn copied(&mut self, step: &CopyStep, chunk: &Bytes, source: &[Record]) -> Verdict {

@@ -52,7 +52,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn epoch(&self) -> i32 {
+    fn epoch(&self) -> i32 {
         self.epochs.len() as i32
     }
 
