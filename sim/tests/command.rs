@@ -19,6 +19,14 @@ fn a_swarm_without_a_bug_breaks_no_invariant() {
     assert!(out.contains("\"breach\":null"), "{out}");
 }
 
+/// All nodes restart before a learner has the entry that promotes it, and another voter loses its disk. The new leader can commit
+/// nothing without that learner.
+#[test]
+fn a_learner_that_has_missed_its_promotion_does_not_stall_its_group() {
+    let (code, out) = sim(&["swarm", "--seeds", "18701..18702"]);
+    assert_eq!(code, Some(0), "{out}");
+}
+
 #[test]
 fn a_vote_before_its_fsync_and_an_acknowledgement_before_its_fsync_are_found() {
     for mutant in ["m03", "m06"] {

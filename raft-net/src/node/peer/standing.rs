@@ -126,7 +126,10 @@ impl Group {
         // An earlier acknowledgement counts for no promotion, and the leader may need it to send or commit that entry.
         let is_unproven = || {
             let (applied, index) = (self.applier.applied(), self.core.membership_index());
-            !self.applier.is_ready() || applied < index && index <= matched
+            // A new leader may have the promotion already, and need this replica to commit anything. It sends its entries only
+            // after an acknowledgement.
+            let awaits_leader = self.core.commit() < index && self.core.log().last_id().term < reply.term;
+            !self.applier.is_ready() || applied < index && index <= matched && !awaits_leader
         };
         if is_learner && is_unproven() && !host.has(Mutant::PromotedWhileLoading) {
             reply.outcome = AppendOutcome::Installing;
