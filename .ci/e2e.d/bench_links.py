@@ -4,6 +4,7 @@ The topics of the source have one replica, to leave the disk to the copy. No fig
 """
 
 import itertools
+import os
 import statistics
 import threading
 import time
@@ -97,17 +98,24 @@ def measure(rounds: int, scale: float) -> str:
     records, measured = int(RECORDS * scale), {"link": dict[str, list[float]](), "MirrorMaker 2": {}}
     with Stage("bench") as stage:
         site = Site(stage)
+        turns = [("link", site.link), ("MirrorMaker 2", site.mirror)]
+        turns = [turn for number in range(rounds) for turn in turns[:: -1 if number % 2 else 1]]
+
+        def record(name: str, figures: Figures) -> None:
+            for what, value in figures.items():
+                print(f"<!-- {time.strftime('%X')} {name}, {what}: {value:,.2f} -->", flush=True)
+                measured[name].setdefault(what, []).append(value)
+
+        # The lag comes first, because the disk stays busy for a while after the large copies.
+        for name, start in turns:
+            for partitions in (100, 1_000) if name == "link" else (1_000,):
+                record(name, _following(site, start, partitions))
         site.create("large", 16)
         fill = f'yes {"x" * RECORD_BYTES} | head -n {records} | "$0" produce large --bootstrap {site.source}'
         run(["sh", "-c", fill, binary("flotilla")], within=WITHIN, check=True)
-        for number in range(rounds):
-            for name, start in [("link", site.link), ("MirrorMaker 2", site.mirror)][:: -1 if number % 2 else 1]:
-                figures = _first_copy(site, start, records)
-                for partitions in (100, 1_000) if name == "link" else (1_000,):
-                    figures |= _following(site, start, partitions)
-                for what, value in figures.items():
-                    print(f"<!-- {time.strftime('%X')} {name}, {what}: {value:,.2f} -->", flush=True)
-                    measured[name].setdefault(what, []).append(value)
+        for name, start in turns:
+            os.sync()
+            record(name, _first_copy(site, start, records))
     rows = ["| | link | MirrorMaker 2 | ratio |", "|---|---|---|---|"]
     for what, values in measured["link"].items():
         ours, theirs = statistics.median(values), statistics.median(measured["MirrorMaker 2"].get(what, [0]))
@@ -131,7 +139,9 @@ def _following(site: Site, start: Start, partitions: int) -> Figures:
     """The lag is the age of a record when a consumer gets it from the copy."""
     topic, enough = f"wide-{next(site.runs)}", threading.Event()
     site.create(topic, partitions)
-    producer = Producer({"bootstrap.servers": site.source, "linger.ms": 50, "log_level": 0})
+    producer = Producer(
+        {"bootstrap.servers": site.source, "linger.ms": 50, "queue.buffering.max.messages": 0, "log_level": 0}
+    )
     for number in range(partitions):
         producer.produce(topic, b"first", partition=number)
     producer.flush(WITHIN)
@@ -161,6 +171,7 @@ def _following(site: Site, start: Start, partitions: int) -> Figures:
         thread.start()
         # The first third warms up.
         while len(lags) < 1.5 * RATE * LAG_SECONDS:
+            assert thread.is_alive() and process.alive
             messages, now = it.consume(10_000, 0.02), time.time() * 1e3
             lags += [now - message.timestamp()[1] for message in messages if not message.error()]
         stopped = time.monotonic()
