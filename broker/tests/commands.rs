@@ -254,7 +254,7 @@ fn a_negative_committed_offset_is_no_position() {
         assert_eq!(response.topics[0].partitions[0].error_code, 0);
         let group = shell.json("group describe g");
         let expected = json!([{"topic": "lines", "partition": 0, "committed": null, "end": 2, "lag": 2, "member": null,
-            "members": [], "records": null}]);
+            "members": [], "records": null, "next-due-ms": null, "at-delay-bound": null, "oldest-waiting-ms": null}]);
         assert_eq!((&group["lag"], &group["partitions"]), (&json!(2), &expected));
         assert_eq!(shell.json("group list")[0]["lag"], 2);
         assert_eq!(shell.ok("consume lines --group g"), "a\nb\n");
