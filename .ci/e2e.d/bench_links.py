@@ -25,6 +25,7 @@ from until import until
 WITHIN = 900
 RECORDS, RECORD_BYTES = 5_000_000, 1_000
 RATE, LAG_SECONDS = 10_000, 15
+STAMPED = "message.timestamp.type=LogAppendTime"
 # With its default batches of 16 KiB and one task, it is much slower.
 MIRROR = """\
 clusters=kafka,{name}
@@ -54,7 +55,7 @@ class Site:
         self.runs = itertools.count()
 
     def create(self, topic: str, partitions: int) -> None:
-        words = ("topic", "create", topic, "--partitions", partitions, "--replicas", 1)
+        words = ("topic", "create", topic, "--partitions", partitions, "--replicas", 1, "--config", STAMPED)
         until("Kafka takes a topic", lambda: flotilla(self.source, *words) or True, WITHIN, every=1, ignoring=NOT_YET)
 
     def link(self, topic: str, _: int) -> Process:
@@ -136,11 +137,12 @@ def _first_copy(site: Site, start: Start, records: int) -> Figures:
 
 
 def _following(site: Site, start: Start, partitions: int) -> Figures:
-    """The lag is the age of a record when a consumer gets it from the copy."""
+    """The lag is the time from Kafka's append until a consumer gets the record from the copy."""
     topic, enough = f"wide-{next(site.runs)}", threading.Event()
     site.create(topic, partitions)
+    # librdkafka sends a request for each partition, and Kafka must keep up with them.
     producer = Producer(
-        {"bootstrap.servers": site.source, "linger.ms": 50, "queue.buffering.max.messages": 0, "log_level": 0}
+        {"bootstrap.servers": site.source, "linger.ms": partitions, "queue.buffering.max.messages": 0, "log_level": 0}
     )
     for number in range(partitions):
         producer.produce(topic, b"first", partition=number)
@@ -158,7 +160,7 @@ def _following(site: Site, start: Start, partitions: int) -> Figures:
 
     with (
         site.copying(start, topic, partitions) as process,
-        closing(consumer(site.here, {"fetch.wait.max.ms": 100})) as it,
+        closing(consumer(site.here, {"fetch.wait.max.ms": 100, "fetch.queue.backoff.ms": 10})) as it,
     ):
         until(
             "all partitions are copied",
