@@ -57,6 +57,7 @@ class Site:
     def create(self, topic: str, partitions: int) -> None:
         words = ("topic", "create", topic, "--partitions", partitions, "--replicas", 1, "--config", STAMPED)
         until("Kafka takes a topic", lambda: flotilla(self.source, *words) or True, WITHIN, every=1, ignoring=NOT_YET)
+        until("it is listed", lambda: f"\n{topic} " in flotilla(self.source, "topic", "list"), WITHIN, ignoring=NOT_YET)
 
     def link(self, topic: str, _: int) -> Process:
         return Link(self.stage, self.source, self.here, "--topics", topic).start(f"link-{next(self.runs)}")
@@ -96,32 +97,41 @@ Start = Callable[[str, int], Process]
 
 def measure(rounds: int, scale: float) -> str:
     """Returns a table of medians."""
-    records, measured = int(RECORDS * scale), {"link": dict[str, list[float]](), "MirrorMaker 2": {}}
-    with Stage("bench") as stage:
-        site = Site(stage)
-        turns = [("link", site.link), ("MirrorMaker 2", site.mirror)]
-        turns = [turn for number in range(rounds) for turn in turns[:: -1 if number % 2 else 1]]
-
-        def record(name: str, figures: Figures) -> None:
-            for what, value in figures.items():
-                print(f"<!-- {time.strftime('%X')} {name}, {what}: {value:,.2f} -->", flush=True)
-                measured[name].setdefault(what, []).append(value)
-
-        # The lag comes first, because the disk stays busy for a while after the large copies.
-        for name, start in turns:
-            for partitions in (100, 1_000) if name == "link" else (1_000,):
-                record(name, _following(site, start, partitions))
-        site.create("large", 16)
-        fill = f'yes {"x" * RECORD_BYTES} | head -n {records} | "$0" produce large --bootstrap {site.source}'
-        run(["sh", "-c", fill, binary("flotilla")], within=WITHIN, check=True)
-        for name, start in turns:
-            os.sync()
-            record(name, _first_copy(site, start, records))
+    measured: dict[str, dict[str, list[float]]] = {"link": {}, "MirrorMaker 2": {}}
+    for name, figures in itertools.chain(lags(rounds), first_copies(rounds, int(RECORDS * scale))):
+        for what, value in figures.items():
+            print(f"<!-- {time.strftime('%X')} {name}, {what}: {value:,.2f} -->", flush=True)
+            measured[name].setdefault(what, []).append(value)
     rows = ["| | link | MirrorMaker 2 | ratio |", "|---|---|---|---|"]
     for what, values in measured["link"].items():
         ours, theirs = statistics.median(values), statistics.median(measured["MirrorMaker 2"].get(what, [0]))
         rows.append(f"| {what} | {ours:,.1f} | " + (f"{theirs:,.1f} | {ours / theirs:.2f} |" if theirs else "| |"))
     return "\n".join(rows)
+
+
+def _turns(site: Site, rounds: int) -> list[tuple[str, Start]]:
+    both: list[tuple[str, Start]] = [("link", site.link), ("MirrorMaker 2", site.mirror)]
+    return [turn for number in range(rounds) for turn in both[:: -1 if number % 2 else 1]]
+
+
+def lags(rounds: int) -> Iterator[tuple[str, Figures]]:
+    """These come first, because the disk stays busy for a while after the large copies."""
+    with Stage("bench") as stage:
+        site = Site(stage)
+        for name, start in _turns(site, rounds):
+            for partitions in (100, 1_000) if name == "link" else (1_000,):
+                yield name, _following(site, start, partitions)
+
+
+def first_copies(rounds: int, records: int) -> Iterator[tuple[str, Figures]]:
+    with Stage("bench") as stage:
+        site = Site(stage)
+        site.create("large", 16)
+        fill = f'yes {"x" * RECORD_BYTES} | head -n {records} | "$0" produce large --bootstrap {site.source}'
+        run(["sh", "-c", fill, binary("flotilla")], within=WITHIN, check=True)
+        for name, start in _turns(site, rounds):
+            os.sync()
+            yield name, _first_copy(site, start, records)
 
 
 def _first_copy(site: Site, start: Start, records: int) -> Figures:
