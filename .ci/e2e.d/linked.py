@@ -130,3 +130,8 @@ def position(bootstrap: str, group: str, topic: str) -> tuple[int, str | None, i
     with closing(consumer(bootstrap, {"group.id": group})) as member:
         [found] = member.committed([TopicPartition(topic, 0)], WITHIN)
         return found.offset, found.metadata, found.leader_epoch
+
+
+def start_share_group(bootstrap: str, group: str, topic: str, offset: int) -> None:
+    words = ("group", "reset-offsets", group, "--share", "--topic", topic, "--to", offset)
+    until("the share group has a start", lambda: flotilla(bootstrap, *words), WITHIN, every=0.5, ignoring=NOT_YET)

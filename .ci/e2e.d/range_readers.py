@@ -33,6 +33,8 @@ class Range:
     topic: str
     start: int
     records: list[Record]
+    # The offsets after the last record that a client must pass, if it tells its position.
+    trailing: int = 0
 
     @property
     def end(self) -> int:
@@ -122,7 +124,7 @@ def _kafka_python(cluster: Cluster, part: Range) -> list[Record]:
 
         def is_at_end() -> bool:
             records.extend(map(_from_python, reader.poll(100).get(partition, [])))
-            return reader.position(partition) >= part.end
+            return reader.position(partition) >= part.end + part.trailing
 
         until(f"kafka-python reads {part.topic}", is_at_end, WITHIN, every=0)
     return records
@@ -133,7 +135,7 @@ async def _aiokafka(cluster: Cluster, part: Range) -> list[Record]:
     async with AIOKafkaConsumer(bootstrap_servers=cluster.bootstrap, auto_offset_reset="none") as reader:
         reader.assign([partition])
         reader.seek(partition, part.start)
-        while await reader.position(partition) < part.end:
+        while await reader.position(partition) < part.end + part.trailing:
             records += map(_from_python, (await reader.getmany(timeout_ms=100)).get(partition, []))
     return records
 

@@ -59,11 +59,11 @@ def play(_: Stage, report: Report) -> None:
         with Stage(source) as own:
             kafka, cluster = KafkaNodes(own, SETTINGS, source=source), Cluster(own).start().wait_ready()
             link = Link(own, kafka.bootstrap, cluster.bootstrap)
-            _topics(link, report)
+            _topics(link, source == "kafka", report)
             _bank(link, [kafka.processes, list(cluster.brokers.values())], seconds, random.Random(seed), report)
 
 
-def _topics(link: Link, report: Report) -> None:
+def _topics(link: Link, has_share_groups: bool, report: Report) -> None:
     source, here = link.source, link.here
     create(source, "plain", 3)
     create(source, "stamped", 1, "message.timestamp.type=LogAppendTime", "max.message.bytes=100000000")
@@ -104,6 +104,8 @@ def _topics(link: Link, report: Report) -> None:
 
     linked.write(source, "plain", 100)
     linked.commit(source, "billing", "plain", 25)
+    if has_share_groups:
+        linked.start_share_group(source, "crew", "stamped", 2)
     begun = time.monotonic()
     promoted = link.command("promote")
     report.require("`promote` succeeds", promoted.returncode == 0, promoted.stderr)
@@ -111,6 +113,9 @@ def _topics(link: Link, report: Report) -> None:
     report.figure("from the last record at Kafka to the first one here", time.monotonic() - begun, CUTOVER_GOAL_SECONDS)
     found = linked.position(here, "billing", "plain")
     report.check("a group has its last offset, without Kafka's leader epoch", found == (25, "note", None), str(found))
+    if has_share_groups:
+        job = json.loads(flotilla(here, "consume", "stamped", "--share", "crew", "--count", 1, "--json"))
+        report.check("a share group goes on where it was", job["offset"] == 2, str(job["offset"]))
     report.check("no record is missing", len(linked.read(here, "plain")) == len(linked.read(source, "plain")) + 10)
     report.check(
         "the link has only warned of that config", running.log_since().count("Warning") == 1, running.log_since()

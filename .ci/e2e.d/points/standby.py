@@ -4,14 +4,18 @@ import json
 import shutil
 import warnings
 from functools import partial
+from pathlib import Path
 
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
 
+import compacted
 import linked
+import range_readers
 from browser import Browser
 from cluster import NOT_YET, Cluster
 from linked import WITHIN, Link, create, flotilla
+from range_readers import Range
 from report import Report
 from single_node import SingleNode
 from stage import Process, Stage, binary, http_get, run
@@ -19,6 +23,7 @@ from until import until
 
 TITLE = "a link keeps a standby, stops when its source loses records, and is promoted by force"
 SECONDS = 600
+MARKER_KEY = "\0\0\0"
 
 
 def play(stage: Stage, report: Report) -> None:
@@ -58,11 +63,13 @@ def play(stage: Stage, report: Report) -> None:
     report.check("`promote` names an open transaction", "a transaction is open" in refused.stderr, refused.stderr)
     teller.commit_transaction(WITHIN)
 
+    _markers(cluster, link, report)
+    _promoted_queue(link, report)
     links[0].kill()
     cluster.brokers[1].kill()
     _changes(link, report)
     cluster.brokers[1].start()
-    _losses(cluster, link, node, report)
+    _losses(cluster, link, node, links[1], report)
     node.kill()
     before = linked.read(here, "orders")
     forced = link.command("promote", "--force")
@@ -73,6 +80,37 @@ def play(stage: Stage, report: Report) -> None:
     report.check("the link ends at SIGTERM", links[1].terminate(WITHIN) == 0)
     cluster.wait_no_problems("after the promotion")
     _secured(here, report)
+
+
+def _markers(cluster: Cluster, link: Link, report: Report) -> None:
+    """Each step ends in a marker that stands for an aborted transaction, and so does the topic."""
+    create(link.source, "markers", 1)
+    for outcomes in ("ca", "a", "ca"):
+        linked.transact(link.source, "markers", outcomes)
+        link.wait_same("markers")
+    records = compacted.read(link.here, "markers")
+    trailing = linked.read(link.source, "markers")[0][2][1] - records[-1].offset - 1
+    report.require("a linked topic ends in an aborted transaction", (len(records), trailing) == (20, 12), str(trailing))
+    starts = (0, records[9].offset + 1, records[9].offset + 5, records[10].offset - 1)
+    ranges = [Range("markers", start, [it for it in records if it.offset >= start], trailing) for start in starts]
+    readers = range_readers.installed(report)
+    # These two cannot read a topic with transactions, whoever serves it.
+    readers.pop("rskafka", None)
+    if kafka_go := readers.get("kafka-go"):
+        readers["kafka-go"] = lambda *what: [line for line in kafka_go(*what) if MARKER_KEY not in line]
+    for name, reader in readers.items():
+        range_readers.check(report, name, partial(reader, cluster, ranges), ranges)
+
+
+def _promoted_queue(link: Link, report: Report) -> None:
+    create(link.source, "jobs", 1)
+    flotilla(link.source, "produce", "jobs", *range(10))
+    linked.start_share_group(link.source, "crew", "jobs", 6)
+    link.wait_same("jobs")
+    promoted = link.command("promote", "--topics", "jobs", "--groups", "crew")
+    report.require("one topic is promoted", promoted.returncode == 0, promoted.stderr)
+    jobs = flotilla(link.here, "consume", "jobs", "--share", "crew", "--count", 4).split()
+    report.check("its share group goes on where it was", jobs == ["6", "7", "8", "9"], str(jobs))
 
 
 def _secured(plain: str, report: Report) -> None:
@@ -101,6 +139,7 @@ def _secured(plain: str, report: Report) -> None:
         consume = ("consume", "secrets", "--from-beginning")
         until("a profile gets in", lambda: flotilla(plain, *consume) == "text\n", WITHIN, every=0.5, ignoring=NOT_YET)
         running.kill()
+        _logins(Link(stage, cluster.bootstrap, plain), certs, secret, report)
 
         for operation in ("create", "write", "describe-configs", "alter-configs"):
             secured("acl", "allow", "writer", operation, "--topic", "orders")
@@ -110,6 +149,22 @@ def _secured(plain: str, report: Report) -> None:
         report.check("a step needs the right to delete", secured("consume", "orders", "--from-beginning") == "")
         secured("acl", "allow", "writer", "delete", "--topic", "orders")
         until("with it, records arrive", lambda: secured("consume", "orders", "--from-beginning"), WITHIN, every=0.5)
+
+
+def _logins(link: Link, certs: Path, secret: Path, report: Report) -> None:
+    run([binary("manager"), "certs", "client", "root", "--dir", certs], check=True)
+    password = ("--from-user", "root", "--from-password-file", secret)
+    certificate = ("--from-cert", certs / "client-root.pem", "--from-key", certs / "client-root.key")
+    roots = {"SSL_CERT_FILE": str(certs / "ca.pem")}
+    for name, flags, env, gets_in in (
+        ("PLAIN gets in", ("--from-certs", certs, *password, "--from-sasl", "plain"), {}, True),
+        ("a client certificate gets in", ("--from-certs", certs, *certificate), {}, True),
+        ("`--from-tls` trusts the authorities of the system", ("--from-tls", *password), roots, True),
+        ("and no other", ("--from-tls", *password), {}, False),
+        ("the source wants a login", ("--from-certs", certs), {}, False),
+    ):
+        done = run([*link.argv("run", "--dry-run"), *flags], within=WITHIN, env=env)
+        report.check(name, (done.returncode == 0 and "secrets" in done.stdout) == gets_in, done.stderr)
 
 
 def _read_only(cluster: Cluster, report: Report) -> None:
@@ -144,7 +199,7 @@ def _changes(link: Link, report: Report) -> None:
     report.check("a group that has moved is not set back", linked.position(link.here, "billing", "orders")[0] == 50)
 
 
-def _losses(cluster: Cluster, link: Link, node: Process, report: Report) -> None:
+def _losses(cluster: Cluster, link: Link, node: Process, running: Process, report: Report) -> None:
     """The source goes back to an old copy of its disk, and grows beyond where it was."""
     data, backup = cluster.stage.dir / "data", cluster.stage.dir / "backup"
     node.terminate(WITHIN)
@@ -153,13 +208,18 @@ def _losses(cluster: Cluster, link: Link, node: Process, report: Report) -> None
     linked.write(link.source, "lossy", 10)
     link.wait_same("lossy")
     copy = linked.read(link.here, "lossy")
+    running.kill()
     node.kill()
     # As after a snapshot of the whole disk, the node cannot tell. So it uses a leader epoch a second time.
     for file in [file for file in data.rglob("*") if file.is_file() and file.name != "LOCK"]:
         file.unlink()
     shutil.copytree(backup, data, dirs_exist_ok=True, ignore=shutil.ignore_patterns("LOCK"))
     node.start()
-    linked.write(link.source, "lossy", 30, size=20)
+    linked.write(link.source, "lossy", 10, size=20)
+    refused = link.command("promote", "--topics", "lossy").stderr
+    report.check("without a link, `promote` finds other records at the same offsets", "lost" in refused, refused)
+    linked.write(link.source, "lossy", 20, size=20)
+    running.start()
     flotilla(link.source, "topic", "delete", "replaced", "--yes")
     create(link.source, "replaced", 1)
     report.check("a topic that is created again stops", "created again" in link.wait_stopped("replaced"))

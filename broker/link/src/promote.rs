@@ -1,14 +1,16 @@
 //! `link promote`: makes linked topics ordinary ones.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::time::Duration;
 
 use broker_client::offsets::{OffsetSpec, partitions};
 use broker_client::retry::RetryPolicy;
 use broker_client::{Client, TopicPartition};
 use broker_core::link::{LinkState, LinkStop};
-use broker_core::record::now_ms;
+use broker_core::record::{Offset, now_ms};
 use broker_core::service::group::GroupType;
+use kafka_protocol::messages::BrokerId;
 use manager_metadata::configs::table::LINK_SOURCE;
 use tokio::time::{Instant, sleep};
 
@@ -16,16 +18,19 @@ use crate::dispatch::{Plan, by_leader};
 use crate::filter::Filter;
 use crate::groups::{Ends, Groups, Seen};
 use crate::link::{Error, Link};
-use crate::requests;
+use crate::requests::{self, Partition};
 use crate::status::status;
 use crate::survey::{TOPICS_AT_ONCE, describe_request};
 use crate::topics::alter_configs;
+use crate::worker::is_out_of_range;
 
 /// How long a running link may take for the last records, and the brokers here to learn of the promotion.
 const WAIT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 /// How long the source must get no record.
 const STANDSTILL: Duration = Duration::from_secs(2);
+/// The size of a Fetch that asks for the last batch of each partition.
+const LAST_BATCHES_BYTES: usize = 16 << 20;
 /// How long a change may wait for the managers.
 const RETRY: RetryPolicy = RetryPolicy::within(Duration::from_secs(30));
 
@@ -67,7 +72,7 @@ impl Link {
                 })
                 .collect(),
         )?;
-        complete(self.check_epochs(&plan, &states).await?)?;
+        complete(self.check_history(&plan, &states).await?)?;
 
         let groups = Groups::read(&self.source, &self.groups, true).await;
         let mut missing: Vec<_> = groups.gaps.iter().map(|gap| format!("at the source, {gap}")).collect();
@@ -120,7 +125,7 @@ impl Link {
     }
 
     /// A source that has lost records and has grown again can end at the same offset.
-    async fn check_epochs(
+    async fn check_history(
         &self,
         plan: &Plan,
         states: &BTreeMap<TopicPartition, Option<LinkState>>,
@@ -134,18 +139,51 @@ impl Link {
             let known = partitions
                 .iter()
                 .filter_map(|partition| Some((partition, (*states.get(&partition.key())?)?)));
-            let (states, wanted): (Vec<_>, Vec<_>) = known
-                .filter_map(|(partition, state)| Some((state, (partition, state.source_epoch?))))
-                .unzip();
-            let ends = requests::epoch_ends(&self.source, *leader, &wanted).await.map_err(Error::Source)?;
-            for ((state, (partition, _)), end) in states.iter().zip(&wanted).zip(ends) {
-                let stop = state.check_epoch(end.map_err(Error::Source)?).err();
-                missing.extend(
-                    stop.map(|stop| format!("{}/{}: {stop}", partition.topic.name, partition.number)),
-                );
-            }
+            let stops = self.stops_at(*leader, known).await.map_err(Error::Source)?;
+            missing.extend(stops.iter().map(|(it, stop)| format!("{}/{}: {stop}", it.topic.name, it.number)));
         }
         Ok(missing)
+    }
+
+    /// Compares the leader epochs of the partitions that one broker of the source leads, and then their last batches.
+    async fn stops_at<'a>(
+        &self,
+        leader: BrokerId,
+        known: impl Iterator<Item = (&'a Partition, LinkState)>,
+    ) -> Result<Vec<(&'a Partition, LinkStop)>, broker_client::Error> {
+        let (states, wanted): (Vec<_>, Vec<_>) =
+            known.filter_map(|(partition, state)| Some((state, (partition, state.source_epoch?)))).unzip();
+        let ends = requests::epoch_ends(&self.source, leader, &wanted).await?;
+        let (mut stops, mut unchecked) = (Vec::new(), Vec::new());
+        for ((state, (partition, _)), end) in states.into_iter().zip(wanted).zip(ends) {
+            match state.check_epoch(end?) {
+                Err(stop) => stops.push((partition, stop)),
+                Ok(()) if state.can_check_last_batch(partition.topic.delete_retention_ms) => {
+                    unchecked.push((partition, state));
+                }
+                Ok(()) => {}
+            }
+        }
+        // A response has room for only some, and always for the first.
+        while !unchecked.is_empty() {
+            let last =
+                |(partition, state): &(_, LinkState)| (*partition, Offset::new(state.end.as_i64() - 1));
+            let wanted: Vec<_> = unchecked.iter().map(last).collect();
+            let answers = requests::fetch(&self.source, leader, &wanted, LAST_BATCHES_BYTES).await?;
+            for (at, ((partition, state), answer)) in
+                take(&mut unchecked).into_iter().zip(answers).enumerate()
+            {
+                match answer.map(|fetched| state.check_last_batch(fetched.batches)) {
+                    Ok(Some(checked)) => stops.extend(checked.err().map(|stop| (partition, stop))),
+                    Ok(None) if at == 0 => stops.push((partition, LinkStop::SourceBehind)),
+                    Ok(None) => unchecked.push((partition, state)),
+                    // Retention has deleted it.
+                    Err(error) if is_out_of_range(&error) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(stops)
     }
 }
 

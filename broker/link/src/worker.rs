@@ -160,12 +160,9 @@ impl Worker {
         }
         let answers = each(requests::epoch_ends(&self.link.source, self.leader, &wanted).await, places.len());
         for ((at, state), answer) in places.into_iter().zip(answers) {
+            let has_crc = state.can_check_last_batch(self.copying[at].partition.topic.delete_retention_ms);
             match answer.map(|end| state.check_epoch(end)) {
-                // A cleaner rewrites batches.
-                Ok(Ok(())) if self.copying[at].partition.topic.delete_retention_ms.is_some() => {
-                    self.copying[at].check = Check::Done;
-                }
-                Ok(Ok(())) => self.copying[at].check = Check::LastBatch,
+                Ok(Ok(())) => self.copying[at].check = if has_crc { Check::LastBatch } else { Check::Done },
                 Ok(Err(stop)) => self.copying[at].stop = Some(stop),
                 Err(error) => self.fail_at_source(at, &error),
             }
@@ -304,7 +301,7 @@ fn is_about_records(error: &Error) -> bool {
     )
 }
 
-fn is_out_of_range(error: &Error) -> bool {
+pub(crate) fn is_out_of_range(error: &Error) -> bool {
     error.code() == Some(ResponseError::OffsetOutOfRange)
 }
 

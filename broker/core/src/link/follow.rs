@@ -34,11 +34,16 @@ impl LinkState {
         }
     }
 
-    /// Checks the response to a Fetch of the last copied offset, from a topic that is not compacted. A source that was restored from
-    /// a backup uses its leader epochs again, so only the records can tell. `None` if the response lacks a whole batch.
+    /// Whether the source must have the last copied batch as it was. `delete_retention_ms` is that of a compacted topic.
+    pub fn can_check_last_batch(&self, delete_retention_ms: Option<u64>) -> bool {
+        self.source_crc.is_some() && delete_retention_ms.is_none()
+    }
+
+    /// Checks the response to a Fetch of the last copied offset. A source that was restored from a backup uses its leader epochs
+    /// again, so only the records can tell. `None` if the response lacks a whole batch.
     pub fn check_last_batch(&self, batches: Bytes) -> Option<Result<(), LinkStop>> {
         let batch = Batches::new(batches).next()?.ok()?;
-        let is_same = (batch.end_offset(), batch.header().crc) == (self.end, self.source_crc);
+        let is_same = (batch.end_offset(), Some(batch.header().crc)) == (self.end, self.source_crc);
         Some(if is_same {
             Ok(())
         } else {
@@ -64,12 +69,13 @@ impl LinkState {
         if has_records && chunk.has_gaps && is_late {
             return stopped(LinkStop::MissedTombstones);
         }
+        let source_crc = if chunk.end > at { Some(chunk.crc) } else { self.source_crc };
         let step = CopyStep {
             from: at,
             to: chunk.end,
             start: log_start.min(chunk.end),
             source_epoch: if chunk.end > at { chunk.epoch } else { self.source_epoch },
-            source_crc: if chunk.end > at { chunk.crc } else { self.source_crc },
+            source_crc: source_crc.filter(|_| delete_retention_ms.is_none()),
             source_end: high_watermark,
             caught_up_ms: caught_up_ms.filter(|_| chunk.end < last_stable).or(Some(asked_ms)),
             stop: None,
@@ -87,7 +93,7 @@ impl LinkState {
             to: log_start,
             start: log_start,
             source_epoch: None,
-            source_crc: 0,
+            source_crc: None,
             source_end: self.source_end.max(log_start),
             caught_up_ms: Some(now_ms),
             stop: None,

@@ -22,8 +22,8 @@ pub struct CopyStep {
     pub start: Offset,
     /// The leader epoch that the offset before `to` has at the source. `None` if it was deleted before it was copied.
     pub source_epoch: Option<LeaderEpoch>,
-    /// The CRC that the batch with that offset has there.
-    pub source_crc: u32,
+    /// The CRC that the batch with that offset has there. `None` if a cleaner may have rewritten it since.
+    pub source_crc: Option<u32>,
     /// The high watermark of the source.
     pub source_end: Offset,
     /// When the copy last had all committed records, or else when it began, in milliseconds since 1970.
@@ -52,7 +52,7 @@ pub struct LinkState {
     /// The offset after the last one that was copied.
     pub end: Offset,
     pub source_epoch: Option<LeaderEpoch>,
-    pub source_crc: u32,
+    pub source_crc: Option<u32>,
     pub source_end: Offset,
     pub caught_up_ms: Option<i64>,
     pub stop: Option<LinkStop>,

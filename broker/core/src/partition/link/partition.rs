@@ -36,8 +36,8 @@ impl PartitionState {
         let heard = stored.after(step);
         let is_recent = step.caught_up_ms == stored.caught_up_ms
             || step.caught_up_ms.and_then(|now| stored.lag_ms(now)).is_some_and(|ms| ms < IDLE_STEP_MS);
-        let is_same =
-            (heard.start, heard.source_epoch, step.stop) == (stored.start, stored.source_epoch, stored.stop);
+        let is_same = (heard.start, heard.source_epoch, heard.source_crc, step.stop)
+            == (stored.start, stored.source_epoch, stored.source_crc, stored.stop);
         if is_recent && is_same {
             inner.link_heard = Some(heard);
         }

@@ -1,9 +1,9 @@
 //! Partitions whose records come from a link.
 
 use super::*;
-use crate::link::{CheckedCopy, CopyStep, LinkState, LinkStop};
+use crate::link::{CheckedCopy, CopyStep, Fetched, LinkState, LinkStop};
 use crate::partition::{Answer, BatchRefusal, Keep};
-use crate::record::BatchHeader;
+use crate::record::{BatchHeader, Visibility};
 
 const FAR: i64 = 5_000_000_000;
 
@@ -170,11 +170,29 @@ fn a_client_can_send_no_other_step_and_no_chunk_that_contradicts_its_offsets() {
 fn a_source_that_has_other_records_at_the_same_offsets_stops_the_link() {
     let (batch, end) = (sample::batch(&Sample::default()), Offset::new(3));
     let state =
-        LinkState { end, source_crc: BatchHeader::parse(&batch).unwrap().crc, ..LinkState::default() };
+        LinkState { end, source_crc: Some(BatchHeader::parse(&batch).unwrap().crc), ..LinkState::default() };
     let other = sample::batch(&Sample { value: b"other".to_vec(), ..Sample::default() });
     assert_eq!(state.check_last_batch(batch.clone()), Some(Ok(())));
     assert_eq!(state.check_last_batch(batch.slice(..70)), None);
     assert_eq!(state.check_last_batch(other), Some(Err(LinkStop::Diverged { from: Offset::ZERO })));
     let ends = [Some(end), Some(Offset::new(2)), None].map(|epoch_end| state.check_epoch(epoch_end).err());
     assert_eq!(ends, [None, Some(LinkStop::Diverged { from: Offset::new(2) }), Some(LinkStop::SourceBehind)]);
+}
+
+#[test]
+fn a_batch_that_a_cleaner_may_have_rewritten_is_not_compared() {
+    let fetched = |batches: Bytes| Fetched {
+        batches,
+        visibility: Visibility::new([]),
+        log_start: Offset::ZERO,
+        last_stable: Offset::new(3),
+        high_watermark: Offset::new(3),
+        asked_ms: 0,
+    };
+    let after =
+        |state: LinkState, batches, retention| state.after(&state.copying(fetched(batches), retention).0);
+    let plain = after(LinkState::default(), sample::batch(&Sample::default()), None);
+    assert!(plain.can_check_last_batch(None) && !plain.can_check_last_batch(Some(1)));
+    let once_compacted = after(after(plain, Bytes::new(), Some(1)), Bytes::new(), None);
+    assert!(!once_compacted.can_check_last_batch(None));
 }
