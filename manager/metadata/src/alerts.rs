@@ -33,6 +33,8 @@ pub struct Alerts {
     pub notices: Vec<String>,
     /// Whether its certificate has expired, so that no node can connect to it again.
     pub has_expired_certificate: bool,
+    /// The time up to which the bucket has all that it leads, in milliseconds since 1970. `None` if it cannot say.
+    pub recovery_point_ms: Option<i64>,
 }
 
 /// A client that has used up its share of one of a broker's resources.

@@ -76,6 +76,7 @@ impl LinkState {
             start: log_start.min(chunk.end),
             source_epoch: if chunk.end > at { chunk.epoch } else { self.source_epoch },
             source_crc: source_crc.filter(|_| delete_retention_ms.is_none()),
+            source_version: None,
             source_end: high_watermark,
             caught_up_ms: caught_up_ms.filter(|_| chunk.end < last_stable).or(Some(asked_ms)),
             stop: None,
@@ -94,6 +95,7 @@ impl LinkState {
             start: log_start,
             source_epoch: None,
             source_crc: None,
+            source_version: None,
             source_end: self.source_end.max(log_start),
             caught_up_ms: Some(now_ms),
             stop: None,
@@ -102,16 +104,26 @@ impl LinkState {
 
     /// The step that only says why the link has stopped.
     pub fn stopping(&self, stop: LinkStop) -> CopyStep {
-        let Self { start, end, source_epoch, source_crc, source_end, caught_up_ms, .. } = *self;
-        CopyStep {
+        CopyStep { stop: Some(stop), ..CopyStep::idle(self) }
+    }
+}
+
+impl CopyStep {
+    /// The step that changes nothing in a copy that has not stopped.
+    pub fn idle(copy: &LinkState) -> Self {
+        let LinkState {
+            start, end, source_epoch, source_crc, source_version, source_end, caught_up_ms, ..
+        } = *copy;
+        Self {
             from: end,
             to: end,
             start,
             source_epoch,
             source_crc,
+            source_version,
             source_end,
             caught_up_ms,
-            stop: Some(stop),
+            stop: None,
         }
     }
 }

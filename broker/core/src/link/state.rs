@@ -24,6 +24,8 @@ pub struct CopyStep {
     pub source_epoch: Option<LeaderEpoch>,
     /// The CRC that the batch with that offset has there. `None` if a cleaner may have rewritten it since.
     pub source_crc: Option<u32>,
+    /// In a restore, the lowest version of the partition among the objects so far.
+    pub source_version: Option<u64>,
     /// The high watermark of the source.
     pub source_end: Offset,
     /// When the copy last had all committed records, or else when it began, in milliseconds since 1970.
@@ -53,6 +55,7 @@ pub struct LinkState {
     pub end: Offset,
     pub source_epoch: Option<LeaderEpoch>,
     pub source_crc: Option<u32>,
+    pub source_version: Option<u64>,
     pub source_end: Offset,
     pub caught_up_ms: Option<i64>,
     pub stop: Option<LinkStop>,
@@ -103,6 +106,7 @@ impl LinkState {
             end: step.to,
             source_epoch: step.source_epoch,
             source_crc: step.source_crc,
+            source_version: step.source_version,
             source_end: step.source_end,
             caught_up_ms: step.caught_up_ms,
             stop: self.stop.filter(|stop| stop.is_final()).or(step.stop),

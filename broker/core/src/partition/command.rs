@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::compaction::entries::BeginPass;
 use super::producers::ages::AgeProducers;
+use super::remote::entries::{ForgetUploads, Uploaded};
 use super::retention::seals::Seal;
 use super::transactions::open::UseTransactions;
 use crate::record::Offset;
@@ -27,6 +28,12 @@ pub enum Command {
     Settle(Settle),
     /// Of producers.
     AgeProducers(AgeProducers),
+    /// Of the bucket.
+    Uploaded(Uploaded),
+    /// Of the bucket.
+    ForgetUploads(ForgetUploads),
+    /// The log drops the records before this offset, as far as the bucket has them. Propose it only from feature level 10 on.
+    LocalStartAt(Offset),
 }
 
 impl Command {

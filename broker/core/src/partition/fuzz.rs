@@ -5,6 +5,7 @@ use manager_metadata::groups::GroupConfigs;
 use raft_core::{LogId, LogIndex, RoleKind, SoftState, Term, Time};
 use raft_net::{Body, LogMachine, Prepared};
 
+use super::remote::entries::{ForgetUploads, ObjectId, ObjectName, Uploaded};
 use super::step::is_step;
 use super::{
     AgeProducers, BeginPass, Command, Keep, PartitionMachine, ProducerPolicy, Retention, Seal, Step,
@@ -73,6 +74,8 @@ impl Replica {
         let _ = (state.compaction(), state.latest(), state.search_hint(1000), state.end_of_epoch(epoch));
         let _ = (state.latest_from(Offset::new(2)), state.block_from(Offset::new(2), 1000));
         let _ = state.start_for(Retention { bytes: Some(1), ms: Some(1) }, i64::MAX);
+        let _ = state.locate_remote(Offset::new(2));
+        state.tiers(|tiers| tiers.local_start_for(Retention { bytes: Some(1), ms: Some(1) }, i64::MAX));
         let view = *self.machine.watch().borrow();
         let _ =
             state.aging_due(ProducerPolicy { expiration_ms: 1, producers_max: 2 }, view.high_watermark, 6);
@@ -85,6 +88,26 @@ impl Replica {
         leader.start_at(1, view.log_start);
         leader.archiving(3).iter().for_each(|waiting| leader.archived(waiting, true));
         leader.next_settle().inspect(|settle| leader.settled(settle));
+    }
+}
+
+/// A command of the bucket.
+fn of_bucket(which: u8) -> Command {
+    let (epoch, to) = (LeaderEpoch::from_term(Term::new(1)), Offset::new(3));
+    let name = ObjectName { id: ObjectId { epoch, counter: which.into() }, from: Offset::ZERO, to };
+    let row = Uploaded {
+        name,
+        from: name.from,
+        bytes: 200,
+        version: 0,
+        max_timestamp: 5,
+        newest: name.from,
+        time_ms: 5,
+    };
+    match which {
+        0 | 1 => Command::Uploaded(row),
+        2 => Command::LocalStartAt(Offset::new(2)),
+        _ => Command::ForgetUploads(ForgetUploads { epoch, from: name.from }),
     }
 }
 
@@ -114,6 +137,7 @@ pub fn partition(input: &[u8]) {
                 }
             }
             .to_vec(),
+            3 if kind / 8 % 8 == 7 => of_bucket(kind / 64).to_bytes().to_vec(),
             3 if kind / 32 % 2 == 1 => UseTransactions { closed_max: 1 }.to_bytes().to_vec(),
             0 | 2 if kind / 8 % 8 == 6 => copy(replica.machine.appended_end(), kind / 64).to_vec(),
             2 if kind / 8 % 2 == 1 => {

@@ -228,6 +228,9 @@ impl PartitionMachine {
             Command::Settle(settle) => return self.state.settle(&settle, epoch),
             Command::Seal(seal) => self.state.seal(seal.time_ms),
             Command::BeginPass(pass) => self.state.begin_pass(pass),
+            Command::Uploaded(object) => self.state.note_upload(object, epoch),
+            Command::ForgetUploads(command) => self.state.forget_uploads(command, epoch),
+            Command::LocalStartAt(offset) => self.first_needed = self.state.local_start_at(offset),
             Command::UseTransactions(command) => {
                 if self.state.use_transactions(command.closed_max) {
                     self.validator.rebuild();
@@ -462,8 +465,19 @@ impl LogMachine for PartitionMachine {
     }
 
     fn snapshot(&self) -> Option<WriteState> {
-        let Inner { index, epochs, start, end, seals, base, transactions, deliveries, link, link_heard: _ } =
-            self.state.with(Inner::clone);
+        let Inner {
+            index,
+            epochs,
+            start,
+            end,
+            seals,
+            base,
+            transactions,
+            deliveries,
+            link,
+            link_heard: _,
+            remote,
+        } = self.state.with(Inner::clone);
         let shared = self.state.producers.lock();
         let (applied, producers, ages) = (self.applied, shared.table.store(), shared.ages.clone());
         Some(Box::new(move |out| {
@@ -480,6 +494,7 @@ impl LogMachine for PartitionMachine {
                 deliveries,
                 ages,
                 link,
+                remote,
             }
             .write(out)
         }))
@@ -500,6 +515,7 @@ impl LogMachine for PartitionMachine {
             deliveries,
             ages,
             link,
+            remote,
         } = stored.ok_or_else(newer)?;
         let inner = Inner {
             index: BatchIndex::restore(index),
@@ -512,6 +528,7 @@ impl LogMachine for PartitionMachine {
             deliveries,
             link,
             link_heard: None,
+            remote,
         };
         (self.first_needed, self.stable) = (inner.first_needed(), inner.stable());
         (self.applied, self.start, self.committed_end) = (applied, start, end);

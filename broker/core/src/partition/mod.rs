@@ -10,8 +10,8 @@
 //! Readers see the records below the high watermark. That is the commit index, expressed as an offset. With
 //! `read_committed` they stop earlier, at the first record of an open transaction.
 //!
-//! Each feature is a *section* with a folder: `producers`, `retention`, `compaction`, `transactions`, `share` and `link`. It has
-//! the feature's state, its entries, and its part of the snapshot.
+//! Each feature is a *section* with a folder: `producers`, `retention`, `compaction`, `transactions`, `share`, `link` and
+//! `remote`. It has the feature's state, its entries, and its part of the snapshot.
 
 mod answer;
 mod command;
@@ -29,6 +29,7 @@ mod producers;
 mod read;
 mod read_ahead;
 mod reader;
+mod remote;
 mod retention;
 mod section;
 mod share;
@@ -55,6 +56,9 @@ pub use producers::table::{PRODUCERS_MAX, WINDOW};
 pub use read::{BatchRead, MissingRecords, WantedEntries};
 pub use read_ahead::ReadAhead;
 pub use reader::PartitionReader;
+pub use remote::chunk::{RemoteChunk, RemoteRead, RemoteTier};
+pub use remote::entries::{ForgetUploads, ObjectId, ObjectName, Uploaded};
+pub use remote::tiers::Tiers;
 pub use retention::expiry::{Expired, Expiry};
 pub use retention::policy::Retention;
 pub use retention::seals::Seal;

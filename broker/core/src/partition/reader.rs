@@ -1,7 +1,8 @@
 //! Reads the committed batches of a partition.
 //!
 //! The returned bytes are those of the log, without a copy. Entries in the log's memory or in the page cache are
-//! returned at once. Others are read by a blocking thread, so that no async task waits for a disk.
+//! returned at once. Others are read by a blocking thread, so that no async task waits for a disk. Below the local start, a
+//! read waits for the bucket.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,11 +15,13 @@ use tokio::sync::watch;
 
 use super::read::{BatchRead, PIECE_MIN, WantedEntries};
 use super::read_ahead::{Entries, PIECE_BYTES, ReadAhead};
+use super::remote::chunk::RemoteTier;
 use super::state::PartitionState;
 use crate::link::LinkState;
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::{
-    CommittedRead, CompactionStatus, Leadership, PartitionError, PartitionRead, PartitionView, ReadLimit,
+    CommittedRead, CompactionStatus, Leadership, Loading, PartitionError, PartitionRead, PartitionView,
+    ReadLimit,
 };
 
 /// Reads one partition of this broker. Cheap to clone.
@@ -29,17 +32,24 @@ pub struct PartitionReader {
     /// `None` if the log holds something else than records.
     log: Option<LogReader>,
     ahead: Option<Arc<ReadAhead>>,
+    /// `None` if this broker has no bucket.
+    tier: Option<Arc<dyn RemoteTier>>,
 }
 
 impl PartitionReader {
     /// Combines the state machine's shared state with a reader of its log.
     pub fn new(view: watch::Receiver<PartitionView>, state: Arc<PartitionState>, log: LogReader) -> Self {
-        Self { view, state, log: Some(log), ahead: None }
+        Self { view, state, log: Some(log), ahead: None, tier: None }
     }
 
     /// Reads ahead for consumers that are behind, within the memory that `ahead` has for all partitions.
     pub fn with_read_ahead(self, ahead: Arc<ReadAhead>) -> Self {
         Self { ahead: Some(ahead), ..self }
+    }
+
+    /// Reads the records before the local start from the bucket.
+    pub fn with_tier(self, tier: Option<Arc<dyn RemoteTier>>) -> Self {
+        Self { tier, ..self }
     }
 
     /// A partition that is always empty, and is led like another one. Spawns a task that ends with that one.
@@ -51,7 +61,7 @@ impl PartitionReader {
                 sender.send_replace(empty(*leadership.borrow_and_update()));
             }
         });
-        Self { view, state: Arc::default(), log: None, ahead: None }
+        Self { view, state: Arc::default(), log: None, ahead: None, tier: None }
     }
 
     /// The state that the state machine shares.
@@ -98,6 +108,28 @@ impl PartitionReader {
             is_on_disk,
             async move { Self::entries(&log, first, last, bytes).await },
         );
+    }
+
+    /// Reads from the bucket. `None` if the log has the offset.
+    async fn read_remote(
+        &self,
+        from: Offset,
+        limit: ReadLimit,
+    ) -> Option<Result<Vec<Bytes>, PartitionError>> {
+        let (ReadLimit::AtMost(bytes) | ReadLimit::AtLeastOneBatch(bytes)) = limit;
+        let mut read = self.state.locate_remote(from)?;
+        let (Some(tier), Some(log)) = (&self.tier, &self.log) else {
+            return Some(Err(PartitionError::Storage));
+        };
+        loop {
+            let chunk = tier.chunk(log.group(), read, bytes >= PIECE_MIN).await;
+            let batches = chunk.and_then(|chunk| read.take(chunk, limit));
+            // A newer object may have taken the place of this one, and a sweep may have removed it.
+            match self.state.locate_remote(from) {
+                Some(moved) if batches.is_none() && moved.object != read.object => read = moved,
+                _ => return Some(self.check_range(from).and(batches.ok_or(PartitionError::Storage))),
+            }
+        }
     }
 
     /// Reads the entries that `read` asks for.
@@ -147,13 +179,19 @@ impl PartitionRead for PartitionReader {
     }
 
     async fn read(&self, from: Offset, limit: ReadLimit) -> Result<Vec<Bytes>, PartitionError> {
-        let high_watermark = self.check_range(from)?.high_watermark;
-        let Some(log) = &self.log else { return Ok(Vec::new()) };
-        let mut read = BatchRead::new(&self.state, from, high_watermark, limit);
-        let collected = self.collect(log, &mut read).await;
-        // The records may have been deleted meanwhile. The log then begins with later ones.
-        self.check_range(from)?;
-        collected.map(|()| read.finish())
+        loop {
+            let high_watermark = self.check_range(from)?.high_watermark;
+            let Some(log) = &self.log else { return Ok(Vec::new()) };
+            if let Some(read) = self.read_remote(from, limit).await {
+                return read;
+            }
+            let mut read = BatchRead::new(&self.state, from, high_watermark, limit);
+            let collected = self.collect(log, &mut read).await;
+            // The log may have dropped the records meanwhile. It then begins with later ones.
+            if from >= self.state.local_start() {
+                return self.check_range(from).and(collected).map(|()| read.finish());
+            }
+        }
     }
 
     async fn read_committed(&self, from: Offset, limit: ReadLimit) -> Result<CommittedRead, PartitionError> {
@@ -162,13 +200,29 @@ impl PartitionRead for PartitionReader {
             let Some(log) = self.log.as_ref().filter(|_| from < last_stable) else {
                 return Ok(CommittedRead::default());
             };
+            if let Some(read) = self.read_remote(from, limit).await {
+                return read.map(|batches| CommittedRead { batches, aborted: Vec::new() });
+            }
             let mut read = BatchRead::new(&self.state, from, last_stable, limit);
             let finished = self.collect(log, &mut read).await.map(|()| read.finish_committed());
-            self.check_range(from)?;
-            if let Some(read) = finished? {
+            if from >= self.state.local_start()
+                && let Some(read) = self.check_range(from).and(finished)?
+            {
                 return Ok(read);
             }
         }
+    }
+
+    fn loading(&self, from: Offset) -> Option<Loading> {
+        self.tier.as_ref()?.loading(self.log.as_ref()?.group(), self.state.locate_remote(from)?)
+    }
+
+    fn local_start(&self) -> Offset {
+        self.state.local_start()
+    }
+
+    fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.state.epoch_at(offset)
     }
 
     fn bytes_from(&self, from: Offset) -> u64 {

@@ -11,6 +11,7 @@ use super::epochs::EpochTable;
 use super::index::StoredIndex;
 use super::producers::ages::Ages;
 use super::producers::table::{self, ProducerId, Window};
+use super::remote::table::Remote;
 use super::retention::seals::Seals;
 use super::section::Section;
 use super::share::deliveries::Deliveries;
@@ -53,11 +54,13 @@ pub(super) struct Stored {
     pub(super) ages: Option<Ages>,
     #[serde(skip)]
     pub(super) link: Option<LinkState>,
+    #[serde(skip)]
+    pub(super) remote: Option<Remote>,
 }
 
 impl Stored {
     pub(super) fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
-        let needs_sections = self.ages.is_some() || self.link.is_some();
+        let needs_sections = self.ages.is_some() || self.link.is_some() || self.remote.is_some();
         let written = if needs_sections { self.write_sections(out) } else { self.write_for_level_9(out) };
         written.map_err(io::Error::other)
     }
@@ -91,6 +94,7 @@ impl Stored {
             tagged(&self.deliveries),
             tagged(&self.ages),
             tagged(&self.link),
+            tagged(&self.remote),
         ];
         let sections: Vec<_> = sections.into_iter().flatten().collect::<postcard::Result<_>>()?;
         postcard::to_io(&(FORMAT_WITH_SECTIONS, self, sections), out).map(drop)
@@ -107,6 +111,7 @@ impl Stored {
                 Deliveries::TAG => stored.deliveries = Some(decode(bytes)?),
                 Ages::TAG => stored.ages = Some(decode(bytes)?),
                 LinkState::TAG => stored.link = Some(decode(bytes)?),
+                Remote::TAG => stored.remote = Some(decode(bytes)?),
                 _ => return None,
             }
         }
@@ -165,6 +170,7 @@ impl Stored {
             && self.agrees_with(&self.deliveries)
             && self.agrees_with(&self.ages)
             && self.agrees_with(&self.link)
+            && self.agrees_with(&self.remote)
     }
 
     fn agrees_with(&self, section: &Option<impl Section>) -> bool {

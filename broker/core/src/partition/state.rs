@@ -14,6 +14,7 @@ use super::ends::ReadEnds;
 use super::epochs::EpochTable;
 use super::index::{BatchIndex, BatchPosition, Latest};
 use super::producers::table::SharedProducers;
+use super::remote::table::Remote;
 use super::retention::seals::Seals;
 use super::share::deliveries::Deliveries;
 use super::summary::Placed;
@@ -51,6 +52,7 @@ pub(crate) struct Inner {
     pub(crate) link: Option<LinkState>,
     /// The same after a step that is not in the log. Not replicated.
     pub(crate) link_heard: Option<LinkState>,
+    pub(crate) remote: Option<Remote>,
 }
 
 impl Inner {
@@ -76,13 +78,22 @@ impl Inner {
 
     /// See [`PartitionState::bytes_from`].
     pub(crate) fn bytes_from(&self, offset: Offset) -> u64 {
+        self.remote_bytes_from(offset).saturating_add(self.local_bytes_from(offset))
+    }
+
+    /// The same without the records that are only in the bucket.
+    pub(crate) fn local_bytes_from(&self, offset: Offset) -> u64 {
         let dirty_from = offset.max(self.base_end());
         let dirty = if dirty_from < self.end { self.index.bytes_from(dirty_from) } else { 0 };
         self.base.as_ref().map_or(0, |base| base.bytes_from(offset)).saturating_add(dirty)
     }
 
-    /// The first chunk or block with a record at `from` or later whose largest timestamp is at least `timestamp`.
+    /// The first object, chunk or block with a record at `from` or later whose largest timestamp is at least `timestamp`.
     pub(crate) fn block_from(&self, from: Offset, timestamp: i64) -> Option<Range<Offset>> {
+        if let Some((object, _)) = self.remote_ranges(from).find(|(_, latest)| latest.timestamp >= timestamp)
+        {
+            return Some(object);
+        }
         let row = self.rows_from(from).find(|row| row.latest.timestamp >= timestamp);
         row.map(|row| row.from..row.to).or_else(|| {
             let block = self.index.block_from(from.max(self.base_end()), timestamp, self.end)?;
@@ -96,6 +107,17 @@ impl Inner {
             transactions.aborted.start_at(offset);
         }
         if offset < self.end { self.index.start_at(offset) } else { self.index.clear() }
+    }
+
+    /// Forgets where the log has the records before `offset`.
+    pub(crate) fn forget_local(&mut self, offset: Offset) {
+        self.forget_dirty(offset);
+        if let Some(base) = &mut self.base {
+            base.start_at(offset);
+        }
+        if let Some(seals) = &mut self.seals {
+            seals.start_at(offset);
+        }
     }
 
     /// The oldest log entry that readers need.
@@ -185,7 +207,8 @@ impl PartitionState {
         self.read_ends.clear();
     }
 
-    /// Where the log has the batch that contains `offset`, or else the next one. `None` at and above the high watermark.
+    /// Where the log has the batch that contains `offset`, or else the next one. `None` at and above the high watermark. It knows
+    /// nothing below the local start, so a reader must look at that after its read.
     pub(crate) fn locate(&self, offset: Offset) -> Option<Source> {
         let known = self.read_ends.at(offset);
         let inner = self.lock();
@@ -212,7 +235,8 @@ impl PartitionState {
     pub(crate) fn latest(&self) -> Option<Offset> {
         let inner = self.lock();
         let clean = inner.rows_from(Offset::ZERO).map(|row| (row.latest, row.from));
-        let all = clean.chain(inner.index.latest().map(|latest| (latest, inner.base_end())));
+        let remote = inner.remote_ranges(Offset::ZERO).map(|(object, latest)| (latest, object.start));
+        let all = remote.chain(clean).chain(inner.index.latest().map(|latest| (latest, inner.base_end())));
         let (latest, from) = all.min_by_key(|(latest, _)| std::cmp::Reverse(latest.timestamp))?;
         (latest.base_offset >= from).then_some(latest.base_offset)
     }
@@ -221,7 +245,12 @@ impl PartitionState {
     pub(crate) fn latest_from(&self, from: Offset) -> Option<Offset> {
         let inner = self.lock();
         let clean = inner.rows_from(from).filter(|row| row.latest.base_offset >= from.max(row.from));
-        let all = clean.map(|row| row.latest).chain(inner.index.latest_from(from.max(inner.base_end())));
+        let remote =
+            inner.remote_ranges(from).filter(|(object, it)| it.base_offset >= from.max(object.start));
+        let all = remote
+            .map(|(_, latest)| latest)
+            .chain(clean.map(|row| row.latest))
+            .chain(inner.index.latest_from(from.max(inner.base_end())));
         all.reduce(Latest::or).map(|latest| latest.base_offset)
     }
 

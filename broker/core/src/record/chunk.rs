@@ -39,10 +39,19 @@ impl Chunk {
     ///
     /// # Errors
     /// If the first batch cannot be stored.
-    pub fn of(response: Bytes, from: Offset, mut visibility: Visibility) -> Result<Self, BatchError> {
+    pub fn of(response: Bytes, from: Offset, visibility: Visibility) -> Result<Self, BatchError> {
+        Self::of_batches(Batches::new(response), from, visibility)
+    }
+
+    /// The same for a read of a partition here.
+    pub(crate) fn of_batches(
+        batches: impl Iterator<Item = Result<Batch, BatchError>>,
+        from: Offset,
+        mut visibility: Visibility,
+    ) -> Result<Self, BatchError> {
         let mut chunk = Self { batches: Vec::new(), end: from, epoch: None, crc: 0, has_gaps: false };
         let (mut bytes, mut last_marker) = (0, None);
-        for batch in Batches::new(response) {
+        for batch in batches {
             let added = batch.and_then(|batch| {
                 let is_visible = visibility.shows(&batch);
                 if batch.end_offset() <= chunk.end {

@@ -41,7 +41,9 @@ pub use compaction::{COMPACTION_TAG, CompactionStatus};
 pub use configs::{BrokerSettings, ConfigTarget, Configs, Listener, TopicConfigs};
 pub use disk::DataDir;
 pub use kept::{KEEP_BYTES_TAG, start_keeping};
-pub use partition::{CommittedRead, Leadership, PartitionError, PartitionRead, PartitionView, ReadLimit};
+pub use partition::{
+    CommittedRead, Leadership, Loading, PartitionError, PartitionRead, PartitionView, ReadLimit,
+};
 pub use partitions::{
     ActiveProducer, BatchRules, OpenTransaction, Partitions, Pending, Produced, RackBrokers, TopicKey,
 };

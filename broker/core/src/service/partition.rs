@@ -1,6 +1,7 @@
 //! One partition, as its readers see it.
 
 use std::ops::Range;
+use std::pin::Pin;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -98,6 +99,9 @@ pub struct CommittedRead {
     pub aborted: Vec<AbortedTxn>,
 }
 
+/// Ends when a load from the bucket has come a step further.
+pub type Loading = Pin<Box<dyn Future<Output = ()> + Send>>;
+
 /// Reads one partition of this broker. Cheap to clone.
 #[async_trait]
 pub trait PartitionRead: Send + Sync + 'static {
@@ -120,9 +124,26 @@ pub trait PartitionRead: Send + Sync + 'static {
     /// Those of [`read`](Self::read).
     async fn read_committed(&self, from: Offset, limit: ReadLimit) -> Result<CommittedRead, PartitionError>;
 
+    /// Whether a read from this offset would wait for the bucket. The load has begun then.
+    fn loading(&self, from: Offset) -> Option<Loading> {
+        let _ = from;
+        None
+    }
+
+    /// The first offset on this broker's disk. The records before it are in the bucket.
+    fn local_start(&self) -> Offset {
+        self.watch().borrow().log_start
+    }
+
+    /// The leader epoch of a committed offset, if it is known without a read.
+    fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let _ = offset;
+        None
+    }
+
     /// The size of all batches from the one that contains `from` up to the high watermark, in bytes. Reads nothing. The
-    /// result may be too large by less than 64 KiB and a batch, or a chunk of a compacted topic, and is never too small. It is 0 only if there is no such
-    /// batch.
+    /// result may be too large by less than 64 KiB and a batch, or a chunk of a compacted topic, and is never too small. Below the
+    /// local start it counts whole objects. It is 0 only if there is no such batch.
     fn bytes_from(&self, from: Offset) -> u64;
 
     /// Base offset of the batch with the largest timestamp, or of the first such batch. `None` if the partition is
@@ -273,7 +294,7 @@ pub enum PartitionError {
         /// The epoch in the request.
         found: i32,
     },
-    /// This broker cannot read or write the partition's log, or has fenced its replica. Its log says why.
+    /// This broker cannot read or write the partition's log, cannot read its objects, or has fenced its replica. Its log says why.
     #[error("this broker cannot use its copy of the partition; see the broker's log")]
     Storage,
     /// This broker is shutting down.

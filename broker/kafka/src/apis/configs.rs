@@ -38,10 +38,7 @@ pub fn of_new_topic<'a>(
 /// Refuses a valid value that promises what this broker does not do.
 pub fn check_promise(change: &ConfigChange) -> Result<(), SettingError> {
     let ConfigOperation::Set(value) = &change.operation else { return Ok(()) };
-    let (tiers, batches) = (&table::REMOTE_STORAGE_ENABLE, &table::MAX_MESSAGE_BYTES);
-    if change.name == tiers.name && tiers.normalize(value)? == "true" {
-        return Err(tiers.invalid(value, "false, because there is no tiered storage".to_owned()));
-    }
+    let batches = &table::MAX_MESSAGE_BYTES;
     if change.name == batches.name
         && batches.normalize(value)?.parse().is_ok_and(|bytes: usize| bytes > MAX_BATCH_BYTES)
     {

@@ -70,6 +70,8 @@ enum Wanted {
     End,
     /// The log start. Its leader epoch takes a read of the log.
     Start { with_epoch: bool },
+    /// The first offset on this broker's disk.
+    LocalStart,
     /// The record with the largest timestamp.
     Newest,
     /// The first record with this timestamp or a later one, in milliseconds.
@@ -91,8 +93,7 @@ impl Wanted {
             -1 => Some(Self::End),
             -2 => Some(Self::Start { with_epoch: version >= WITH_EPOCH }),
             -3 if version >= 7 => Some(Self::Newest),
-            // The first record on this broker's disk. All records are there.
-            -4 if version >= 8 => Some(Self::Start { with_epoch: true }),
+            -4 if version >= 8 => Some(Self::LocalStart),
             time if time >= 0 => Some(Self::Time(time)),
             _ => None,
         }
@@ -227,10 +228,15 @@ async fn look_up(
         Wanted::Start { with_epoch: false } => {
             Ok(Some(Found { offset: view.log_start, timestamp_ms: None, leader_epoch: None }))
         }
-        Wanted::Start { with_epoch: true } => {
-            let first = first_batch(search.partition, view.log_start).await?;
-            let leader_epoch = first.map_or(Some(epoch), |batch| batch.leader_epoch());
-            Ok(Some(Found { offset: view.log_start, timestamp_ms: None, leader_epoch }))
+        Wanted::Start { with_epoch: true } | Wanted::LocalStart => {
+            let (partition, local_start) = (search.partition, search.partition.local_start());
+            let offset = if wanted == Wanted::LocalStart { local_start } else { view.log_start };
+            // A consumer that only asks for the bounds must not wait for the bucket.
+            let leader_epoch = match offset < local_start {
+                true => partition.epoch_at(offset),
+                false => first_batch(partition, offset).await?.map_or(Some(epoch), |it| it.leader_epoch()),
+            };
+            Ok(Some(Found { offset, timestamp_ms: None, leader_epoch }))
         }
         Wanted::Keeping(bytes) => {
             let offset = start_keeping(search.partition, view, bytes);

@@ -281,9 +281,9 @@ async fn a_change_that_is_refused_says_what_is_allowed() {
             "invalid value '99999999' for max.message.bytes: use at most",
         ),
         (
-            set("remote.storage.enable", "True"),
+            [set("remote.storage.enable", "True"), set("cleanup.policy", "compact")].concat(),
             40,
-            "invalid value 'True' for remote.storage.enable: use false",
+            "invalid value 'true' for remote.storage.enable: use false",
         ),
         (vec![change("retention.ms", APPEND, Some("1"))], 40, "cannot append to retention.ms"),
         (vec![change("retention.ms", SET, None)], 42, "a null value of a config"),

@@ -49,6 +49,9 @@ impl FeatureLevel {
     /// Adds linked topics, and the steps that copy their records.
     pub const LINKS: Self = Self::CLUSTER_CONFIGS;
 
+    /// Adds the bucket: the objects of partitions, and tiered topics.
+    pub const BUCKET: Self = Self::CLUSTER_CONFIGS;
+
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::CLUSTER_CONFIGS;
 

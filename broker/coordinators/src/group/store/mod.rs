@@ -227,6 +227,11 @@ impl GroupStore {
         classic.map(|(name, stored)| (name, &stored.generation))
     }
 
+    /// The names of all groups, sorted.
+    pub fn group_names(&self) -> impl Iterator<Item = &GroupName> {
+        self.groups.keys()
+    }
+
     /// All committed offsets of a group, sorted by topic id and partition. Empty if there is no such group.
     ///
     /// If a topic was deleted, its offsets stay until [`Command::ForgetTopics`]. Compare the ids with the metadata

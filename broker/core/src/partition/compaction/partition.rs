@@ -12,15 +12,20 @@ impl PartitionState {
     pub(crate) fn begin_pass(&self, pass: BeginPass) {
         let inner = &mut *self.lock();
         let stable = inner.stable();
-        inner.base.get_or_insert_default().begin(pass, inner.start, stable);
+        if !inner.is_tiered() {
+            inner.base.get_or_insert_default().begin(pass, inner.start, stable);
+        }
     }
 
     /// Applies the step at `index`. Returns the oldest log entry that readers need now.
     pub(crate) fn keep(&self, keep: Keep, chunk: &[u8], index: LogIndex) -> Option<LogIndex> {
         let inner = &mut *self.lock();
+        let is_tiered = inner.is_tiered();
         if let Some(base) = &mut inner.base {
             base.stepped_at = inner.end;
-            base.keep(keep, chunk, index);
+            if !is_tiered {
+                base.keep(keep, chunk, index);
+            }
             inner.forget_dirty(inner.base_end());
         }
         inner.first_needed()

@@ -9,9 +9,14 @@ use crate::partition::state::{Inner, PartitionState};
 use crate::record::Offset;
 
 impl Inner {
-    /// The chunks and the blocks, oldest first. One without timestamps has the time of its seal or its pass instead.
+    /// What retention can delete, oldest first.
     fn blocks(&self) -> impl Iterator<Item = Block> {
-        let mut left = self.bytes_from(Offset::ZERO);
+        self.remote_blocks().chain(self.local_blocks())
+    }
+
+    /// The chunks and the blocks of the log. One without timestamps has the time of its seal or its pass instead.
+    pub(crate) fn local_blocks(&self) -> impl Iterator<Item = Block> {
+        let mut left = self.local_bytes_from(Offset::ZERO);
         let chunks = self.rows_from(Offset::ZERO).map(move |row| {
             left = left.saturating_sub(row.bytes);
             Block { end: row.to, bytes_after: left, max_timestamp: row.latest.timestamp }
@@ -59,12 +64,9 @@ impl PartitionState {
     pub(crate) fn start_at(&self, offset: Offset) -> Option<LogIndex> {
         let mut inner = self.lock();
         inner.start = offset;
-        inner.forget_dirty(offset);
-        if let Some(base) = &mut inner.base {
-            base.start_at(offset);
-        }
-        if let Some(seals) = &mut inner.seals {
-            seals.start_at(offset);
+        inner.forget_local(offset);
+        if let Some(remote) = &mut inner.remote {
+            remote.start_at(offset);
         }
         inner.first_needed()
     }
@@ -83,9 +85,11 @@ impl PartitionState {
             false => block,
         };
         let start_for = |it: Retention| it.start(now, inner.blocks().map(spare)).unwrap_or(start).max(start);
+        let until = start_for(retention);
         Expired {
-            certain: start_for(Retention { ms: None, ..retention }),
-            until: start_for(retention),
+            // Retention must go on while the bucket is away, so it believes the headers there.
+            certain: start_for(Retention { ms: None, ..retention }).max(until.min(inner.local_start())),
+            until,
             unchecked_until: inner.seals.as_ref().map_or(inner.end, |seals| seals.checked_from),
             oldest_ms: now.saturating_sub_unsigned(retention.ms.unwrap_or(u64::MAX)),
         }

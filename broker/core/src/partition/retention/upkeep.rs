@@ -120,14 +120,14 @@ impl Upkeep {
         log: LogBounds,
         periods: Periods,
     ) -> Steps {
-        let end = view.high_watermark;
+        let (start, end) = (view.log_start.max(state.local_start()), view.high_watermark);
         self.note_end(now, end);
         let before = self.observed_at.replace(now).unwrap_or(now);
         let mut steps = Steps::default();
         let sealed = state.last_seal();
         let last_seal = sealed.unwrap_or_default();
-        // The entries of earlier records are not needed: those are deleted, or a pass has copied them.
-        let dirty_from = state.with(|inner| inner.dirty_from()).max(view.log_start);
+        // The entries of earlier records are not needed: those are deleted or in the bucket, or a pass has copied them.
+        let dirty_from = state.with(|inner| inner.dirty_from()).max(start);
         if self.sealed.replace(last_seal).is_some_and(|known| known != last_seal) {
             (steps.roll, steps.snapshot, self.snapshot_at) = (true, true, Some(end));
             self.seals.push_back(last_seal);
@@ -144,17 +144,17 @@ impl Upkeep {
         if steps.roll {
             self.segment = OpenRange { from: end, since: None };
         }
-        if self.has_shrunk(state, if view.log_start == end { 1 } else { FORGOTTEN_PER_SNAPSHOT }) {
+        if self.has_shrunk(state, if start == end { 1 } else { FORGOTTEN_PER_SNAPSHOT }) {
             // Discarding the log again takes a snapshot too, and removes the older ones.
             (self.discarded, self.discarding) = (Offset::ZERO, Offset::ZERO);
-            steps.snapshot |= view.log_start < end;
+            steps.snapshot |= start < end;
         }
-        if view.log_start == end {
+        if start == end {
             self.block.since = None;
             steps.discard = self.discard(now, end, log);
         } else {
             let is_due = self.block.is_older(periods.segment, end, before, now)
-                || (sealed.is_none() && state.bytes_from(view.log_start) >= FIRST_SEAL_BYTES);
+                || (sealed.is_none() && state.bytes_from(start) >= FIRST_SEAL_BYTES);
             steps.seal = view.serving().is_ok() && self.seal(now, view, state, is_due, periods);
         }
         let is_unneeded = |at: &mut Offset| dirty_from >= *at && log.applied > log.snapshot;

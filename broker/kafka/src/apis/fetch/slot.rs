@@ -52,6 +52,8 @@ struct Open {
     watch: watch::Receiver<PartitionView>,
     /// Whether this request has looked at the partition.
     is_seen: bool,
+    /// Whether the records were on their way from the bucket then.
+    is_loading: bool,
 }
 
 /// The part of the request for one partition.
@@ -135,7 +137,12 @@ impl Slot {
     }
 
     pub(super) fn open(&mut self, found: Result<Box<dyn PartitionRead>, PartitionError>) {
-        self.open = found.map(|partition| Open { watch: partition.watch(), partition, is_seen: false });
+        self.open = found.map(|partition| Open {
+            watch: partition.watch(),
+            partition,
+            is_seen: false,
+            is_loading: false,
+        });
         (self.bounds, self.source) = (None, Source::Leader);
     }
 
@@ -175,17 +182,25 @@ impl Slot {
         self.requested.max_bytes
     }
 
-    /// Ends when the partition has changed since the last look, or is deleted. `None` after an error.
+    /// Ends when the partition has changed since the last look, is deleted, or has heard from the bucket. `None` after an error.
     pub(super) fn changed(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let open = self.open.as_ref().ok()?;
         // A clone, since waiting on the original would mark the change as seen.
-        let mut watch = self.open.as_ref().ok()?.watch.clone();
-        Some(async move { drop(watch.changed().await) })
+        let mut watch = open.watch.clone();
+        let loading = open.is_loading.then(|| open.partition.loading(Offset::new(self.requested.offset)));
+        Some(async move {
+            match loading {
+                None => drop(watch.changed().await),
+                Some(Some(loading)) => loading.await,
+                Some(None) => {}
+            }
+        })
     }
 
     /// Looks at the partition, unless this request has done so since its last change.
     pub(super) fn look(&mut self, isolation: Isolation, router: Option<&mut Router<'_>>) {
         let Ok(open) = &mut self.open else { return self.available = 0 };
-        let is_unchanged = open.is_seen && !open.watch.has_changed().unwrap_or(true);
+        let is_unchanged = open.is_seen && !open.is_loading && !open.watch.has_changed().unwrap_or(true);
         if is_unchanged || matches!(self.source, Source::Other(_)) {
             return;
         }
@@ -206,7 +221,9 @@ impl Slot {
         };
         // The bytes of open transactions count too, but only if there are stable ones. Otherwise the consumer would spin.
         let has_records = from < view.end(isolation) && !matches!(source, Source::Other(_));
-        let available = if has_records { open.partition.bytes_from(from) } else { 0 };
+        // The other partitions of the request must not wait for the bucket.
+        open.is_loading = has_records && open.partition.loading(from).is_some();
+        let available = if has_records && !open.is_loading { open.partition.bytes_from(from) } else { 0 };
         self.available = usize::try_from(available).unwrap_or(usize::MAX);
         // A consumer that knows more than this follower would compute a negative lag from its bounds.
         let is_outdated = source == Source::Follower && from > view.end(isolation);
@@ -230,8 +247,11 @@ impl Slot {
     ) -> usize {
         // This broker may have lost its leadership while the request waited for memory.
         self.look(isolation, router);
-        if let (Ok(open), true) = (&self.open, self.available > 0) {
-            let from = Offset::new(self.requested.offset);
+        let from = Offset::new(self.requested.offset);
+        if let Ok(open) = &self.open
+            && self.available > 0
+            && open.partition.loading(from).is_none()
+        {
             let read = match isolation {
                 Isolation::ReadCommitted => open.partition.read_committed(from, limit).await,
                 Isolation::ReadUncommitted => open

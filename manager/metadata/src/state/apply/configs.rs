@@ -4,6 +4,8 @@ use std::sync::{Arc, LazyLock};
 
 use raft_core::LogIndex;
 
+use crate::state::configs::cluster::bucket::BUCKET_ID;
+use crate::state::configs::table::REMOTE_STORAGE_ENABLE;
 use crate::state::configs::{
     ClusterConfigs, ConfigChange, ConfigDef, ConfigResource, ConfigValues, DynamicConfigs,
 };
@@ -49,6 +51,23 @@ impl Metadata {
             (cluster.altered(broker, &of_cluster)? == *cluster, before.altered(&of_broker)? == before);
         changes.retain(|change| if change.is_of_cluster() { !keeps_cluster } else { !keeps_broker });
         Ok(changes)
+    }
+
+    /// The number of the marker in the cluster's bucket. `None` if no broker has used one.
+    pub fn bucket_id(&self) -> Option<i64> {
+        Some(self.cluster_number(&BUCKET_ID)).filter(|id| *id > 0)
+    }
+
+    /// Checks that the cluster has a bucket if these configs need one.
+    ///
+    /// # Errors
+    /// [`SettingError::BadValue`]
+    pub fn check_bucket(&self, configs: &TopicSettings) -> Result<(), SettingError> {
+        if configs.is_tiered() && self.bucket_id().is_none() {
+            let expected = "false, because the cluster has no bucket".to_owned();
+            return Err(REMOTE_STORAGE_ENABLE.invalid("true", expected));
+        }
+        Ok(())
     }
 
     /// The configs that were set for a topic of any kind.

@@ -30,8 +30,8 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
     FOLLOWER_THROTTLED_REPLICAS,
     config("index.interval.bytes", Some("log.index.interval.bytes"), int(4096, 0, i32::MAX), NO_INDEX_FILES),
     LEADER_THROTTLED_REPLICAS,
-    config("local.retention.bytes", Some("log.local.retention.bytes"), long(-2, -2), NO_TIERS),
-    config("local.retention.ms", Some("log.local.retention.ms"), long(-2, -2), NO_TIERS),
+    LOCAL_RETENTION_BYTES,
+    LOCAL_RETENTION_MS,
     MAX_COMPACTION_LAG_MS,
     MAX_DECOMPRESSED_MESSAGE_BYTES,
     MAX_MESSAGE_BYTES,
@@ -52,10 +52,10 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         Syntax::Boolean,
         "Cannot matter: the log decides how its files grow.",
     ),
-    config("remote.copy.lag.bytes", Some("log.remote.copy.lag.bytes"), long(-1, -1), NO_TIERS),
-    config("remote.copy.lag.ms", Some("log.remote.copy.lag.ms"), long(0, -1), NO_TIERS),
-    config("remote.log.copy.disable", None, Syntax::Boolean, NO_TIERS),
-    config("remote.log.delete.on.disable", None, Syntax::Boolean, NO_TIERS),
+    config("remote.copy.lag.bytes", Some("log.remote.copy.lag.bytes"), long(-1, -1), NO_COPY_LAG),
+    config("remote.copy.lag.ms", Some("log.remote.copy.lag.ms"), long(0, -1), NO_COPY_LAG),
+    REMOTE_LOG_COPY_DISABLE,
+    REMOTE_LOG_DELETE_ON_DISABLE,
     REMOTE_STORAGE_ENABLE,
     RETENTION_BYTES,
     RETENTION_MS,
@@ -228,8 +228,44 @@ pub const MIN_INSYNC_REPLICAS: ConfigDef = config(
 );
 
 /// `remote.storage.enable`
-pub const REMOTE_STORAGE_ENABLE: ConfigDef =
-    config("remote.storage.enable", None, Syntax::Boolean, "`true` is refused: there is no tiered storage.");
+pub const REMOTE_STORAGE_ENABLE: ConfigDef = config(
+    "remote.storage.enable",
+    None,
+    Syntax::Boolean,
+    "Lets the disks drop old records that the bucket has. It needs a bucket, and a topic that is not compacted.",
+);
+
+/// `remote.log.copy.disable`
+pub const REMOTE_LOG_COPY_DISABLE: ConfigDef = config(
+    "remote.log.copy.disable",
+    None,
+    Syntax::Boolean,
+    "The topic is not backed up. The bucket keeps only the records that the disks have dropped.",
+);
+
+/// `remote.log.delete.on.disable`
+pub const REMOTE_LOG_DELETE_ON_DISABLE: ConfigDef = config(
+    "remote.log.delete.on.disable",
+    None,
+    Syntax::Boolean,
+    "Without `remote.storage.enable`, deletes the records that only the bucket has. Otherwise they stay until their retention ends.",
+);
+
+/// `local.retention.bytes`
+pub const LOCAL_RETENTION_BYTES: ConfigDef = config(
+    "local.retention.bytes",
+    Some("log.local.retention.bytes"),
+    long(-2, -2),
+    "With `remote.storage.enable`, how much a partition keeps on disk. -1 means no limit, and -2 `retention.bytes`.",
+);
+
+/// `local.retention.ms`
+pub const LOCAL_RETENTION_MS: ConfigDef = config(
+    "local.retention.ms",
+    Some("log.local.retention.ms"),
+    long(-2, -2),
+    "With `remote.storage.enable`, how long a record stays on disk. -1 means no limit, and -2 `retention.ms`.",
+);
 
 /// `retention.bytes`
 pub const RETENTION_BYTES: ConfigDef = config(
@@ -302,7 +338,7 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
 const ALWAYS_SYNCED: &str = "Cannot matter: every record is synced before it is acknowledged.";
 const NO_INDEX_FILES: &str = "Cannot matter: there are no index files.";
-const NO_TIERS: &str = "Cannot matter: there is no tiered storage.";
+const NO_COPY_LAG: &str = "No effect: the setting `backup-interval` says when records are uploaded.";
 
 pub(super) const fn config(
     name: &'static str,

@@ -105,6 +105,10 @@ impl TopicSettings {
             let expected = format!("at most {}, which is {}", max.name, altered.number(max));
             return Err(min.invalid(&altered.number(min).to_string(), expected));
         }
+        if altered.is_tiered() && altered.compacts() {
+            let expected = "false, because the topic is compacted".to_owned();
+            return Err(table::REMOTE_STORAGE_ENABLE.invalid("true", expected));
+        }
         Ok(altered)
     }
 
@@ -138,6 +142,9 @@ impl TopicSettings {
         if self.link_source().is_some() {
             return FeatureLevel::LINKS;
         }
+        if self.is_tiered() {
+            return FeatureLevel::BUCKET;
+        }
         let exact = SettingKey::ALL.into_iter().filter_map(|key| self.exactly(key)).count();
         if exact == self.values.len() { FeatureLevel::FIRST } else { FeatureLevel::KAFKA_PARITY }
     }
@@ -160,6 +167,31 @@ impl TopicSettings {
     /// `flotilla.link.source`. `None` unless the topic is linked.
     pub fn link_source(&self) -> Option<&str> {
         self.own(&table::LINK_SOURCE)
+    }
+
+    /// `remote.storage.enable`
+    pub fn is_tiered(&self) -> bool {
+        self.get(&table::REMOTE_STORAGE_ENABLE) == Some("true")
+    }
+
+    /// The opposite of `remote.log.copy.disable`.
+    pub fn is_backed_up(&self) -> bool {
+        self.get(&table::REMOTE_LOG_COPY_DISABLE) != Some("true")
+    }
+
+    /// Whether the records that only the bucket has must go: `remote.log.delete.on.disable`.
+    pub fn drops_remote_records(&self) -> bool {
+        !self.is_tiered() && self.get(&table::REMOTE_LOG_DELETE_ON_DISABLE) == Some("true")
+    }
+
+    /// `local.retention.ms`. `None` means no limit of its own.
+    pub fn local_retention_ms(&self) -> Option<u64> {
+        self.number(&table::LOCAL_RETENTION_MS).try_into().ok().filter(|_| self.is_tiered())
+    }
+
+    /// `local.retention.bytes`. `None` means no limit of its own.
+    pub fn local_retention_bytes(&self) -> Option<u64> {
+        self.number(&table::LOCAL_RETENTION_BYTES).try_into().ok().filter(|_| self.is_tiered())
     }
 
     /// `errors.deadletterqueue.group.enable`

@@ -76,6 +76,7 @@ pub struct Schedule {
     stopped: Option<CleanerError>,
     setback: Option<Setback>,
     disk: Disk,
+    backed_up: Option<Offset>,
 }
 
 /// The last passes, which were due and have not finished.
@@ -120,6 +121,11 @@ impl Schedule {
         self.disk = disk;
     }
 
+    /// Notes how far a new pass may go in a partition that is backed up. `None` if it is not.
+    pub fn observe_backup(&mut self, limit: Option<Offset>) {
+        self.backed_up = limit;
+    }
+
     /// The pass that a leader should run now, if any.
     pub fn due(&self, state: &PartitionState, policy: &Policy, tuning: &Tuning, now: i64) -> Option<Job> {
         let is_stuck =
@@ -134,6 +140,9 @@ impl Schedule {
     }
 
     fn job(&self, inner: &Inner, policy: &Policy, tuning: &Tuning, now: i64) -> Option<Job> {
+        if inner.is_tiered() {
+            return None;
+        }
         let none = Base::default();
         let base = inner.base.as_ref().unwrap_or(&none);
         let ago = |ms: u64| now.saturating_sub_unsigned(ms);
@@ -160,9 +169,10 @@ impl Schedule {
         let settled = if is_urgent { inner.end } else { self.settled };
         let young = (policy.min_lag_ms > 0).then(|| inner.block_from(dirty_from, ago(policy.min_lag_ms)));
         let limit = young.flatten().map_or(inner.end, |block| block.start);
-        let limit = limit.min(settled).min(inner.stable()).max(dirty_from);
+        let backed_up = self.backed_up.unwrap_or(inner.end);
+        let limit = limit.min(settled).min(inner.stable()).min(backed_up).max(dirty_from);
         // A batch that lies before the chunks of the last pass would keep the log from dropping them.
-        if limit < base.stepped_at || limit <= inner.start {
+        if limit < base.stepped_at || limit > backed_up || limit <= inner.start {
             return None;
         }
         let cleanable = inner.bytes_from(dirty_from).saturating_sub(inner.bytes_from(limit));

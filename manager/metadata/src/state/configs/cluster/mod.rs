@@ -4,6 +4,7 @@
 //! [`FeatureLevel::CLUSTER_CONFIGS`](crate::FeatureLevel::CLUSTER_CONFIGS), each has its default. This module has their
 //! definitions, and [`ClusterConfigs`](super::ClusterConfigs) their values.
 
+pub mod bucket;
 pub mod defaults;
 pub mod groups;
 pub mod limits;
@@ -19,6 +20,7 @@ use super::ConfigDef;
 
 static BY_NAME: LazyLock<BTreeMap<&str, &ConfigDef>> = LazyLock::new(|| {
     let tables = [
+        bucket::CONFIGS,
         defaults::configs(),
         groups::CONFIGS,
         limits::CONFIGS,

@@ -1,0 +1,89 @@
+//! What the uploader sees of a partition.
+
+use super::entries::{ObjectId, Uploaded};
+use crate::partition::retention::policy::Retention;
+use crate::partition::state::Inner;
+use crate::record::Offset;
+
+/// The log and the objects of a partition at one moment.
+#[derive(Clone, Copy)]
+pub struct Tiers<'a>(pub(super) &'a Inner);
+
+impl<'a> Tiers<'a> {
+    /// The table, in the order of offsets.
+    pub fn objects(self) -> impl DoubleEndedIterator<Item = &'a Uploaded> {
+        self.0.remote.iter().flat_map(|remote| &remote.objects)
+    }
+
+    /// The greatest id that was applied. An object with at most this id will never enter the table.
+    pub fn last_id(self) -> Option<ObjectId> {
+        self.0.remote.as_ref().map(|remote| remote.last)
+    }
+
+    /// The log start offset.
+    pub fn start(self) -> Offset {
+        self.0.start
+    }
+
+    /// The first offset that the log has.
+    pub fn local_start(self) -> Offset {
+        self.0.local_start()
+    }
+
+    /// The first offset that no object of the table has.
+    pub fn uploaded_end(self) -> Offset {
+        self.objects().next_back().map_or(self.0.start, |last| last.name.to)
+    }
+
+    /// The last stable offset.
+    pub fn stable(self) -> Offset {
+        self.0.stable()
+    }
+
+    /// The high watermark.
+    pub fn end(self) -> Offset {
+        self.0.end
+    }
+
+    /// The size of the batches from this offset to the last stable one, roughly.
+    pub fn stable_bytes_from(self, offset: Offset) -> u64 {
+        self.0.bytes_from(offset).saturating_sub(self.0.bytes_from(self.stable()))
+    }
+
+    /// Rises with each step of the cleaner.
+    pub fn version(self) -> u64 {
+        self.0
+            .base
+            .as_ref()
+            .map_or(0, |base| base.totals.written_bytes.saturating_add(base.totals.saved_bytes))
+    }
+
+    /// The cleaner may have removed a record before this offset, in favour of another one before it.
+    pub fn cleaned_end(self) -> Offset {
+        self.0.base.as_ref().map_or(Offset::ZERO, |base| base.running.map_or(base.end, |it| it.begun.limit))
+    }
+
+    /// Whether a pass of the cleaner has begun and is not finished.
+    pub fn is_cleaning(self) -> bool {
+        self.0.base.as_ref().is_some_and(|base| base.running.is_some())
+    }
+
+    /// Where the first row begins that may have records that the cleaner has removed. Cleaned records must not follow it in a
+    /// restore or for a consumer: they may lack the tombstone of one of its values.
+    pub fn first_stale(self) -> Option<Offset> {
+        let (version, cleaned_end) = (self.version(), self.cleaned_end());
+        let mut cleaned = self.objects().take_while(|row| row.from < cleaned_end);
+        cleaned.find(|row| row.version != version).map(|row| row.from)
+    }
+
+    /// How far the objects can stand in for the log.
+    pub(super) fn replaceable_end(self) -> Offset {
+        self.first_stale().unwrap_or(self.uploaded_end())
+    }
+
+    /// Where the log should start under this local retention, if that is a change.
+    pub fn local_start_for(self, retention: Retention, now_ms: i64) -> Option<Offset> {
+        let start = retention.start(now_ms, self.0.local_blocks())?.min(self.replaceable_end());
+        (start > self.local_start()).then_some(start)
+    }
+}
