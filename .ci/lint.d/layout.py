@@ -14,6 +14,7 @@ FORBIDDEN = {
     "sim": {"axum", "kafka-protocol"},
     "broker-core": {"axum", "clap", "kafka-protocol"},
     "broker-coordinators": {"axum", "clap", "kafka-protocol"},
+    "broker-bucket": {"axum", "kafka-protocol"},
     "manager-metadata": {"axum", "clap"},
     "broker-client": {"broker-kafka", "broker-server"},
     "broker-link": {"broker-kafka", "broker-server"},

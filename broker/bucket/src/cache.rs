@@ -1,0 +1,237 @@
+//! The chunks that a broker has loaded for its consumers.
+//!
+//! A chunk that no one has read yet is safe from eviction for a while. So consumers of many partitions wait for room, instead of
+//! displacing each other's chunks and loading each of them many times.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use broker_core::partition::{ObjectName, RemoteRead, RemoteTier};
+use broker_core::service::Loading;
+use bytes::Bytes;
+use raft_core::GroupId;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::folder::ClusterFolder;
+use crate::object::{Index, ReadError};
+use crate::store::StoreError;
+
+/// How many GETs are in flight, and how many chunks are loaded ahead of a consumer.
+const LOADS: usize = 16;
+const AHEAD: usize = 6;
+/// How long a read waits, and how long a load may take with its wait for a turn.
+const READ_TIME: Duration = Duration::from_secs(10);
+const LOAD_TIME: Duration = Duration::from_secs(60);
+/// How long a chunk waits for its consumer.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a failure is the answer, and how long it is reported.
+const FAILURE_TIME: Duration = Duration::from_secs(1);
+const REPORT_TIME: Duration = Duration::from_secs(60);
+/// How often a read looks for room.
+const ROOM_POLL: Duration = Duration::from_millis(20);
+/// What an entry counts at least. That bounds their number.
+const ENTRY_BYTES: usize = 64 << 10;
+
+/// An object's index, or with a number one of its chunks.
+type Key = (GroupId, ObjectName, Option<usize>);
+
+#[derive(Clone)]
+enum Piece {
+    Index(Arc<Index>),
+    Chunk(Bytes),
+    Failed(Instant),
+}
+
+struct Entry {
+    /// `None` while it is loading.
+    piece: watch::Receiver<Option<Piece>>,
+    bytes: usize,
+    used_at: Instant,
+    is_read: bool,
+}
+
+/// Serves the reads below the local start of all partitions on a broker. Cheap to clone.
+#[derive(Clone)]
+pub struct Cache(Arc<Shared>);
+
+struct Shared {
+    folder: watch::Receiver<Option<ClusterFolder>>,
+    capacity: usize,
+    entries: Mutex<HashMap<Key, Entry>>,
+    turns: Semaphore,
+    loaded_bytes: AtomicU64,
+    failure: Mutex<Option<(Instant, ReadError)>>,
+}
+
+impl Cache {
+    /// Holds at most `capacity` bytes or one chunk, and the indexes in use. `folder` is set once the broker knows its cluster.
+    pub fn new(folder: watch::Receiver<Option<ClusterFolder>>, capacity: usize) -> Self {
+        let (entries, loaded_bytes, failure) = Default::default();
+        Self(Arc::new(Shared {
+            folder,
+            capacity,
+            entries,
+            turns: Semaphore::new(LOADS),
+            loaded_bytes,
+            failure,
+        }))
+    }
+
+    /// The size of all chunks that it has ever loaded.
+    pub fn loaded_bytes(&self) -> u64 {
+        self.0.loaded_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Why a load has failed within the last minute.
+    pub fn failure(&self) -> Option<ReadError> {
+        lock(&self.0.failure).clone().filter(|(at, _)| at.elapsed() < REPORT_TIME).map(|(_, error)| error)
+    }
+
+    /// The chunk of a read, or `None` after a failure.
+    ///
+    /// # Errors
+    /// What to wait for before the next call.
+    fn poll(
+        &self,
+        group: GroupId,
+        read: RemoteRead,
+        reads_ahead: bool,
+    ) -> Result<Option<(Key, Bytes)>, Loading> {
+        let (entries, capacity) = (&mut *lock(&self.0.entries), self.0.capacity);
+        let Piece::Index(index) = self.piece(entries, (group, read.object, None), None, capacity)? else {
+            return Ok(None);
+        };
+        let number = index.chunk_at(read.from);
+        let key = (group, read.object, Some(number));
+        let piece = self.piece(entries, key, Some(&index), capacity);
+        if reads_ahead {
+            let mut load = |index: &Arc<Index>, first: usize, count: usize| {
+                for number in (first..index.chunks.len()).take(count) {
+                    let _ = self.piece(entries, (group, index.name, Some(number)), Some(index), capacity / 2);
+                }
+            };
+            load(&index, number + 1, AHEAD);
+            let left = (number + 1 + AHEAD).saturating_sub(index.chunks.len());
+            if let Some(next) = read.next.filter(|_| left > 0)
+                && let Ok(Piece::Index(next)) = self.piece(entries, (group, next, None), None, capacity / 2)
+            {
+                for number in (next.chunk_at(index.name.to)..next.chunks.len()).take(left) {
+                    let _ = self.piece(entries, (group, next.name, Some(number)), Some(&next), capacity / 2);
+                }
+            }
+        }
+        Ok(if let Piece::Chunk(chunk) = piece? { Some((key, chunk)) } else { None })
+    }
+
+    /// Begins to load a piece that is not there, if the unread ones then have at most `limit` bytes. A chunk needs its index.
+    fn piece(
+        &self,
+        entries: &mut HashMap<Key, Entry>,
+        key: Key,
+        index: Option<&Arc<Index>>,
+        limit: usize,
+    ) -> Result<Piece, Loading> {
+        let is_outdated = |entry: &Entry| matches!(*entry.piece.borrow(), Some(Piece::Failed(at)) if at.elapsed() >= FAILURE_TIME);
+        if entries.get(&key).is_none_or(is_outdated) {
+            entries.remove(&key);
+            let chunk = index.zip(key.2).and_then(|(index, number)| index.chunks.get(number));
+            let bytes = chunk.map_or(0, |chunk| chunk.bytes as usize).max(ENTRY_BYTES);
+            if !self.make_room(entries, bytes, limit) {
+                return Err(Box::pin(sleep(ROOM_POLL)));
+            }
+            let (sender, piece) = watch::channel(None);
+            tokio::spawn(self.clone().load(key, index.cloned(), sender));
+            entries.insert(key, Entry { piece, bytes, used_at: Instant::now(), is_read: false });
+        }
+        let Some(entry) = entries.get_mut(&key) else { return Ok(Piece::Failed(Instant::now())) };
+        entry.used_at = Instant::now();
+        let mut piece = entry.piece.clone();
+        let loaded = piece.borrow().clone();
+        loaded.ok_or_else(|| Box::pin(async move { drop(piece.wait_for(Option::is_some).await) }) as _)
+    }
+
+    fn make_room(&self, entries: &mut HashMap<Key, Entry>, bytes: usize, limit: usize) -> bool {
+        let (mut spare, mut all, mut awaited, now) = (Vec::new(), bytes, 0, Instant::now());
+        for (key, entry) in &*entries {
+            all += entry.bytes;
+            let is_recent = now - entry.used_at < PATIENCE;
+            match &*entry.piece.borrow() {
+                None => awaited += entry.bytes,
+                Some(Piece::Chunk(_)) if is_recent && !entry.is_read => awaited += entry.bytes,
+                // Its chunks cannot be found without it.
+                Some(Piece::Index(_)) if is_recent => {}
+                Some(_) => spare.push((entry.used_at, *key)),
+            }
+        }
+        if awaited > 0 && awaited + bytes > limit {
+            return false;
+        }
+        while all > self.0.capacity
+            && let Some(oldest) = (0..spare.len()).min_by_key(|at| spare[*at].0)
+        {
+            all -= entries.remove(&spare.swap_remove(oldest).1).map_or(0, |entry| entry.bytes);
+        }
+        true
+    }
+
+    async fn load(
+        self,
+        (group, name, number): Key,
+        index: Option<Arc<Index>>,
+        sender: watch::Sender<Option<Piece>>,
+    ) {
+        let late = || {
+            let why = StoreError::Unavailable(format!("it has not arrived within {} s", LOAD_TIME.as_secs()));
+            ReadError::Store { key: format!("the object {group}/{name}"), why }
+        };
+        let loading = async {
+            let folder = self.0.folder.clone().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+            let (folder, _turn) = (folder.ok_or_else(late)?, self.0.turns.acquire().await);
+            let Some((index, number)) = index.zip(number) else {
+                return folder.index(group, name).await.map(|index| Piece::Index(Arc::new(index)));
+            };
+            let chunk = folder.chunks(&index, number..number + 1).await?.pop().unwrap_or_default();
+            self.0.loaded_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+            Ok(Piece::Chunk(chunk))
+        };
+        let piece =
+            timeout(LOAD_TIME, loading).await.unwrap_or_else(|_| Err(late())).unwrap_or_else(|error| {
+                if self.failure().is_none() {
+                    tracing::error!(%error, "fetch: cannot read from the bucket");
+                }
+                *lock(&self.0.failure) = Some((Instant::now(), error));
+                Piece::Failed(Instant::now())
+            });
+        sender.send_replace(Some(piece));
+    }
+}
+
+#[async_trait]
+impl RemoteTier for Cache {
+    async fn chunk(&self, group: GroupId, read: RemoteRead, reads_ahead: bool) -> Option<Bytes> {
+        let waiting = async {
+            loop {
+                match self.poll(group, read, reads_ahead) {
+                    Ok(found) => return found,
+                    Err(loading) => loading.await,
+                }
+            }
+        };
+        let (key, chunk) = timeout(READ_TIME, waiting).await.ok()??;
+        lock(&self.0.entries).entry(key).and_modify(|entry| entry.is_read = true);
+        Some(chunk)
+    }
+
+    fn loading(&self, group: GroupId, read: RemoteRead) -> Option<Loading> {
+        self.poll(group, read, false).err()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // No code panics while it holds a lock.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

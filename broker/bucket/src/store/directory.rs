@@ -1,0 +1,127 @@
+//! A directory as a store. Each object is a file.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+
+use super::{Listed, Store, StoreError};
+
+/// The folder of the files that are being written, and the age at which one was left by a crash.
+const UNFINISHED: &str = ".unfinished";
+const ABANDONED: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Debug)]
+pub(super) struct Directory {
+    root: PathBuf,
+}
+
+impl Directory {
+    pub(super) fn new(root: PathBuf) -> Self {
+        Self { root }
+    }
+
+    /// Works on the path of a key, on a thread that may block.
+    async fn at<T: Send + 'static>(
+        &self,
+        key: &str,
+        work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let path = self.root.join(key);
+        let done =
+            tokio::task::spawn_blocking(move || work(&path)).await.unwrap_or_else(|why| Err(why.into()));
+        done.map_err(|why| match why.kind() {
+            io::ErrorKind::NotFound => StoreError::Absent,
+            _ => StoreError::Refused(format!("cannot use {}: {why}", self.root.display())),
+        })
+    }
+}
+
+#[async_trait]
+impl Store for Directory {
+    async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
+        let folder = self.root.join(UNFINISHED);
+        self.at(key, move |path| {
+            create_folder(&folder)?;
+            remove_abandoned(&folder);
+            let unfinished = folder.join(uuid::Uuid::new_v4().to_string());
+            write(&unfinished, &parts, path).inspect_err(|_| drop(fs::remove_file(&unfinished)))
+        })
+        .await
+    }
+
+    async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        self.at(key, move |path| {
+            let mut file = File::open(path)?;
+            let length = range.end.min(file.metadata()?.len()).saturating_sub(range.start);
+            let mut bytes = Vec::with_capacity(length as usize);
+            file.seek(SeekFrom::Start(range.start))?;
+            file.take(length).read_to_end(&mut bytes)?;
+            Ok(bytes.into())
+        })
+        .await
+    }
+
+    async fn list(&self, folder: &str) -> Result<Vec<Listed>, StoreError> {
+        let listing = self.at(folder, |path| {
+            let mut listed = Vec::new();
+            for entry in fs::read_dir(path)? {
+                let entry = entry?;
+                let found = match fs::metadata(entry.path()) {
+                    Err(why) if why.kind() == io::ErrorKind::NotFound => continue,
+                    found => found?,
+                };
+                let name =
+                    entry.file_name().to_string_lossy().into_owned() + if found.is_dir() { "/" } else { "" };
+                listed.push(Listed { name, bytes: found.len() });
+            }
+            Ok(listed)
+        });
+        or_nothing(listing.await)
+    }
+
+    async fn delete(&self, key: &str) -> Result<(), StoreError> {
+        let deleting = self.at(key, |path| {
+            fs::remove_file(path)?;
+            // As in S3, a folder ends with its last object.
+            let _ = path.parent().map(fs::remove_dir);
+            Ok(())
+        });
+        or_nothing(deleting.await)
+    }
+}
+
+fn or_nothing<T: Default>(done: Result<T, StoreError>) -> Result<T, StoreError> {
+    done.or_else(|error| if error == StoreError::Absent { Ok(T::default()) } else { Err(error) })
+}
+
+/// The disks may drop the records after this, so the file and its name must survive a power cut.
+fn write(unfinished: &Path, parts: &[Bytes], path: &Path) -> io::Result<()> {
+    let mut file = BufWriter::new(File::create_new(unfinished)?);
+    parts.iter().try_for_each(|part| file.write_all(part))?;
+    file.into_inner()?.sync_all()?;
+    let folder = path.parent().unwrap_or(path);
+    create_folder(folder)?;
+    fs::rename(unfinished, path)?;
+    File::open(folder)?.sync_all()
+}
+
+fn create_folder(folder: &Path) -> io::Result<()> {
+    let Some(parent) = folder.parent().filter(|_| !folder.is_dir()) else { return Ok(()) };
+    create_folder(parent)?;
+    fs::create_dir_all(folder)?;
+    File::open(parent)?.sync_all()
+}
+
+fn remove_abandoned(folder: &Path) {
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let age = entry.metadata().and_then(|it| it.modified()).ok().and_then(|at| at.elapsed().ok());
+        if age > Some(ABANDONED) {
+            let _ = fs::remove_file(entry.path());
+        }
+    }
+}
