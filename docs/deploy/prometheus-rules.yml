@@ -216,6 +216,13 @@ groups:
         annotations:
           summary: "Share groups on {{ $labels.instance }} have given up about {{ $value | humanize }} records without a dead letter ({{ $labels.reason }}). `flotilla cluster status` names the groups."
 
+      - alert: FlotillaBackupBehind
+        expr: flotilla_backup_age_seconds > 1800
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind, and compaction waits for it. `flotilla cluster status` says why."
+
       - alert: FlotillaLinkStopped
         expr: flotilla_link_stopped_partitions > 0
         for: 1m

@@ -10,7 +10,20 @@ from . import commands, recording, reference
 from .conformance import Exchange
 from .observer import Observer
 from .programs import PROGRAMS, counterpart
-from .scenarios import atm, broker_commands, broker_http, config, dev, job_queue, kafka, links, logs, manager, sim
+from .scenarios import (
+    atm,
+    broker_commands,
+    broker_http,
+    bucket,
+    config,
+    dev,
+    job_queue,
+    kafka,
+    links,
+    logs,
+    manager,
+    sim,
+)
 
 
 @dataclass(frozen=True)
@@ -45,6 +58,7 @@ def _play_scenarios(observer: Observer, stage: Stage) -> None:
     cluster.kill_all()
     logs.play(observer, "broker", cluster.data(1))
     logs.play(observer, "manager", cluster.data(manager.ID))
+    bucket.play(observer)
     dev.play(observer, stage)
     atm.play(observer)
     sim.play(observer, stage)

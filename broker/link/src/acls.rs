@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use broker_bucket::state::Acl;
 use broker_client::{Client, text};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::{CreateAclsRequest, DescribeAclsRequest};
@@ -15,33 +16,19 @@ const RESOURCE_TYPES: std::ops::RangeInclusive<i8> = 2..=5;
 /// How many ACLs one request adds.
 const ACLS_AT_ONCE: usize = 1_000;
 
-/// An ACL, with the numbers of Kafka's protocol.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Acl {
-    resource_type: i8,
-    resource: String,
-    pattern_type: i8,
-    principal: String,
-    host: String,
-    operation: i8,
-    permission: i8,
+pub(crate) fn is_supported(acl: &Acl) -> bool {
+    RESOURCE_TYPES.contains(&acl.resource_type)
 }
 
-impl Acl {
-    pub(crate) fn is_supported(&self) -> bool {
-        RESOURCE_TYPES.contains(&self.resource_type)
-    }
-
-    fn creation(&self) -> AclCreation {
-        AclCreation::default()
-            .with_resource_type(self.resource_type)
-            .with_resource_name(text(&self.resource))
-            .with_resource_pattern_type(self.pattern_type)
-            .with_principal(text(&self.principal))
-            .with_host(text(&self.host))
-            .with_operation(self.operation)
-            .with_permission_type(self.permission)
-    }
+fn creation(acl: &Acl) -> AclCreation {
+    AclCreation::default()
+        .with_resource_type(acl.resource_type)
+        .with_resource_name(text(&acl.resource_name))
+        .with_resource_pattern_type(acl.pattern_type)
+        .with_principal(text(&acl.principal))
+        .with_host(text(&acl.host))
+        .with_operation(acl.operation)
+        .with_permission_type(acl.permission_type)
 }
 
 pub(crate) async fn read(client: &Client) -> Result<BTreeSet<Acl>, broker_client::Error> {
@@ -58,12 +45,12 @@ pub(crate) async fn read(client: &Client) -> Result<BTreeSet<Acl>, broker_client
     for resource in &response.resources {
         acls.extend(resource.acls.iter().map(|acl| Acl {
             resource_type: resource.resource_type,
-            resource: resource.resource_name.to_string(),
+            resource_name: resource.resource_name.to_string(),
             pattern_type: resource.pattern_type,
             principal: acl.principal.to_string(),
             host: acl.host.to_string(),
             operation: acl.operation,
-            permission: acl.permission_type,
+            permission_type: acl.permission_type,
         }));
     }
     Ok(acls)
@@ -79,26 +66,28 @@ impl Link {
     }
 
     async fn add_acls(&self) -> Result<Vec<String>, Error> {
-        let (source, here) =
-            (read(&self.source).await.map_err(Error::Source)?, read(&self.here).await.map_err(Error::Here)?);
-        let missing: Vec<&Acl> = source.difference(&here).filter(|acl| acl.is_supported()).collect();
-        let mut failures = Vec::new();
-        for part in missing.chunks(ACLS_AT_ONCE) {
-            let request =
-                CreateAclsRequest::default().with_creations(part.iter().map(|acl| acl.creation()).collect());
-            for (acl, result) in
-                part.iter().zip(self.here.call_any(&request).await.map_err(Error::Here)?.results)
+        let source = read(&self.source).await.map_err(Error::Source)?;
+        add(&self.here, &source).await.map_err(Error::Here)
+    }
+}
+
+/// Adds those of these ACLs that a cluster lacks. Returns what has failed.
+pub(crate) async fn add(here: &Client, wanted: &BTreeSet<Acl>) -> Result<Vec<String>, broker_client::Error> {
+    let (present, mut failures) = (read(here).await?, Vec::new());
+    let missing: Vec<&Acl> = wanted.difference(&present).filter(|acl| is_supported(acl)).collect();
+    for part in missing.chunks(ACLS_AT_ONCE) {
+        let request =
+            CreateAclsRequest::default().with_creations(part.iter().copied().map(creation).collect());
+        for (acl, result) in part.iter().zip(here.call_any(&request).await?.results) {
+            if let Err(error) =
+                broker_client::Error::check(result.error_code, result.error_message.as_deref())
             {
-                if let Err(error) =
-                    broker_client::Error::check(result.error_code, result.error_message.as_deref())
-                {
-                    failures.push(format!(
-                        "cannot add an ACL of {} for '{}': {error}",
-                        acl.principal, acl.resource
-                    ));
-                }
+                failures.push(format!(
+                    "cannot add an ACL of {} for '{}': {error}",
+                    acl.principal, acl.resource_name
+                ));
             }
         }
-        Ok(failures)
     }
+    Ok(failures)
 }

@@ -26,7 +26,7 @@ const EFFECTIVE: [&str; 14] = [
 ];
 
 /// These describe the replicas of one cluster, or its own link. They are neither copied nor deleted.
-const LOCAL: [&str; 4] = [
+pub(crate) const LOCAL: [&str; 4] = [
     table::LINK_SOURCE.name,
     table::FOLLOWER_THROTTLED_REPLICAS.name,
     table::LEADER_THROTTLED_REPLICAS.name,

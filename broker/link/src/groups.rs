@@ -27,7 +27,7 @@ const LIST_WITHIN: Duration = Duration::from_secs(10);
 const GROUPS_AT_ONCE: usize = 250;
 
 /// The committed offsets of a group, each with its metadata.
-type Offsets = BTreeMap<TopicPartition, (i64, Option<StrBytes>)>;
+pub(crate) type Offsets = BTreeMap<TopicPartition, (i64, Option<StrBytes>)>;
 
 /// Where the copy of each partition ends.
 pub(crate) type Ends = BTreeMap<TopicPartition, i64>;
@@ -115,7 +115,7 @@ fn is_due(offset: i64, seen: Option<i64>, here: Option<i64>) -> bool {
 }
 
 /// Whether a group has refused a commit from outside, because it has members.
-fn has_moved(error: &broker_client::Error) -> bool {
+pub(crate) fn has_moved(error: &broker_client::Error) -> bool {
     use ResponseError::{IllegalGeneration, NonEmptyGroup, RebalanceInProgress, UnknownMemberId};
     matches!(error.code(), Some(UnknownMemberId | IllegalGeneration | RebalanceInProgress | NonEmptyGroup))
 }
@@ -147,7 +147,6 @@ impl Link {
         failures
     }
 
-    /// It commits no leader epoch: one of the source would send a consumer back to the start, or make it wait forever.
     async fn copy_group(
         &self,
         group: &str,
@@ -160,34 +159,12 @@ impl Link {
             None if !offsets.is_empty() => self.here.committed(group).await?,
             _ => BTreeMap::new(),
         };
-        let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-        for (partition @ (topic, number), (offset, metadata)) in offsets {
+        let due = offsets.iter().filter(|(partition @ (topic, number), (offset, _))| {
             let here = listed.and_then(|listed| Some(listed.get(partition)?.0));
             let here = here.or_else(|| asked.get(topic)?.get(number).copied());
-            if is_due(*offset, seen.get(partition).copied(), here) {
-                let committed = OffsetCommitRequestPartition::default()
-                    .with_partition_index(*number)
-                    .with_committed_offset(*offset)
-                    .with_committed_metadata(metadata.clone());
-                topics.entry(topic).or_default().push(committed);
-            }
-        }
-        if topics.is_empty() {
-            return Ok(());
-        }
-        let topics = topics.into_iter().map(|(name, partitions)| {
-            OffsetCommitRequestTopic::default().with_name(text(name).into()).with_partitions(partitions)
+            is_due(*offset, seen.get(partition).copied(), here)
         });
-        let request = OffsetCommitRequest::default()
-            .with_group_id(text(group).into())
-            .with_generation_id_or_member_epoch(-1)
-            .with_topics(topics.collect());
-        let committing = self.here.call_coordinator(CoordinatorType::Group, group, &request, |response| {
-            let mut codes =
-                response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
-            codes.find(|code| *code != 0).unwrap_or(0)
-        });
-        committing.await.map(drop)
+        commit(&self.here, group, &due.map(|(partition, it)| (partition.clone(), it.clone())).collect()).await
     }
 
     /// Moves the start offsets of a share group forward to those at the source, unless it has members here.
@@ -210,6 +187,37 @@ impl Link {
             set => set,
         }
     }
+}
+
+/// It commits no leader epoch: one of the source would send a consumer back to the start, or make it wait forever.
+pub(crate) async fn commit(
+    here: &Client,
+    group: &str,
+    offsets: &Offsets,
+) -> Result<(), broker_client::Error> {
+    let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+    for ((topic, number), (offset, metadata)) in offsets {
+        let committed = OffsetCommitRequestPartition::default()
+            .with_partition_index(*number)
+            .with_committed_offset(*offset)
+            .with_committed_metadata(metadata.clone());
+        topics.entry(topic).or_default().push(committed);
+    }
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        OffsetCommitRequestTopic::default().with_name(text(name).into()).with_partitions(partitions)
+    });
+    let request = OffsetCommitRequest::default()
+        .with_group_id(text(group).into())
+        .with_generation_id_or_member_epoch(-1)
+        .with_topics(topics.collect());
+    let committing = here.call_coordinator(CoordinatorType::Group, group, &request, |response| {
+        let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
+        codes.find(|code| *code != 0).unwrap_or(0)
+    });
+    committing.await.map(drop)
 }
 
 async fn share_starts(client: &Client, group: &str) -> Result<Ends, broker_client::Error> {

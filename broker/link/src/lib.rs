@@ -10,6 +10,7 @@
 //! | `dispatch`, `worker`, `requests` | copies the records: a few workers for each leader at the source |
 //! | `groups`, `acls` | copies group offsets and ACLs |
 //! | `run`, `preview`, `status`, `promote` | the commands |
+//! | [`restore`] | a link whose source is a bucket |
 #![forbid(unsafe_code)]
 
 mod acls;
@@ -21,6 +22,7 @@ mod link;
 mod preview;
 mod promote;
 mod requests;
+pub mod restore;
 mod run;
 mod status;
 mod survey;

@@ -76,8 +76,7 @@ impl Link {
         if let Some(error) = acls.as_ref().err().filter(|_| self.copies_acls) {
             preview.warnings.push(format!("the source does not list its ACLs: {error}"));
         }
-        let (supported, others): (Vec<_>, Vec<_>) =
-            acls.into_iter().flatten().partition(acls::Acl::is_supported);
+        let (supported, others): (Vec<_>, Vec<_>) = acls.into_iter().flatten().partition(acls::is_supported);
         preview.acls = if self.copies_acls { supported.len() } else { 0 };
         let users =
             self.source.call_any(&DescribeUserScramCredentialsRequest::default().with_users(None)).await;

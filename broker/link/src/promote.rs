@@ -20,7 +20,7 @@ use crate::groups::{Ends, Groups, Seen};
 use crate::link::{Error, Link};
 use crate::requests::{self, Partition};
 use crate::status::status;
-use crate::survey::{TOPICS_AT_ONCE, describe_request};
+use crate::survey::{TOPIC, TOPICS_AT_ONCE, describe_request};
 use crate::topics::alter_configs;
 use crate::worker::is_out_of_range;
 
@@ -93,7 +93,7 @@ impl Link {
             )
         });
         let promotion = Promotion { topics: plan.into_keys().collect(), warnings: warnings.collect() };
-        unlink(&self.here, &promotion.topics).await?;
+        unlink(&self.here, &promotion.topics).await.map_err(Error::Here)?;
         Ok(promotion)
     }
 
@@ -236,16 +236,13 @@ pub async fn force_promote(here: &Client, topics: &Filter) -> Result<Promotion, 
                       start where their configs say";
         promotion.warnings.push(others.to_owned());
     }
-    unlink(here, &promotion.topics).await.map(|()| promotion)
+    unlink(here, &promotion.topics).await.map(|()| promotion).map_err(Error::Here)
 }
 
 /// Deletes the config, and waits until the brokers know that. Producers give up at the first refusal.
-async fn unlink(here: &Client, topics: &[String]) -> Result<(), Error> {
+pub(crate) async fn unlink(here: &Client, topics: &[String]) -> Result<(), broker_client::Error> {
     for topic in topics {
-        RETRY
-            .run_idempotent(|| alter_configs(here, topic, &[(LINK_SOURCE.name, None)]))
-            .await
-            .map_err(Error::Here)?;
+        RETRY.run_idempotent(|| alter_configs(here, (TOPIC, topic), &[(LINK_SOURCE.name, None)])).await?;
     }
     // A broker applies the changes in their order.
     let last = describe_request(topics.iter().rev().take(TOPICS_AT_ONCE).map(String::as_str));

@@ -1,5 +1,7 @@
 //! Creates the copies of topics, and keeps their partition counts and configs like those at the source.
 
+use std::collections::BTreeMap;
+
 use broker_client::{Client, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -9,13 +11,14 @@ use kafka_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, IncrementalAlterConfigsRequest,
 };
 use manager_metadata::configs::table::LINK_SOURCE;
+use uuid::Uuid;
 
 use crate::configs::Wanted;
 use crate::link::Link;
 use crate::survey::{Pair, Survey, TOPIC, TOPICS_AT_ONCE, Topic};
 
 /// How long the brokers may take for a change.
-const TIMEOUT_MS: i32 = 8_000;
+pub(crate) const TIMEOUT_MS: i32 = 8_000;
 /// The operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -51,16 +54,7 @@ impl Link {
     }
 
     fn creation(&self, name: &str, topic: &Topic, cluster: &str) -> CreatableTopic {
-        let mut values = self.wanted(name, topic).values;
-        values.insert(LINK_SOURCE.name.to_owned(), format!("{cluster},{}", topic.id));
-        let configs = values.iter().map(|(name, value)| {
-            CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
-        });
-        CreatableTopic::default()
-            .with_name(text(name).into())
-            .with_num_partitions(topic.partitions)
-            .with_replication_factor(-1)
-            .with_configs(configs.collect())
+        linked(name, topic.partitions, self.wanted(name, topic).values, (cluster, topic.id))
     }
 
     fn wanted(&self, name: &str, topic: &Topic) -> Wanted {
@@ -83,15 +77,33 @@ impl Link {
                 broker_client::Error::check(result.error_code, result.error_message.as_deref())?;
             }
         }
-        alter_configs(&self.here, name, &self.wanted(name, source).changes(&here.configs)).await?;
+        alter_configs(&self.here, (TOPIC, name), &self.wanted(name, source).changes(&here.configs)).await?;
         Ok(grows)
     }
 }
 
-/// Sets configs of a topic, and deletes those without a value.
+/// A new topic that copies the one with this id in that cluster.
+pub(crate) fn linked(
+    name: &str,
+    partitions: i32,
+    mut configs: BTreeMap<String, String>,
+    (cluster, id): (&str, Uuid),
+) -> CreatableTopic {
+    configs.insert(LINK_SOURCE.name.to_owned(), format!("{cluster},{id}"));
+    let configs = configs.iter().map(|(name, value)| {
+        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+    });
+    CreatableTopic::default()
+        .with_name(text(name).into())
+        .with_num_partitions(partitions)
+        .with_replication_factor(-1)
+        .with_configs(configs.collect())
+}
+
+/// Sets configs of a resource with this type and name, and deletes those without a value.
 pub(crate) async fn alter_configs(
     client: &Client,
-    topic: &str,
+    (resource_type, name): (i8, &str),
     changes: &[(&str, Option<&str>)],
 ) -> Result<(), broker_client::Error> {
     if changes.is_empty() {
@@ -104,8 +116,8 @@ pub(crate) async fn alter_configs(
             .with_value(value.map(text))
     });
     let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(text(topic))
+        .with_resource_type(resource_type)
+        .with_resource_name(text(name))
         .with_configs(configs.collect());
     let response =
         client.call_any(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await?;

@@ -30,6 +30,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::backend::{ClusterBackend, reassignments, remote_leaders};
+use crate::backup::backups::Backups;
+use crate::backup::{states, uploads};
 use crate::capacity::Capacity;
 use crate::config::{BrokerConfig, OutsideListener, StartBrokerError};
 use crate::health::{self, Monitor};
@@ -79,7 +81,11 @@ impl Broker {
         let (client, registration) = start_node(&config, kafka, &capacity).await?;
         capacity.announce();
         let certificates = config.trust.certificates().cloned();
-        let registry = Arc::new(Registry::default());
+        let registry = Arc::new(Registry::new(Backups::new(
+            config.backup.clone(),
+            capacity.object_bytes(),
+            capacity.chunk_cache_bytes(),
+        )));
         let backend = ClusterBackend::new(
             client.clone(),
             registry.clone(),
@@ -140,6 +146,8 @@ impl Broker {
         tasks.spawn("reconciler", reconciler.run());
         tasks.spawn("open transactions", transactions::metrics::watch(registry.clone()));
         tasks.spawn("calls of brokers", calls::serve::run(backend.clone()));
+        tasks.spawn("uploads", uploads::run(client.clone(), registry.clone()));
+        tasks.spawn("state files", states::run(client.clone(), registry.clone()));
         tasks.spawn("retention", retention::run(client.clone(), registry));
         tasks.spawn("share-partitions", backend.clone().keep_share_partitions());
         tasks.spawn("log cleaner", cleaner.clone().run());

@@ -81,6 +81,16 @@ impl Capacity {
         Tuning::default().map_keys / FULL_BYTES.div_ceil(self.part(32, FULL_BYTES)).next_power_of_two()
     }
 
+    /// The size of an object in the bucket. Two are in memory at a time.
+    pub(crate) fn object_bytes(&self) -> usize {
+        self.part(64, 32 * MIB)
+    }
+
+    /// The size of the cache for reads from the bucket.
+    pub(crate) fn chunk_cache_bytes(&self) -> usize {
+        self.part(32, 128 * MIB)
+    }
+
     /// Logs what counts.
     pub(crate) fn announce(&self) {
         let (Memory { bytes, source }, available) = (self.memory, Memory::detect());

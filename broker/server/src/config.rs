@@ -15,6 +15,7 @@ use raft_core::NodeId;
 use raft_net::{ClusterRole, Founders, HostPort, NodeConfig, StartError, Trust};
 
 use crate::backend::topic_defaults::TopicDefaults;
+use crate::backup::backups::BackupConfig;
 
 /// The configuration of a broker.
 #[derive(Clone, Debug)]
@@ -63,6 +64,8 @@ pub struct BrokerConfig {
     pub memory: Memory,
     /// How many bytes the log cleaner copies in a second. Four bytes that it reads count as one. 0 means no limit.
     pub cleaner_rate: u64,
+    /// Its bucket, if it has one.
+    pub backup: Option<BackupConfig>,
     /// Raft timeouts and limits, for all Raft groups.
     pub raft: raft_core::Options,
     /// Sizes of the log.

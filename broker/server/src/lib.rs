@@ -7,10 +7,12 @@
 //! - `backend` serves requests: it implements the traits of [`broker_core::service`].
 //! - `replicas` works in the background: it opens, moves, trims and removes replicas.
 //! - `transactions` and `share` have all that this broker does for transactions and for share groups.
+//! - `backup` writes to the bucket.
 //! - `calls` talks to the other brokers.
 #![forbid(unsafe_code)]
 
 mod backend;
+mod backup;
 mod broker;
 mod calls;
 mod capacity;
@@ -29,6 +31,7 @@ mod transactions;
 
 pub use backend::ClusterBackend;
 pub use backend::topic_defaults::{DEFAULT_COORDINATORS, DEFAULT_REPLICAS, TopicDefaults};
+pub use backup::backups::{BackupConfig, DEFAULT_BACKUP_INTERVAL};
 pub use broker::Broker;
 pub use config::{BrokerConfig, OutsideListener, StartBrokerError};
 pub use replicas::cleaner::DEFAULT_CLEANER_RATE;

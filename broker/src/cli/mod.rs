@@ -26,6 +26,7 @@ mod printer;
 mod produce;
 mod quota;
 mod replication;
+mod restore;
 pub mod serve;
 mod start;
 #[cfg(test)]
@@ -44,10 +45,11 @@ use flotilla_ops::flags::data_dir::{self, BROKER};
 use flotilla_ops::task::ServerRuntime;
 
 pub use args::{
-    AclCommand, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, ClusterArgs, Command, ConsumeArgs, DevArgs,
-    DevCommand, DevNodeArgs, GroupCommand, LinkArgs, LinkCommand, LogCommand, ProduceArgs, QueueCommand,
-    QuotaCommand, RedriveArgs, ResetArgs, RightArgs, SaslMechanism, ServeArgs, SourceArgs, TokenArgs,
-    TopicCommand, TopicPatterns, TransactionCommand, UserCommand, VerifyArgs, WhoseArgs,
+    AclCommand, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, BucketArgs, ClusterArgs, Command,
+    ConsumeArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand, LinkArgs, LinkCommand, LogCommand,
+    ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs, ResetArgs, RestoreArgs, RightArgs, SaslMechanism,
+    ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns, TransactionCommand, UserCommand,
+    VerifyArgs, WhoseArgs,
 };
 pub use failure::Failure;
 pub use password::{Password, PasswordError};
@@ -80,6 +82,7 @@ impl QueueCommand {
             Self::Group(command) => group::run(command, &mut out()),
             Self::Transaction(command) => transaction::run(command, &mut out()),
             Self::Link(command) => on_runtime(link::run(*command)),
+            Self::Restore(args) => on_runtime(restore::run(*args)),
             Self::User(command) => user::run(command, &mut out()),
             Self::Acl(command) => acl::run(command, &mut out()),
             Self::Quota(command) => quota::run(command, &mut out()),

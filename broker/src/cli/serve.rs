@@ -50,7 +50,8 @@ pub async fn start(args: ServeArgs, wal: raft_wal::Options) -> Result<Broker, Fa
     let data = args.data.display().to_string();
     let trust = args.trust.load(NodeId::new(args.id)).map_err(|why| Failure::new(why.to_string()))?;
     let tokens = args.options.tokens.load().map_err(|why| Failure::new(why.to_string()))?;
-    let broker = Broker::start(config(args, trust, tokens, wal)).await?;
+    let backup = args.options.bucket.load().map_err(Failure::new)?;
+    let broker = Broker::start(BrokerConfig { backup, ..config(args, trust, tokens, wal) }).await?;
     tracing::info!(
         id = %broker.handle().id(), kafka = %broker.kafka(), peer = %broker.peer(), data, "serve: started, joining"
     );
@@ -130,6 +131,7 @@ fn config(
         allowed_hosts: options.allow_host,
         memory: Memory::chosen(options.memory),
         cleaner_rate: options.cleaner_rate,
+        backup: None,
         raft: raft_core::Options::default(),
         wal: raft_wal::Options { moved: args.moved, ..wal },
     }

@@ -123,6 +123,7 @@ impl DevConfig {
             allowed_hosts: Vec::new(),
             memory: Memory::detect(),
             cleaner_rate: DEFAULT_CLEANER_RATE,
+            backup: None,
             raft: raft_core::Options::default(),
             wal: raft_wal::Options { moved: true, ..raft_wal::Options::default() },
         })

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::AsFd;
 
-use broker_server::{Broker, BrokerConfig};
+use broker_server::{BackupConfig, Broker, BrokerConfig};
 use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::process::StopSignals;
 use manager::admin::dev::{Asked, DevAnswer, DevControl, Role};
@@ -20,7 +20,12 @@ use super::{DevConfig, DevError};
 ///
 /// # Errors
 /// See [`DevError`]. The node has stopped then.
-pub(crate) async fn run(config: &DevConfig, id: NodeId, hosts: Vec<AllowedHost>) -> Result<(), DevError> {
+pub(crate) async fn run(
+    config: &DevConfig,
+    id: NodeId,
+    hosts: Vec<AllowedHost>,
+    backup: Option<BackupConfig>,
+) -> Result<(), DevError> {
     end_with_parent();
     let no_pipe = |why| DevError::Process { node: format!("node {id}"), why };
     let orders = io::stdin().as_fd().try_clone_to_owned().and_then(pipes::read_from).map_err(no_pipe)?;
@@ -32,7 +37,7 @@ pub(crate) async fn run(config: &DevConfig, id: NodeId, hosts: Vec<AllowedHost>)
     // A broker has no use for the control, but as long as it exists, `asked` stays open.
     let (control, asked) = DevControl::new();
     let node = match role {
-        Role::Broker => Node::Broker(start_broker(config, position, hosts).await?),
+        Role::Broker => Node::Broker(start_broker(config, position, hosts, backup).await?),
         Role::Manager => {
             let config = ManagerConfig { allowed_hosts: hosts, ..config.manager(position)? };
             let started = manager::serve::run_in_dev(config, control.clone()).await;
@@ -49,8 +54,9 @@ pub(super) async fn start_broker(
     config: &DevConfig,
     position: usize,
     hosts: Vec<AllowedHost>,
+    backup: Option<BackupConfig>,
 ) -> Result<Broker, DevError> {
-    let config = BrokerConfig { allowed_hosts: hosts, ..config.broker(position)? };
+    let config = BrokerConfig { allowed_hosts: hosts, backup, ..config.broker(position)? };
     let id = config.id.as_u64();
     Broker::start(config).await.map_err(|why| DevError::Broker { id, why })
 }

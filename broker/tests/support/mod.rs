@@ -221,6 +221,7 @@ impl Cluster {
             allowed_hosts: Vec::new(),
             memory: flotilla_ops::memory::Memory::detect(),
             cleaner_rate: broker_server::DEFAULT_CLEANER_RATE,
+            backup: None,
             raft: raft_core::Options::default(),
             wal: raft_wal::Options::default(),
         }

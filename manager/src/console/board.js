@@ -103,7 +103,7 @@ function stateText({ state, away_seconds, leads, partitions }) {
   return `${state === "up" ? "" : `${state}, `}leads ${leads} of ${partitions}`;
 }
 
-function duration(seconds) {
+export function duration(seconds) {
   if (seconds < 120) return `${seconds} s`;
   return seconds < 7200 ? `${Math.floor(seconds / 60)} min` : `${Math.floor(seconds / 3600)} h`;
 }

@@ -1,6 +1,6 @@
 // The console of a Flotilla cluster. It asks one manager once a second, and at once after an event.
 
-import { listen, mark, room, showBoard, showManagers } from "./board.js";
+import { duration, listen, mark, room, showBoard, showManagers } from "./board.js";
 import { data } from "./api.js";
 import { consoles, showDev } from "./dev.js";
 import { followEvents } from "./events.js";
@@ -61,7 +61,7 @@ function showNoMap() {
   write(find("balance"), "");
 }
 
-function showHealth({ problems, notices = [], manager, brokers, partition_count, moving }) {
+function showHealth({ problems, notices = [], manager, brokers, partition_count, moving, backup }) {
   const isHealthy = problems.length === 0;
   document.body.dataset.health = isHealthy ? "good" : "bad";
   interval = partition_count < MANY_PARTITIONS ? INTERVAL_MS : LONG_INTERVAL_MS;
@@ -70,6 +70,8 @@ function showHealth({ problems, notices = [], manager, brokers, partition_count,
   write(find("verdict"), isHealthy ? "The cluster is healthy." : "The cluster needs attention.");
   const facts = [count(brokers.length, "broker"), count(partition_count, "partition")];
   if (moving) facts.push(`${moving} moving`);
+  if (backup?.age_seconds === null) facts.push("recovery point not known yet");
+  else if (backup) facts.push(`backed up to ${duration(backup.age_seconds)} ago`);
   write(find("source"), `${facts.join(", ")} \u00b7 manager ${manager} answers`);
   showLines(isHealthy ? [whatMayStop(brokers)] : problems);
   showLines(notices, "notices", "warning");

@@ -4,6 +4,7 @@
 //! copies are behind. [`Status::of`] computes the page from [`ClusterView`], without I/O. Nodes add what only they know
 //! as [`Alerts`].
 
+mod backup;
 mod counts;
 pub mod lists;
 pub(crate) mod metrics;
@@ -25,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use self::problems::problems;
 use self::view::ClusterView;
 
+pub use self::backup::BackupStatus;
 pub(crate) use self::counts::ClusterCounts;
 pub use self::text::Partitions;
 
@@ -55,6 +57,9 @@ pub struct Status {
     pub moving: Option<usize>,
     /// Partitions with too few good copies or without a leader, by topic. At most 1,000.
     pub partitions: Vec<PartitionStatus>,
+    /// `None` if the cluster has no bucket.
+    #[serde(default)]
+    pub backup: Option<BackupStatus>,
 }
 
 /// One broker.
@@ -239,6 +244,11 @@ impl Status {
         Self {
             problems: problems(view, alerts, &down, &brokers, &partitions),
             notices: notices::notices(view, alerts),
+            backup: BackupStatus::of(
+                view,
+                alerts,
+                partitions.iter().all(|(_, _, copies)| copies.leader.is_some()),
+            ),
             manager: view.manager.as_u64(),
             leader: view.root.and_then(|root| root.leader).map(NodeId::as_u64),
             managers_up: number(up),

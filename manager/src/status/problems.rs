@@ -269,7 +269,7 @@ fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
     }
     for id in &view.without_vote {
         problems.push(format!(
-            "manager {id} has no vote: {}run flotilla cluster add-manager {id}. If it was removed, take it out of `managers` on every node",
+            "manager {id} has no vote: {}run flotilla cluster add-manager {id}, or replace {id} after `log recover`. If it was removed, take it out of `managers` on every node",
             if runs(&id) { "" } else { "start it, and " }
         ));
     }

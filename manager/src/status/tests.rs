@@ -222,7 +222,7 @@ fn managers_without_a_vote_are_a_problem() {
     assert_eq!(
         Status::of(&view).problems,
         [
-            "manager 103 has no vote: run flotilla cluster add-manager 103. If it was removed, take it out of `managers` on \
+            "manager 103 has no vote: run flotilla cluster add-manager 103, or replace 103 after `log recover`. If it was removed, take it out of `managers` on \
           every node"
         ]
     );

@@ -19,9 +19,10 @@ impl fmt::Display for Status {
             Some(moving @ 1..) => format!(", {moving} of them moving"),
             _ => String::new(),
         };
+        let backup = self.backup.map(|backup| format!("\n{backup}")).unwrap_or_default();
         writeln!(
             f,
-            "\nManagers {} ({leader}), {}{moving}\n",
+            "\nManagers {} ({leader}), {}{moving}{backup}\n",
             list(&self.managers_up),
             table::count(self.partition_count, "partition")
         )?;

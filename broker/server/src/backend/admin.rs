@@ -115,8 +115,7 @@ impl Admin for ClusterBackend {
         for topic in metadata.topics() {
             let hosted = topic.numbered().filter_map(|(number, partition)| {
                 let reader = self.registry.get(partition.group)?;
-                let start = reader.watch().borrow().log_start;
-                Some((i32::try_from(number.as_u32()).ok()?, reader.bytes_from(start)))
+                Some((i32::try_from(number.as_u32()).ok()?, reader.bytes_from(reader.local_start())))
             });
             let hosted: Vec<_> = hosted.collect();
             if !hosted.is_empty() {

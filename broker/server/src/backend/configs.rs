@@ -62,6 +62,9 @@ impl Configs for ClusterBackend {
                 let topic = metadata.topic(&name).ok_or_else(|| TopicError::Absent { name: name.clone() })?;
                 let before = metadata.topic_configs(topic);
                 let after = before.altered_later(&changes)?;
+                if !before.is_tiered() {
+                    metadata.check_bucket(&after)?;
+                }
                 topic
                     .partitions
                     .iter()

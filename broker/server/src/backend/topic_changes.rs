@@ -93,6 +93,7 @@ impl TopicChanges {
         if self.client.view().current().topic(&name).is_some() {
             return Err(TopicError::Exists { name });
         }
+        self.client.view().current().check_bucket(&topic.settings)?;
         if let Some(assignment) = assignment {
             return self.create_assigned(topic, assignment, intent, timeout).await;
         }

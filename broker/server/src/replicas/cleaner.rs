@@ -11,7 +11,7 @@ use broker_core::partition::PartitionReader;
 use broker_core::partition::cleaner::{
     Action, CleanerError, Disk, Ending, Headroom, Job, Pass, Policy, Schedule, Tuning, Work,
 };
-use broker_core::record::now_ms;
+use broker_core::record::{Offset, now_ms};
 use broker_core::service::{CompactionStatus, PartitionError, PartitionRead, ReadLimit};
 use bytes::Bytes;
 use flotilla_ops::metrics::MetricsText;
@@ -65,6 +65,8 @@ struct Compacted {
     group: GroupId,
     reader: PartitionReader,
     policy: Policy,
+    /// How far the backup lets a new pass go.
+    backed_up: Option<Offset>,
 }
 
 impl Compacted {
@@ -131,11 +133,9 @@ impl Cleaner {
 
     fn compacted(&self, metadata: &Metadata, group: GroupId) -> Option<Compacted> {
         let (topic, _) = metadata.partition_of(group).filter(|(topic, _)| metadata.is_compacted(topic))?;
-        Some(Compacted {
-            group,
-            reader: self.registry.get(group)?,
-            policy: Policy::of(metadata.topic_configs(topic)),
-        })
+        let (reader, policy) = (self.registry.get(group)?, Policy::of(metadata.topic_configs(topic)));
+        let backed_up = self.registry.backups.cleanable_end(metadata, topic, &reader);
+        Some(Compacted { group, reader, policy, backed_up })
     }
 
     fn all_compacted(&self) -> Vec<Compacted> {
@@ -155,10 +155,11 @@ impl Cleaner {
         let (mut known, mut due, mut uncleanable) =
             (std::mem::take(schedules), Vec::new(), Uncleanable::default());
         for partition in partitions {
-            let Compacted { group, reader, policy } = partition;
+            let Compacted { group, reader, policy, backed_up } = partition;
             let schedule = schedules.entry(*group).or_insert(known.remove(group).unwrap_or_default());
             schedule.observe(reader.state(), &self.tuning, now_ms());
             schedule.observe_disk(disk);
+            schedule.observe_backup(*backed_up);
             if partition.is_led() {
                 let obstacle = || schedule.obstacle(reader.state(), policy, &self.tuning, now_ms());
                 if let Some(cause) =
@@ -185,6 +186,7 @@ impl Cleaner {
         let Some(partition) = self.compacted(&metadata, group).filter(Compacted::is_led) else {
             return;
         };
+        schedule.observe_backup(partition.backed_up);
         let Some(job) = schedule.due(partition.reader.state(), &partition.policy, &self.tuning, now_ms())
         else {
             return;
@@ -211,7 +213,7 @@ impl Cleaner {
     }
 
     async fn pass(&self, partition: &Compacted, job: Job) -> Result<Ending, CleanerError> {
-        let (Compacted { group, reader, policy }, handle) = (partition, self.client.handle());
+        let (Compacted { group, reader, policy, .. }, handle) = (partition, self.client.handle());
         let free = self.free_bytes().await;
         let secret = uuid::Uuid::new_v4().into_bytes();
         let mut pass = Box::new(Pass::new(job, reader.state(), self.tuning, free, secret));

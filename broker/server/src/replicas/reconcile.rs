@@ -316,9 +316,9 @@ async fn open(
             registry.producers.track(&label, &state);
             let opened = open_log(client.handle(), partition, Box::new(machine)).await;
             opened.map(|log| {
-                Hosted::Records(
-                    PartitionReader::new(view, state, log).with_read_ahead(registry.read_ahead.clone()),
-                )
+                let reader =
+                    PartitionReader::new(view, state, log).with_read_ahead(registry.read_ahead.clone());
+                Hosted::Records(reader.with_tier(registry.backups.tier()))
             })
         }
     };

@@ -11,6 +11,7 @@ use broker_core::partition::{PartitionReader, ProducerHistory, ReadAhead};
 use broker_core::service::PartitionRead;
 use raft_core::GroupId;
 
+use crate::backup::backups::Backups;
 use crate::overdue::Overdue;
 use crate::transactions::stalls::Stalls;
 
@@ -26,6 +27,8 @@ pub struct Registry {
     pub(crate) overdue: Overdue,
     /// What is read ahead for their consumers.
     pub(crate) read_ahead: Arc<ReadAhead>,
+    /// What the bucket has of them.
+    pub(crate) backups: Backups,
 }
 
 /// A hosted partition.
@@ -41,6 +44,10 @@ pub(crate) enum Hosted {
 }
 
 impl Registry {
+    pub(crate) fn new(backups: Backups) -> Self {
+        Self { backups, ..Self::default() }
+    }
+
     /// The reader of a partition with records. `None` if this broker does not host it.
     pub fn get(&self, group: GroupId) -> Option<PartitionReader> {
         match self.read().get(&group)? {
@@ -101,10 +108,10 @@ impl Registry {
         self.read().values().filter_map(Hosted::transaction_partition).collect()
     }
 
-    /// The size of the batches that all partitions keep.
+    /// The size of the batches that all partitions keep on disk.
     pub(crate) fn record_bytes(&self) -> u64 {
         let bytes = |hosted: &Hosted| match hosted {
-            Hosted::Records(reader) => reader.bytes_from(reader.watch().borrow().log_start),
+            Hosted::Records(reader) => reader.bytes_from(reader.local_start()),
             Hosted::Groups(_) | Hosted::Transactions(_) => 0,
         };
         self.read().values().map(bytes).sum()

@@ -100,7 +100,12 @@ fn hosted(metadata: &Metadata, registry: &Registry) -> Vec<Hosted> {
         let max_lag = if metadata.is_compacted(topic) { configs.max_compaction_lag_ms() } else { u64::MAX };
         let periods = Periods {
             segment: Duration::from_millis(configs.segment_ms().min(max_lag)),
-            retention: retention.ms.map(Duration::from_millis),
+            retention: retention
+                .ms
+                .into_iter()
+                .chain(configs.local_retention_ms())
+                .min()
+                .map(Duration::from_millis),
         };
         for group in topic.partitions.iter().map(|partition| partition.group) {
             hosted.extend(registry.get(group).map(|reader| Hosted { group, reader, retention, periods }));
@@ -148,7 +153,10 @@ async fn expire(
     replicas: &mut Replicas,
 ) -> Vec<(GroupId, Bytes)> {
     let known = client.view().current();
-    if due(&known, registry, replicas).is_empty() && aging(&known, registry).next().is_none() {
+    if due(&known, registry, replicas).is_empty()
+        && aging(&known, registry).next().is_none()
+        && tiering(&known, registry).is_empty()
+    {
         return Vec::new();
     }
     // A broker that was away sees old settings first. They could delete what a topic keeps now.
@@ -165,7 +173,22 @@ async fn expire(
             commands.push((group, Command::StartAt(start).to_bytes()));
         }
     }
-    commands.extend(aging(&metadata, registry));
+    commands.extend(aging(&metadata, registry).chain(tiering(&metadata, registry)));
+    commands
+}
+
+/// The commands that drop old records from one tier, for the partitions that this broker leads.
+fn tiering(metadata: &Metadata, registry: &Registry) -> Vec<(GroupId, Bytes)> {
+    let mut commands = registry.backups.drops_due(metadata);
+    for topic in metadata.topics().filter(|topic| metadata.topic_configs(topic).drops_remote_records()) {
+        for group in topic.partitions.iter().map(|partition| partition.group) {
+            let Some(reader) = registry.get(group) else { continue };
+            let (view, local_start) = (*reader.watch().borrow(), reader.local_start());
+            if view.serving().is_ok() && local_start > view.log_start {
+                commands.push((group, Command::StartAt(local_start).to_bytes()));
+            }
+        }
+    }
     commands
 }
 
@@ -199,7 +222,7 @@ fn due(metadata: &Metadata, registry: &Registry, replicas: &Replicas) -> Vec<(Ho
     let due = hosted(metadata, registry).into_iter().filter_map(|hosted| {
         hosted.reader.watch().borrow().serving().ok()?;
         let (upkeep, expiry) = replicas.get(&hosted.group)?;
-        let settled = upkeep.settled(hosted.periods.retention.unwrap_or(Duration::MAX), now);
+        let settled = upkeep.settled(hosted.retention.ms.map_or(Duration::MAX, Duration::from_millis), now);
         let expired = expiry.due(&hosted.reader, hosted.retention, settled, now_ms)?;
         Some((hosted, expired))
     });

@@ -10,6 +10,7 @@ use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::input::address::{self, MANAGER_HTTP_PORT};
 use raft_net::HostPort;
 
+use super::bucket::BucketArgs;
 use crate::dev::MAX_BROKERS;
 
 /// The HTTP addresses of the managers, unless flags choose others.
@@ -104,6 +105,9 @@ pub struct ClusterArgs {
     /// tunnel to this machine. Anyone who reaches the console through it can kill nodes.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub allow_host: Vec<AllowedHost>,
+    /// Backups and tiered storage.
+    #[command(flatten)]
+    pub bucket: BucketArgs,
 }
 
 impl ClusterArgs {
@@ -129,6 +133,7 @@ impl ClusterArgs {
             .flat_map(|(flag, number): (_, u32)| [flag.into(), number.to_string().into()])
             .chain(data)
             .chain(hosts)
+            .chain(self.bucket.to_flags())
             .collect()
     }
 }
@@ -159,6 +164,7 @@ mod tests {
             "flotilla dev",
             "flotilla dev --data DIR --brokers 5 --default-partitions 1 --kafka-port 1000 --http-port 2000",
             "flotilla dev --base-port 20000 --allow-host a.example,*.b.example",
+            "flotilla dev --bucket https://store/backups --bucket-keys keys --backup-interval 90s",
         ] {
             let cluster = parse(line.split(' ').map(OsString::from)).cluster;
             let words =

@@ -7,6 +7,7 @@ use flotilla_ops::flags::recover::RecoverArgs;
 
 mod acl;
 mod bootstrap;
+mod bucket;
 mod checks;
 mod dev;
 mod groups;
@@ -22,6 +23,7 @@ mod users;
 pub(super) use acl::pattern;
 pub use acl::{AclCommand, RightArgs};
 pub use bootstrap::Bootstrap;
+pub use bucket::{BucketArgs, RestoreArgs};
 pub use checks::{BenchArgs, VerifyArgs};
 pub(crate) use dev::DEFAULT_HTTP;
 pub use dev::{ClusterArgs, DevArgs, DevCommand, DevNodeArgs};
@@ -84,6 +86,8 @@ pub enum QueueCommand {
     /// Copy a cluster of Apache Kafka or Flotilla at the same offsets, to move in or to keep a standby.
     #[command(subcommand)]
     Link(Box<LinkCommand>),
+    /// Fill a cluster from the backup in a bucket, at the original offsets. It only reads the bucket, and can be repeated.
+    Restore(Box<RestoreArgs>),
     /// Create, list and delete users that can log in, through any broker.
     #[command(subcommand)]
     User(UserCommand),

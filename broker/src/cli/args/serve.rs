@@ -20,7 +20,7 @@ use manager_metadata::configs::ConfigValues;
 use raft_core::NodeId;
 use raft_net::{Founders, HostPort};
 
-use super::TokenArgs;
+use super::{BucketArgs, TokenArgs};
 
 /// The default port of the listener for clients outside.
 const OUTSIDE_PORT: u16 = 19092;
@@ -113,6 +113,9 @@ pub struct BrokerOptions {
     /// Do not encrypt the Kafka port, although the broker has a certificate.
     #[arg(long, requires = "certs")]
     pub plain_kafka: bool,
+    /// Backups and tiered storage.
+    #[command(flatten)]
+    pub bucket: BucketArgs,
     /// Logins with tokens.
     #[command(flatten)]
     pub tokens: TokenArgs,

@@ -24,14 +24,15 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
         Some(DevCommand::Node { id, cluster }) => {
             let data = cluster.data.clone().unwrap_or_default();
             return on_runtime(async {
-                run_node(&config(&cluster, data), NodeId::new(id), cluster.allow_host.clone()).await.map_err(
-                    |error| match error {
+                let backup = cluster.bucket.load().map_err(Failure::new)?;
+                run_node(&config(&cluster, data), NodeId::new(id), cluster.allow_host.clone(), backup)
+                    .await
+                    .map_err(|error| match error {
                         // The supervisor writes the node's name before each line.
                         DevError::Broker { why, .. } => Failure::new(why.to_string()),
                         DevError::Manager { why, .. } => Failure::new(why.to_string()),
                         error => error.into(),
-                    },
-                )
+                    })
             });
         }
         Some(DevCommand::Kill(node)) => ("kill", node),
@@ -47,6 +48,7 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
 /// Runs a cluster until SIGINT or SIGTERM, then stops it cleanly.
 async fn run_cluster(args: ClusterArgs, verifies: bool) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
+    args.bucket.load().map_err(Failure::new)?;
     let program =
         std::env::current_exe().map_err(|why| Failure::new(format!("cannot find this program: {why}")))?;
     let (data, temporary) = data_dir(args.data.clone())?;

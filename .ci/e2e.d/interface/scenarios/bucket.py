@@ -1,0 +1,30 @@
+"""A backup in a directory, and the restore of a deleted topic."""
+
+import json
+
+from linked import create, flotilla
+from single_node import SingleNode
+from stage import Stage, binary, run
+from until import until
+
+from ..observer import Observer
+
+
+def play(observer: Observer) -> None:
+    with Stage("bucket") as stage:
+        node, bucket = SingleNode(stage, "true"), ("--bucket", f"file://{stage.dir / 'bucket'}")
+        node.process.argv += [*bucket, "--backup-interval", "1"]
+        node.start()
+        create(node.bootstrap, "saved", 1, "remote.storage.enable=true")
+        flotilla(node.bootstrap, "produce", "saved", "text")
+
+        def is_backed_up() -> bool:
+            found = json.loads(run([binary("broker"), "restore", "--check", "--json", *bucket]).stdout)
+            return bool(found["topics"] and found["bytes"] > 100)
+
+        until("the record is uploaded", is_backed_up, 60, every=0.2, ignoring=ValueError)
+        status = ("--json", "--http", f"127.0.0.1:{node.ports['manager-http']}")
+        observer.command("manager status", *status, case="with a bucket", filled=".backup.")
+        flotilla(node.bootstrap, "topic", "delete", "saved", "--yes")
+        observer.command("broker restore", *bucket, "--topic", "saved", "--json", "-b", node.bootstrap)
+        assert flotilla(node.bootstrap, "consume", "saved", "--from-beginning") == "text\n"

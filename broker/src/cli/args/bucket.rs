@@ -1,0 +1,103 @@
+//! The flags that name a bucket, and those of `flotilla restore`.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_bucket::store::{BucketUrl, Store};
+use broker_client::security::Tls;
+use broker_server::{BackupConfig, DEFAULT_BACKUP_INTERVAL};
+use clap::Args;
+use flotilla_ops::input::{time, units};
+
+use super::bootstrap::Bootstrap;
+
+/// Where brokers keep their backups.
+#[derive(Clone, Debug, Args)]
+pub struct BucketArgs {
+    /// Back up all topics in this S3-compatible bucket, as in https://HOST/NAME/PREFIX, or in a directory that all brokers share,
+    /// as in file:///mnt/backup. Give every broker the same.
+    #[arg(long, value_name = "URL")]
+    pub bucket: Option<BucketUrl>,
+    /// The file with the keys of the bucket, in the format of ~/.aws/credentials. Default: AWS_ACCESS_KEY_ID and
+    /// AWS_SECRET_ACCESS_KEY.
+    #[arg(long, value_name = "FILE", requires = "bucket")]
+    pub bucket_keys: Option<PathBuf>,
+    /// How long a record waits for its backup, in seconds or as in 5m. A shorter time loses less in a disaster, and makes more
+    /// requests.
+    #[arg(long, value_name = "SECONDS", value_parser = interval,
+          default_value = DEFAULT_BACKUP_INTERVAL.as_secs().to_string())]
+    pub backup_interval: Duration,
+}
+
+/// The flags of `flotilla restore`.
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// The bucket or the directory, as the brokers had it.
+    #[arg(long, value_name = "URL")]
+    pub bucket: BucketUrl,
+    /// The file with its keys, in the format of ~/.aws/credentials. Default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    #[arg(long, value_name = "FILE")]
+    pub bucket_keys: Option<PathBuf>,
+    /// The id of the cluster whose backup to read, if the bucket has several.
+    #[arg(long, value_name = "ID")]
+    pub cluster: Option<String>,
+    /// Restore only this topic, even if it was deleted, and the offsets of groups in it.
+    #[arg(long, value_name = "NAME")]
+    pub topic: Option<String>,
+    /// Give that topic another name, and no offsets of groups.
+    #[arg(long = "as", value_name = "NAME", requires = "topic")]
+    pub new_name: Option<String>,
+    /// Take the topics, configs and offsets of groups as they were at this time, such as 2026-03-01T14:30 (UTC) or 1h for an hour
+    /// ago. Later records are restored too.
+    #[arg(long = "at", value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
+    pub at_ms: Option<i64>,
+    /// Only read the backup and verify it. This needs no cluster.
+    #[arg(long, conflicts_with = "new_name")]
+    pub check: bool,
+    /// The cluster to fill.
+    #[command(flatten)]
+    pub at: Bootstrap,
+}
+
+impl BucketArgs {
+    /// Reads the keys, if there is a bucket. Blocks on the disk.
+    ///
+    /// # Errors
+    /// If there are none.
+    pub fn load(&self) -> Result<Option<BackupConfig>, String> {
+        let store = self.bucket.as_ref().map(|url| open(url, self.bucket_keys.as_deref())).transpose()?;
+        Ok(store.map(|store| BackupConfig { store, interval: self.backup_interval }))
+    }
+
+    /// The flags that mean the same.
+    pub(super) fn to_flags(&self) -> Vec<OsString> {
+        let mut flags = vec![format!("--backup-interval={}ms", self.backup_interval.as_millis()).into()];
+        flags.extend(self.bucket.iter().map(|url| format!("--bucket={url}").into()));
+        flags.extend(self.bucket_keys.iter().flat_map(|file| ["--bucket-keys".into(), file.into()]));
+        flags
+    }
+}
+
+impl RestoreArgs {
+    pub(crate) fn open(&self) -> Result<Arc<dyn Store>, String> {
+        open(&self.bucket, self.bucket_keys.as_deref())
+    }
+}
+
+fn open(url: &BucketUrl, keys: Option<&Path>) -> Result<Arc<dyn Store>, String> {
+    let tls = |authorities: Option<String>| {
+        Tls { authorities: authorities.map(PathBuf::from), identity: None }.load()
+    };
+    url.open(
+        keys,
+        |name| std::env::var(name).ok(),
+        |authorities| tls(authorities).map_err(|why| why.to_string()),
+    )
+}
+
+fn interval(text: &str) -> Result<Duration, String> {
+    let interval = units::seconds(text).map_err(|why| why.to_string())?;
+    if (1..=86_400).contains(&interval.as_secs()) { Ok(interval) } else { Err("use 1s to 24h".to_owned()) }
+}
