@@ -140,6 +140,8 @@ invariants! {
     X27 = "a share group has begun no more records than its delayed ones, its locks and its archiving ones allow",
     /// Unless it has stopped. It misses no tombstone, and takes no step behind the batch of a producer.
     X28 = "a linked partition has the committed records of its source at their offsets, and no others",
+    /// It revives no key, and no group skips input. A read from the bucket returns what the log had.
+    X29 = "a restore has the committed records from before the recovery point at their offsets",
 }
 
 impl fmt::Display for Invariant {

@@ -36,6 +36,8 @@ pub enum Stream {
     Reads(u64),
     /// The order in which a disk finishes the requests of one flush.
     Lanes,
+    /// The sizes of objects, the faults of the store, and what uploaders and restores do.
+    Uploaders,
     /// The delays of share groups, and the wall clocks of their leaders.
     Delays,
 }
@@ -58,6 +60,7 @@ impl From<Stream> for u64 {
             Stream::Disk(host) => 16 + host,
             Stream::Lanes => 15,
             Stream::Delays => 1 << 33,
+            Stream::Uploaders => 1 << 34,
             Stream::Reads(host) => 1 << 32 | host,
         }
     }

@@ -44,4 +44,9 @@ marks! {
     DelayedDelivered = "a delayed record was delivered",
     DelayedRecordDeleted = "retention removed a delayed record",
     DelayBoundReached = "a share group ended at its bound of delayed records",
+    ReadFromBucket = "a replica read records that its log had dropped",
+    UploadOvertaken = "a pass overtook an upload, which was given up",
+    ObjectSwept = "a sweep deleted an object",
+    RestoreOvertaken = "a rewrite overtook a restore, which began again",
+    RestoredToPoint = "a restore had the records from before a recovery point",
 }

@@ -228,11 +228,35 @@ pub enum Mutant {
     M192,
     /// A link that was away for longer than delete.retention.ms goes on.
     M193,
+    /// A read of a tiered record begins at the first batch that the log has.
+    M194,
+    /// A read goes on in the next object.
+    M195,
+    /// The table names an object that the bucket lacks.
+    M196,
+    /// An object that no row has named for two sweeps is deleted, whatever its id.
+    M197,
+    /// An object has records of an open transaction.
+    M198,
+    /// A leader that lacks an entry uploads a hole.
+    M199,
+    /// An object lacks a tombstone while an older one has the value.
+    M200,
+    /// A pass removes a value whose successor is not uploaded.
+    M201,
+    /// A rewritten object lacks a value whose successor is in a later one.
+    M202,
+    /// A group skips input whose output was not uploaded.
+    M203,
+    /// A leader that is cut off says that the bucket has everything.
+    M204,
+    /// A late PUT overwrites the object of the next attempt.
+    M205,
 }
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 104] = [
+    pub const ALL: [Mutant; 116] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -337,6 +361,18 @@ impl Mutant {
         Self::M191,
         Self::M192,
         Self::M193,
+        Self::M194,
+        Self::M195,
+        Self::M196,
+        Self::M197,
+        Self::M198,
+        Self::M199,
+        Self::M200,
+        Self::M201,
+        Self::M202,
+        Self::M203,
+        Self::M204,
+        Self::M205,
     ];
 
     /// Whether the bug is one of moving partitions.
@@ -381,6 +417,11 @@ impl Mutant {
     /// Whether the bug is one of links.
     pub(crate) fn needs_links(self) -> bool {
         (Self::M189 as u8..=Self::M193 as u8).contains(&(self as u8))
+    }
+
+    /// Whether the bug is one of the bucket.
+    pub(crate) fn needs_bucket(self) -> bool {
+        (Self::M194 as u8..=Self::M205 as u8).contains(&(self as u8))
     }
 
     /// Whether the bug is one of a machine on disk.

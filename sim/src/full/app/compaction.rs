@@ -55,7 +55,7 @@ pub(crate) struct Ledger {
     pub(crate) aborted_at_limit: u64,
 }
 
-pub(super) fn records_of(batches: &Bytes) -> Result<Vec<Content>, String> {
+pub(crate) fn records_of(batches: &Bytes) -> Result<Vec<Content>, String> {
     let mut all = Vec::new();
     for batch in Batches::new(batches.clone()) {
         let batch =
@@ -238,6 +238,42 @@ impl Ledger {
             offsets(&found),
             offsets(&expected)
         );
+        Ok(())
+    }
+
+    /// A restore has made a partition with these offsets and records (X29).
+    pub(crate) fn restored(&self, offsets: Range<Offset>, restored: &BTreeMap<Offset, Content>) -> Verdict {
+        demand!(
+            at(offsets.start) <= self.start,
+            "is restored from offset {} on, but starts at {}",
+            offsets.start,
+            self.start
+        );
+        // The last record of each key, and the last restored one.
+        let mut keys: BTreeMap<&Bytes, (&Content, Option<&Content>)> = BTreeMap::new();
+        for Record { original, fate, removed_in, .. } in &self.records[at(offsets.start)..at(offsets.end)] {
+            let found = restored.get(&original.offset);
+            let is_visible = *fate == Fate::Visible;
+            demand!(
+                found.is_none_or(|it| it == original && is_visible),
+                "restores {found:?} for {original:?}, which is {fate:?}"
+            );
+            let is_gone = removed_in.is_some() || at(original.offset) < self.start;
+            demand!(found.is_some() || !is_visible || is_gone, "is restored without {original:?}");
+            if let Some(key) = original.key.as_ref().filter(|_| is_visible) {
+                keys.insert(key, (original, found.or(keys.get(key).and_then(|(_, before)| *before))));
+            }
+        }
+        for (last, found) in keys.into_values().filter(|(last, found)| Some(*last) != *found) {
+            demand!(
+                found.is_none_or(|it| it.value.is_none()),
+                "revives {found:?}, which {last:?} has replaced"
+            );
+            demand!(
+                last.value.is_none() || at(last.offset) < self.start,
+                "is restored without {last:?} and its successor"
+            );
+        }
         Ok(())
     }
 

@@ -151,6 +151,14 @@ impl LogMachine for Forgetful {
     }
 }
 
+/// Such a command changes nothing that clients see.
+fn is_of_bucket(command: &[u8]) -> bool {
+    matches!(
+        Command::from_bytes(command),
+        Some(Command::Uploaded(_) | Command::ForgetUploads(_) | Command::LocalStartAt(_))
+    )
+}
+
 /// A batch of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Batch {
@@ -339,6 +347,7 @@ impl Model for Producers {
             Some(batch) => self.append(*batch, &effect.change, &effect.answer)?,
             None if aging.is_some() => aging.into_iter().for_each(|command| self.arrivals.age(command)),
             None if Seal::from_bytes(&effect.change).is_some() => self.sealed = Some(Offset::new(self.end)),
+            None if is_of_bucket(&effect.change) => {}
             None => {
                 let Some(Command::StartAt(offset)) = Command::from_bytes(&effect.change) else {
                     return Err(format!("applies {:?}, which no one has sent", effect.change));

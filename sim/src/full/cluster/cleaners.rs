@@ -193,6 +193,7 @@ impl Cluster {
         // The partitions of a history are too small to fill a disk, so on a full one they count as larger.
         let free_bytes = if is_full { space.lendable() / SCALE } else { u64::MAX };
         task.schedule.observe_disk(Disk { free_bytes, dirty_bytes: if is_full { u64::MAX } else { 0 } });
+        task.schedule.observe_backup(self.cleanable_end(&state));
         let leads = task.shared.view.borrow().serving().is_ok();
         let Some(mut running) = task.running.take() else {
             let is_resumed = state.compaction().is_running;

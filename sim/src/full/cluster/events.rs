@@ -67,6 +67,12 @@ pub(super) enum Event {
         life: u64,
         group: GroupId,
     },
+    /// The task of an uploader runs.
+    Upload {
+        host: usize,
+        life: u64,
+        group: GroupId,
+    },
     /// A request of a consumer arrives.
     Call(Box<Call>),
     Consume {

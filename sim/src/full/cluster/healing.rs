@@ -118,7 +118,8 @@ impl Cluster {
 
     /// Checks whether the healed cluster has recovered.
     pub(super) fn look(&mut self) -> Checked {
-        let (cleaners, transactions) = (self.check_cleaners(), self.check_transactions());
+        let (cleaners, transactions) =
+            (self.check_cleaners().and(self.check_uploaders()), self.check_transactions());
         let subscribers = self.check_subscribers().and(self.check_idle_shares());
         let shares = self.check_shares();
         let Some(healing) = &self.healing else { return Ok(()) };

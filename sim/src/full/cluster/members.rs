@@ -13,6 +13,7 @@ use raft_net::GroupSpec;
 use raft_net::LogMachine;
 use raft_net::sans_io::{Frame, FrameBody, Ticket};
 
+use super::uploaders::BucketUse;
 use super::{Cluster, Event, wrong};
 use crate::full::app::App;
 use crate::full::app::shares::with_ledger;
@@ -131,15 +132,22 @@ impl Cluster {
         self.oracle.opened(replica, group);
         let log = process.node.open_group(process.clock(now), spec);
         let log = log.map_err(|error| wrong(id, group, &error))?;
+        let is_tiered = self.uploaders.usage == Some(BucketUse::Tiered);
         // Only in some histories, because programs that embed the library need not ask for it.
-        if self.mutant.map_or(self.summary.seed % 4 >= 2, Mutant::needs_trimming) {
+        if is_tiered || self.mutant.map_or(self.summary.seed % 4 >= 2, Mutant::needs_trimming) {
             process.node.trim_log(group, self.plan.wal.segment_bytes);
         }
         process.opened(log.clone());
         if self.plan.has_transactions() || self.plan.has_subscribers() && group == OFFSETS || is_shared {
             self.take_part(host, group, readers.clone(), log.clone());
         }
-        if let Some(partition) = readers.partition.filter(|_| self.oracle.model(group).ledger().is_some()) {
+        let is_backed_up = self.uploaders.usage.is_some() && self.oracle.model(group).records().is_some();
+        if let Some(partition) = readers.partition.clone().filter(|_| is_backed_up) {
+            self.start_uploader(host, group, partition, log.clone());
+        }
+        if let Some(partition) =
+            readers.partition.filter(|_| !is_tiered && self.oracle.model(group).ledger().is_some())
+        {
             self.start_cleaner(host, group, partition, log);
         }
         if let Some(store) = readers.groups {

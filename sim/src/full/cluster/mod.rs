@@ -21,6 +21,7 @@ mod managers;
 mod members;
 mod processes;
 mod producers;
+mod restores;
 mod runtimes;
 mod share_delays;
 mod share_expiry;
@@ -35,6 +36,7 @@ mod transactions;
 mod txn_host;
 mod txn_requests;
 mod txn_steps;
+mod uploaders;
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -43,6 +45,7 @@ use raft_core::{DiskId, GroupId, NodeId, ReplicaId};
 use raft_net::simulation::Agenda;
 use raft_net::simulation::network::{self, Network};
 
+use crate::full::app::App;
 use crate::full::disk::WAL_DIR;
 use crate::full::host::Host;
 use crate::full::machine::Shown;
@@ -68,6 +71,7 @@ use shares::Shares;
 use subscribers::Subscribers;
 use tasks::{Place, Task};
 use transactions::Transactions;
+use uploaders::{BucketUse, Uploaders};
 
 /// All seeds from this one on have transactions.
 pub(crate) const TRANSACTIONS_FROM: u64 = 1_000_000_000_000;
@@ -110,6 +114,9 @@ impl RunOptions {
         if self.has_shares() {
             return mix(self.seed) % 4 == 3;
         }
+        if let Some(usage) = self.bucket_use() {
+            return usage == BucketUse::Transactional;
+        }
         let is_chosen = self.seed % 32 == 11 || self.seed >= TRANSACTIONS_FROM;
         !self.has_subscribers() && self.mutant.map_or(is_chosen, Mutant::needs_transactions)
     }
@@ -146,18 +153,31 @@ impl RunOptions {
         self.mutant.map_or(is_chosen, Mutant::needs_links)
     }
 
+    /// What partitions do with a bucket. They have one in one more 32nd of the seeds.
+    fn bucket_use(&self) -> Option<BucketUse> {
+        use BucketUse::{Compacted, Tiered, Transactional};
+        match self.mutant {
+            Some(Mutant::M194 | Mutant::M195) => Some(Tiered),
+            Some(Mutant::M198) => Some(Transactional),
+            Some(mutant) => mutant.needs_bucket().then_some(Compacted),
+            None => (self.seed % 32 == 29 && self.seed < SUBSCRIBERS_FROM)
+                .then(|| [Compacted, Tiered, Transactional][(self.seed / 32 % 3) as usize]),
+        }
+    }
+
     /// Whether flushes often write the segments of several groups.
     fn has_lanes(&self) -> bool {
         let is_chosen = self.seed % 32 == 21 && self.seed < SUBSCRIBERS_FROM;
         self.mutant.map_or(is_chosen, |mutant| mutant == Mutant::M181)
     }
 
-    /// Whether partitions are compacted. This is so in even seeds, and in a part of those with share groups.
+    /// Whether partitions are compacted. This is so in even seeds, and in a part of those with share groups. Those with a bucket
+    /// need the ledger of such a partition.
     fn has_cleaners(&self) -> bool {
         if self.has_shares() {
             return mix(self.seed) % 4 == 2;
         }
-        self.mutant.map_or(self.seed.is_multiple_of(2), Mutant::needs_cleaners)
+        self.bucket_use().is_some() || self.mutant.map_or(self.seed.is_multiple_of(2), Mutant::needs_cleaners)
     }
 }
 
@@ -186,6 +206,7 @@ pub(crate) struct Cluster {
     shown: Vec<(GroupId, Shown)>,
     groups: Groups,
     cleaners: Cleaners,
+    uploaders: Uploaders,
     transactions: Transactions,
     shares: Shares,
     subscribers: Subscribers,
@@ -201,7 +222,9 @@ impl Cluster {
         let plan = if options.has_transactions() { plan.with_transactions(seed) } else { plan };
         let plan = if options.has_subscribers() { plan.with_subscribers() } else { plan };
         let plan = if options.has_shares() { plan.with_shares() } else { plan };
-        let plan = if options.has_links() { plan.with_links() } else { plan };
+        let plan = if options.has_links() { plan.with_only(App::Linked) } else { plan };
+        let is_alone = options.bucket_use().is_some() && !options.has_transactions();
+        let plan = if is_alone { plan.with_only(App::Partition) } else { plan };
         let plan = if options.has_lanes() { plan.with_lanes() } else { plan };
         let host = |at: usize| {
             let id = u128::from(mix(seed ^ ((at as u64 + 1) << 32)));
@@ -249,6 +272,7 @@ impl Cluster {
             shown: Vec::new(),
             groups: Groups::new(seed, &plan.groups),
             cleaners,
+            uploaders: Uploaders::new(seed, &plan, options.bucket_use(), options.mutant),
             transactions,
             shares,
             subscribers: Subscribers::new(seed, options.has_parts()),
@@ -334,6 +358,7 @@ impl Cluster {
             | Event::Maintenance { host, .. }
             | Event::Coordinate { host, .. }
             | Event::Clean { host, .. }
+            | Event::Upload { host, .. }
             | Event::Task(Task { place: Place::Process { host, .. }, .. })
             | Event::Tick { host, .. } => Some(*host),
             Event::Call(call) => Some(call.host),
@@ -384,6 +409,7 @@ impl Cluster {
             Event::Look => self.look(),
             Event::Coordinate { host, life, group } => self.coordinate(host, life, group),
             Event::Clean { host, life, group } => self.clean(host, life, group),
+            Event::Upload { host, life, group } => self.upload(host, life, group),
             Event::Call(call) => self.on_call(*call),
             Event::Consume { group, consumer } => self.consume(group, consumer),
             Event::Task(task) => self.run_task(task),

@@ -4,7 +4,6 @@
 //! another. Rates and sizes differ from seed to seed. Each seed has two crashes and a partition at least.
 
 mod broker_events;
-mod links;
 mod membership_requests;
 mod shares;
 mod subscribers;
@@ -178,6 +177,13 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
+    /// The same faults, for one group of this application.
+    pub(crate) fn with_only(mut self, app: App) -> Self {
+        self.groups.truncate(1);
+        self.groups[0].app = app;
+        self
+    }
+
     /// A slow disk and large writes, so that one flush often begins segments of several groups.
     pub(crate) fn with_lanes(mut self) -> Self {
         self.wal.journaled_bytes = 0;
