@@ -69,6 +69,11 @@ POINTS = {
     "mirror": "mirrored",
     "move-in": "move_in",
     "standby": "standby",
+    "s3": "s3",
+    "backup": "backup",
+    "tiered": "tiered",
+    "backup-faults": "backup_faults",
+    "cold-copy": "cold_copy",
     "own-client": "own_client",
     "verify": "checked",
     "outside": "outside",
@@ -92,7 +97,7 @@ POINTS = {
 ONLY_BY_NAME = ["frameworks", "restored", "exactly-once", "flink", "connect-source", "scarce-cpu", "mirror", "upgrade"]
 ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-faults", "follower-fetch"]
 ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry", "own-client", "move-in", "standby"]
-ONLY_BY_NAME += ["aging", "large", "power-cuts", "lasting-cuts"]
+ONLY_BY_NAME += ["aging", "large", "power-cuts", "lasting-cuts", "s3", "backup", "tiered", "backup-faults"]
 
 
 class OutOfTime(Exception):

@@ -16,6 +16,7 @@ import time
 
 sys.dont_write_bytecode = True
 
+import bench_bucket  # noqa: E402
 import bench_compaction  # noqa: E402
 import bench_links  # noqa: E402
 import bench_queue  # noqa: E402
@@ -73,7 +74,10 @@ def main():
         "--links", type=int, metavar="N", help="only measure links beside MirrorMaker 2, in N rounds; needs Java, Maven and 25 GB"
     )
     words.add_argument(
-        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --queue: for the backlogs; with --links: for the first copy (default: 1)"
+        "--bucket", type=int, metavar="N", help="only measure backups and tiered storage, producers in N rounds; needs micromamba and 20 GB"
+    )
+    words.add_argument(
+        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --queue: for the backlogs; with --links: for the first copy; with --bucket: for the gigabytes (default: 1)"
     )
     words.add_argument(
         "--transactions", type=int, metavar="N", help="only measure transactions beside Apache Kafka, in N rounds; needs Java and Maven"
@@ -108,6 +112,9 @@ def main():
     if given.compaction:
         say(machine)
         return print(bench_compaction.measure(given.compaction, given.scale))
+    if given.bucket:
+        say(machine)
+        return print(bench_bucket.measure(given.bucket, given.scale))
     if given.links:
         say(machine)
         return print(bench_links.measure(given.links, given.scale))

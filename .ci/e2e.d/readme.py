@@ -35,6 +35,7 @@ GUIDES = (
     "docs/job-delays.md",
     "docs/operate/move-in.md",
     "docs/operate/standby.md",
+    "docs/operate/backup.md",
     "docs/embedding.md",
     "docs/atm.md",
     "docs/testing.md",

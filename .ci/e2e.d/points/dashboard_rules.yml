@@ -60,3 +60,20 @@ tests:
           - { labels: '{alertname="FlotillaStatusProblem"}', value: 1 }
           - { labels: '{alertname="FlotillaStatusNotice"}', value: 1 }
           - { labels: '{alertname="FlotillaGroupsOmitted"}', value: 1 }
+
+  - name: backups and links that keep up, fall behind and stop
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_backup_age_seconds{instance="a"}', values: 370x40 }
+      - { series: 'flotilla_backup_age_seconds{instance="b"}', values: 0+60x40 }
+      - { series: 'flotilla_link_lag_seconds{instance="a"}', values: 0+60x40 }
+      - { series: 'flotilla_link_lag_seconds{instance="b"}', values: 0+60x40 }
+      - { series: 'flotilla_link_stopped_partitions{instance="a"}', values: 0x40 }
+      - { series: 'flotilla_link_stopped_partitions{instance="b"}', values: 1x40 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="FlotillaBackupBehind", instance="b"}', value: 1 }
+          - { labels: '{alertname="FlotillaLinkBehind", instance="a"}', value: 1 }
+          - { labels: '{alertname="FlotillaLinkStopped", instance="b"}', value: 1 }

@@ -94,7 +94,7 @@ def _markers(cluster: Cluster, link: Link, report: Report) -> None:
     starts = (0, records[9].offset + 1, records[9].offset + 5, records[10].offset - 1)
     ranges = [Range("markers", start, [it for it in records if it.offset >= start], trailing) for start in starts]
     readers = range_readers.installed(report)
-    # These two cannot read a topic with transactions, whoever serves it.
+    # These two cannot read a topic with transactions, not even at Kafka.
     readers.pop("rskafka", None)
     if kafka_go := readers.get("kafka-go"):
         readers["kafka-go"] = lambda *what: [line for line in kafka_go(*what) if MARKER_KEY not in line]

@@ -1,0 +1,153 @@
+"""Measures backups and tiered storage against `rclone serve s3` on this machine, whose CPU is not counted.
+
+The topics for reads have one replica, to leave the disk to the store.
+"""
+
+import json
+import os
+import shutil
+import statistics
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import stores
+from cluster import Cluster
+from linked import flotilla
+from stage import Stage, run
+from stores import KEY, SECRET, Rclone
+from until import until
+
+WITHIN = 900
+LOAD_SECONDS, PARTITIONS = 15, 16
+TIERED = ("--config=remote.storage.enable=true", "--config=segment.bytes=16000000")
+
+Rows = Iterator[tuple[str, float, float]]
+
+
+def measure(rounds: int, scale: float) -> str:
+    """Returns a table. `scale` is a factor for the gigabytes."""
+    if not stores.install():
+        raise SystemExit("missing: micromamba")
+    lines = ["| | figure | compared with | ratio |", "|---|---|---|---|"]
+    for part in (
+        partial(_producing, rounds),
+        partial(_reading, int(5_000 * scale)),
+        partial(_growing, int(10_000 * scale)),
+    ):
+        for what, ours, other in part():
+            lines.append(f"| {what} | {ours:,.1f} | {other:,.1f} | {ours / other:.2f} |")
+            print(f"<!-- {lines[-1]} -->", flush=True)
+    return "\n".join(lines)
+
+
+def _timed(work: Callable[[], object]) -> float:
+    begun = time.monotonic()
+    work()
+    return time.monotonic() - begun
+
+
+def _peak(cluster: Cluster) -> float:
+    return float(max(broker.status("VmHWM") for broker in cluster.brokers.values()) * 1024 / 1e6)
+
+
+def _producing(rounds: int) -> Rows:
+    found: dict[bool, list[tuple[float, ...]]] = {True: [], False: []}
+    for has_bucket in [it for number in range(rounds) for it in (number % 2 == 0, number % 2 == 1)]:
+        with Stage("bench") as stage:
+            cluster = Rclone(stage).give_to(Cluster(stage), "5m") if has_bucket else Cluster(stage)
+            cluster.start().wait_ready()
+            os.sync()
+            result = json.loads(
+                flotilla(cluster.bootstrap, "bench", "--seconds", LOAD_SECONDS, "--partitions", 3, "--json")
+            )
+            cpu = sum(node.cpu_seconds() for node in cluster.nodes.values()) / result["records"] * 1e6
+            uploaded = sum(stores.metric(cluster, "flotilla_bucket_uploaded_bytes_total")) / (result["records"] * 1024)
+            print(f"<!-- {result}, {uploaded:.0%} uploaded -->", flush=True)
+            found[has_bucket].append(
+                (cpu, result["latency-ms"]["p99"], result["records"] / LOAD_SECONDS, _peak(cluster))
+            )
+    names = ("servers' CPU per record, µs", "p99, ms", "records/s", "a broker's memory, MB")
+    for at, name in enumerate(names):
+        ours, other = (statistics.median(row[at] for row in found[it]) for it in (True, False))
+        yield f"producing with and without a bucket: {name}", ours, other
+
+
+def _fill_bucket(cluster: Cluster, megabytes: int, local: float) -> None:
+    """In portions, so that the disks never have much."""
+    for done in range(0, megabytes, 1_000):
+        stores.fill(cluster.bootstrap, "large", min(1_000, megabytes - done))
+        until(
+            "the disks drop it", lambda: max(stores.metric(cluster, "flotilla_log_bytes")) <= local, WITHIN, every=0.5
+        )
+
+
+def _reading(megabytes: int) -> Rows:
+    with Stage("bench") as stage:
+        bucket = Rclone(stage)
+        cluster = bucket.give_to(Cluster(stage), "5s").start().wait_ready()
+        stores.wait_bucket(cluster)
+        sizes = ("--partitions", PARTITIONS, "--replicas", 1, "--config=local.retention.bytes=0")
+        flotilla(cluster.bootstrap, "topic", "create", "large", *sizes, *TIERED)
+        _fill_bucket(cluster, megabytes, 0)
+        os.sync()
+        names = [file.relative_to(bucket.files) for file in bucket.files.glob("*/partitions/*/*")]
+        curl = ["curl", "-fsS", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}"]
+
+        def get(part: int) -> None:
+            urls = (f"{bucket.url}/{name}".replace(" ", "%20") for name in names[part::4])
+            run([*curl, *(word for url in urls for word in ("-o", os.devnull, url))], within=WITHIN, check=True)
+
+        with ThreadPoolExecutor(4) as pool:
+            plain = megabytes / _timed(lambda: list(pool.map(get, range(4))))
+        reader = [
+            "kcat",
+            "-C",
+            "-e",
+            "-q",
+            "-f",
+            "",
+            "-b",
+            cluster.bootstrap,
+            "-t",
+            "large",
+            "-X",
+            "fetch.queue.backoff.ms=5",
+        ]
+        yield "a consumer and plain GETs, MB/s", megabytes / _timed(partial(run, reader, WITHIN, check=True)), plain
+        yield (
+            "`restore --check` and plain GETs, MB/s",
+            megabytes / _timed(partial(run, bucket.argv("--check"), WITHIN, check=True)),
+            plain,
+        )
+        print(f"<!-- a broker's memory: {_peak(cluster):.0f} MB -->", flush=True)
+        for node in cluster.nodes.values():
+            node.kill()
+        with Stage("bench") as own:
+            restore = bucket.argv("--bootstrap", Cluster(own).start().wait_ready().bootstrap)
+            yield "a restore and plain GETs, MB/s", megabytes / _timed(partial(run, restore, WITHIN, check=True)), plain
+
+
+def _growing(megabytes: int) -> Rows:
+    with Stage("bench") as stage:
+        cluster = Rclone(stage).give_to(Cluster(stage), "5s").start().wait_ready()
+        stores.wait_bucket(cluster)
+        flotilla(cluster.bootstrap, "topic", "create", "large", "--config=local.retention.bytes=100000000", *TIERED)
+        found = []
+        for part in (megabytes // 10, megabytes - megabytes // 10):
+            _fill_bucket(cluster, part, 102e6)
+            os.sync()
+            found.append((_peak(cluster), statistics.median(_replace(cluster) for _ in range(3))))
+        sizes = f"with {megabytes / 1000:g} and {megabytes / 10_000:g} GB in the bucket"
+        yield f"a broker's memory {sizes}, MB", found[1][0], found[0][0]
+        yield f"replacing a replica {sizes}, s", found[1][1], found[0][1]
+
+
+def _replace(cluster: Cluster) -> float:
+    node = cluster.leaders("large")[0] % 3 + 1
+    cluster.brokers[node].kill()
+    shutil.rmtree(cluster.data(node))
+    cluster.brokers[node].start()
+    until("the disk is replaced", lambda: cluster.manager("replace", node).returncode == 0, WITHIN, every=0.2)
+    return _timed(lambda: cluster.wait_ready().wait_no_problems("with the new disk"))
