@@ -20,7 +20,7 @@ from stores import KEY, SECRET, Rclone
 from until import until
 
 WITHIN = 900
-LOAD_SECONDS, PARTITIONS = 15, 16
+LOAD_SECONDS, PARTITIONS = 15, 10
 TIERED = ("--config=remote.storage.enable=true", "--config=segment.bytes=16000000")
 
 Rows = Iterator[tuple[str, float, float]]
@@ -74,10 +74,11 @@ def _producing(rounds: int) -> Rows:
         yield f"producing with and without a bucket: {name}", ours, other
 
 
-def _fill_bucket(cluster: Cluster, megabytes: int, local: float) -> None:
+def _fill_bucket(cluster: Cluster, megabytes: int, local: float, partitions: int) -> None:
     """In portions, so that the disks never have much."""
     for done in range(0, megabytes, 1_000):
-        stores.fill(cluster.bootstrap, "large", min(1_000, megabytes - done))
+        for partition in range(partitions):
+            stores.fill(cluster.bootstrap, f"large -p {partition}", min(1_000, megabytes - done) // partitions)
         until(
             "the disks drop it", lambda: max(stores.metric(cluster, "flotilla_log_bytes")) <= local, WITHIN, every=0.5
         )
@@ -90,7 +91,7 @@ def _reading(megabytes: int) -> Rows:
         stores.wait_bucket(cluster)
         sizes = ("--partitions", PARTITIONS, "--replicas", 1, "--config=local.retention.bytes=0")
         flotilla(cluster.bootstrap, "topic", "create", "large", *sizes, *TIERED)
-        _fill_bucket(cluster, megabytes, 0)
+        _fill_bucket(cluster, megabytes, 0, PARTITIONS)
         os.sync()
         names = [file.relative_to(bucket.files) for file in bucket.files.glob("*/partitions/*/*")]
         curl = ["curl", "-fsS", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}"]
@@ -101,20 +102,9 @@ def _reading(megabytes: int) -> Rows:
 
         with ThreadPoolExecutor(4) as pool:
             plain = megabytes / _timed(lambda: list(pool.map(get, range(4))))
-        reader = [
-            "kcat",
-            "-C",
-            "-e",
-            "-q",
-            "-f",
-            "",
-            "-b",
-            cluster.bootstrap,
-            "-t",
-            "large",
-            "-X",
-            "fetch.queue.backoff.ms=5",
-        ]
+        # With a full queue, librdkafka pauses for a second.
+        queue = ["-X", "queued.min.messages=10000000", "-X", "queued.max.messages.kbytes=2000000"]
+        reader = ["kcat", "-C", "-e", "-q", "-f", "", "-b", cluster.bootstrap, "-t", "large", *queue]
         yield "a consumer and plain GETs, MB/s", megabytes / _timed(partial(run, reader, WITHIN, check=True)), plain
         yield (
             "`restore --check` and plain GETs, MB/s",
@@ -133,10 +123,10 @@ def _growing(megabytes: int) -> Rows:
     with Stage("bench") as stage:
         cluster = Rclone(stage).give_to(Cluster(stage), "5s").start().wait_ready()
         stores.wait_bucket(cluster)
-        flotilla(cluster.bootstrap, "topic", "create", "large", "--config=local.retention.bytes=100000000", *TIERED)
+        flotilla(cluster.bootstrap, "topic", "create", "large", "-p", 1, "-c", "local.retention.bytes=100M", *TIERED)
         found = []
         for part in (megabytes // 10, megabytes - megabytes // 10):
-            _fill_bucket(cluster, part, 102e6)
+            _fill_bucket(cluster, part, 102e6, 1)
             os.sync()
             found.append((_peak(cluster), statistics.median(_replace(cluster) for _ in range(3))))
         sizes = f"with {megabytes / 1000:g} and {megabytes / 10_000:g} GB in the bucket"

@@ -20,9 +20,11 @@ use crate::folder::ClusterFolder;
 use crate::object::{Index, ReadError};
 use crate::store::StoreError;
 
-/// How many GETs are in flight, and how many chunks are loaded ahead of a consumer.
+/// How many GETs are in flight, and how many chunks are loaded ahead of a consumer at least.
 const LOADS: usize = 16;
-const AHEAD: usize = 6;
+const AHEAD: usize = 8;
+/// How many of those share a GET. Stores charge for each, in time and in money.
+const RUN: usize = 4;
 /// How long a read waits, and how long a load may take with its wait for a turn.
 const READ_TIME: Duration = Duration::from_secs(10);
 const LOAD_TIME: Duration = Duration::from_secs(60);
@@ -109,22 +111,57 @@ impl Cache {
         let key = (group, read.object, Some(number));
         let piece = self.piece(entries, key, Some(&index), capacity);
         if reads_ahead {
-            let mut load = |index: &Arc<Index>, first: usize, count: usize| {
-                for number in (first..index.chunks.len()).take(count) {
-                    let _ = self.piece(entries, (group, index.name, Some(number)), Some(index), capacity / 2);
-                }
-            };
-            load(&index, number + 1, AHEAD);
+            self.read_ahead(entries, group, &index, number + 1, AHEAD);
             let left = (number + 1 + AHEAD).saturating_sub(index.chunks.len());
             if let Some(next) = read.next.filter(|_| left > 0)
                 && let Ok(Piece::Index(next)) = self.piece(entries, (group, next, None), None, capacity / 2)
             {
-                for number in (next.chunk_at(index.name.to)..next.chunks.len()).take(left) {
-                    let _ = self.piece(entries, (group, next.name, Some(number)), Some(&next), capacity / 2);
-                }
+                self.read_ahead(entries, group, &next, next.chunk_at(index.name.to), left);
             }
         }
         Ok(if let Piece::Chunk(chunk) = piece? { Some((key, chunk)) } else { None })
+    }
+
+    /// Begins a run at each of these chunks that is not there.
+    fn read_ahead(
+        &self,
+        entries: &mut HashMap<Key, Entry>,
+        group: GroupId,
+        index: &Arc<Index>,
+        first: usize,
+        count: usize,
+    ) {
+        for start in (first..index.chunks.len()).take(count) {
+            let run = (start..index.chunks.len()).take(RUN).map(|number| (group, index.name, Some(number)));
+            let run: Vec<Key> = run.take_while(|key| !entries.contains_key(key)).collect();
+            if !run.is_empty() && !self.begin(entries, &run, Some(index), self.0.capacity / 2) {
+                return;
+            }
+        }
+    }
+
+    /// Loads an index, or chunks that follow each other, with one GET. `false` if there is no room.
+    fn begin(
+        &self,
+        entries: &mut HashMap<Key, Entry>,
+        keys: &[Key],
+        index: Option<&Arc<Index>>,
+        limit: usize,
+    ) -> bool {
+        let size = |key: &Key| {
+            let chunk = index.zip(key.2).and_then(|(index, number)| index.chunks.get(number));
+            chunk.map_or(0, |chunk| chunk.bytes as usize).max(ENTRY_BYTES)
+        };
+        if !self.make_room(entries, keys.iter().map(size).sum(), limit) {
+            return false;
+        }
+        let senders = keys.iter().map(|key| {
+            let (sender, piece) = watch::channel(None);
+            entries.insert(*key, Entry { piece, bytes: size(key), used_at: Instant::now(), is_read: false });
+            sender
+        });
+        tokio::spawn(self.clone().load(keys[0], index.cloned(), senders.collect()));
+        true
     }
 
     /// Begins to load a piece that is not there, if the unread ones then have at most `limit` bytes. A chunk needs its index.
@@ -138,14 +175,9 @@ impl Cache {
         let is_outdated = |entry: &Entry| matches!(*entry.piece.borrow(), Some(Piece::Failed(at)) if at.elapsed() >= FAILURE_TIME);
         if entries.get(&key).is_none_or(is_outdated) {
             entries.remove(&key);
-            let chunk = index.zip(key.2).and_then(|(index, number)| index.chunks.get(number));
-            let bytes = chunk.map_or(0, |chunk| chunk.bytes as usize).max(ENTRY_BYTES);
-            if !self.make_room(entries, bytes, limit) {
+            if !self.begin(entries, &[key], index, limit) {
                 return Err(Box::pin(sleep(ROOM_POLL)));
             }
-            let (sender, piece) = watch::channel(None);
-            tokio::spawn(self.clone().load(key, index.cloned(), sender));
-            entries.insert(key, Entry { piece, bytes, used_at: Instant::now(), is_read: false });
         }
         let Some(entry) = entries.get_mut(&key) else { return Ok(Piece::Failed(Instant::now())) };
         entry.used_at = Instant::now();
@@ -182,7 +214,7 @@ impl Cache {
         self,
         (group, name, number): Key,
         index: Option<Arc<Index>>,
-        sender: watch::Sender<Option<Piece>>,
+        senders: Vec<watch::Sender<Option<Piece>>>,
     ) {
         let late = || {
             let why = StoreError::Unavailable(format!("it has not arrived within {} s", LOAD_TIME.as_secs()));
@@ -192,21 +224,26 @@ impl Cache {
             let folder = self.0.folder.clone().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
             let (folder, _turn) = (folder.ok_or_else(late)?, self.0.turns.acquire().await);
             let Some((index, number)) = index.zip(number) else {
-                return folder.index(group, name).await.map(|index| Piece::Index(Arc::new(index)));
+                return folder.index(group, name).await.map(|index| vec![Piece::Index(Arc::new(index))]);
             };
-            let chunk = folder.chunks(&index, number..number + 1).await?.pop().unwrap_or_default();
-            self.0.loaded_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
-            Ok(Piece::Chunk(chunk))
+            let chunks = folder.chunks(&index, number..number + senders.len()).await?;
+            self.0.loaded_bytes.fetch_add(chunks.iter().map(|it| it.len() as u64).sum(), Ordering::Relaxed);
+            // Each must free its own memory when it is evicted.
+            let own = |chunk: Bytes| if senders.len() > 1 { Bytes::copy_from_slice(&chunk) } else { chunk };
+            Ok(chunks.into_iter().map(own).map(Piece::Chunk).collect())
         };
-        let piece =
+        let pieces =
             timeout(LOAD_TIME, loading).await.unwrap_or_else(|_| Err(late())).unwrap_or_else(|error| {
                 if self.failure().is_none() {
                     tracing::error!(%error, "fetch: cannot read from the bucket");
                 }
                 *lock(&self.0.failure) = Some((Instant::now(), error));
-                Piece::Failed(Instant::now())
+                Vec::new()
             });
-        sender.send_replace(Some(piece));
+        let mut pieces = pieces.into_iter();
+        for sender in &senders {
+            sender.send_replace(Some(pieces.next().unwrap_or_else(|| Piece::Failed(Instant::now()))));
+        }
     }
 }
 

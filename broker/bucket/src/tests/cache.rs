@@ -61,7 +61,11 @@ async fn a_consumer_finds_its_next_chunks_loaded() {
         let chunk = cache.chunk(GROUP, leader.state.locate_remote(from).unwrap(), true).await;
         assert_eq!(chunk, leader.read(from).batches.pop());
     }
-    assert_eq!(slow.gets.load(Ordering::Relaxed), 102);
+    assert_eq!(
+        slow.gets.load(Ordering::Relaxed),
+        2 + 1 + 13 + 13,
+        "indexes, the first chunk, and runs of four"
+    );
     assert!(begun.elapsed() < Duration::from_millis(30 * 25), "on the paused clock");
 }
 
