@@ -47,10 +47,14 @@ pub(super) fn problems(
     problems.extend(view.full.iter().map(|node| disk_full(view, *node)));
     let away = brokers.iter().filter(|broker| broker.state == "away");
     let is_settled = partitions.iter().all(|(_, _, copies)| copies.leader.is_some() && !copies.is_copying());
-    problems.extend(away.map(|broker| broker_away(view, broker, is_settled)));
+    let mut advice: Vec<&String> = view.restore.iter().flat_map(|restore| &restore.advice).collect();
+    for broker in away {
+        let subject = format!("broker {} is away", broker.id);
+        let own = advice.extract_if(.., |line| line.starts_with(&subject)).next();
+        problems.push(broker_away(view, broker, is_settled, own.map(|line| &line[subject.len()..])));
+    }
     problems.extend(of_managers(view, managers_down));
-    let advice = view.restore.iter().flat_map(|restore| &restore.advice);
-    problems.extend(advice.cloned());
+    problems.extend(advice.into_iter().cloned());
     problems.extend(drains_that_wait_for_racks(view, partitions));
     for (broker, alerts) in alerts() {
         problems.extend(alerts.offenders.iter().map(|offender| share_exhausted(*broker, offender)));
@@ -221,7 +225,8 @@ fn disk_full(view: &ClusterView, node: NodeId) -> String {
 }
 
 /// `is_settled` says that no partition can be on its way from one broker to another.
-fn broker_away(view: &ClusterView, broker: &BrokerStatus, is_settled: bool) -> String {
+/// `advice` is the rest of the sentence in which the managers say that its partitions cannot move.
+fn broker_away(view: &ClusterView, broker: &BrokerStatus, is_settled: bool, advice: Option<&str>) -> String {
     let since = broker.away_seconds.map_or(String::new(), |seconds| format!(" for {seconds} s"));
     let id = broker.id;
     match broker.partitions {
@@ -238,9 +243,9 @@ fn broker_away(view: &ClusterView, broker: &BrokerStatus, is_settled: bool) -> S
              cluster decommission {id}"
         ),
         _ => {
-            format!(
-                "broker {id} is away{since}: start it. If its disk is lost, see: flotilla cluster replace --help"
-            )
+            let advice =
+                advice.unwrap_or(": start it. If its disk is lost, see: flotilla cluster replace --help");
+            format!("broker {id} is away{since}{advice}")
         }
     }
 }

@@ -291,6 +291,18 @@ fn a_running_broker_with_a_new_disk_and_no_partition_needs_no_start() {
     assert!(Status::of(&view).problems[0].ends_with("flotilla cluster replace 1"));
 }
 
+#[test]
+fn a_broker_whose_partitions_cannot_move_is_named_once() {
+    let advice = vec!["broker 2 is away, and no other broker can take 1 of its partitions".to_owned()];
+    let restore =
+        super::reassignments::ReassignmentReport { away: [(2, 7)].into(), advice, ..Default::default() };
+    let mut view = ClusterView { restore: Some(restore), ..cluster_view() };
+    view.live.remove(&NodeId::new(2));
+    let mut problems = Status::of(&view).problems;
+    problems.retain(|problem| problem.starts_with("broker 2"));
+    assert_eq!(problems, ["broker 2 is away for 7 s, and no other broker can take 1 of its partitions"]);
+}
+
 /// All disks were full and took no record, and the cluster was "healthy".
 #[test]
 fn a_full_disk_is_a_problem() {
