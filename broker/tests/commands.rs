@@ -305,3 +305,79 @@ fn closed_pipes_do_not_change_the_exit_code() {
     }
     assert_eq!(shell.ok("consume lines --group g"), "a\n", "what no one has read is not committed");
 }
+
+#[test]
+fn a_start_script_can_run_twice_with_several_topics() {
+    let shell = Shell::start();
+    shell.ok("topic create a -p 2");
+    shell.fails("topic create a b", "1 of 2 topics failed: a");
+    let again = shell.ok("topic create a b c c -p 3 --if-not-exists");
+    let kept = "topic a exists, and stays as it is\ntopic b exists, and stays as it is";
+    assert_eq!(again, format!("{kept}\ncreated topic c: 3 partitions of 1 replica\n"));
+    assert_eq!(shell.json("topic list")[0]["partitions"], 2);
+    shell.ok("topic alter a b -c retention.ms=1h");
+    assert_eq!(shell.ok("topic describe a b c --json").matches(r#""retention.ms":"3600000""#).count(), 2);
+    shell.fails("topic delete absent a", "1 of 2 topics failed: absent");
+    assert_eq!(
+        shell.ok("topic delete a b c --if-exists"),
+        "there is no topic a\ndeleted topic b\ndeleted topic c\n"
+    );
+}
+
+#[test]
+fn a_topic_is_trimmed_to_an_offset_or_a_time() {
+    let shell = Shell::start();
+    shell.ok("topic create t -p 2");
+    for (partition, hours) in [(0, 9), (0, 7), (0, 5), (0, 1), (1, 5), (1, 1)] {
+        let timestamp = broker_core::record::now_ms() - hours * 3_600_000;
+        let line =
+            json!({"value": format!("{partition}:{hours}"), "partition": partition, "timestamp": timestamp});
+        shell.ok_with("produce t --json-lines", line.to_string().as_bytes());
+    }
+    let left = || {
+        let mut values: Vec<String> = shell.ok("consume t -o start").lines().map(str::to_owned).collect();
+        values.sort();
+        values.join(" ")
+    };
+    shell.fails("topic trim t --to 3", "partition 1 of topic 't' ends at offset 2");
+    assert_eq!(shell.ok("topic trim t --to end --dry-run"), "would delete 6 of 6 records of topic t\n");
+    assert_eq!(
+        shell.json("topic trim t --to 1 -p 0")["partitions"],
+        json!([{"partition": 0, "start": 1, "records": 1}])
+    );
+    assert_eq!(left(), "0:1 0:5 0:7 1:1 1:5");
+    assert_eq!(shell.ok("topic trim t --to 2h"), "deleted 3 of 5 records of topic t\n");
+    assert_eq!(left(), "0:1 1:1");
+    shell.ok("topic trim t --to end");
+    assert_eq!(left(), "");
+    shell.ok("topic create table -c cleanup.policy=compact");
+    shell.fails("topic trim table --to end", "its cleanup.policy lacks delete");
+}
+
+#[test]
+fn records_survive_a_pipe() {
+    let shell = Shell::start();
+    let places = |topic: &str| {
+        let printed = shell.ok(&format!("consume {topic} -o start -f %k@%p\\n"));
+        printed.lines().map(str::to_owned).collect::<std::collections::BTreeSet<_>>()
+    };
+    let keys: String = (0..60).map(|key| format!("{key}:value\n")).collect();
+    for (topic, partitions) in [("wide", 12), ("narrow", 1), ("keyed", 12)] {
+        shell.ok(&format!("topic create {topic} -p {partitions}"));
+    }
+    for topic in ["wide", "narrow"] {
+        shell.ok_with(&format!("produce {topic} -K :"), keys.as_bytes());
+    }
+    let [wide, narrow] =
+        ["wide", "narrow"].map(|topic| shell.ok(&format!("consume {topic} -o start --json")));
+    assert_eq!(shell.ok_with("produce new --json-lines", wide.as_bytes()).1, "");
+    assert_eq!(places("new"), places("wide"));
+    shell.fails_with("produce narrow --json-lines", wide.as_bytes(), "--by-key");
+    shell.ok_with("produce keyed --json-lines --by-key", narrow.as_bytes());
+    assert_eq!(places("keyed"), places("wide"));
+
+    let line = json!({"value": "v", "timestamp": broker_core::record::now_ms() / 1000});
+    let (_, warnings) = shell.ok_with("produce old --json-lines", format!("{line}\n{line}").as_bytes());
+    assert_eq!(warnings.lines().count(), 1);
+    assert!(warnings.contains("looks like seconds") && warnings.contains("about to delete it"), "{warnings}");
+}

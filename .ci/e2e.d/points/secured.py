@@ -12,6 +12,7 @@ from confluent_kafka import Consumer
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.errors import TopicAuthorizationFailedError
 
+import logins
 from cluster import Cluster
 from jars import classpath
 from points.clients import BUILT, CLIENTS
@@ -89,6 +90,7 @@ def play(stage, report):
         done = run([*program, cluster.bootstrap, f"{NAME}-{name}"], within=WITHIN, env=env)
         report.check(f"{name} plays its whole script as a user", done.returncode == 0, done.stderr[-1500:])
 
+    logins.check(report, cluster, certs, secret, provider.token("ann")[0])
     _pages(report, cluster, certs, lambda: broker("acl", "allow", "bob", "alter", "--cluster", user="root"))
     denied = [line for process in cluster.brokers.values() for line in process.log.read_text().splitlines()]
     denied = [line for line in denied if "audit" in line]

@@ -76,6 +76,7 @@ apis! {
     CreateTopicsRequest 5..=7,
     DeleteAclsRequest 1..=3,
     DeleteGroupsRequest 0..=2,
+    DeleteRecordsRequest 0..=2,
     DeleteShareGroupOffsetsRequest 0..=0,
     DeleteTopicsRequest 1..=5,
     HeartbeatRequest 0..=3,

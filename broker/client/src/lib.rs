@@ -41,6 +41,7 @@ pub mod share_consumer;
 mod tests;
 pub mod topic;
 pub mod transactions;
+mod trim;
 
 pub use api::{TopicPartition, text};
 pub use client::Client;

@@ -10,12 +10,12 @@ use futures_util::future::{join, join_all};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse as Answer;
-use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse};
+use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 
 use crate::api::{TopicPartition, text};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind};
-use crate::retry::{Retriable, Retry};
+use crate::retry::{Attempts, Retriable, Retry};
 
 /// The replica ids of ListOffsets. For the second, a leader answers without asking its followers.
 const CONSUMER: BrokerId = BrokerId(-1);
@@ -127,6 +127,34 @@ impl<T> Found<T> {
         Found { known, failure: self.failure }
     }
 
+    /// Takes note of a leader's answers, each with its error code.
+    pub(crate) fn take<'a>(&mut self, mut answers: BTreeMap<(&'a str, i32), (i16, T)>, led: &Led<'a>) {
+        for (topic, partition) in
+            led.iter().flat_map(|(topic, numbers)| numbers.iter().map(|it| (*topic, *it)))
+        {
+            let answer = answers.remove(&(topic, partition));
+            let topic = topic.to_owned();
+            match answer.map(|(code, answer)| (ResponseError::try_from_code(code), answer)) {
+                Some((None, answer)) => drop(self.known.insert((topic, partition), answer)),
+                Some((Some(error), _)) if !error.is_retriable() => {
+                    self.fail(ErrorKind::TopicRefused { topic, error })
+                }
+                _ => self.fail(ErrorKind::NoLeader { topic, partition }),
+            }
+        }
+    }
+
+    /// Takes note that a leader has not answered.
+    pub(crate) fn miss(&mut self, error: Error, led: &Led<'_>) {
+        match led.first_key_value() {
+            Some((topic, numbers)) if error.retry() != Retry::Useless => {
+                let (topic, why) = ((*topic).to_owned(), error.at_advertised_address());
+                self.fail(ErrorKind::LeaderUnreachable { topic, partition: numbers[0], why });
+            }
+            _ => self.fail(error),
+        }
+    }
+
     /// Keeps the first failure that may pass, or else the first one.
     fn fail(&mut self, error: impl Into<Error>) {
         let error = error.into();
@@ -151,7 +179,7 @@ pub fn by_number<T>(values: BTreeMap<TopicPartition, T>) -> BTreeMap<i32, T> {
 }
 
 /// The partitions that one broker leads, by topic.
-type Led<'a> = BTreeMap<&'a str, Vec<i32>>;
+pub(crate) type Led<'a> = BTreeMap<&'a str, Vec<i32>>;
 
 impl Client {
     /// Finds an offset in each of these partitions. It follows leaders that change, until it is time to give up.
@@ -170,17 +198,30 @@ impl Client {
         let mut missing: Vec<&TopicPartition> = partitions.iter().collect();
         loop {
             self.ask_leaders(&missing, spec, &mut found).await;
-            let Some(failure) = found.failure.as_ref().filter(|it| it.retry() == Retry::Safe) else {
-                return found;
-            };
-            if !attempts.again_after(failure.cause().as_deref()).await {
+            if !self.tries_again(&mut missing, &mut found, &mut attempts).await {
                 return found;
             }
-            missing.retain(|partition| !found.known.contains_key(partition));
-            found.failure = None;
-            let topics: BTreeSet<&str> = missing.iter().map(|(topic, _)| topic.as_str()).collect();
-            self.refresh(&Vec::from_iter(topics)).await;
         }
+    }
+
+    /// Whether to ask for the partitions that are still `missing`. If so, it has waited and looked for their leaders.
+    pub(crate) async fn tries_again<T>(
+        &self,
+        missing: &mut Vec<&TopicPartition>,
+        found: &mut Found<T>,
+        attempts: &mut Attempts,
+    ) -> bool {
+        let Some(failure) = found.failure.as_ref().filter(|it| it.retry() == Retry::Safe) else {
+            return false;
+        };
+        if !attempts.again_after(failure.cause().as_deref()).await {
+            return false;
+        }
+        missing.retain(|partition| !found.known.contains_key(partition));
+        found.failure = None;
+        let topics: BTreeSet<&str> = missing.iter().map(|(topic, _)| topic.as_str()).collect();
+        self.refresh(&Vec::from_iter(topics)).await;
+        true
     }
 
     /// Where these partitions begin and end.
@@ -239,21 +280,25 @@ impl Client {
         let responses = join_all(requests.iter().map(|(leader, request)| self.call(*leader, request))).await;
         for (led, response) in by_leader.values().zip(responses) {
             match response {
-                Ok(response) => take(&response, led, found),
-                Err(error) if error.retry() == Retry::Useless => found.fail(error),
-                Err(error) => {
-                    let Some((topic, numbers)) = led.first_key_value() else { continue };
-                    let (topic, why) = ((*topic).to_owned(), error.at_advertised_address());
-                    found.fail(ErrorKind::LeaderUnreachable { topic, partition: numbers[0], why });
+                Ok(response) => {
+                    let answers = response.topics.iter().flat_map(|topic| {
+                        let name = topic.name.as_str();
+                        topic
+                            .partitions
+                            .iter()
+                            .map(move |it| ((name, it.partition_index), (it.error_code, it.clone())))
+                    });
+                    found.take(answers.collect(), led);
                 }
+                Err(error) => found.miss(error, led),
             }
         }
     }
 
-    fn by_leader<'a>(
+    pub(crate) fn by_leader<'a, T>(
         &self,
         partitions: &[&'a TopicPartition],
-        found: &mut Found<Answer>,
+        found: &mut Found<T>,
     ) -> BTreeMap<BrokerId, Led<'a>> {
         let mut by_leader = BTreeMap::<_, Led<'_>>::new();
         for of_topic in partitions.chunk_by(|one, next| one.0 == next.0) {
@@ -286,24 +331,5 @@ impl Client {
             .with_replica_id(if self.allows_stale_offsets { DEBUGGING } else { CONSUMER })
             .with_isolation_level((spec == OffsetSpec::LastStable).into())
             .with_topics(topics.collect())
-    }
-}
-
-/// Takes note of a leader's response.
-fn take(response: &ListOffsetsResponse, led: &Led<'_>, found: &mut Found<Answer>) {
-    let answers = response.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|answer| ((topic.name.as_str(), answer.partition_index), answer))
-    });
-    let answers: BTreeMap<_, _> = answers.collect();
-    for (topic, partition) in led.iter().flat_map(|(topic, numbers)| numbers.iter().map(|it| (*topic, *it))) {
-        let answer = answers.get(&(topic, partition));
-        let topic = topic.to_owned();
-        match answer.map(|answer| (ResponseError::try_from_code(answer.error_code), *answer)) {
-            Some((None, answer)) => drop(found.known.insert((topic, partition), answer.clone())),
-            Some((Some(error), _)) if !error.is_retriable() => {
-                found.fail(ErrorKind::TopicRefused { topic, error })
-            }
-            _ => found.fail(ErrorKind::NoLeader { topic, partition }),
-        }
     }
 }

@@ -44,6 +44,11 @@ impl Limits {
         Self { ms: limit("retention.ms"), bytes: limit("retention.bytes") }
     }
 
+    /// How old a record may become.
+    pub fn ms(self) -> Option<u64> {
+        self.ms
+    }
+
     /// For each limit that is lower than `before`, the first offset that it keeps. Empty if none is.
     fn first_kept(self, before: Self, now_ms: i64) -> Vec<OffsetSpec> {
         let lowered = |new: Option<u64>, old: Option<u64>| new.filter(|new| old.is_none_or(|old| *new < old));

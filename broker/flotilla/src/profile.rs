@@ -9,17 +9,23 @@ use std::path::PathBuf;
 use clap::Command;
 
 use crate::file::{self, Value};
-use crate::layers::{Environment, variable};
+use crate::layers::Environment;
 
 /// Each key, and the id of the flag that it stands for.
-const KEYS: [(&str, &str); 6] = [
+const KEYS: [(&str, &str); 9] = [
     ("bootstrap", "bootstrap"),
     ("admin", "http"),
     ("certs", "certs"),
     ("user", "user"),
     ("password-file", "password_file"),
+    ("client-cert", "client_cert"),
+    ("client-key", "client_key"),
+    ("oauth-token-file", "oauth_token_file"),
     ("token-file", "token_file"),
 ];
+/// The keys that say who runs a command, each with those that belong to it.
+const LOGINS: [&[&str]; 3] =
+    [&["user", "password-file"], &["client-cert", "client-key"], &["oauth-token-file"]];
 /// The commands that ask no running cluster, and so work with a broken profile.
 const LOCAL: [&str; 8] = ["serve", "config", "dev", "log", "certs", "completions", "man", "help"];
 
@@ -50,9 +56,10 @@ pub(crate) fn apply(
     let Some(subject) = words.first().filter(is_client) else { return Ok(program) };
     let mut values = read(name.as_deref(), environment)?;
     values.extend(KEYS.iter().filter_map(|(key, _)| Some((*key, environment.get(*key)?.clone()))));
-    if values.contains_key("user") != values.contains_key("password-file") {
-        let (user, password) = (variable("user"), variable("password-file"));
-        return Err(format!("set both user and password-file in the profile, or both {user} and {password}"));
+    // A login on the command line replaces the default one whole, so that no password goes with another user's name.
+    let is_typed = |key: &str| words.iter().any(|word| word.split('=').next() == Some(&format!("--{key}")));
+    if LOGINS.iter().any(|keys| is_typed(keys[0])) {
+        values.retain(|key, _| *key != "token-file" && !LOGINS.iter().any(|keys| keys.contains(key)));
     }
     Ok(program.mut_subcommand(subject, |command| with_defaults(command, &values)))
 }
@@ -73,10 +80,11 @@ pub(crate) fn of_source(mut args: Vec<OsString>, environment: &Environment) -> R
         read(Some(name), environment).map_err(|why| format!("--from takes HOST:PORT or a profile: {why}"))?;
     let addresses =
         values.get("bootstrap").ok_or_else(|| format!("the profile '{name}' has no key 'bootstrap'"))?;
-    let others = ["certs", "user", "password-file"]
-        .into_iter()
-        .filter(|key| place(&format!("--from-{key}")).is_none());
-    let others = others.filter_map(|key| Some(format!("--from-{key}={}", values.get(key)?)));
+    let others =
+        ["certs", "user", "password-file", "client-cert", "client-key"].into_iter().filter_map(|key| {
+            let flag = format!("--from-{}", key.trim_start_matches("client-"));
+            Some(format!("{flag}={}", values.get(key).filter(|_| place(&flag).is_none())?))
+        });
     args.splice(at..=last, others.chain([format!("--from={addresses}")]).map(OsString::from));
     Ok(args)
 }
@@ -110,7 +118,7 @@ fn read(name: Option<&str>, environment: &Environment) -> Result<BTreeMap<&'stat
             let (key, text) = (entry.known(KEYS.iter().map(|(key, _)| *key))?, entry.text()?);
             Ok((
                 key,
-                if key == "certs" || key.ends_with("-file") {
+                if key == "certs" || key.starts_with("client-") || key.ends_with("-file") {
                     entry.place.resolve(text)
                 } else {
                     text.to_owned()
@@ -149,7 +157,7 @@ mod tests {
         let matches = apply(Cli::command(), args(), &environment)?.try_get_matches_from(args()).unwrap();
         Ok(leaf(&matches)
             .get_raw(id)
-            .unwrap()
+            .unwrap_or_default()
             .map(|value| value.to_str().unwrap())
             .collect::<Vec<_>>()
             .join(" "))
@@ -167,11 +175,21 @@ mod tests {
     }
 
     #[test]
+    fn a_login_on_the_command_line_replaces_the_whole_login_of_the_profile() {
+        let file = "[default]\nclient-cert = '/c'\nclient-key = '/k'\ntoken-file = '/t'";
+        let value = |id, line| flag(id, file, &[], line).unwrap();
+        assert_eq!(value("client_key", "f cluster status"), "/k");
+        assert_eq!(value("token_file", "f cluster status"), "/t");
+        for id in ["client_cert", "client_key", "token_file"] {
+            assert_eq!(value(id, "f cluster status --user=bob"), "");
+        }
+    }
+
+    #[test]
     fn a_mistake_in_a_profile_stops_only_client_commands() {
         let error = |file, line| flag("bootstrap", file, &[], line).unwrap_err();
         assert!(error(PROFILES, "f topic list --profile test").ends_with("It has: default, prod"));
         assert!(error("[a]\nbootsrap = 'x'", "f topic list").contains("line 2: unknown key 'bootsrap'"));
-        assert!(error("[default]\nuser = 'ann'", "f topic list").contains("password-file"));
         assert_eq!(flag("id", "nonsense", &[], "f serve").unwrap(), "1");
     }
 }

@@ -157,7 +157,7 @@ impl From<Error> for Failure {
             ErrorKind::Broken { .. } => {
                 failure.hint("choose another broker with --bootstrap. If this was a change, it may have been made: check first")
             }
-            ErrorKind::LoginRequired { .. } => failure.hint("add --user NAME --password-file FILE"),
+            ErrorKind::LoginRequired { .. } => failure.hint("add --user NAME, --client-cert FILE or --oauth-token-file FILE"),
             ErrorKind::Login { .. } => failure.hint("`flotilla user create NAME` gives a user another password"),
             ErrorKind::InvalidResponse { .. } => {
                 failure.hint("--bootstrap must be the Kafka port of a broker, not its peer or HTTP port")

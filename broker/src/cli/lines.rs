@@ -1,16 +1,15 @@
 //! Turns lines of text into records, for `produce`.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Read};
 
 use broker_core::record::MAX_BATCH_BYTES;
-use broker_core::record::builder::{Header, NewRecord};
+use broker_core::record::builder::NewRecord;
 use bytes::Bytes;
 use flotilla_ops::input::is_utf16;
-use serde::Deserialize;
-use serde_json::value::RawValue;
 
 use super::args::ProduceArgs;
+use super::json_lines;
 
 /// A record with the number of its line.
 #[derive(Debug, PartialEq, Eq)]
@@ -49,12 +48,20 @@ impl Syntax {
         Self { common, separator: args.key_separator.clone(), is_json: args.json_lines, is_raw: args.raw }
     }
 
-    /// The record for a line without its line ending.
-    pub(super) fn parse(&self, number: u64, text: Bytes) -> Result<Line, LineError> {
-        let mut line = Line { number, partition: None, record: self.common.clone() };
+    /// The records of a line without its line ending. Only JSON can have another number than one.
+    pub(super) fn parse(
+        &self,
+        number: u64,
+        text: Bytes,
+        into: &mut impl Extend<Line>,
+    ) -> Result<(), LineError> {
         if self.is_json {
-            JsonLine::read(&text, &mut line).map_err(LineError::Invalid)?;
-        } else if let Some(separator) = &self.separator {
+            let records = json_lines::read(&text, &self.common).map_err(LineError::Invalid)?;
+            into.extend(records.into_iter().map(|(partition, record)| Line { number, partition, record }));
+            return Ok(());
+        }
+        let mut line = Line { number, partition: None, record: self.common.clone() };
+        if let Some(separator) = &self.separator {
             let at = text.windows(separator.len()).position(|part| part == separator.as_bytes());
             let at =
                 at.ok_or_else(|| LineError::Invalid(format!("it has no key separator {separator:?}")))?;
@@ -63,7 +70,8 @@ impl Syntax {
         } else {
             line.record.value = Some(text);
         }
-        Ok(line)
+        into.extend([line]);
+        Ok(())
     }
 }
 
@@ -71,25 +79,27 @@ impl Syntax {
 pub(super) struct Lines<R> {
     input: BufReader<R>,
     syntax: Syntax,
+    /// The rest of the last line.
+    parsed: VecDeque<Line>,
     /// The number of the line that was read last.
     pub(super) number: u64,
 }
 
 impl<R: Read> Lines<R> {
     pub(super) fn new(input: R, syntax: Syntax) -> Self {
-        Self { input: BufReader::with_capacity(1 << 16, input), syntax, number: 0 }
+        Self { input: BufReader::with_capacity(1 << 16, input), syntax, parsed: VecDeque::new(), number: 0 }
     }
 
     /// Whether [`Lines::next`] returns without waiting for input.
     pub(super) fn has_more(&self) -> bool {
         let buffer = self.input.buffer();
         let start = buffer.iter().position(|byte| self.syntax.is_raw || !byte.is_ascii_whitespace());
-        start.is_some_and(|start| buffer[start..].contains(&b'\n'))
+        !self.parsed.is_empty() || start.is_some_and(|start| buffer[start..].contains(&b'\n'))
     }
 
     /// The next record. `None` at the end.
     pub(super) fn next(&mut self) -> Result<Option<Line>, LineError> {
-        loop {
+        while self.parsed.is_empty() {
             self.number += 1;
             let mut text = Vec::new();
             let read = (&mut self.input).take(MAX_BATCH_BYTES as u64 + 1).read_until(b'\n', &mut text);
@@ -114,69 +124,10 @@ impl<R: Read> Lines<R> {
                     continue;
                 }
             }
-            return self.syntax.parse(self.number, text.into()).map(Some);
+            self.syntax.parse(self.number, text.into(), &mut self.parsed)?;
         }
+        Ok(self.parsed.pop_front())
     }
-}
-
-/// A line of `consume --json`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "an object with a value, and optionally a key and headers")]
-struct JsonLine<'a> {
-    #[serde(borrow)]
-    key: Option<&'a RawValue>,
-    /// Required, so that a forgotten value does not delete its key.
-    value: &'a RawValue,
-    #[serde(default)]
-    headers: BTreeMap<String, &'a RawValue>,
-    /// Takes the place of `headers`, which holds each name only once.
-    all_headers: Option<Vec<JsonHeader<'a>>>,
-    partition: Option<i32>,
-    timestamp: Option<i64>,
-    #[serde(rename = "offset")]
-    _offset: Option<i64>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct JsonHeader<'a> {
-    key: String,
-    #[serde(borrow)]
-    value: &'a RawValue,
-}
-
-impl JsonLine<'_> {
-    fn read(text: &[u8], line: &mut Line) -> Result<(), String> {
-        let json: JsonLine<'_> = serde_json::from_slice(text)
-            .map_err(|why| format!("{why}. To send each line as a value, leave out --json-lines"))?;
-        let headers: Vec<_> = match json.all_headers {
-            Some(all) => all.into_iter().map(|header| (header.key, header.value)).collect(),
-            None => json.headers.into_iter().collect(),
-        };
-        let headers = headers.into_iter().map(|(name, value)| Ok((name, bytes(value)?)));
-        line.record.headers.extend(headers.collect::<Result<Vec<Header>, String>>()?);
-        if let Some(key) = json.key {
-            line.record.key = bytes(key)?.map(Bytes::from);
-        }
-        line.record.value = bytes(json.value)?.map(Bytes::from);
-        // Kafka's -1 means that a record has no timestamp.
-        (line.partition, line.record.timestamp_ms) = (json.partition, json.timestamp.filter(|ms| *ms >= 0));
-        Ok(())
-    }
-}
-
-/// A string is its text, a list holds bytes, and any other value stays JSON.
-fn bytes(value: &RawValue) -> Result<Option<Vec<u8>>, String> {
-    let text = value.get();
-    Ok(match text.as_bytes().first() {
-        Some(b'n') => None,
-        Some(b'"') => Some(serde_json::from_str::<String>(text).map_err(|why| why.to_string())?.into()),
-        Some(b'[') => Some(
-            serde_json::from_str(text)
-                .map_err(|_| "a list holds bytes, from 0 to 255: put any other list in a string")?,
-        ),
-        _ => Some(text.into()),
-    })
 }
 
 #[cfg(test)]
@@ -227,19 +178,9 @@ mod tests {
     }
 
     #[test]
-    fn a_json_line_has_every_part_of_a_record() {
-        let parse = |text: &str| read(text.as_bytes(), Syntax { is_json: true, ..Syntax::default() });
-        let text = r#"{"key": [255], "value": {"b": 1.50, "a": 2}, "headers": {"h": null}, "partition": 2, "timestamp": 7}"#;
-        let record = NewRecord {
-            key: Some(vec![255].into()),
-            headers: vec![("h".to_owned(), None)],
-            timestamp_ms: Some(7),
-            ..NewRecord::of(r#"{"b": 1.50, "a": 2}"#)
-        };
-        assert_eq!(parse(text), Ok(vec![Line { number: 1, partition: Some(2), record }]));
-        assert_eq!(parse(r#"{"key": "k", "value": null}"#).unwrap()[0].record.value, None);
-        for text in [r#"{"key": "k"}"#, r#"{"name": "ann"}"#, r#"{"value": ["a"]}"#, "text"] {
-            assert!(parse(text).is_err(), "{text}");
-        }
+    fn a_response_of_the_http_api_has_several_records() {
+        let text = b"{\"messages\": [{\"value\": \"a\"}, {\"value\": \"b\"}], \"ack\": \"\"}\n{\"messages\": []}\n{\"value\": \"c\"}";
+        let found = values(text, Syntax { is_json: true, ..Syntax::default() });
+        assert_eq!(found, [(1, "a".into()), (1, "b".into()), (3, "c".into())]);
     }
 }

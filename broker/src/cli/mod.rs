@@ -14,13 +14,14 @@ mod consume_shared;
 mod describe;
 mod dev;
 mod dump;
+mod expiring;
 mod failure;
 mod format;
 mod group;
 mod held_back;
+mod json_lines;
 mod lines;
 mod link;
-mod password;
 mod principal;
 mod printer;
 mod produce;
@@ -34,6 +35,7 @@ mod tests;
 mod topic;
 mod topic_configs;
 mod transaction;
+mod trim;
 mod user;
 mod verify;
 
@@ -48,11 +50,11 @@ pub use args::{
     AclCommand, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, BucketArgs, ClusterArgs, Command,
     ConsumeArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand, LinkArgs, LinkCommand, LogCommand,
     ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs, ResetArgs, RestoreArgs, RightArgs, SaslMechanism,
-    ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns, TransactionCommand, UserCommand,
+    ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns, TransactionCommand, TrimArgs, UserCommand,
     VerifyArgs, WhoseArgs,
 };
 pub use failure::Failure;
-pub use password::{Password, PasswordError};
+pub use flotilla_ops::password::{Password, PasswordError};
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {

@@ -4,26 +4,28 @@
 //! batches. A batch has up to 1 MB, or one longer line. The leader enforces the topic's `max.message.bytes`, which a producer
 //! may not be authorized to read, so batches shrink when it refuses one as too large.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, IsTerminal, Write};
 use std::mem::take;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-use broker_client::IfAbsent;
 use broker_client::producer::{Outcome, Producer};
-use broker_core::record::MAX_BATCH_BYTES;
+use broker_client::{ErrorKind, IfAbsent};
 use broker_core::record::builder::{MAX_BATCH_SIZE, NewRecord};
 use broker_core::record::partitioner::partition_of;
+use broker_core::record::{MAX_BATCH_BYTES, now_ms};
 use flotilla_ops::note;
 use flotilla_ops::table::count;
 use kafka_protocol::ResponseError;
 use serde_json::json;
 
 use super::args::ProduceArgs;
-use super::connect::{Wait, check_partition, find_topic, reason};
+use super::connect::{Wait, check_partition, check_topic_name, client, find_topic, reason};
+use super::expiring;
 use super::failure::Failure;
 use super::lines::{Line, LineError, Lines, Syntax};
-use super::topic::max_message_bytes;
+use super::topic::{configs, max_message_bytes, request_partitions};
 
 /// How many batches may wait to be sent.
 const WAITING: usize = 4;
@@ -33,6 +35,12 @@ type Chunk = Result<Vec<Line>, (u64, LineError)>;
 
 /// Sends all records. Returns when each is acknowledged.
 pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Failure> {
+    check_topic_name(&args.topic)?;
+    let is_absent = || {
+        let found = client(&args.at).topic(&args.topic, IfAbsent::Fail).wait();
+        found.is_err_and(|error| matches!(error.kind, ErrorKind::UnknownTopic { .. }))
+    };
+    let may_grow = args.json_lines && !args.by_key && args.partition.is_none() && is_absent();
     let topic = find_topic(&args.topic, IfAbsent::Create, &args.at)?;
     args.partition.map_or(Ok(()), |partition| check_partition(&topic, partition))?;
     let mut chunks = read(take(&mut args.records), Syntax::of(&args));
@@ -42,6 +50,9 @@ pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Fai
         producer: Producer::new(topic),
         random: uuid::Uuid::new_v4().as_fields().0,
         most: usize::MAX,
+        may_grow,
+        retention_ms: OnceCell::new(),
+        has_warned: false,
         stored: BTreeMap::new(),
     };
     while let Some(chunk) = chunks.next() {
@@ -78,6 +89,12 @@ struct Sender<'a> {
     random: u32,
     /// The largest batch that the topic may accept.
     most: usize,
+    /// Whether this command has created the topic, and placed no record by the number of its partitions.
+    may_grow: bool,
+    /// Looked up for the first line with a timestamp.
+    retention_ms: OnceCell<Option<u64>>,
+    /// Whether it has warned about a timestamp.
+    has_warned: bool,
     /// How many records each partition has acknowledged.
     stored: BTreeMap<i32, usize>,
 }
@@ -86,18 +103,55 @@ impl Sender<'_> {
     fn partition_of(&self, key: Option<&[u8]>, named: Option<i32>) -> i32 {
         let usual =
             || key.map_or((self.random % self.partitions) as i32, |key| partition_of(key, self.partitions));
-        self.args.partition.or(named).unwrap_or_else(usual)
+        self.args.partition.or(named.filter(|_| !self.args.by_key)).unwrap_or_else(usual)
+    }
+
+    /// Gives a new topic the partitions that the lines name.
+    fn grow(&mut self, lines: &[Line]) -> Result<(), Failure> {
+        let needed =
+            lines.iter().filter_map(|line| u32::try_from(line.partition?).ok()).max().map(|last| last + 1);
+        if let Some(needed) = needed.filter(|needed| self.may_grow && *needed > self.partitions) {
+            request_partitions(&self.args.topic, needed, &self.args.at)?;
+            self.partitions = needed;
+        }
+        self.may_grow &= lines.iter().all(|line| line.partition.is_some());
+        Ok(())
+    }
+
+    /// Warns about the first timestamp that needs it.
+    fn check_timestamps(&mut self, lines: &[Line]) {
+        let look_up = || {
+            let configs = configs(&self.args.topic, self.producer.topic().client()).unwrap_or_default();
+            expiring::retention_ms(|name| {
+                Some(configs.iter().find(|it| it.name.as_str() == name)?.value.as_ref()?.to_string())
+            })
+        };
+        let now = now_ms();
+        let warning = |line: &Line| {
+            Some((
+                line.number,
+                expiring::warning(line.record.timestamp_ms?, *self.retention_ms.get_or_init(look_up), now)?,
+            ))
+        };
+        if let Some((number, warning)) = lines.iter().take_while(|_| !self.has_warned).find_map(warning) {
+            note!("Warning: line {number} {warning}");
+            self.has_warned = true;
+        }
     }
 
     /// Sends lines, with one batch in flight for each partition.
     fn send(&mut self, lines: Vec<Line>) -> Result<(), Failure> {
+        self.grow(&lines)?;
+        self.check_timestamps(&lines);
         let (mut unsent, mut ended) = (BTreeMap::<i32, VecDeque<Line>>::new(), Ok(()));
         for line in lines {
             let partition = self.partition_of(line.record.key.as_deref(), line.partition);
             if !(0..self.partitions as i32).contains(&partition) {
                 let (line, topic) = (line.number, &self.args.topic);
-                ended =
-                    Err(Failure::new(format!("line {line}: topic '{topic}' has no partition {partition}")));
+                ended = Err(Failure::new(format!(
+                    "line {line}: topic '{topic}' has no partition {partition}. Add partitions with `flotilla topic alter`, or \
+                     place the records with --by-key"
+                )));
                 break;
             }
             unsent.entry(partition).or_default().push_back(line);
@@ -166,7 +220,7 @@ fn refusal(why: ResponseError, message: Option<&str>, line: u64, args: &ProduceA
         },
         // Without the right to write to any topic, the request for a producer id fails first.
         ResponseError::TopicAuthorizationFailed | ResponseError::ClusterAuthorizationFailed => {
-            let user = args.at.user.as_ref().map_or("USER", |user| user.as_str());
+            let user = args.at.login.user.as_ref().map_or("USER", |(user, _)| user.as_str());
             format!(
                 "this user is not authorized to write to topic '{topic}'. An admin can give it the right: \
                  flotilla acl allow {user} write --topic {topic}"
@@ -227,8 +281,9 @@ fn read(records: Vec<String>, syntax: Syntax) -> Chunks {
             return split(Lines::new(io::stdin().lock(), syntax), &sender);
         }
         for (number, record) in (1..).zip(records) {
-            let line = syntax.parse(number, record.into());
-            sender.send(line.map(|line| vec![line]).map_err(|why| (number, why))).ok()?;
+            let mut lines = Vec::new();
+            let parsed = syntax.parse(number, record.into(), &mut lines);
+            sender.send(parsed.map(|()| lines).map_err(|why| (number, why))).ok()?;
         }
         Some(())
     });

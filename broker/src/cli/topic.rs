@@ -1,6 +1,8 @@
 //! `flotilla topic`: creates, alters, lists, describes and deletes topics, through the same requests as any Kafka client.
 
+use std::collections::HashSet;
 use std::io::{IsTerminal, Write};
+use std::process::ExitCode;
 
 use broker_client::text;
 use broker_client::{Client, Error};
@@ -23,9 +25,9 @@ use serde_json::json;
 
 use super::args::{Bootstrap, TopicCommand};
 use super::connect::{TIMEOUT, Wait, client, reason};
-use super::failure::Failure;
+use super::failure::{Failure, printable};
 use super::topic_configs::Alteration;
-use super::{consume, describe, produce, replication};
+use super::{consume, describe, produce, replication, trim};
 
 /// Kafka's number for settings of a topic, as opposed to those of a broker.
 pub(super) const TOPIC_RESOURCE: i8 = 2;
@@ -35,35 +37,61 @@ pub(super) const CHOSEN_FOR_TOPIC: i8 = 1;
 /// Runs one of the commands of `flotilla topic`.
 pub(super) fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), Failure> {
     match command {
-        TopicCommand::Create { name, partitions, replicas, config, at } => {
+        TopicCommand::Create { name, if_not_exists, partitions, replicas, config, at } => {
             let configs = config.iter().cloned().map(|(name, value)| {
                 let (name, value) = (StrBytes::from_string(name), StrBytes::from_string(value));
                 CreatableTopicConfig::default().with_name(name).with_value(Some(value))
             });
             let topic = CreatableTopic::default()
-                .with_name(text(&name).into())
                 .with_num_partitions(partitions.map_or(-1, |n| i32::try_from(n).unwrap_or(i32::MAX)))
                 .with_replication_factor(replicas.map_or(-1, |n| i16::try_from(n).unwrap_or(i16::MAX)))
                 .with_configs(configs.collect());
-            create(&name, topic, &at, out)?;
+            for_each(&name, |name| create(name, topic.clone(), if_not_exists, &at, out))?;
             say_in_words(&config);
             Ok(())
         }
         TopicCommand::Alter { name, partitions: Some(partitions), at, .. } => {
-            grow(&name, partitions, &at, out)
+            for_each(&name, |name| grow(name, partitions, &at, out))
         }
         TopicCommand::Alter { name, replicas: Some(replicas), at, .. } => {
-            replication::set_factor(&name, replicas.into(), &at, out)
+            for_each(&name, |name| replication::set_factor(name, replicas.into(), &at, out))
         }
-        TopicCommand::Alter { name, config, reset, dry_run, yes, at, .. } => {
-            Alteration { name: &name, config: &config, reset: &reset, dry_run, yes, at: &at }.run(out)
-        }
+        TopicCommand::Alter { name, config, reset, dry_run, yes, at, .. } => for_each(&name, |name| {
+            Alteration { name, config: &config, reset: &reset, dry_run, yes, at: &at }.run(out)
+        }),
         TopicCommand::List { internal, at } => list(internal, &at, out),
-        TopicCommand::Describe { name, all, at } => describe::run(&name, all, &at, out),
+        TopicCommand::Describe { name, all, at } => {
+            for_each(&name, |name| describe::run(name, all, &at, out))
+        }
         TopicCommand::Produce(args) => produce::run(args, out),
         TopicCommand::Consume(args) => consume::run(args),
-        TopicCommand::Delete { name, yes, at } => delete(&name, yes, &at, out),
+        TopicCommand::Trim(args) => for_each(&args.name, |name| trim::run(name, &args, out)),
+        TopicCommand::Delete { name, if_exists, yes, at } => {
+            for_each(&name, |name| delete(name, if_exists, yes, &at, out))
+        }
     }
+}
+
+/// Does it for each topic, also after a failure.
+fn for_each(names: &[String], mut run: impl FnMut(&str) -> Result<(), Failure>) -> Result<(), Failure> {
+    if let [name] = names {
+        return run(name);
+    }
+    let (mut seen, mut failed) = (HashSet::new(), Vec::new());
+    for name in names.iter().filter(|name| seen.insert(*name)) {
+        if run(name).is_err_and(|failure| failure.report() == ExitCode::FAILURE) {
+            failed.push(name.as_str());
+        }
+    }
+    if failed.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "{} of {} failed: {}",
+        failed.len(),
+        count(seen.len(), "topic"),
+        failed.join(", ")
+    )))
 }
 
 /// The error of a response, if it has one: with the broker's message, or else with the name of the error.
@@ -72,7 +100,7 @@ pub(super) fn refusal(what: &str, code: i16, message: Option<&str>) -> Option<Fa
     let failure = Failure::new(format!("{what}: {}", reason(error, message)));
     Some(match error {
         ResponseError::TopicAlreadyExists => {
-            failure.hint("choose another name, or delete it first: flotilla topic delete NAME")
+            failure.hint("choose another name, or keep it with --if-not-exists")
         }
         ResponseError::UnknownTopicOrPartition => {
             failure.hint("`flotilla topic list` shows all topics")
@@ -99,36 +127,54 @@ pub(super) fn new_name(test: &str) -> String {
 
 /// Creates a topic for a test, with the broker's default number of replicas.
 pub(super) fn create_new(name: &str, partitions: i32, at: &Bootstrap) -> Result<(), Failure> {
-    let topic = CreatableTopic::default()
-        .with_name(text(name).into())
-        .with_num_partitions(partitions)
-        .with_replication_factor(-1);
-    request_new(name, topic, at).map(drop)
+    let topic = CreatableTopic::default().with_num_partitions(partitions).with_replication_factor(-1);
+    request_new(name, topic, false, at).map(drop)
 }
 
 /// Deletes the topic of a test. If that fails, prints a line.
 pub(super) fn delete_quietly(name: &str, at: &Bootstrap) {
-    if let Err(failure) = request_deletion(name, at) {
+    if let Err(failure) = request_deletion(name, false, at) {
         note!("{failure}");
     }
 }
 
-fn request_new(name: &str, topic: CreatableTopic, at: &Bootstrap) -> Result<CreatableTopicResult, Failure> {
+/// `None` if the topic exists, and may.
+fn request_new(
+    name: &str,
+    topic: CreatableTopic,
+    may_exist: bool,
+    at: &Bootstrap,
+) -> Result<Option<CreatableTopicResult>, Failure> {
+    let topic = topic.with_name(text(name).into());
     let request =
         CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT.as_millis() as i32);
     let response = client(at).call_any(&request).wait()?;
     let Some(result) = response.topics.into_iter().next() else {
         return Err(Failure::new("the broker's response does not mention the topic"));
     };
+    if may_exist && result.error_code == ResponseError::TopicAlreadyExists.code() {
+        return Ok(None);
+    }
     let message = result.error_message.as_deref();
     match refusal(&format!("cannot create topic '{name}'"), result.error_code, message) {
         Some(failure) => Err(failure),
-        None => Ok(result),
+        None => Ok(Some(result)),
     }
 }
 
-fn create(name: &str, topic: CreatableTopic, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let result = request_new(name, topic, at)?;
+fn create(
+    name: &str,
+    topic: CreatableTopic,
+    may_exist: bool,
+    at: &Bootstrap,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let Some(result) = request_new(name, topic, may_exist, at)? else {
+        if at.json {
+            return Ok(writeln!(out, "{}", json!({"topic": name, "created": false}))?);
+        }
+        return Ok(writeln!(out, "topic {name} exists, and stays as it is")?);
+    };
     let (partitions, replicas) = (result.num_partitions, result.replication_factor);
     if replicas == 2 {
         note!(
@@ -137,7 +183,8 @@ fn create(name: &str, topic: CreatableTopic, at: &Bootstrap, out: &mut impl Writ
         );
     }
     if at.json {
-        let topic = json!({"topic": name, "id": result.topic_id.to_string(), "partitions": partitions, "replicas": replicas});
+        let topic = json!({"topic": name, "id": result.topic_id.to_string(), "partitions": partitions, "replicas": replicas,
+                           "created": true});
         writeln!(out, "{topic}")?;
     } else {
         writeln!(
@@ -150,7 +197,8 @@ fn create(name: &str, topic: CreatableTopic, at: &Bootstrap, out: &mut impl Writ
     Ok(())
 }
 
-fn grow(name: &str, partitions: u32, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+/// Adds partitions, until the topic has this many.
+pub(super) fn request_partitions(name: &str, partitions: u32, at: &Bootstrap) -> Result<(), Failure> {
     let topic = CreatePartitionsTopic::default()
         .with_name(text(name).into())
         .with_count(i32::try_from(partitions).unwrap_or(i32::MAX))
@@ -163,9 +211,11 @@ fn grow(name: &str, partitions: u32, at: &Bootstrap, out: &mut impl Write) -> Re
         return Err(Failure::new("the broker's response does not mention the topic"));
     };
     let message = result.error_message.as_deref();
-    if let Some(failure) = refusal(&format!("cannot alter topic '{name}'"), result.error_code, message) {
-        return Err(failure);
-    }
+    refusal(&format!("cannot alter topic '{name}'"), result.error_code, message).map_or(Ok(()), Err)
+}
+
+fn grow(name: &str, partitions: u32, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    request_partitions(name, partitions, at)?;
     if at.json {
         writeln!(out, "{}", json!({"topic": name, "partitions": partitions}))?;
     } else {
@@ -231,7 +281,13 @@ fn list(internal: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fail
     Ok(())
 }
 
-fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+fn delete(
+    name: &str,
+    may_lack: bool,
+    yes: bool,
+    at: &Bootstrap,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
     if name == CONSUMER_OFFSETS {
         note!(
             "Warning: {name} is internal, and holds the committed offsets of all consumer groups. Without it, each group reads \
@@ -246,16 +302,19 @@ fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result
     if !yes && std::io::stdin().is_terminal() && !confirmed(&format!("topic {name} and all its records"))? {
         return Err(Failure::new("nothing was deleted"));
     }
-    request_deletion(name, at)?;
+    let is_deleted = request_deletion(name, may_lack, at)?;
     if at.json {
-        writeln!(out, "{}", json!({"topic": name, "deleted": true}))?;
-    } else {
+        writeln!(out, "{}", json!({"topic": name, "deleted": is_deleted}))?;
+    } else if is_deleted {
         writeln!(out, "deleted topic {name}")?;
+    } else {
+        writeln!(out, "there is no topic {}", printable(name))?;
     }
     Ok(())
 }
 
-fn request_deletion(name: &str, at: &Bootstrap) -> Result<(), Failure> {
+/// `false` if there is no such topic, which `may_lack` allows.
+fn request_deletion(name: &str, may_lack: bool, at: &Bootstrap) -> Result<bool, Failure> {
     let request = DeleteTopicsRequest::default()
         .with_topic_names(vec![text(name).into()])
         .with_timeout_ms(TIMEOUT.as_millis() as i32);
@@ -263,6 +322,9 @@ fn request_deletion(name: &str, at: &Bootstrap) -> Result<(), Failure> {
     let Some(result) = response.responses.first() else {
         return Err(Failure::new("the broker's response does not mention the topic"));
     };
+    if may_lack && result.error_code == ResponseError::UnknownTopicOrPartition.code() {
+        return Ok(false);
+    }
     let message = result.error_message.as_deref();
-    refusal(&format!("cannot delete topic '{name}'"), result.error_code, message).map_or(Ok(()), Err)
+    refusal(&format!("cannot delete topic '{name}'"), result.error_code, message).map_or(Ok(true), Err)
 }

@@ -4,17 +4,14 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use broker_client::transactions::open_states;
-use broker_client::{Client, CoordinatorType, Error};
+use broker_client::{Client, Error};
 use broker_core::record::now_ms;
 use broker_core::service::transaction::TransactionState::Ongoing;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, printable};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ListTransactionsRequest;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
-use kafka_protocol::messages::{
-    DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest, TransactionalId,
-};
-use kafka_protocol::protocol::StrBytes;
 use manager_metadata::TRANSACTION_STATE;
 use serde_json::json;
 
@@ -81,17 +78,8 @@ fn list(only_open: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fai
     Ok(())
 }
 
-fn wire_id(id: &str) -> TransactionalId {
-    StrBytes::from_string(id.to_owned()).into()
-}
-
 fn described(id: &str, client: &Client) -> Result<TransactionState, Failure> {
-    let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![wire_id(id)]);
-    let answer = client.call_coordinator(CoordinatorType::Transaction, id, &request, |it| {
-        it.transaction_states.first().map_or(0, |it| it.error_code)
-    });
-    let found = answer.wait().map_err(|error| refusal(id, error))?.transaction_states.pop();
-    found.ok_or_else(|| Failure::new("the broker's response does not mention the transactional id"))
+    client.describe_transaction(id).wait().map_err(|error| refusal(id, error))
 }
 
 fn describe(id: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
@@ -134,7 +122,6 @@ fn describe(id: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failur
     Ok(())
 }
 
-/// Bumps the producer's epoch, as a restart would. The coordinator then aborts the transaction in all its partitions.
 fn abort(id: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     let client = connect(at)?;
     let found = described(id, &client)?;
@@ -144,13 +131,7 @@ fn abort(id: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> 
             found.transaction_state
         )));
     }
-    let request = InitProducerIdRequest::default()
-        .with_transactional_id(Some(wire_id(id)))
-        .with_transaction_timeout_ms(found.transaction_timeout_ms)
-        .with_producer_id(found.producer_id)
-        .with_producer_epoch(found.producer_epoch);
-    let aborting = client.call_coordinator(CoordinatorType::Transaction, id, &request, |it| it.error_code);
-    aborting.wait().map_err(|error| refusal(id, error))?;
+    client.abort_transaction(&found).wait().map_err(|error| refusal(id, error))?;
     match at.json {
         true => writeln!(out, "{}", json!({"transactional-id": id, "aborted": true}))?,
         false => writeln!(out, "Aborted the transaction of {}.", printable(id))?,

@@ -6,6 +6,7 @@ use broker_client::security::Credentials;
 use broker_client::{Client, Error};
 use flotilla_ops::confirm::confirmed;
 use flotilla_ops::note;
+use flotilla_ops::password::Password;
 use flotilla_ops::table::{Table, count};
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName as WireName;
@@ -19,7 +20,6 @@ use serde_json::json;
 use super::args::{Bootstrap, UserCommand};
 use super::connect::{Wait, check, client};
 use super::failure::Failure;
-use super::password::{self, Password};
 use super::quota::{self, catch_up};
 use super::{acl, principal};
 
@@ -29,7 +29,7 @@ pub(super) fn run(command: UserCommand, out: &mut impl Write) -> Result<(), Fail
         UserCommand::Create { name, new_password_file, at } => {
             let password = match new_password_file {
                 Some(password) => password,
-                None => password::read_new(name.as_str())?,
+                None => Password::read_new(name.as_str()).map_err(|why| Failure::new(why.to_string()))?,
             };
             create(&name, &password, &at, out)
         }

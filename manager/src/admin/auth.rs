@@ -28,6 +28,10 @@ use tokio::time::{Instant, sleep_until};
 
 use super::token::{AdminToken, NAMES_FILE, TOKEN_FILE};
 
+const BASIC: &str = "Basic realm=\"Flotilla\", charset=\"UTF-8\"";
+/// `logout:logout`. See [`log_out`].
+const LOGGED_OUT: &str = "Basic bG9nb3V0OmxvZ291dA==";
+
 /// What a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Need {
@@ -131,7 +135,8 @@ impl AdminAuth {
         if let Some(Owner::Client(name)) = peer.owner {
             return UserName::new(&name).ok();
         }
-        let header = headers.get(AUTHORIZATION).filter(|_| peer.is_encrypted)?;
+        let header =
+            headers.get(AUTHORIZATION).filter(|header| peer.is_encrypted && *header != LOGGED_OUT)?;
         let begun = Instant::now();
         let checked = match header.to_str().ok().and_then(PlainLogin::of_header) {
             Some(login) => self.passwords.check(login, access.clone(), Decoys::new("")).await,
@@ -148,10 +153,7 @@ impl AdminAuth {
     fn refusal(&self, sent: &HeaderMap, from: SocketAddr, peer: &Peer) -> Response {
         let mut refused = HeaderMap::from_iter([(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))]);
         if peer.is_encrypted {
-            refused.append(
-                WWW_AUTHENTICATE,
-                HeaderValue::from_static("Basic realm=\"Flotilla\", charset=\"UTF-8\""),
-            );
+            refused.append(WWW_AUTHENTICATE, HeaderValue::from_static(BASIC));
         }
         let mut file = format!(
             "the file that its setting token-file names, or else of {TOKEN_FILE} in its data directory"
@@ -170,12 +172,22 @@ impl AdminAuth {
             "the token is wrong for this manager"
         } else if has("Basic ") && peer.is_encrypted && self.view.current().access().is_on() {
             "the user or the password is wrong. The manager's token works too"
+        } else if peer.is_encrypted && self.view.current().access().is_on() {
+            "this needs a login, with --user or --client-cert. The manager's token works too"
         } else {
             "this needs the manager's token"
         };
         let why = format!("{fault}: use --token-file with a copy of {file}\n");
         (StatusCode::UNAUTHORIZED, refused, why).into_response()
     }
+}
+
+/// A browser forgets a login only when another one works in its place. So this refuses all but one, which is no user's.
+pub(crate) async fn log_out(headers: HeaderMap) -> Response {
+    if headers.get(AUTHORIZATION).is_some_and(|header| header == LOGGED_OUT) {
+        return "logged out\n".into_response();
+    }
+    (StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, BASIC)], "log in as logout:logout\n").into_response()
 }
 
 /// Lets a request pass, or refuses it.
@@ -316,7 +328,7 @@ mod tests {
     async fn a_refusal_tells_wrong_credentials_from_missing_ones() {
         let [_, closed] = gates();
         for (sent, expected) in [
-            (None, "this needs the manager's token: "),
+            (None, "this needs a login, with --user or --client-cert."),
             (Some("Bearer another-token"), "the token is wrong for this manager: "),
             (Some("Basic YW5uOng="), "the user or the password is wrong."),
         ] {

@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
+use flotilla_ops::flags::login::Login;
 use flotilla_ops::http::client::{HttpClient, Response, SendError, Tls};
+use manager_metadata::access::UserName;
+use manager_metadata::auth::scram::to_base64;
 use raft_net::{CertificateError, HostPort, client_config};
 
 use super::token::{self, NAMES_FILE, TOKEN_FILE};
@@ -47,6 +50,10 @@ pub struct Managers {
     client: HttpClient,
     /// Their token, if it is known.
     token: Option<Arc<str>>,
+    /// The client that logs in, for requests that a manager refuses without the token.
+    logged_in: Option<HttpClient>,
+    /// Whether to look for the token of a manager on this machine.
+    looks_for_token: bool,
 }
 
 impl Managers {
@@ -56,8 +63,30 @@ impl Managers {
     /// # Errors
     /// See [`CertificateError`].
     pub fn new(addresses: Vec<HostPort>, certs: Option<&Path>) -> Result<Self, CertificateError> {
-        let tls = certs.map(client_config).transpose()?.map_or(Tls::Off, Tls::Client);
-        Ok(Self { addresses, client: HttpClient::new(tls, MAX_ANSWER_BYTES), token: None })
+        Self::with_login(addresses, certs, &Login::default())
+    }
+
+    /// Like [`Self::new`], for a user. The managers' token goes first, unless the login was typed.
+    ///
+    /// # Errors
+    /// See [`CertificateError`].
+    pub fn with_login(
+        addresses: Vec<HostPort>,
+        certs: Option<&Path>,
+        login: &Login<UserName>,
+    ) -> Result<Self, CertificateError> {
+        let tls = certs.map(client_config).transpose()?;
+        let client = |tls: Option<_>| HttpClient::new(tls.map_or(Tls::Off, Tls::Client), MAX_ANSWER_BYTES);
+        let logged_in = tls.clone().filter(|_| login.is_some()).map(|tls| {
+            let client = client(Some(login.identify(tls)));
+            match &login.user {
+                Some((user, password)) => {
+                    client.with_basic(&to_base64(format!("{user}:{}", password.as_str()).as_bytes()))
+                }
+                None => client,
+            }
+        });
+        Ok(Self { addresses, client: client(tls), token: None, logged_in, looks_for_token: !login.is_typed })
     }
 
     /// The same managers, and their token.
@@ -76,7 +105,7 @@ impl Managers {
     /// Returns the body of the answer.
     ///
     /// If a manager on this machine wants its [`token`], and this process may read its file, sends the request again with
-    /// it.
+    /// it, or else with the login.
     ///
     /// # Errors
     /// See [`AskError`]. If all managers fail, the error is that of the last one.
@@ -110,22 +139,26 @@ impl Managers {
     /// Sends a request to one manager.
     fn send(&self, manager: &HostPort, request: &str, body: Bytes) -> Result<Response, SendError> {
         let (method, target) = request.split_once(' ').unwrap_or((request, ""));
-        // The token travels only to a manager that asks for it. One that wants encryption would not understand this
+        // Credentials travel only to a manager that asks for them. One that wants encryption would not understand this
         // request.
         let response = self.client.send_blocking(manager, method, target, None, body.clone())?;
-        if response.status == StatusCode::UNAUTHORIZED
-            && let Some(token) = self.token.as_deref().map(str::to_owned).or_else(|| token_near(&response))
-        {
-            return self.client.send_blocking(manager, method, target, Some(&token), body);
+        if response.status != StatusCode::UNAUTHORIZED {
+            return Ok(response);
         }
-        Ok(response)
+        let near = || self.looks_for_token.then(|| token_near(&response)).flatten();
+        match (self.token.as_deref().map(str::to_owned).or_else(near), &self.logged_in) {
+            (Some(token), _) => self.client.send_blocking(manager, method, target, Some(&token), body),
+            (None, Some(logged_in)) => logged_in.send_blocking(manager, method, target, None, body),
+            (None, None) => Ok(response),
+        }
     }
 }
 
 impl From<HostPort> for Managers {
     /// A manager without certificates.
     fn from(address: HostPort) -> Self {
-        Self { addresses: vec![address], client: HttpClient::new(Tls::Off, MAX_ANSWER_BYTES), token: None }
+        let client = HttpClient::new(Tls::Off, MAX_ANSWER_BYTES);
+        Self { addresses: vec![address], client, token: None, logged_in: None, looks_for_token: true }
     }
 }
 

@@ -692,6 +692,15 @@ paths:
       responses:
         '200': {$ref: '#/components/responses/Text'}
         '403': {$ref: '#/components/responses/Text'}
+  /v1/logout:
+    get:
+      operationId: logOut
+      summary: Makes a browser forget its login, by accepting only the user `logout` with the password `logout`
+      x-access: anyone
+      security: []
+      responses:
+        '200': {description: The browser has a login that permits nothing, content: {text/plain: {schema: {type: string}}}}
+        '401': {description: Any other login, content: {text/plain: {schema: {type: string}}}}
   /openapi.yaml:
     get:
       operationId: getOpenApi

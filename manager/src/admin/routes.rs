@@ -34,6 +34,7 @@ pub(crate) fn all(view: ViewSource, admin: Router, auth: Option<AdminAuth>) -> R
         .merge(guard::readable(health))
         .merge(admin)
         .merge(console::routes())
+        .route("/v1/logout", get(auth::log_out))
         .route("/openapi.yaml", get(async || flotilla_ops::http::openapi(include_str!("openapi.yaml"))))
         .method_not_allowed_fallback(method_not_allowed)
         .fallback(not_found)

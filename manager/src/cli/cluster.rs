@@ -6,7 +6,9 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::builder::TypedValueParser;
 use clap::{Args, Subcommand};
+use flotilla_ops::flags::login::Login;
 use flotilla_ops::input::address::{self, MANAGER_HTTP_PORT};
+use manager_metadata::access::UserName;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use raft_core::NodeId;
 use raft_net::HostPort;
@@ -160,18 +162,24 @@ pub struct Managers {
         default_value = "127.0.0.1:8101,127.0.0.1:8102,127.0.0.1:8103"
     )]
     http: Vec<HostPort>,
+    #[command(flatten)]
+    login: Login<UserName>,
     /// The folder with the certificate of the managers' authority (ca.pem), if they were started with --certs.
     #[arg(long, value_name = "DIR")]
     certs: Option<PathBuf>,
-    /// A copy of the managers' token file. You need it for changes, and for everything once clients must log in, but only if
-    /// none of the managers runs on this machine.
+    /// A copy of the managers' token file, which permits everything. Without it or a login, the command looks for the token of a
+    /// manager on this machine.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }
 
 impl Managers {
     fn open(self) -> anyhow::Result<client::Managers> {
-        let managers = client::Managers::new(self.http, self.certs.as_deref())?;
+        anyhow::ensure!(
+            self.certs.is_some() || !self.login.is_typed,
+            "managers take a password only over TLS: add --certs DIR, or use --token-file in place of --user"
+        );
+        let managers = client::Managers::with_login(self.http, self.certs.as_deref(), &self.login)?;
         let Some(file) = self.token_file else { return Ok(managers) };
         let token = token::read(&file).with_context(|| format!("cannot use {}", file.display()))?;
         Ok(managers.with_token(&token))

@@ -1,6 +1,6 @@
 //! What the programs share: tasks, signals, logging, tables, flags and metrics. It knows nothing of topics or of Kafka.
 //!
-//! The feature `http` adds the HTTP server and client.
+//! The feature `http` adds the HTTP server and client, and `tls` the files and flags of TLS clients.
 #![forbid(unsafe_code)]
 
 pub mod confirm;
@@ -14,6 +14,7 @@ pub mod log_level;
 pub mod memory;
 pub mod metrics;
 pub mod output;
+pub mod password;
 pub mod process;
 pub mod progress;
 pub mod ready;

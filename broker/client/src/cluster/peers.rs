@@ -9,6 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_core::service::Backend;
 use broker_core::service::group::GroupName;
+use broker_core::service::transaction::TransactionalId;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::BrokerId;
 use raft_core::NodeId;
@@ -102,11 +103,10 @@ impl Cluster for Peers {
             CoordinatorType::Group => {
                 backend.coordinator(GroupName::new(key)).await.map_err(|why| why.to_string())
             }
-            CoordinatorType::Transaction => {
-                return Err(
-                    ErrorKind::InvalidRequest("a broker is no transactional producer".to_owned()).into()
-                );
-            }
+            CoordinatorType::Transaction => backend
+                .transaction_coordinator(&TransactionalId::new(key))
+                .await
+                .map_err(|why| why.to_string()),
         };
         let unavailable = |why| {
             ErrorKind::Response { error: ResponseError::CoordinatorNotAvailable, message: Some(why) }.into()

@@ -1,11 +1,10 @@
 //! Whom a client trusts, and which certificate it shows.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use flotilla_ops::input::pem::{certificates, private_key, provider};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 
 /// The files of a TLS client, in PEM.
@@ -40,8 +39,9 @@ impl Tls {
             .with_root_certificates(self.roots()?);
         Ok(Arc::new(match &self.identity {
             None => builder.with_no_client_auth(),
-            Some((chain, key)) => builder
-                .with_client_auth_cert(certificates(chain)?, read(key, PrivateKeyDer::from_pem_slice)?)?,
+            Some((chain, key)) => {
+                builder.with_client_auth_cert(read(chain, certificates)?, read(key, private_key)?)?
+            }
         }))
     }
 
@@ -51,30 +51,11 @@ impl Tls {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
             return if roots.is_empty() { Err(TlsError::NoSystemRoots) } else { Ok(roots) };
         };
-        certificates(file)?.into_iter().try_for_each(|certificate| roots.add(certificate))?;
+        read(file, certificates)?.into_iter().try_for_each(|certificate| roots.add(certificate))?;
         Ok(roots)
     }
 }
 
-fn provider() -> Arc<CryptoProvider> {
-    #[expect(
-        deprecated,
-        reason = "the alternative adds minutes of compiling C: see docs/operate/security.md"
-    )]
-    Arc::new(ring::default_provider())
-}
-
-fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    read(file, |text| {
-        CertificateDer::from_pem_slice(text)?;
-        CertificateDer::pem_slice_iter(text).collect()
-    })
-}
-
-/// Reads a file as an editor may have saved it.
-fn read<T>(file: &Path, parse: impl Fn(&[u8]) -> Result<T, pem::Error>) -> Result<T, TlsError> {
-    let unreadable = |why: String| TlsError::File { file: file.to_owned(), why };
-    let bytes = std::fs::read(file).map_err(|why| unreadable(why.to_string()))?;
-    let text = flotilla_ops::input::decode(&bytes).map_err(|why| unreadable(why.to_string()))?;
-    parse(text.as_bytes()).map_err(|why| unreadable(why.to_string()))
+fn read<T>(file: &Path, parse: fn(&Path) -> io::Result<T>) -> Result<T, TlsError> {
+    parse(file).map_err(|why| TlsError::File { file: file.to_owned(), why: why.to_string() })
 }

@@ -1,16 +1,19 @@
 //! The flags of all commands that are Kafka clients.
 
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker_client::security::{Credentials, Login, Security};
 use clap::Args;
+use flotilla_ops::flags::login;
+use flotilla_ops::input;
 use flotilla_ops::input::address::{self, AddressError, KAFKA_PORT};
 use manager_metadata::access::UserName;
 use raft_net::{CertificateError, HostPort, client_config};
 use tokio_rustls::rustls::ClientConfig;
 
-use crate::cli::password::Password;
+const MAX_TOKEN_BYTES: u64 = 64 << 10;
 
 /// The broker to connect to, and the output format.
 #[derive(Clone, Debug, Args)]
@@ -19,15 +22,15 @@ pub struct Bootstrap {
     #[arg(long, short, visible_aliases = ["bootstrap-server", "brokers"], value_name = "HOST:PORT,...",
           default_value = "127.0.0.1:9092", value_parser = addresses)]
     pub bootstrap: String,
+    /// The user, or the client certificate.
+    #[command(flatten)]
+    pub login: login::Login<UserName>,
+    /// Log in with the OAuth token in this file. Each new connection reads it again.
+    #[arg(long, value_name = "FILE", conflicts_with = "user", value_parser = token_file)]
+    pub oauth_token_file: Option<PathBuf>,
     /// The folder with the certificate of the brokers' authority (ca.pem), if they were started with --certs.
     #[arg(long, value_name = "DIR", value_parser = authority)]
     pub certs: Option<Arc<ClientConfig>>,
-    /// Log in as this user, if the cluster asks for it.
-    #[arg(long, value_name = "NAME", requires = "password_file")]
-    pub user: Option<UserName>,
-    /// The file with the user's password.
-    #[arg(long, value_name = "FILE", requires = "user", value_parser = Password::from_file)]
-    pub password_file: Option<Password>,
     /// Print JSON instead of text.
     #[arg(long)]
     pub json: bool,
@@ -36,15 +39,18 @@ pub struct Bootstrap {
 impl Bootstrap {
     /// How to connect to the brokers.
     pub(in crate::cli) fn security(&self) -> Security {
-        let login = self.user.as_ref().zip(self.password_file.as_ref());
-        let login =
-            login.map(|(user, password)| Login::Scram(Credentials::new(user.as_str(), password.as_str())));
-        Security { tls: self.certs.clone(), login }
+        let user = self.login.user.as_ref();
+        let user =
+            user.map(|(user, password)| Login::Scram(Credentials::new(user.as_str(), password.as_str())));
+        let token =
+            self.oauth_token_file.clone().map(|file| Login::Token(Arc::new(move || read_token(&file))));
+        Security { tls: self.certs.clone().map(|tls| self.login.identify(tls)), login: token.or(user) }
     }
 
     /// What to say about an empty list. Users see only what rules allow.
     pub(in crate::cli) fn none(&self, things: &str) -> String {
-        let which = if self.user.is_some() { "that you may see" } else { "yet" };
+        let has_login = self.login.is_some() || self.oauth_token_file.is_some();
+        let which = if has_login { "that you may see" } else { "yet" };
         format!("There are no {things} {which}.")
     }
 }
@@ -52,6 +58,20 @@ impl Bootstrap {
 /// Reads the certificate of an authority.
 fn authority(dir: &str) -> Result<Arc<ClientConfig>, CertificateError> {
     client_config(Path::new(dir))
+}
+
+fn token_file(path: &str) -> io::Result<PathBuf> {
+    read_token(Path::new(path)).map(|_| path.into())
+}
+
+/// Takes the token as it is, or as the value of an `Authorization` header.
+fn read_token(file: &Path) -> io::Result<String> {
+    let text = input::read_text(file, MAX_TOKEN_BYTES)?;
+    let token = text.trim().trim_start_matches("Bearer ");
+    if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"') {
+        return Err(io::Error::other("the file must hold only the token, on one line"));
+    }
+    Ok(token.to_owned())
 }
 
 /// The list as `HOST:PORT,HOST:PORT`.

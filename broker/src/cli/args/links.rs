@@ -6,7 +6,7 @@ use broker_link::Pattern;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::bootstrap::{Bootstrap, addresses};
-use crate::cli::password::Password;
+use crate::cli::Password;
 
 /// The commands of `flotilla link`.
 #[derive(Debug, Subcommand)]

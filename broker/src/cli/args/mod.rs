@@ -33,7 +33,7 @@ pub use quotas::{QuotaCommand, WhoseArgs};
 pub use records::{ConsumeArgs, ProduceArgs};
 pub use serve::{BrokerOptions, ServeArgs};
 pub use tokens::TokenArgs;
-pub use topics::TopicCommand;
+pub use topics::{TopicCommand, TrimArgs};
 pub use transactions::TransactionCommand;
 pub use users::UserCommand;
 

@@ -28,9 +28,13 @@ pub struct ProduceArgs {
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     pub header: Vec<Header>,
     /// Each line is an object as `consume --json` prints it: {"key": "k", "value": "v", "headers": {"a": "b"}}. It may also have
-    /// a partition and a timestamp. A null value is a tombstone, a list holds bytes, and an object is sent as its JSON.
+    /// a partition and a timestamp in milliseconds. A null value is a tombstone, a list holds bytes, and an object is sent as its
+    /// JSON. Downloads of the console and responses of the HTTP API are read too.
     #[arg(long, conflicts_with_all = ["key_separator", "raw"])]
     pub json_lines: bool,
+    /// Ignore the partitions that the lines name, so that each record goes to that of its key.
+    #[arg(long, requires = "json_lines", conflicts_with = "partition")]
+    pub by_key: bool,
     /// Send each line byte for byte, also an empty one.
     #[arg(long)]
     pub raw: bool,

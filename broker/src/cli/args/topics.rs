@@ -1,17 +1,23 @@
 //! The commands about topics.
 
-use clap::Subcommand;
+use broker_client::offsets::Target;
+use clap::{Args, Subcommand};
 use flotilla_ops::input::{trim, units};
 
+use super::groups::target;
 use super::{Bootstrap, ConsumeArgs, ProduceArgs};
 
 /// The commands of `flotilla topic`.
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {
-    /// Create a topic. Returns when every partition has a leader.
+    /// Create topics. Returns when every partition has a leader.
     Create {
-        /// The topic's name.
-        name: String,
+        /// The topics' names.
+        #[arg(required = true)]
+        name: Vec<String>,
+        /// A topic that exists is no error, and stays as it is.
+        #[arg(long)]
+        if_not_exists: bool,
         /// Number of partitions. Default: the broker's --default-partitions.
         #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
         partitions: Option<u32>,
@@ -25,10 +31,11 @@ pub enum TopicCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Change the configs or the replication factor of a topic, or add partitions to it.
+    /// Change the configs or the replication factor of topics, or add partitions to them.
     Alter {
-        /// The topic's name.
-        name: String,
+        /// The topics' names.
+        #[arg(required = true)]
+        name: Vec<String>,
         /// How many partitions it should have. Records with the same key may go to another partition afterwards.
         #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000),
               required_unless_present_any = ["config", "reset", "replicas"], conflicts_with_all = ["config", "reset", "replicas"])]
@@ -62,11 +69,12 @@ pub enum TopicCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Show the configs and the partitions of a topic: their offsets, sizes and leaders, and which replicas are behind, away or
+    /// Show the configs and the partitions of topics: their offsets, sizes and leaders, and which replicas are behind, away or
     /// damaged.
     Describe {
-        /// The topic's name.
-        name: String,
+        /// The topics' names.
+        #[arg(required = true)]
+        name: Vec<String>,
         /// Also show the configs that have their defaults.
         #[arg(long, short)]
         all: bool,
@@ -74,10 +82,16 @@ pub enum TopicCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Delete a topic and all its records for good. Asks for confirmation in a terminal.
+    /// Delete the oldest records of topics for good. Asks for confirmation in a terminal.
+    Trim(TrimArgs),
+    /// Delete topics and all their records for good. Asks for confirmation in a terminal.
     Delete {
-        /// The topic's name.
-        name: String,
+        /// The topics' names.
+        #[arg(required = true)]
+        name: Vec<String>,
+        /// A topic that does not exist is no error.
+        #[arg(long)]
+        if_exists: bool,
         /// Delete without confirmation.
         #[arg(long)]
         yes: bool,
@@ -89,6 +103,36 @@ pub enum TopicCommand {
     Produce(ProduceArgs),
     /// The same as the command `consume`.
     Consume(ConsumeArgs),
+}
+
+/// The flags of `flotilla topic trim`.
+#[derive(Debug, Args)]
+pub struct TrimArgs {
+    /// The topics' names.
+    #[arg(required = true)]
+    pub name: Vec<String>,
+    /// The first record that stays: an offset, a time such as 2026-03-01T14:30 (UTC) or 7d for a week ago, or end to delete all
+    /// records.
+    #[arg(long, visible_alias = "offset", value_name = "OFFSET|TIME", value_parser = first_kept)]
+    pub to: Target,
+    /// Trim only these partitions.
+    #[arg(long, short, visible_alias = "partitions", value_name = "N,...", value_delimiter = ',',
+          value_parser = |text: &str| trim(text).parse::<i32>())]
+    pub partition: Vec<i32>,
+    /// Delete nothing, and only say what would be deleted.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Delete without confirmation.
+    #[arg(long)]
+    pub yes: bool,
+    /// The broker to connect to.
+    #[command(flatten)]
+    pub at: Bootstrap,
+}
+
+fn first_kept(text: &str) -> Result<Target, &'static str> {
+    target(text)
+        .map_err(|_| "use end, an offset from 0, a time such as 2026-03-01T14:30 or 7d, or @UNIX_TIME")
 }
 
 /// Splits NAME=VALUE, and converts a duration or a size to Kafka's number.

@@ -4,7 +4,7 @@ use clap::Subcommand;
 use manager_metadata::access::UserName;
 
 use super::Bootstrap;
-use crate::cli::password::Password;
+use crate::cli::Password;
 
 /// The commands of `flotilla user`.
 #[derive(Debug, Subcommand)]

@@ -53,9 +53,11 @@ impl Beside {
 
 fn start(bootstrap: String) -> Result<Threads, Failure> {
     let brokers = bootstrap.split(',').count();
-    let at = Bootstrap { bootstrap, certs: None, user: None, password_file: None, json: false };
+    let at =
+        Bootstrap { bootstrap, certs: None, login: Default::default(), oauth_token_file: None, json: false };
     let create = TopicCommand::Create {
-        name: TOPIC.to_owned(),
+        name: vec![TOPIC.to_owned()],
+        if_not_exists: false,
         partitions: Some(PARTITIONS as u32),
         replicas: Some(DEFAULT_REPLICAS.min(brokers as u16)),
         config: SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec(),

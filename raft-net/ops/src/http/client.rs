@@ -8,7 +8,7 @@ use std::sync::Arc;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
-use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
+use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, HeaderValue};
 use hyper::{HeaderMap, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use raft_net::{Certificates, HostPort};
@@ -70,12 +70,22 @@ impl From<hyper::Error> for SendError {
 pub struct HttpClient {
     tls: Tls,
     max_body_bytes: usize,
+    /// The `Authorization` header of requests without a token.
+    authorization: Option<HeaderValue>,
 }
 
 impl HttpClient {
     /// A client that reads only the first `max_body_bytes` of a body.
     pub fn new(tls: Tls, max_body_bytes: usize) -> Self {
-        Self { tls, max_body_bytes }
+        Self { tls, max_body_bytes, authorization: None }
+    }
+
+    /// The same client, which logs in with RFC 7617's `credentials` unless it has a token. It sends them only over TLS.
+    #[must_use]
+    pub fn with_basic(self, credentials: &str) -> Self {
+        let mut authorization = HeaderValue::try_from(format!("Basic {credentials}")).ok();
+        authorization.iter_mut().for_each(|header| header.set_sensitive(true));
+        Self { authorization: authorization.filter(|_| !matches!(self.tls, Tls::Off)), ..self }
     }
 
     /// Sends a request, with a bearer token if there is one. `target` is the path and the query.
@@ -109,6 +119,8 @@ impl HttpClient {
         let mut request = Request::builder().method(method).uri(target).header(HOST, from.to_string());
         if let Some(token) = token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+        } else if let Some(authorization) = &self.authorization {
+            request = request.header(AUTHORIZATION, authorization);
         }
         let request =
             request.header(CONTENT_LENGTH, body.len()).body(Full::new(body)).map_err(io::Error::other)?;

@@ -3,6 +3,8 @@
 //! Nothing here applies to stored names or to requests of Kafka clients, which are always taken as they are.
 
 pub mod address;
+#[cfg(feature = "tls")]
+pub mod pem;
 pub mod time;
 pub mod units;
 

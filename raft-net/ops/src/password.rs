@@ -2,13 +2,12 @@
 //! argument, which other users of the machine could see.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
+use std::os::fd::AsFd;
 
-use flotilla_ops::input::{self, EncodingError};
-use flotilla_ops::note;
-use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
-use super::failure::Failure;
+use crate::input::{self, EncodingError};
 
 /// The longest password, in bytes.
 const MAX_BYTES: usize = 1024;
@@ -30,6 +29,12 @@ pub enum PasswordError {
     /// No client could use it.
     #[error("invalid password: use one line of 1 to {MAX_BYTES} bytes without control characters")]
     Invalid,
+    /// There is nobody to ask.
+    #[error("there is no terminal to ask for the password: add --password-file FILE")]
+    NoTerminal,
+    /// A new password was mistyped.
+    #[error("the passwords differ, so nothing was changed")]
+    Differ,
 }
 
 impl Password {
@@ -39,6 +44,41 @@ impl Password {
     /// See [`PasswordError`].
     pub fn from_file(path: &str) -> Result<Self, PasswordError> {
         Self::read(BufReader::new(File::open(path)?))
+    }
+
+    /// Asks at the process's terminal, so standard input stays free for a pipe.
+    ///
+    /// # Errors
+    /// See [`PasswordError`].
+    pub fn ask(question: &str) -> Result<Self, PasswordError> {
+        let terminal = File::options().read(true).write(true).open("/dev/tty");
+        let mut terminal = &terminal.map_err(|_| PasswordError::NoTerminal)?;
+        silently(terminal, move || {
+            write!(terminal, "{question}: ")?;
+            let password = Self::read(BufReader::new(terminal));
+            writeln!(terminal)?;
+            password
+        })?
+    }
+
+    /// Reads a new password from standard input. In a terminal it asks twice.
+    ///
+    /// # Errors
+    /// See [`PasswordError`].
+    pub fn read_new(user: &str) -> Result<Self, PasswordError> {
+        if !io::stdin().is_terminal() {
+            return Self::read(io::stdin().lock());
+        }
+        let [password, again] = silently(io::stdin(), || {
+            [&format!("New password of {user}"), "The same again"].map(|question| {
+                let _ = write!(io::stderr(), "{question}: ");
+                let password = Self::read(io::stdin().lock());
+                crate::note!("");
+                password
+            })
+        })?;
+        let password = password?;
+        if again? == password { Ok(password) } else { Err(PasswordError::Differ) }
     }
 
     /// Reads the first line, without a byte order mark.
@@ -57,7 +97,8 @@ impl Password {
         if is_valid { Ok(Self(line.to_owned())) } else { Err(PasswordError::Invalid) }
     }
 
-    pub(super) fn as_str(&self) -> &str {
+    /// The password itself.
+    pub fn as_str(&self) -> &str {
         &self.0
     }
 }
@@ -68,48 +109,15 @@ impl std::fmt::Debug for Password {
     }
 }
 
-impl From<PasswordError> for Failure {
-    fn from(error: PasswordError) -> Self {
-        Self::new(error.to_string())
-    }
-}
-
-/// Reads a new password from standard input. In a terminal it asks twice, and shows nothing of what is typed.
-pub(super) fn read_new(user: &str) -> Result<Password, Failure> {
-    if !io::stdin().is_terminal() {
-        return Ok(Password::read(io::stdin().lock())?);
-    }
-    let _silent = Silent::new().map_err(PasswordError::from)?;
-    eprint!("New password of {user}: ");
-    let password = Password::read(io::stdin().lock());
-    eprint!("\nThe same again: ");
-    let again = Password::read(io::stdin().lock());
-    note!("");
-    let password = password?;
-    if again? == password {
-        Ok(password)
-    } else {
-        Err(Failure::new("the passwords differ, so nothing was changed"))
-    }
-}
-
-/// A terminal that does not show what is typed. Shows it again once this is dropped.
-struct Silent(Termios);
-
-impl Silent {
-    fn new() -> io::Result<Self> {
-        let before = tcgetattr(io::stdin())?;
-        let mut silent = before.clone();
-        silent.local_modes.remove(LocalModes::ECHO);
-        tcsetattr(io::stdin(), OptionalActions::Flush, &silent)?;
-        Ok(Self(before))
-    }
-}
-
-impl Drop for Silent {
-    fn drop(&mut self) {
-        let _ = tcsetattr(io::stdin(), OptionalActions::Flush, &self.0);
-    }
+/// Runs `read` while the terminal shows nothing of what is typed.
+fn silently<T>(terminal: impl AsFd, read: impl FnOnce() -> T) -> io::Result<T> {
+    let before = tcgetattr(&terminal)?;
+    let mut silent = before.clone();
+    silent.local_modes.remove(LocalModes::ECHO);
+    tcsetattr(&terminal, OptionalActions::Flush, &silent)?;
+    let read = read();
+    tcsetattr(&terminal, OptionalActions::Flush, &before)?;
+    Ok(read)
 }
 
 #[cfg(test)]
