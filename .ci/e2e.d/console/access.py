@@ -41,6 +41,10 @@ def play(stage, browser, report):
     _revoke(root)
     ann.visit("#/topics/shop-orders")
     ann.reads("that an ACL is gone", ".notice", REFUSED)
+    ann.click("Log out")
+    ann.sees("nothing after a logout", lambda: (ann.address(), browser.count("#page h2, #user:not(:empty)")), ("", 0))
+    Visitor(browser, report, f"https://localhost:{port}").visit("#/topics")
+    report.check("the browser has forgotten the password", browser.count("#sections") == 0)
 
 
 def _grant(root):

@@ -1,5 +1,6 @@
 """A consumer group and a transaction, whose names have markup."""
 
+import time
 from urllib.parse import quote
 
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -15,8 +16,9 @@ TOPIC = "invoices"
 
 def play(visitor, api, bootstrap):
     api("POST", "/topics", name=TOPIC, partitions=2)
+    hours_ago = int(time.time() - 3 * 3600) * 1000
     for partition in (0, 1) * 10:
-        api("POST", f"/topics/{TOPIC}/messages?partition={partition}", n=1)
+        api("POST", f"/topics/{TOPIC}/messages?partition={partition}&timestamp_ms={hours_ago}", n=1)
     settings = {"group.id": GROUP, "client.id": MARKUP, "enable.auto.commit": False, "max.poll.interval.ms": 900_000}
     consumer = Consumer({"bootstrap.servers": bootstrap, **settings})
     try:
@@ -43,6 +45,7 @@ def _running(visitor, api):
     browser = visitor.browser
     visitor.visit("")
     visitor.reads("a group in the overview", "#group-list li", GROUP)
+    visitor.reads("the age of its lag", "#group-list li", "7 behind, 3 h")
     visitor.check_no_markup("the overview")
     visitor.visit(f"#/topics/{TOPIC}/groups")
     visitor.sees("the groups of a topic", lambda: visitor.rows(0, 4), [[GROUP, "7"]])
@@ -52,6 +55,13 @@ def _running(visitor, api):
     visitor.click(GROUP, "#page a")
     lags = [["0", MARKUP, "4", "10", "6"], ["1", MARKUP, "9", "10", "1"]]
     visitor.sees("the lag of each partition", lambda: visitor.rows(1, 2, 3, 4, 5), lags)
+    visitor.sees(
+        "the lag as an age", lambda: [visitor.figure("Oldest unread"), visitor.column(6)], ["3 h", ["3 h", "3 h"]]
+    )
+    visitor.click("9", "#page td a")
+    visitor.sees("the record at a committed offset", lambda: browser.texts(".records summary .offset"), ["9"])
+    browser.run("history.back()")
+    visitor.reads("the group again", ".chart figcaption", "7 now")
     for _ in range(5):
         api("POST", f"/topics/{TOPIC}/messages?partition=0", n=1)
     visitor.reads("that the lag grows", ".chart figcaption", "12 now")
@@ -86,7 +96,7 @@ def _stopped(visitor, api):
     check("only that partition has moved", committed() == [4, 7], committed())
     visitor.click("Reset offsets")
     visitor.submit(to="time")
-    visitor.reads("a reset to an hour ago", ".preview:not([hidden])", "read 11 records again")
+    visitor.reads("a reset to an hour ago", ".preview:not([hidden])", "skip 9 records")
     visitor.click("Cancel", "dialog button")
 
     visitor.click("Delete group")
@@ -112,8 +122,8 @@ def _transaction(visitor, bootstrap):
     wanted = [[MARKUP, "Ongoing", TOPIC, "1", "10 min"]]
     visitor.sees("an open transaction", lambda: visitor.rows(0, 1, 2, 3, 6), wanted)
     visitor.check_no_markup("transactional ids")
-    producer.abort_transaction(WITHIN)
-    producer.close()
+    visitor.click("Abort")
+    visitor.completes("that it is aborted", "was aborted")
     visitor.reads("that it has ended", ".card .hint", "No transaction is open")
     visitor.visit(f"#/topics/{TOPIC}/records?filter=undecided")
     visitor.reads("no record of an aborted transaction", ".progress", "No record. The search is complete")

@@ -27,6 +27,7 @@ def play(visitor, api, bootstrap, downloads):
         assert producer.flush(WITHIN) == 0
 
     _contents(visitor, fill, downloads)
+    _fields(visitor, fill)
     _order(visitor, fill)
     _send_and_tail(visitor, api, fill)
     _progress(visitor, fill)
@@ -51,7 +52,7 @@ def _contents(visitor, fill, downloads):
     visitor.visit("#/topics/kinds/records?from=oldest")
     lines = [JSON, "de ad be ef 41 42", "null", "left\\u202eright", "x" * 200]
     visitor.sees("JSON, binary, null and reversed text in lines", visitor.values, lines)
-    visitor.sees("their keys", lambda: browser.texts("summary .key")[:2], [MARKUP, "00 00 00 07"])
+    visitor.sees("their keys", lambda: browser.texts("summary .key")[:2], [MARKUP, "7"])
     for place in (1, 2, 5):
         browser.click(f".records details:nth-child({place}) summary")
     dump = "0000  de ad be ef 41 42  ....AB"
@@ -77,6 +78,19 @@ def _contents(visitor, fill, downloads):
     visitor.check_no_markup("matches")
     _search(visitor, filter="", partition=9)
     visitor.reads("that a partition does not exist", ".panel .notice", "no partition 9")
+
+
+def _fields(visitor, fill):
+    paid, framed = f'{{"status": "PAID", "note": "{MARKUP}"}}', '{"status":"paid","total":7}'
+    values = [paid, '{"status": "UNPAID"}', b"\0\0\0\1\2" + framed.encode(), (2**60 + 1).to_bytes(8)]
+    fill("fields", 1, [{"value": value} for value in values])
+    visitor.visit("#/topics/fields/records?from=oldest")
+    visitor.sees("JSON behind a schema's id, and a count", lambda: visitor.values()[2:], [framed, str(2**60 + 1)])
+    visitor.browser.click(".records details:nth-child(3) summary")
+    visitor.reads("that id", ".record h3", "Value, schema 258")
+    _search(visitor, filter="status = PAID")
+    visitor.sees("the records with a field", visitor.values, [paid, framed])
+    visitor.check_no_markup("fields")
 
 
 def _order(visitor, fill):

@@ -43,6 +43,15 @@ def _share_group(visitor, api):
     titles = ("Type", "Waiting", "Locked", "Retried", "Dead-lettered")
     visitor.sees("their sums", lambda: [*map(visitor.figure, titles)], ["share", "6", "3", "2", "1"])
     visitor.check_no_markup("the name of a share group")
+    visitor.click("Dead letters", "#page a")
+    visitor.click("failed", ".heading h2")
+    visitor.sees("the dead letter", lambda: len(visitor.values()), 1)
+    visitor.browser.click(".records summary")
+    visitor.click("The original record")
+    original = f"#/topics/{TOPIC}/records?from=offset&offset=0&partition=0"
+    visitor.sees("its original", lambda: [visitor.address(), visitor.browser.count(".record")], [original, 1])
+    visitor.visit("")
+    visitor.reads("a queue in the overview", "#queue-list li", "3 locked9 unsettled")
     visitor.visit(f"#/topics/{TOPIC}/groups")
     visitor.sees("a share group in a list", lambda: visitor.rows(0, 1, 4), [[GROUP, "share", "9"]])
 

@@ -1,5 +1,7 @@
 """A topic is created, found, changed and deleted."""
 
+from stage import binary, run
+
 from .visitor import MARKUP
 
 NAME = "shop-orders"
@@ -63,6 +65,18 @@ def play(visitor, api):
     visitor.sees("the topics with a part of a name in the map", lambda: browser.texts("#topics th a"), [NAME])
     visitor.click("Topics")
     visitor.sees("all topics", lambda: visitor.column(0), ["other", NAME])
+    visitor.sees("their records and policies", lambda: visitor.rows(2, 4), [["0", "delete"], ["3", "delete"]])
+
+    def is_busy(look):
+        api("POST", "/topics/other/messages", n=1)
+        return look()
+
+    visitor.sees("a rate", lambda: is_busy(lambda: visitor.column(3)[0] not in ("\u2013", "0/s")))
+    visitor.click("Overview")
+    visitor.sees("the busy topic in the overview", lambda: is_busy(lambda: browser.texts("#busiest a")[:1]), ["other"])
+    api("DELETE", "/topics/other")
+    api("POST", "/topics", name="other", partitions=1)
+    visitor.click("Topics", "nav a")
     visitor.fill("#page", q="P-ORD")
     visitor.sees("those with a part of a name", lambda: visitor.column(0), [NAME])
     check("the address has the search", visitor.address() == "#/topics?q=P-ORD", visitor.address())
@@ -71,6 +85,10 @@ def play(visitor, api):
     visitor.sees("three brokers with their disks", lambda: ["% used" in it for it in visitor.column(7)], [True] * 3)
     visitor.click("Broker\u00a02")
     visitor.sees("the largest topic of a broker first", lambda: visitor.column(0)[:1], [NAME])
+    version = run([binary("flotilla"), "--version"]).stdout.split()[1]
+    visitor.sees("its version", lambda: visitor.figure("Version"), version)
+    visitor.fill("#page", setting="broker.id")
+    visitor.sees("its settings", lambda: visitor.rows(0, 1, within="[aria-label=Settings]"), [["broker.id", "2"]])
 
     visitor.click(NAME, "#page a")
     visitor.click("Delete topic")

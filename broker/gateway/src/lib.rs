@@ -24,6 +24,7 @@ mod coalescing;
 mod consuming;
 pub mod error;
 pub mod failed;
+mod filter;
 mod gateway;
 mod leases;
 mod limits;
@@ -85,7 +86,8 @@ GET    /topics/TOPIC                 its partitions, offsets and configs. PATCH 
 POST   /topics/TOPIC/search          {\"from\": \"1h\", \"filter\": \"ann\"}
 GET    /groups/GROUP                 its members, lag and configs. PATCH changes it, DELETE deletes it
 POST   /groups/GROUP/offsets         {\"to\": \"earliest\", \"dry_run\": true}
-GET    /brokers, /transactions, /users, /acls
+GET    /brokers, /brokers/ID, /transactions, /users, /acls
+DELETE /transactions/ID              aborts its open transaction
 GET    /openapi.yaml                 all endpoints, with their parameters and responses
 GET    /healthz                      whether this broker can serve clients, and if not, why
 GET    /readyz                       whether it has also caught up in all its partitions

@@ -25,6 +25,11 @@ paths:
       operationId: listTopics
       summary: Lists the topics, without internal ones
       x-access: any user; shows what it may `describe`
+      parameters:
+        - name: details
+          in: query
+          schema: {type: boolean}
+          description: With `true`, it asks all leaders, and adds `records`, `written` and `cleanup_policy`
       responses:
         '200':
           description: OK
@@ -33,7 +38,19 @@ paths:
               schema:
                 type: object
                 required: [topics]
-                properties: {topics: {type: array, items: {$ref: '#/components/schemas/Topic'}}}
+                properties:
+                  topics:
+                    type: array
+                    items:
+                      type: object
+                      required: [name, partitions, replicas]
+                      properties:
+                        name: {type: string}
+                        partitions: {type: integer}
+                        replicas: {type: integer}
+                        records: {type: [integer, 'null'], description: Null if a leader does not respond}
+                        written: {type: [integer, 'null'], description: The sum of the end offsets}
+                        cleanup_policy: {type: [string, 'null'], description: Null without `describe-configs`}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -467,6 +484,9 @@ paths:
                 filter:
                   type: string
                   description: Only messages whose key, value or headers contain this text, in any letter case
+                fields:
+                  type: boolean
+                  description: The filter also finds JSON by its fields, as in `status = PAID and total > 100`
                 max:
                   type: integer
                   minimum: 1
@@ -811,6 +831,53 @@ paths:
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /brokers/{id}:
+    parameters: [{name: id, in: path, required: true, schema: {type: integer}}]
+    get:
+      operationId: describeBroker
+      summary: Returns the version of a broker, and its configs under Kafka's names
+      x-access: '`describe` on the cluster. Configs need `describe-configs`'
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [id, version, configs]
+                properties:
+                  id: {type: integer}
+                  version: {type: [string, 'null'], description: Null for a broker that is too old to tell}
+                  configs: {type: [array, 'null'], items: {$ref: '#/components/schemas/Config'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /transactions/{id}:
+    parameters: [{name: id, in: path, required: true, schema: {type: string}, description: The transactional id}]
+    delete:
+      operationId: abortTransaction
+      summary: Aborts the open transaction of a transactional id, and fences its producer
+      x-access: '`write` on the transactional id'
+      parameters:
+        - name: start_time_ms
+          in: query
+          schema: {type: integer}
+          description: Only the transaction that began at this time, and no later one
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, required: [id], properties: {id: {type: string}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
   /transactions:
     get:
       operationId: listTransactions
@@ -1028,7 +1095,7 @@ components:
       description: No ACL allows this, or the request has a foreign origin or an unknown host name
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     NotFound:
-      description: The topic, consumer, group or user does not exist
+      description: What the path or a parameter names does not exist
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     Conflict:
       description: The request conflicts with the present state

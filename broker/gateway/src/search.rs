@@ -26,6 +26,7 @@ use crate::auth::Principal;
 use crate::consuming::{PLAIN_BYTES, Reading};
 use crate::error::HttpError;
 use crate::failed::{Failed, unavailable};
+use crate::filter::Filter;
 use crate::gateway::{DISPLAY_TIMEOUT, Gateway};
 use crate::message::Message;
 use crate::offsets::{Positions, target};
@@ -54,6 +55,9 @@ struct Wanted {
     follow: bool,
     #[serde(default)]
     filter: String,
+    /// Whether the filter may be conditions on the fields of JSON.
+    #[serde(default)]
+    fields: bool,
     max: Option<usize>,
 }
 
@@ -105,7 +109,7 @@ pub(crate) async fn search(
     let mut turn = gateway.reading.acquire(&client, 1).await;
     let mut found = gateway.begin(&topic, &wanted).await?;
     let reading = Reading { client: &client, topic: &topic, isolation: Isolation::ReadCommitted, most };
-    let (deadline, filter) = (Instant::now() + STEP, Arc::<str>::from(wanted.filter.to_lowercase()));
+    let (deadline, filter) = (Instant::now() + STEP, Arc::new(Filter::new(&wanted.filter, wanted.fields)));
     loop {
         let unread = found
             .next
@@ -194,7 +198,7 @@ impl Found {
     }
 
     /// Takes the matching records, from each partition an equal share, and moves the ranges past all that it has looked at.
-    fn scan(&mut self, fetched: Vec<PartitionData>, filter: &str, most: usize) {
+    fn scan(&mut self, fetched: Vec<PartitionData>, filter: &Filter, most: usize) {
         let (share, deadline) =
             ((most - self.messages.len()).div_ceil(fetched.len().max(1)), Instant::now() + STEP);
         for partition in fetched {
@@ -211,7 +215,7 @@ impl Found {
         &mut self,
         fetched: PartitionData,
         range: std::ops::Range<i64>,
-        filter: &str,
+        filter: &Filter,
         most: usize,
         deadline: Instant,
     ) -> i64 {
@@ -233,7 +237,7 @@ impl Found {
                     if offset >= range.end || offset >= next && self.is_full(most) {
                         return offset;
                     }
-                    if offset >= next && matches(&record, filter) {
+                    if offset >= next && filter.matches(&record) {
                         let shown =
                             Shown::of(Message { partition: fetched.partition_index, content: record });
                         self.bytes += shown.message.size();
@@ -245,13 +249,6 @@ impl Found {
         }
         next
     }
-}
-
-/// Whether the key, the value or a header contains `filter`, which is in lower case.
-fn matches(record: &Content, filter: &str) -> bool {
-    let headers = record.headers().flat_map(|(name, value)| [Some(name), value]);
-    let mut fields = [record.key.as_deref(), record.value.as_deref()].into_iter().chain(headers).flatten();
-    filter.is_empty() || fields.any(|field| String::from_utf8_lossy(field).to_lowercase().contains(filter))
 }
 
 impl Shown {

@@ -22,6 +22,12 @@ function decode(part) {
 /** @param {string[]} parts */
 export const href = (...parts) => `#/${parts.map(encodeURIComponent).join("/")}`;
 
+/** @param {string} topic @param {number | string} partition @param {number | string} offset */
+export function recordHref(topic, partition, offset) {
+  const query = new URLSearchParams({ from: "offset", offset: String(offset), partition: String(partition) });
+  return `${href("topics", topic, "records")}?${query}`;
+}
+
 /** Puts the state of a page into its address, without an entry in the history. @param {Record<string, string>} state */
 export function remember(state) {
   const query = String(new URLSearchParams(Object.entries(state).filter(([, value]) => value)));

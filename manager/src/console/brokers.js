@@ -1,11 +1,14 @@
-// The brokers with their disks, and what fills the disk of one.
+// The brokers with their disks, and the page of one: its version, what fills its disk, and its settings.
 
 import { href } from "./address.js";
-import { data, Failure, poll, request } from "./api.js";
+import { data, Failure, path, poll, request } from "./api.js";
+import { readable } from "./configs.js";
 import { contains, number, printable, size } from "./format.js";
 import { make } from "./page.js";
 import { numeric, Table } from "./table.js";
-import { badge, bar, card, figures, finder, heading, link, meter, notice, subject } from "./widgets.js";
+import { badge, bar, card, figures, finder, heading, hint, input, link, meter, notice, subject } from "./widgets.js";
+
+/** @import { Config } from "./configs.js" */
 
 /**
  * @typedef {object} Disk
@@ -22,12 +25,14 @@ import { badge, bar, card, figures, finder, heading, link, meter, notice, subjec
  * @property {"up" | "draining" | "away"} state
  * @property {number} partitions
  * @property {number} leads
+ * @property {number} feature_level
  * @property {string} kafka
  * @property {string | null} rack
  * @property {Disk} [disk]
  */
 
 const INTERVAL_MS = 3000;
+const SETTINGS_INTERVAL_MS = 15_000;
 /** From these shares on, a disk is amber and red. */
 const [FILLING, FULL] = [0.8, 0.9];
 const STATES = /** @type {const} */ ({ up: "good", draining: "warn", away: "bad" });
@@ -95,7 +100,8 @@ export function brokerPage(signal, id) {
     },
   ]);
   const box = finder("Find topics", draw);
-  const page = subject([], card(facts.element), card(bar("Topics on its disk", box), table.element));
+  const settings = settingsOf(signal, id);
+  const page = subject([], card(facts.element), card(bar("Topics on its disk", box), table.element), settings.element);
 
   function draw() {
     const empty = topics.length ? "No topic has this in its name." : "It reports no topic that you may see.";
@@ -109,10 +115,12 @@ export function brokerPage(signal, id) {
   function update(brokers) {
     const broker = brokers.find((broker) => String(broker.id) === id);
     if (!broker) throw new Failure(`broker ${id} does not exist`, 404);
-    const { state, partitions, leads, disk } = broker;
+    const { state, partitions, leads, disk, feature_level } = broker;
     page.reveal();
     facts.update({
       State: state,
+      Version: printable(settings.version() ?? "\u2013"),
+      "Feature level": number(feature_level),
       Replicas: number(partitions),
       Leads: number(leads),
       Logs: size(disk?.log_bytes),
@@ -125,4 +133,44 @@ export function brokerPage(signal, id) {
 
   poll(signal, INTERVAL_MS, page.report, () => load(signal, update));
   return [heading(`Broker ${id}`), ...page.content];
+}
+
+/** The card with the settings of a broker. @param {AbortSignal} signal @param {string} id */
+function settingsOf(signal, id) {
+  /** @type {{version: string | null, configs: Config[] | null} | undefined} */
+  let broker;
+  /** @param {Config} config */
+  const value = (config) =>
+    make("div", { className: "stack" }, printable(config.value), make("small", {}, readable(config)));
+  /** @type {Table<Config>} */
+  const table = new Table("Settings", ({ name }) => name, [
+    {
+      title: "Name",
+      cell: ({ name, documentation }) => make("b", { title: documentation }, name),
+      order: ({ name }) => name,
+    },
+    { title: "Value", cell: value },
+    { title: "", cell: ({ is_default }) => (is_default ? "" : badge("set")) },
+  ]);
+  const box = input("setting", {
+    type: "search",
+    placeholder: "Find settings",
+    ariaLabel: "Find settings",
+    oninput: draw,
+  });
+  const problem = notice();
+
+  function draw() {
+    if (!broker) return;
+    const found = (broker.configs ?? []).filter(({ name }) => contains(name, box.value));
+    const lacking = "To see them, you need an ACL that allows describe-configs on the cluster.";
+    table.update(found, broker.configs ? "No setting has this in its name." : lacking);
+  }
+
+  poll(signal, SETTINGS_INTERVAL_MS, problem.report, async () => {
+    broker = await data(path`/brokers/${id}`, { signal });
+    draw();
+  });
+  const how = hint("They have Kafka's names. flotilla cluster config changes those that the cluster shares.");
+  return { element: card(bar("Settings", box), problem.element, table.element, how), version: () => broker?.version };
 }

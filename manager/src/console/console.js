@@ -6,9 +6,11 @@ import { consoles, showDev } from "./dev.js";
 import { followEvents } from "./events.js";
 import { printable } from "./format.js";
 import { showGroups } from "./groups.js";
+import { logOut } from "./logout.js";
 import { chosen, showPartition } from "./partition.js";
 import { ask, count, find, make, pause, show, visible, write } from "./page.js";
 import { isOverview, route, title } from "./router.js";
+import { followTraffic } from "./traffic.js";
 
 const INTERVAL_MS = 1000;
 /** With this many partitions, each answer takes the manager some time. Then the page asks less often. */
@@ -161,6 +163,7 @@ async function runGroups() {
 async function showUser() {
   const { me } = await data("/users").catch(() => ({}));
   write(find("user"), printable(me ?? ""));
+  find("logout").hidden = !me;
 }
 
 async function onChoice() {
@@ -186,7 +189,9 @@ listen();
 addEventListener("hashchange", onChoice);
 addEventListener("keydown", onEscape);
 find("filter").addEventListener("input", () => wake());
+find("logout").addEventListener("click", logOut);
 followEvents(() => wake());
+followTraffic();
 run();
 runGroups();
 showUser();

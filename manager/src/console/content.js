@@ -6,6 +6,8 @@ import { make } from "./page.js";
 /** @typedef {string | Uint8Array} Content Bytes if they are not UTF-8. */
 
 const BYTES_PER_LINE = 16;
+/** A schema registry's serializers write a zero and the schema's id before a value. */
+const SCHEMA_ID_BYTES = 5;
 /** Deeper levels are not indented further, or a small value could fill gigabytes. */
 const MAX_INDENT = 24;
 const JSON_TOKEN = /("(?:[^"\\]|\\.)*")(\s*:)?|\{\s*\}|\[\s*\]|[{}[\],]|[^\s{}[\],]+/g;
@@ -37,6 +39,20 @@ export function parseHex(text) {
   if (/[^\da-f]/i.test(digits) || digits.length % 2)
     throw new Error("write two hex digits for each byte, such as 00 ff 1a");
   return Uint8Array.from(digits.match(/../g) ?? [], (pair) => parseInt(pair, 16));
+}
+
+/**
+ * What a well-known serializer has meant: JSON behind a schema's id, or a big-endian integer as Kafka Streams writes it.
+ * @param {Content} content @returns {{form: "JSON" | "Number", text: string, schema?: number} | null}
+ */
+export function recognize(content) {
+  if (!isBinary(content)) return null;
+  const bytes = bytesOf(content);
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  const rest = bytes[0] === 0 ? new TextDecoder().decode(bytes.subarray(SCHEMA_ID_BYTES)) : "";
+  if (isJson(rest)) return { form: "JSON", text: rest, schema: view.getUint32(1) };
+  if (bytes.length === 8) return { form: "Number", text: String(view.getBigInt64(0)) };
+  return bytes.length === 4 ? { form: "Number", text: String(view.getInt32(0)) } : null;
 }
 
 /** Whether a text is an object or an array. @param {string} text */

@@ -1,6 +1,7 @@
 // The page of a group: its lag over time, its partitions, its members and its configs.
 
-import { href } from "./address.js";
+import { href, recordHref } from "./address.js";
+import { Ages } from "./ages.js";
 import { data, offsetsInterval, path, poll } from "./api.js";
 import { Chart } from "./chart.js";
 import { configsTab } from "./configs.js";
@@ -59,6 +60,9 @@ const RECORDS = Object.entries({
 /** @param {Group} group */
 const isShare = (group) => typeOf(group) === "share";
 
+/** @param {number | null} milliseconds */
+const age = (milliseconds) => (milliseconds ? duration(milliseconds) : "\u2013");
+
 /** @param {Position[]} positions */
 const lagOf = (positions) => total(positions.map(({ lag }) => lag));
 
@@ -106,15 +110,18 @@ function trouble(group) {
 export function groupPage(signal, name) {
   /** @type {Group} */
   let group;
+  const ages = new Ages();
   const facts = figures();
   const chart = new Chart("Lag", number, signal);
   const views = tabs(signal, [
-    { name: "partitions", title: "Partitions", open: positionsTab },
+    { name: "partitions", title: "Partitions", open: (_, group) => positionsTab(group, ages) },
     { name: "members", title: "Members", open: membersTab },
     { name: "configs", title: "Configs", open: () => configsTab("group", name, reload) },
   ]);
   const again = button("Redrive dead letters", () => redrive(name, group.partitions, reload));
+  const letters = make("a", { className: "name", hidden: true }, "Dead letters");
   const actions = [
+    letters,
     again,
     button("Reset offsets", () => resetOffsets(group, reload)),
     button("Delete group", () => deleteGroup(group), { className: "danger" }),
@@ -128,10 +135,12 @@ export function groupPage(signal, name) {
     async () => {
       group = await data(path`/groups/${name}`, { signal });
       const { state, assignor, members, partitions } = group;
+      await ages.look(partitions);
       page.reveal();
       const lag = lagOf(partitions);
       const records = RECORDS.map(([title, state]) => [title, number(recordsIn(partitions, state))]);
       const assigned = {
+        "Oldest unread": age(ages.oldest(partitions)),
         Topics: number(new Set(partitions.map(({ topic }) => topic)).size),
         Partitions: number(partitions.length),
         Assignor: printable(assignor) || "\u2013",
@@ -139,11 +148,13 @@ export function groupPage(signal, name) {
       facts.update({
         Lag: number(lag),
         Members: number(members.length),
-        State: state.replace(/.*Rebalance/, "Rebalancing"),
+        State: isShare(group) && state === "Empty" ? "No Kafka clients" : state.replace(/.*Rebalance/, "Rebalancing"),
         Type: typeOf(group),
         ...(isShare(group) ? { ...Object.fromEntries(records), ...times(partitions) } : assigned),
       });
       again.hidden = !isShare(group);
+      const failed = group.configs?.find((config) => config.name === "errors.deadletterqueue.topic.name")?.value;
+      Object.assign(letters, { hidden: !failed, href: href("topics", failed ?? "") });
       write(stuck, trouble(group));
       stuck.hidden = !stuck.textContent;
       chart.update(extendLag(name, lag));
@@ -155,8 +166,18 @@ export function groupPage(signal, name) {
   return [heading(name, ...actions), stuck, ...page.content];
 }
 
-/** @param {AbortSignal} _ @param {Group} group @returns {View<Group>} */
-function positionsTab(_, group) {
+/** The offset at which the group continues. It opens that record. @param {string} title */
+function offsetColumn(title) {
+  /** @param {Position} position */
+  const cell = ({ topic, partition, committed }) =>
+    committed === null
+      ? number(committed)
+      : make("a", { href: recordHref(topic, partition, committed), className: "name" }, number(committed));
+  return { ...numeric(title, (/** @type {Position} */ { committed }) => committed, number, "minor"), cell };
+}
+
+/** @param {Group} group @param {Ages} ages @returns {View<Group>} */
+function positionsTab(group, ages) {
   /** @type {Position[]} */
   let positions = [];
   /** @type {Map<string | null, string>} */
@@ -166,7 +187,7 @@ function positionsTab(_, group) {
   /** @type {import("./table.js").Column<Position>[]} */
   const columns = isShare(group)
     ? [
-        numeric("Start", ({ committed }) => committed, number, "minor"),
+        offsetColumn("Start"),
         numeric("End", ({ end }) => end, number, "minor"),
         ...RECORDS.map(([title, state], at) =>
           numeric(title, (/** @type {Position} */ { records }) => records?.[state], number, at < 2 ? "" : "minor"),
@@ -174,9 +195,10 @@ function positionsTab(_, group) {
       ]
     : [
         { title: "Client", cell: client, order: client, className: "minor" },
-        numeric("Committed", ({ committed }) => committed, number, "minor"),
+        offsetColumn("Committed"),
         numeric("End", ({ end }) => end, number, "minor"),
         numeric("Lag", ({ lag }) => lag),
+        numeric("Oldest unread", (position) => ages.of(position), age),
       ];
   /** @type {Table<Position>} */
   const table = new Table("Partitions", ({ topic, partition }) => `${topic}/${partition}`, [

@@ -20,10 +20,13 @@ export function waiting(partitions) {
   return records ? `${count(records, "record")} ${records === 1 ? "waits" : "wait"} behind` : "";
 }
 
+/** The open transactions of a topic. @param {string} topic */
+export const transactionsHref = (topic) => `${href("transactions")}?q=${encodeURIComponent(topic)}`;
+
 /** A warning that names the transaction. @param {AbortSignal} signal @param {string} topic */
 export function stallWarning(signal, topic) {
   const [before, after] = [make("span"), make("span")];
-  const link = make("a", { href: `${href("transactions")}?q=${encodeURIComponent(topic)}`, className: "name" });
+  const link = make("a", { href: transactionsHref(topic), className: "name" });
   const element = Object.assign(warning(""), { hidden: true });
   element.append(before, link, after);
   /** @type {Map<number, number | null | undefined>} */

@@ -1,7 +1,7 @@
 // One record: a line, which opens to its key, value and headers.
 
-import { href } from "./address.js";
-import { bytesOf, hexDump, hexLine, isBinary, isJson, prettyJson } from "./content.js";
+import { href, recordHref } from "./address.js";
+import { bytesOf, hexDump, hexLine, isBinary, isJson, prettyJson, recognize } from "./content.js";
 import { toast } from "./dialog.js";
 import { moment, number, printable, size } from "./format.js";
 import { make } from "./page.js";
@@ -35,8 +35,10 @@ function contentOf(pair, part) {
  */
 function preview(content, filter) {
   if (content === null || content === "") return make("i", {}, content === null ? "null" : "empty");
-  if (isBinary(content)) return make("span", { className: "hex" }, hexLine(bytesOf(content).subarray(0, PREVIEW / 3)));
-  const text = String(content);
+  const known = recognize(content);
+  if (!known && isBinary(content))
+    return make("span", { className: "hex" }, hexLine(bytesOf(content).subarray(0, PREVIEW / 3)));
+  const text = known?.text ?? String(content);
   const at = filter ? text.search(new RegExp(filter.replace(/[$()*+.?[\\\]^{|}]/g, "\\$&"), "iu")) : -1;
   if (at < 0) return printable(text.slice(0, PREVIEW));
   const [start, end] = [at > 2 * BEFORE_MATCH ? at - BEFORE_MATCH : 0, at + filter.length];
@@ -64,19 +66,24 @@ export function makeRecord(topic, message, filter, isOpen) {
 /** @param {string} topic @param {Message} message */
 function details(topic, message) {
   const { partition, offset, bytes, truncated, headers = [] } = message;
-  const here = `${href("topics", topic, "records")}?from=offset&offset=${offset}&partition=${partition}`;
+  const here = make("a", { href: recordHref(topic, partition, offset), className: "name" }, "Link to this record");
   const parts = [viewer("Value", contentOf(message, "value")), viewer("Key", contentOf(message, "key"))];
   if (headers.length) parts.push(headerList(headers));
   if (truncated) {
     const cut = `This record has ${size(bytes)}, and only its start is shown. flotilla consume prints all of it.`;
     parts.unshift(make("p", { className: "warning" }, cut));
   }
-  return make(
-    "div",
-    { className: "record" },
-    ...parts,
-    make("a", { href: here, className: "name" }, "Link to this record"),
-  );
+  return make("div", { className: "record" }, ...parts, make("span", { className: "links" }, here, ...origin(headers)));
+}
+
+/** The links of a dead letter. Its own headers follow those of its job. @param {Pair[]} headers */
+function origin(headers) {
+  const named = (/** @type {string} */ name) =>
+    headers.filter(({ key }) => key === `__dlq.errors.${name}`).at(-1)?.value;
+  const [topic, partition, offset, group] = ["topic", "partition", "offset", "group"].map(named);
+  if (!topic || !partition || !offset) return [];
+  const original = make("a", { href: recordHref(topic, partition, offset), className: "name" }, "The original record");
+  return group ? [original, make("a", { href: href("groups", group), className: "name" }, "Its queue")] : [original];
 }
 
 /** @param {Pair[]} headers */
@@ -110,12 +117,13 @@ function viewer(title, content) {
     box.append(preview(content, ""));
     return make("div", { className }, bar(title), box);
   }
-  const text = typeof content === "string" ? content : new TextDecoder().decode(content);
-  const hasJson = !isBinary(content) && isJson(text);
+  const known = recognize(content);
+  const text = known?.text ?? (typeof content === "string" ? content : new TextDecoder().decode(content));
+  const hasJson = known ? known.form === "JSON" : !isBinary(content) && isJson(text);
   /** @type {Record<string, () => Node | string>} */
   const forms = {
     ...(hasJson && { JSON: () => prettyJson(text) }),
-    Text: () => printable(text),
+    [known?.form === "Number" ? "Number" : "Text"]: () => printable(text),
     Hex: () => hexDump(bytesOf(content)),
   };
   const choices = Object.keys(forms).map((form) => button(form, () => choose(form), { name: form }));
@@ -125,7 +133,7 @@ function viewer(title, content) {
     box.className = form.toLowerCase();
     box.replaceChildren(forms[form]());
   }
-  choose(isBinary(content) ? "Hex" : Object.keys(forms)[0]);
+  choose(isBinary(content) && !known ? "Hex" : Object.keys(forms)[0]);
   const copy = async () => {
     await navigator.clipboard.writeText(box.className === "hex" ? hexLine(bytesOf(content)) : text);
     toast(`The ${className} was copied.`);
@@ -135,5 +143,6 @@ function viewer(title, content) {
     make("div", { className: "choices" }, ...choices),
     button("Copy", copy, { hidden: !isSecureContext }),
   ];
-  return make("div", { className }, bar(title, ...controls), box);
+  const named = known?.schema === undefined ? title : `${title}, schema ${known.schema}`;
+  return make("div", { className }, bar(named, ...controls), box);
 }

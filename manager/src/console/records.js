@@ -30,7 +30,7 @@ function searchForm(onSubmit) {
   const partition = input("partition", { type: "number", min: "0", placeholder: "all", value: given("partition") });
   const filter = input("filter", {
     type: "search",
-    placeholder: "Text in a key, value or header",
+    placeholder: "Text, or a field: status = PAID",
     value: given("filter"),
   });
   const fields = [field("Show", from), field("Time", time), field("Offset", offset), field("Partition", partition)];

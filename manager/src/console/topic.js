@@ -1,13 +1,13 @@
 // The page of a topic: its figures and throughput, and tabs for the rest.
 
-import { href } from "./address.js";
+import { href, recordHref } from "./address.js";
 import { data, offsetsInterval, path, poll } from "./api.js";
 import { Chart } from "./chart.js";
 import { configsTab, readable } from "./configs.js";
 import { consumersTab } from "./consumers.js";
 import { openDialog, warning } from "./dialog.js";
 import { number, rate, size, total } from "./format.js";
-import { heldBack, stallWarning } from "./held.js";
+import { heldBack, stallWarning, transactionsHref } from "./held.js";
 import { linkBanner } from "./link.js";
 import { count, make } from "./page.js";
 import { recordsTab } from "./records.js";
@@ -107,15 +107,25 @@ function partitionsTab(name, grow) {
     });
     return make("span", { className: "badges" }, ...(leader === null ? [badge("no leader", "bad")] : []), ...badges);
   }
+  /** @param {Partition} partition */
+  const first = ({ partition, start }) =>
+    start === null
+      ? number(start)
+      : make("a", { href: recordHref(name, partition, start), className: "name" }, number(start));
+  /** @param {Partition} partition */
+  const held = (partition) =>
+    heldBack(partition)
+      ? make("a", { href: transactionsHref(name), className: "name" }, number(heldBack(partition)))
+      : number(heldBack(partition));
   /** @type {Table<Partition>} */
   const table = new Table("Partitions", ({ partition }) => partition, [
     { title: "Partition", cell: raft, order: ({ partition }) => partition },
     { title: "Replicas", cell: replicas, order: ({ in_sync, replicas }) => in_sync.length - replicas.length },
-    numeric("First offset", ({ start }) => start, number, "minor"),
+    { ...numeric("First offset", (/** @type {Partition} */ { start }) => start, number, "minor"), cell: first },
     numeric("Next offset", ({ end }) => end),
     numeric("Records", records, number, "minor"),
     numeric("Size", ({ bytes }) => bytes, size),
-    numeric("Behind a transaction", heldBack, number, "minor"),
+    { ...numeric("Behind a transaction", heldBack, number, "minor"), cell: held },
   ]);
   return {
     content: [bar("", button("Add partitions", grow)), table.element],

@@ -4,7 +4,8 @@ import { href } from "./address.js";
 import { data, poll, request } from "./api.js";
 import { demandUnit, meanings } from "./configs.js";
 import { openDialog } from "./dialog.js";
-import { contains, number, size } from "./format.js";
+import { contains, number, rate, size } from "./format.js";
+import { listTopics } from "./rates.js";
 import { numeric, Table } from "./table.js";
 import {
   badge,
@@ -23,9 +24,11 @@ import {
 } from "./widgets.js";
 
 /** @import { Disk } from "./brokers.js" */
-/** @typedef {{name: string, partitions: number, replicas: number}} Listed */
+/** @import { Listed } from "./rates.js" */
 
 const INTERVAL_MS = 5000;
+
+const cleanup = (/** @type {Listed} */ { cleanup_policy }) => cleanup_policy?.replace(",", ", ") ?? "\u2013";
 
 /** @param {AbortSignal} signal */
 export function topicsPage(signal) {
@@ -50,9 +53,12 @@ export function topicsPage(signal) {
   const table = new Table("Topics", ({ name }) => name, [
     { title: "Topic", cell: ({ name }) => link("topics", name), order: ({ name }) => name },
     { title: "", cell: health },
-    numeric("Partitions", ({ partitions }) => partitions),
+    numeric("Records", ({ records }) => records),
+    numeric("Rate", (topic) => topic.rate, rate),
+    { title: "Cleanup", cell: cleanup, order: cleanup, className: "minor" },
+    numeric("Partitions", ({ partitions }) => partitions, number, "minor"),
     numeric("Replicas", ({ replicas }) => replicas, number, "minor"),
-    numeric("On all disks", bytes, size),
+    numeric("On all disks", bytes, size, "minor"),
   ]);
   const box = finder("Find topics", draw);
   const problem = notice();
@@ -67,7 +73,7 @@ export function topicsPage(signal) {
   }
 
   poll(signal, INTERVAL_MS, problem.report, async () => {
-    ({ topics } = await data("/topics", { signal }));
+    topics = await listTopics(signal);
     draw();
     const [{ brokers }, status] = await Promise.all([data("/brokers", { signal }), request("/v1/status", { signal })]);
     [disks, incomplete, brokerCount] = [brokers, new Map(), status.brokers.length];

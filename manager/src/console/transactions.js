@@ -1,10 +1,11 @@
 // The transactions that are open.
 
-import { data, poll } from "./api.js";
+import { data, path, poll } from "./api.js";
+import { openDialog, warning } from "./dialog.js";
 import { contains, duration, printable } from "./format.js";
 import { make } from "./page.js";
 import { numeric, Table } from "./table.js";
-import { badge, card, finder, heading, hint, links, notice } from "./widgets.js";
+import { badge, button, card, finder, heading, hint, links, notice } from "./widgets.js";
 
 /**
  * @typedef {object} Transaction
@@ -31,7 +32,13 @@ export function transactionsPage(signal) {
     numeric("Producer", ({ producer }) => producer, String, "minor"),
     numeric("Open for", ({ start_time_ms }) => Math.max(0, Date.now() - start_time_ms), duration),
     numeric("Timeout", ({ timeout_ms }) => timeout_ms, duration, "minor"),
+    { title: "", cell: abortButton },
   ]);
+  /** The button outlives a transaction if the id's next one has begun. @param {Transaction} transaction */
+  function abortButton({ id, state }) {
+    const abortCurrent = () => open?.filter((it) => it.id === id).forEach((it) => abort(it, reload));
+    return state === "Ongoing" ? button("Abort", abortCurrent, { className: "danger" }) : "";
+  }
   const box = finder("Find transactions", draw);
   const problem = notice();
   const partial = hint("Some transactions may be missing: a broker does not answer, or it has more than 200.");
@@ -45,7 +52,7 @@ export function transactionsPage(signal) {
     table.update(found, open.length ? "No transaction has this in its id or its topics." : "No transaction is open.");
   }
 
-  poll(signal, INTERVAL_MS, problem.report, async () => {
+  const reload = poll(signal, INTERVAL_MS, problem.report, async () => {
     const found = await data("/transactions", { signal });
     open = found.transactions;
     partial.hidden = found.complete;
@@ -55,4 +62,19 @@ export function transactionsPage(signal) {
     "In each of its partitions, a read_committed consumer waits at the first record of an open transaction.",
   );
   return [heading("Open transactions", box), problem.element, card(table.element, partial), why];
+}
+
+/** @param {Transaction} transaction @param {() => void} reload */
+function abort({ id, start_time_ms }, reload) {
+  openDialog({
+    title: `Abort the transaction of ${id}?`,
+    content: [warning("Its records are never delivered, and its producer is fenced: it fails until it is restarted.")],
+    action: "Abort transaction",
+    destroys: true,
+    async submit() {
+      await data(`${path`/transactions/${id}`}?start_time_ms=${start_time_ms}`, { method: "DELETE" });
+      reload();
+      return `The transaction of ${id} was aborted.`;
+    },
+  });
 }

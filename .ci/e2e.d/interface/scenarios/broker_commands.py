@@ -37,6 +37,8 @@ def play(observer: Observer, cluster: Cluster) -> None:
 def _topics(broker: Broker) -> None:
     broker("topic create", "orders")
     broker("topic create", "orders", case="exists", status=1)
+    broker("topic create", "orders", "--if-not-exists", case="kept")
+    broker("topic trim", "orders", "--to", "end", "--yes", filled=".partitions[]")
     broker("topic alter", "orders", "--partitions", 2, case="partitions")
     broker("topic alter", "lines", "--config", "retention.ms=86400000", "--reset", "segment.ms", case="configs")
     broker("topic list", filled=".[]")
@@ -78,6 +80,10 @@ def _transactions(broker: Broker, request: Request, observer: Observer, cluster:
     broker("transaction describe", "absent", case="unknown", status=1)
     broker("transaction abort", "teller")
     broker("transaction abort", "teller", case="none open", status=1)
+    Producer(cluster, "clerk", "transfers").write(unkeyed("open"))
+    request("DELETE /transactions/{id}?start_time_ms=1", id="clerk", case="another one", status=409)
+    request("DELETE /transactions/{id}", id="clerk")
+    request("DELETE /transactions/{id}", id="absent", case="unknown", status=404)
     broker("topic delete", "transfers", "--yes")
 
 

@@ -33,6 +33,9 @@ def play(observer: Observer, cluster: Cluster) -> None:
     _groups(request)
     _access(request)
     request("GET /brokers", filled=".brokers[].topics.")
+    request("GET /brokers/{id}", id=2, filled=".configs[]")
+    request("GET /brokers/{id}", id=9, case="unknown", status=404)
+    request("GET /topics?details=true", filled=".topics[].records")
     _topic(partial(request, topic="brief"))
 
 
@@ -40,7 +43,7 @@ def _search(request: Request) -> None:
     search = partial(request, "POST /topics/{topic}/search")
     first = json.loads(search(b'{"from": "1h", "partition": 0, "max": 1}', filled=".messages[] .next."))
     search(json.dumps({"next": first["next"], "follow": True}).encode(), filled=".messages[].value_base64")
-    search(b'{"filter": "absent"}')
+    search(b'{"filter": "status = PAID", "fields": true}')
     search(b'{"max": 0}', case="invalid", status=400)
 
 

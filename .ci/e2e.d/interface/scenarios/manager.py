@@ -47,6 +47,7 @@ class Scenario:
         for path in ("/", "/healthz", "/readyz", "/v1/brokers", "/v1/topics", "/v1/partitions", "/v1/events", DRAINING):
             self.request(f"GET {path}")
         self.request("GET /openapi.yaml")
+        self.request("GET /v1/logout", status=401)
         self.request("GET /v1/topics?contains=INE", filled=".topics[]")
         self.request("GET /v1/topics?limit=0", case="invalid", status=400)
         self.request("GET /v1/groups", filled=".groups[].topics. .groups[].records.")

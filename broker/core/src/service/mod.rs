@@ -53,6 +53,9 @@ pub use quorum::{Quorum, QuorumReplica, QuorumState};
 pub use security::{Denied, Security, SecurityError};
 pub use topic_admin::{CreatedTopic, Intent, NewTopic, TopicError};
 
+/// A tagged field of DescribeConfigs. If a request has it, the response has it with the broker's version.
+pub const VERSION_TAG: i32 = 10_007;
+
 /// All services together: what the Kafka port needs of the broker behind it.
 ///
 /// It is used as a trait object, so that the request handlers need no type parameter.

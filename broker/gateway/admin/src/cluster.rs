@@ -1,27 +1,29 @@
-//! What only each broker knows of itself: its disk, and the transactions that it coordinates.
+//! What only each broker knows of itself: its disk, its version and its configs.
 
 use std::collections::BTreeMap;
 
 use axum::Extension;
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use broker_client::{broker_id, text};
-use broker_core::service::TopicInfo;
+use broker_client::{Error, broker_id, text};
+use broker_core::service::{TopicInfo, VERSION_TAG};
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::query::Query;
 use futures_util::future::join_all;
-use kafka_protocol::messages::DescribeLogDirsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use kafka_protocol::messages::{DescribeConfigsRequest, DescribeLogDirsRequest};
 use manager_metadata::access::{Operation, Resource};
 use raft_core::NodeId;
 use serde_json::{Value, json};
 
 use crate::admin::Admin;
 
-/// The most transactions of one broker in a response.
-const MAX_TRANSACTIONS: usize = 200;
+/// Kafka's numbers for the configs of a broker, and for one that has its default.
+const BROKER_RESOURCE: i8 = 4;
+const DEFAULT_CONFIG: i8 = 5;
 
 /// The data directory of a broker.
 pub(crate) struct LogDir {
@@ -86,30 +88,39 @@ pub(crate) async fn brokers(
     Ok(json(StatusCode::OK, &json!({"brokers": brokers.collect::<Value>()})))
 }
 
-pub(crate) async fn transactions(
+pub(crate) async fn broker(
     State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
+    Path(id): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
+    gateway.check(&principal, Operation::Describe, Resource::Cluster)?;
+    gateway.ready().await?;
+    let broker = gateway.backend.cluster().brokers.iter().map(|it| it.id).find(|it| it.to_string() == id);
+    let absent = || HttpError::new(StatusCode::NOT_FOUND, format!("broker {id} does not exist, or is away"));
+    let broker = broker.ok_or_else(absent)?;
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(BROKER_RESOURCE)
+        .with_resource_name(text(&id))
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default()
+        .with_resources(vec![resource])
+        .with_include_documentation(true)
+        .with_unknown_tagged_field(VERSION_TAG, Default::default());
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
-    let brokers = gateway.display.brokers();
-    let found =
-        join_all(brokers.iter().map(|broker| gateway.display.open_transactions(*broker, MAX_TRANSACTIONS)))
-            .await;
-    let complete = found.iter().all(|found| matches!(found, Ok((_, true))));
-    let mut all: Vec<_> = found.into_iter().flatten().flat_map(|(transactions, _)| transactions).collect();
-    all.retain(|it| {
-        gateway.may(&principal, Operation::Describe, &Resource::TransactionalId(&it.transactional_id))
-    });
-    all.sort_by_key(|it| it.transaction_start_time_ms);
-    let transactions = all.iter().map(|it| {
-        let topics = it.topics.iter().filter(|it| gateway.may(&principal, Operation::Describe, &Resource::Topic(&it.topic)));
+    let mut response = gateway.display.call(broker_id(broker), &request).await?;
+    let result = response.results.pop().unwrap_or_default();
+    Error::check(result.error_code, result.error_message.as_deref())?;
+    let configs = result.configs.iter().map(|it| {
         json!({
-            "id": it.transactional_id.as_str(), "state": it.transaction_state.as_str(), "producer": it.producer_id.0,
-            "timeout_ms": it.transaction_timeout_ms, "start_time_ms": it.transaction_start_time_ms,
-            "topics": topics.map(|it| (it.topic.as_str(), &it.partitions)).collect::<BTreeMap<_, _>>(),
+            "name": it.name.as_str(), "value": it.value.as_deref().unwrap_or_default(),
+            "is_default": it.config_source == DEFAULT_CONFIG, "documentation": it.documentation.as_deref().unwrap_or_default(),
         })
     });
-    Ok(json(StatusCode::OK, &json!({"transactions": transactions.collect::<Value>(), "complete": complete})))
+    let may_see = gateway.may(&principal, Operation::DescribeConfigs, &Resource::Cluster);
+    let version = response.unknown_tagged_fields.get(&VERSION_TAG).map(|it| String::from_utf8_lossy(it));
+    let shown =
+        json!({"id": broker, "version": version, "configs": may_see.then(|| configs.collect::<Value>())});
+    Ok(json(StatusCode::OK, &shown))
 }

@@ -1,7 +1,7 @@
 //! The HTTP endpoints that no record passes, which operators and the console use. [`broker_gateway`] serves them with its
 //! own. They are a crate of their own so that `--release` need not optimise them.
 //!
-//! - `topics`, `topic`, `groups`, `group`, `group_configs`, `cluster`, `access`: list, describe and change.
+//! - `topics`, `topic`, `groups`, `group`, `group_configs`, `cluster`, `transactions`, `access`: list, describe and change.
 //! - `consumers`, `shared`: register a consumer. `redrive`: sends its dead letters again.
 //! - `monitor`, `metrics`, `uncommitted`: the series and the notice that name a topic or a group.
 #![forbid(unsafe_code)]
@@ -19,12 +19,13 @@ mod redrive;
 mod shared;
 mod topic;
 mod topics;
+mod transactions;
 mod uncommitted;
 
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::{get, post, put};
+use axum::routing::{delete, get, post, put};
 use broker_gateway::Gateway;
 
 use self::admin::Admin;
@@ -41,7 +42,9 @@ pub fn routes(gateway: Arc<Gateway>) -> Router {
         .route("/groups/{group}", get(group::describe).patch(group_configs::alter).delete(group::delete))
         .route("/groups/{group}/offsets", post(group::reset))
         .route("/brokers", get(cluster::brokers))
-        .route("/transactions", get(cluster::transactions))
+        .route("/brokers/{id}", get(cluster::broker))
+        .route("/transactions", get(transactions::list))
+        .route("/transactions/{id}", delete(transactions::abort))
         .route("/users", get(access::users))
         .route("/users/{name}", put(access::put_user).delete(access::delete_user))
         .route("/acls", get(access::acls).patch(access::alter_acls))

@@ -8,13 +8,16 @@ use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use broker_core::service::{Intent, NewTopic, TopicInfo};
+use broker_client::offsets::partitions;
+use broker_core::record::Isolation;
+use broker_core::service::{Intent, NewTopic, TopicConfigs, TopicInfo};
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::query::Query;
 use broker_kafka::of_new_topic;
 use flotilla_ops::input::units;
 use manager_metadata::access::{Operation, Resource};
+use manager_metadata::configs::table::CLEANUP_POLICY;
 use manager_metadata::{TopicName, TopicRef};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -71,6 +74,23 @@ struct Topic {
 }
 
 #[derive(Serialize)]
+struct Listed {
+    #[serde(flatten)]
+    topic: Topic,
+    #[serde(flatten)]
+    details: Option<Details>,
+}
+
+/// A number is `None` if a leader does not answer.
+#[derive(Serialize)]
+struct Details {
+    records: Option<i64>,
+    /// The sum of the end offsets.
+    written: Option<i64>,
+    cleanup_policy: Option<String>,
+}
+
+#[derive(Serialize)]
 struct Created<'a> {
     #[serde(flatten)]
     topic: Topic,
@@ -92,16 +112,48 @@ pub(crate) async fn list(
 ) -> Result<Response, HttpError> {
     #[derive(Serialize)]
     struct Topics {
-        topics: Vec<Topic>,
+        topics: Vec<Listed>,
     }
-    Query::parse(&uri, &[])?;
+    let has_details = match Query::parse(&uri, &["details"])?.text("details") {
+        None | Some("false") => false,
+        Some("true") => true,
+        Some(_) => return Err(HttpError::invalid("invalid details: use true or false")),
+    };
     gateway.ready().await?;
-    let topics = gateway.backend.topics();
+    let all = gateway.backend.topics();
     let is_shown = |topic: &&Arc<TopicInfo>| {
         !topic.is_internal && gateway.may(&principal, Operation::Describe, &Resource::Topic(&topic.name))
     };
-    let topics = topics.values().filter(is_shown).map(|topic| Topic::of(topic)).collect();
+    let listed = |topic: &Arc<TopicInfo>| Listed { topic: Topic::of(topic), details: None };
+    let mut topics: Vec<_> = all.values().filter(is_shown).map(listed).collect();
+    if has_details {
+        gateway.add_details(&principal, &mut topics).await;
+    }
     Ok(json(StatusCode::OK, &Topics { topics }))
+}
+
+impl Admin {
+    async fn add_details(&self, principal: &Principal, topics: &mut [Listed]) {
+        let of = |topic: &Topic| partitions(&topic.name, 0..topic.partitions as i32);
+        let all: Vec<_> = topics.iter().flat_map(|listed| of(&listed.topic)).collect();
+        let _turn = self.reading.acquire(&principal.client(), 1).await;
+        let known = self.display.bounds(&all, Isolation::ReadUncommitted).await.known;
+        for Listed { topic, details } in topics {
+            let bounds: Option<Vec<_>> = of(topic).iter().map(|partition| known.get(partition)).collect();
+            let may_see = self.may(principal, Operation::DescribeConfigs, &Resource::Topic(&topic.name));
+            let policy = |configs: TopicConfigs| {
+                configs
+                    .set
+                    .get(&CLEANUP_POLICY)
+                    .map_or_else(|| configs.default_value(&CLEANUP_POLICY), str::to_owned)
+            };
+            *details = Some(Details {
+                records: bounds.as_ref().map(|all| all.iter().map(|bounds| bounds.records()).sum()),
+                written: bounds.map(|all| all.iter().map(|bounds| bounds.end).sum()),
+                cleanup_policy: self.backend.topic_configs(&topic.name).filter(|_| may_see).map(policy),
+            });
+        }
+    }
 }
 
 pub(crate) async fn create(

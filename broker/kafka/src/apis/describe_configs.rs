@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use broker_core::service::{Backend, TopicError};
+use broker_core::service::{Backend, TopicError, VERSION_TAG};
 use bytes::Buf;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -56,7 +56,11 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let mut memory = call.context.responses.topics(request.resources.len().saturating_mul(ENTRIES_MAX)).await;
     let describe = |resource| describe(call.backend(), call.authorizer(), &request, resource);
     let results = request.resources.iter().map(describe);
-    let reply = encode(call.request, &DescribeConfigsResponse::default().with_results(results.collect()))?;
+    let mut response = DescribeConfigsResponse::default().with_results(results.collect());
+    if request.unknown_tagged_fields.contains_key(&VERSION_TAG) {
+        response.unknown_tagged_fields.insert(VERSION_TAG, env!("CARGO_PKG_VERSION").into());
+    }
+    let reply = encode(call.request, &response)?;
     memory.shrink_to(reply.remaining());
     Ok(call.answer_encoded(reply, memory))
 }
