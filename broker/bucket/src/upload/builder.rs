@@ -10,7 +10,7 @@ use super::tuning::Tuning;
 use crate::object::{CHUNKS_MAX, ChunkEntry, Index};
 
 /// An object that is being read.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Upload {
     from: Offset,
     /// The last stable offset when it began.

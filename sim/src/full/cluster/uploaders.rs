@@ -29,6 +29,8 @@ use crate::rng::{Rng, Stream};
 /// The longest pause between two steps of a job, and between two looks at a replica.
 const BUSY: Micros = 4_000;
 const IDLE: Micros = 30_000;
+/// How long a read can stall.
+const STALL: Micros = 300_000;
 /// How late a PUT can land.
 const LATE: Micros = 1_000_000;
 
@@ -170,7 +172,14 @@ impl Cluster {
         let checked = (self.check_tiered_read(host, group, &task))
             .and_then(|()| self.advance_upload(host, group, &mut task))
             .and_then(|()| self.keep_backup(host, group, &mut task));
-        let pause = self.uploaders.rng.between(1, if matches!(task.step, Step::Idle) { IDLE } else { BUSY });
+        let may_stall = self.uploaders.usage == Some(BucketUse::Compacted) && self.healing.is_none();
+        let longest = match task.step {
+            Step::Idle => IDLE,
+            // Long enough for a pass of the cleaner to overtake it.
+            Step::Read(_) if may_stall && self.uploaders.rng.chance(100) => STALL,
+            _ => BUSY,
+        };
+        let pause = self.uploaders.rng.between(1, longest);
         self.schedule(self.now + pause, Event::Upload { host, life, group });
         self.uploaders.tasks.insert((host, group), task);
         checked
@@ -276,11 +285,11 @@ impl Cluster {
         let Some(from) = upload.wanted() else {
             task.attempts += 1;
             let id = ObjectId { epoch: task.schedule.as_ref()?.epoch(), counter: task.attempts };
-            let unchecked = (self.mutant == Some(Mutant::M200)).then(PartitionState::default);
-            let object =
-                upload.finish(unchecked.as_ref().unwrap_or(&task.shared.state), group, id, self.now_ms());
+            let unchecked = (self.mutant == Some(Mutant::M200)).then(|| upload.clone());
+            let object = upload.finish(&task.shared.state, group, id, self.now_ms());
             self.summary.marks.hit_if(object.is_none(), Mark::UploadOvertaken);
-            return object.map(Step::Put);
+            let anyway = || unchecked?.finish(&PartitionState::default(), group, id, self.now_ms());
+            return object.or_else(anyway).map(Step::Put);
         };
         let until = if self.mutant == Some(Mutant::M198) { view.high_watermark } else { view.last_stable };
         let mut read = self.read_tiers(group, task, from, until).filter(|_| from >= view.log_start)?;
