@@ -74,7 +74,7 @@ impl QueueCommand {
         raft_net::open_files::raise_limit();
         let out = || std::io::stdout().lock();
         let ended = match self {
-            Self::Dev(args) => dev::run(args),
+            Self::Dev(args) => dev::run(*args),
             Self::Produce(args) => produce::run(args, &mut out()),
             Self::Consume(args) => consume::run(args),
             Self::Verify(args) => on_runtime(verify::run(args)),

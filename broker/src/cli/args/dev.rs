@@ -53,7 +53,7 @@ pub enum DevCommand {
         id: u64,
         /// The cluster to which it belongs.
         #[command(flatten)]
-        cluster: ClusterArgs,
+        cluster: Box<ClusterArgs>,
     },
 }
 
@@ -152,7 +152,7 @@ mod tests {
 
     fn parse(words: impl IntoIterator<Item = OsString>) -> DevArgs {
         match BrokerCli::try_parse_from(words).expect("valid flags").command {
-            Command::Queue(crate::cli::QueueCommand::Dev(args)) => args,
+            Command::Queue(crate::cli::QueueCommand::Dev(args)) => *args,
             other => panic!("{other:?}"),
         }
     }

@@ -64,7 +64,7 @@ pub enum Command {
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {
     /// Run a whole cluster on this machine, to try things out: three managers and three brokers. Kill some of them.
-    Dev(DevArgs),
+    Dev(Box<DevArgs>),
     /// Send records to a topic: each line of standard input is one.
     Produce(ProduceArgs),
     /// Print the records of a topic, one on each line.
