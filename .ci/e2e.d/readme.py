@@ -42,7 +42,7 @@ GUIDES = (
 )
 NOT_RUN = ("text", "json", "rust", "java", "")
 SERVERS = ("--release -- dev", "--release -- serve", "--bin atm -- 1", "--bin atm -- 2", "--bin atm -- 3")
-SERVERS += ("--id 9 --host 127.0.1.9", "link run --from 127.0.1.9:9092")
+SERVERS += ("--id 9 --host 127.0.1.9", "link run --from 127.0.1.9:9092", "--backup-interval 1s")
 # These take minutes, and a step of .ci/run or .ci/long runs each of them.
 STEPS = {
     "cargo test --workspace": "cargo test --workspace",
