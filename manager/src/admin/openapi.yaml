@@ -143,6 +143,13 @@ paths:
                     items: {type: string}
                     description: The worst first. Empty if the cluster is healthy
                   notices: {type: array, items: {type: string}, description: What needs attention although no work has stopped}
+                  backup:
+                    type: [object, 'null']
+                    description: Null without a bucket. Its values are null while the recovery point is not known
+                    required: [recovery_point_ms, age_seconds]
+                    properties:
+                      recovery_point_ms: {type: [integer, 'null'], description: Since 1970}
+                      age_seconds: {type: [integer, 'null']}
                   manager: {type: integer, description: The manager that responds}
                   leader: {type: [integer, 'null']}
                   managers_up: {type: array, items: {type: integer}}

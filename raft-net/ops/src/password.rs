@@ -29,7 +29,7 @@ pub enum PasswordError {
     /// No client could use it.
     #[error("invalid password: use one line of 1 to {MAX_BYTES} bytes without control characters")]
     Invalid,
-    /// There is nobody to ask.
+    /// The process has no terminal.
     #[error("there is no terminal to ask for the password: add --password-file FILE")]
     NoTerminal,
     /// A new password was mistyped.
