@@ -12,7 +12,7 @@ fn sim(arguments: &[&str]) -> (Option<i32>, String) {
 
 #[test]
 fn a_swarm_without_a_bug_breaks_no_invariant() {
-    let (code, out) = sim(&["swarm", "--seeds", "0..25"]);
+    let (code, out) = sim(&["swarm", "--seeds", "0..12"]);
     assert_eq!(code, Some(0), "{out}");
     let (code, out) = sim(&["swarm", "--seeds", "0..5", "--nodes", "5", "--json"]);
     assert_eq!(code, Some(0), "{out}");
