@@ -203,8 +203,9 @@ impl Leader {
             }
             Job::Sweep(sweep) => {
                 self.schedule.published(self.now);
-                for name in
-                    self.schedule.swept(sweep.judge(at_once(self.folder.objects(GROUP)).unwrap()), self.now)
+                for name in self
+                    .schedule
+                    .swept(sweep.classify(at_once(self.folder.objects(GROUP)).unwrap()), self.now)
                 {
                     self.store.objects().remove(&self.folder.object(GROUP, name));
                 }

@@ -96,7 +96,7 @@ fn a_sweep_spares_an_object_whose_command_is_in_flight_and_all_without_a_state_f
         let Some(Job::Sweep(sweep)) = leader.next() else { panic!() };
         is_published.then(|| leader.schedule.published(leader.now));
         let doomed =
-            leader.schedule.swept(sweep.judge(at_once(leader.folder.objects(GROUP)).unwrap()), leader.now);
+            leader.schedule.swept(sweep.classify(at_once(leader.folder.objects(GROUP)).unwrap()), leader.now);
         doomed.iter().map(|name| name.to.as_i64()).collect::<Vec<_>>()
     };
     assert_eq!([false, false, true].map(|it| sweep(&mut leader, it)), [vec![], vec![], vec![1]]);

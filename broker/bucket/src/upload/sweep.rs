@@ -35,7 +35,7 @@ impl Sweep {
     }
 
     /// Takes the names and sizes of the objects in the bucket.
-    pub fn judge(self, listed: Vec<(ObjectName, u64)>) -> Swept {
+    pub fn classify(self, listed: Vec<(ObjectName, u64)>) -> Swept {
         let (mut unnamed, mut swept) = (BTreeMap::from_iter(listed), Swept::default());
         for row in &self.rows {
             match (unnamed.remove(&row.name) == Some(row.bytes), row.from < self.local_start) {

@@ -155,7 +155,7 @@ impl Uploader {
     }
 
     async fn sweep(&self, folder: &ClusterFolder, led: &Led, sweep: Sweep) -> Result<(), Failure> {
-        let swept = sweep.judge(folder.objects(led.group).await.map_err(|why| why.to_string())?);
+        let swept = sweep.classify(folder.objects(led.group).await.map_err(|why| why.to_string())?);
         let garbage = lock(&led.progress).schedule.swept(swept, now_ms());
         let deletes = garbage
             .into_iter()

@@ -340,7 +340,7 @@ impl Cluster {
     fn sweep(&mut self, group: GroupId, task: &mut Task, sweep: Sweep) -> Option<()> {
         let folder = self.uploaders.store.folder();
         let listed = at_once(folder.objects(group)).ok().filter(|_| !self.store_fails())?;
-        let mut garbage = task.schedule.as_mut()?.swept(sweep.judge(listed.clone()), self.now_ms());
+        let mut garbage = task.schedule.as_mut()?.swept(sweep.classify(listed.clone()), self.now_ms());
         if self.mutant == Some(Mutant::M197) {
             let is_new = |name: &ObjectName| task.shared.state.tiers(|tiers| Some(name.id) > tiers.last_id());
             let before =
