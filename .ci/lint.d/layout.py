@@ -18,6 +18,7 @@ FORBIDDEN = {
     "manager-metadata": {"axum", "clap"},
     "broker-client": {"broker-kafka", "broker-server"},
     "broker-link": {"broker-kafka", "broker-server"},
+    "broker-schemas": {"broker-core", "kafka-protocol"},
     "broker-gateway": {"broker-server", "manager"},
     "broker-gateway-admin": {"broker-server", "manager"},
     "broker-server": {"manager"},

@@ -103,6 +103,7 @@ impl Plan {
         let listen = self.machine.listen(settings.listen, BROKER_PEER_PORT);
         check_trust(settings, NodeId::new(settings.id), &[listen])?;
         settings.broker.tokens.load().map_err(|why| why.to_string())?;
+        settings.broker.schemas.load()?;
         let mut options = settings.broker.clone();
         options.allow_host.clone_from(&self.allowed_hosts);
         let args = ServeArgs {

@@ -12,7 +12,7 @@ use crate::file::{self, Value};
 use crate::layers::Environment;
 
 /// Each key, and the id of the flag that it stands for.
-const KEYS: [(&str, &str); 9] = [
+const KEYS: [(&str, &str); 11] = [
     ("bootstrap", "bootstrap"),
     ("admin", "http"),
     ("certs", "certs"),
@@ -22,6 +22,8 @@ const KEYS: [(&str, &str); 9] = [
     ("client-key", "client_key"),
     ("oauth-token-file", "oauth_token_file"),
     ("token-file", "token_file"),
+    ("schema-registry", "schema_registry"),
+    ("schema-registry-login-file", "schema_registry_login_file"),
 ];
 /// The keys that say who runs a command, each with those that belong to it.
 const LOGINS: [&[&str]; 3] =

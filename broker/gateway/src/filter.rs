@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use broker_core::record::Content;
+use broker_schemas::DecodedRecord;
 use serde_json::{Number, Value};
 
 /// The fields of a longer value are not looked at. Parsed, it takes up to 32 times its size.
@@ -35,11 +36,14 @@ impl Filter {
         Self { text: text.to_lowercase(), conditions: has_fields.then(|| conditions(text)).flatten() }
     }
 
-    pub(crate) fn matches(&self, record: &Content) -> bool {
+    /// A decoded key or value takes the place of its bytes.
+    pub(crate) fn matches(&self, record: &Content, decoded: &DecodedRecord) -> bool {
+        let key = decoded.key_json().map(str::as_bytes).or(record.key.as_deref());
+        let value = decoded.value_json().map(str::as_bytes).or(record.value.as_deref());
         let headers = record.headers().flat_map(|(name, value)| [Some(name), value]);
-        let mut parts = [record.key.as_deref(), record.value.as_deref()].into_iter().chain(headers).flatten();
+        let mut parts = [key, value].into_iter().chain(headers).flatten();
         let holds = |conditions: &Vec<Condition>| {
-            let json = record.value.as_deref().and_then(json);
+            let json = value.and_then(json);
             json.is_some_and(|json| conditions.iter().all(|it| it.holds_in(&json, &it.path)))
         };
         self.text.is_empty()
@@ -129,13 +133,9 @@ mod tests {
 
     fn finds(filter: &Filter, value: &[u8]) -> bool {
         let value = Some(Bytes::copy_from_slice(value));
-        filter.matches(&Content {
-            offset: Offset::new(0),
-            timestamp_ms: 0,
-            key: None,
-            value,
-            headers: Bytes::new(),
-        })
+        let record =
+            Content { offset: Offset::new(0), timestamp_ms: 0, key: None, value, headers: Bytes::new() };
+        filter.matches(&record, &DecodedRecord::default())
     }
 
     #[test]

@@ -12,6 +12,7 @@ use broker_client::retry::RetryPolicy;
 use broker_client::{Client, OwnBroker, broker_id};
 use broker_core::service::{Backend, TopicError, TopicInfo};
 use broker_kafka::Port;
+use broker_schemas::Registry;
 use manager_metadata::TopicName;
 use manager_metadata::usage::Usage;
 use raft_core::NodeId;
@@ -54,6 +55,8 @@ pub struct Gateway {
     pub(crate) is_encrypted: bool,
     /// This broker's Kafka port, which keeps the quotas.
     pub port: Port,
+    /// Lets a search decode records.
+    pub(crate) schemas: Option<Arc<Registry>>,
     /// Holds true once the backend knows the cluster.
     is_serving: watch::Receiver<bool>,
     /// Chooses the partition of the next message whose producer does not care.
@@ -112,6 +115,7 @@ impl Gateway {
             is_encrypted,
             auth: HttpAuth::new(port.authenticator()),
             port,
+            schemas: None,
             waiters: Waiters::default(),
             is_serving,
             turn: AtomicUsize::default(),
@@ -125,6 +129,12 @@ impl Gateway {
             listed: limits.listed(),
             bodies: limits.bodies(),
         }
+    }
+
+    /// The same, with a schema registry through which a search decodes records.
+    #[must_use]
+    pub fn with_schemas(self, schemas: Option<Arc<Registry>>) -> Self {
+        Self { schemas, ..self }
     }
 
     /// Whether [`Gateway::ready`] returns at once.

@@ -36,6 +36,7 @@ mod producing;
 pub mod query;
 mod response;
 mod search;
+mod shown;
 mod unsent_lists;
 mod waiters;
 

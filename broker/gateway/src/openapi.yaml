@@ -518,11 +518,28 @@ paths:
                         truncated:
                           type: boolean
                           description: Whether a key or value was cut at 64 KiB, or longer headers were left out
+                        decoded:
+                          type: object
+                          description: With `schema-registry`, the key and the value that name a schema
+                          properties:
+                            key: {type: string, description: The key's JSON as text}
+                            key_schema: {type: integer, description: The id of its schema}
+                            key_error: {type: string, description: Why `key` is missing or cut}
+                            value: {type: string, description: The value's JSON as text}
+                            value_schema: {type: integer, description: The id of its schema}
+                            value_error: {type: string, description: Why `value` is missing or cut}
                     description: Ordered by timestamp
                   next: {$ref: '#/components/schemas/Ranges'}
                   scanned: {type: integer, description: The offsets that this request has passed}
                   remaining: {type: integer, description: The offsets that are left in `next`}
                   skipped: {type: integer, description: The batches that were too large to be read completely}
+                  undecoded:
+                    type: object
+                    required: [count, reason]
+                    description: The values that name a schema and were not decoded. The filter saw only their bytes
+                    properties:
+                      count: {type: integer, description: How many this request has passed}
+                      reason: {type: string, description: That of the first}
                   unavailable:
                     type: array
                     items: {type: integer}

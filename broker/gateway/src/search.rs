@@ -16,7 +16,7 @@ use broker_client::consumer::visibility;
 use broker_client::offsets::by_number;
 use broker_core::record::{Batches, Content, Isolation, contents};
 use broker_core::service::TopicInfo;
-use bytes::Bytes;
+use broker_schemas::Decoder;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use manager_metadata::access::{Operation, Resource};
 use serde::{Deserialize, Serialize};
@@ -32,14 +32,13 @@ use crate::message::Message;
 use crate::offsets::{Positions, target};
 use crate::query::Query;
 use crate::response;
+use crate::shown::Shown;
 
 /// After this time a request begins no further fetch.
 const STEP: Duration = Duration::from_millis(300);
 const PARTITIONS_AT_ONCE: usize = 128;
 /// Bytes that each leader is asked for in one fetch.
 const FETCH_BYTES: usize = 2 << 20;
-/// Of a key and of a value, a response has at most this many bytes. Longer headers are left out.
-const FIELD_BYTES: usize = 64 << 10;
 /// A response takes no further message once it has this many bytes of them.
 const RESPONSE_BYTES: usize = 1 << 20;
 const MAX_MESSAGES: usize = 1_000;
@@ -73,6 +72,9 @@ struct Found {
     remaining: i64,
     /// Batches that were passed without reading all their records, because they are too large.
     skipped: usize,
+    /// The values that name a schema and were not decoded, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    undecoded: Option<Undecoded>,
     /// The partitions that are left out, or wait in `next`, because no leader answers for them.
     unavailable: Vec<i32>,
     /// The offsets of the topic, or of the wanted partition, that wait behind open transactions. Only a first request counts them.
@@ -82,12 +84,17 @@ struct Found {
 }
 
 #[derive(Serialize)]
-struct Shown {
-    #[serde(flatten)]
-    message: Message,
-    /// The size of the whole key, value and headers.
-    bytes: usize,
-    truncated: bool,
+struct Undecoded {
+    count: usize,
+    /// That of the first.
+    reason: String,
+}
+
+/// What a search looks for, and how it reads records.
+struct Scanner {
+    filter: Filter,
+    decoder: Option<Decoder>,
+    most: usize,
 }
 
 pub(crate) async fn search(
@@ -109,7 +116,8 @@ pub(crate) async fn search(
     let mut turn = gateway.reading.acquire(&client, 1).await;
     let mut found = gateway.begin(&topic, &wanted).await?;
     let reading = Reading { client: &client, topic: &topic, isolation: Isolation::ReadCommitted, most };
-    let (deadline, filter) = (Instant::now() + STEP, Arc::new(Filter::new(&wanted.filter, wanted.fields)));
+    let (filter, deadline) = (Filter::new(&wanted.filter, wanted.fields), Instant::now() + STEP);
+    let mut scanner = Scanner { filter, decoder: gateway.schemas.clone().map(Decoder::new), most };
     loop {
         let unread = found
             .next
@@ -128,13 +136,12 @@ pub(crate) async fn search(
                 Ok(Err(Failed::Again(why) | Failed::Unknown(why))) => return Err(unavailable(&why)),
                 Err(_) => return Err(unavailable("a leader does not answer")),
             };
-        let filter = filter.clone();
         // The scan goes on if the client disconnects, so the thread itself must hold the turn.
         let scan = tokio::task::spawn_blocking(move || {
-            found.scan(fetched, &filter, most);
-            (found, turn)
+            found.scan(fetched, &mut scanner);
+            (found, scanner, turn)
         });
-        (found, turn) = scan.await.map_err(|why| unavailable(&why.to_string()))?;
+        (found, scanner, turn) = scan.await.map_err(|why| unavailable(&why.to_string()))?;
         if found.is_full(most) || Instant::now() >= deadline {
             break;
         }
@@ -198,13 +205,14 @@ impl Found {
     }
 
     /// Takes the matching records, from each partition an equal share, and moves the ranges past all that it has looked at.
-    fn scan(&mut self, fetched: Vec<PartitionData>, filter: &Filter, most: usize) {
+    fn scan(&mut self, fetched: Vec<PartitionData>, scanner: &mut Scanner) {
+        let most = scanner.most;
         let (share, deadline) =
             ((most - self.messages.len()).div_ceil(fetched.len().max(1)), Instant::now() + STEP);
         for partition in fetched {
             let (number, most) = (partition.partition_index, most.min(self.messages.len() + share));
             let Some((from, end)) = self.next.get(&number).copied() else { continue };
-            let next = self.scan_partition(partition, from..end, filter, most, deadline).min(end);
+            let next = self.scan_partition(partition, from..end, scanner, most, deadline).min(end);
             self.next.insert(number, (next, end));
             self.scanned += next - from;
         }
@@ -215,7 +223,7 @@ impl Found {
         &mut self,
         fetched: PartitionData,
         range: std::ops::Range<i64>,
-        filter: &Filter,
+        scanner: &mut Scanner,
         most: usize,
         deadline: Instant,
     ) -> i64 {
@@ -237,11 +245,12 @@ impl Found {
                     if offset >= range.end || offset >= next && self.is_full(most) {
                         return offset;
                     }
-                    if offset >= next && filter.matches(&record) {
-                        let shown =
-                            Shown::of(Message { partition: fetched.partition_index, content: record });
-                        self.bytes += shown.message.size();
-                        self.messages.push(shown);
+                    if offset < next {
+                        continue;
+                    }
+                    // A lookup can wait for the registry, and a few bytes can decode to much.
+                    if self.look_at(fetched.partition_index, record, scanner) && Instant::now() >= deadline {
+                        return offset + 1;
                     }
                 }
             }
@@ -249,21 +258,20 @@ impl Found {
         }
         next
     }
-}
 
-impl Shown {
-    fn of(mut message: Message) -> Self {
-        let bytes = message.size();
-        let Content { key, value, headers, .. } = &mut message.content;
-        for field in key.iter_mut().chain(value).filter(|field| field.len() > FIELD_BYTES) {
-            // Text stays text, although the cut may fall into a character.
-            let cut =
-                std::str::from_utf8(&field[..FIELD_BYTES]).err().filter(|error| error.error_len().is_none());
-            *field = Bytes::copy_from_slice(&field[..cut.map_or(FIELD_BYTES, |error| error.valid_up_to())]);
+    /// Takes a record if it matches. Returns whether it names a schema.
+    fn look_at(&mut self, partition: i32, content: Content, scanner: &mut Scanner) -> bool {
+        let decoded =
+            scanner.decoder.as_mut().map(|it| it.decode(content.key.as_deref(), content.value.as_deref()));
+        let decoded = decoded.unwrap_or_default();
+        if let Some(Err(why)) = decoded.value.as_ref().map(|value| &value.json) {
+            self.undecoded.get_or_insert_with(|| Undecoded { count: 0, reason: why.to_string() }).count += 1;
         }
-        if headers.len() > FIELD_BYTES {
-            *headers = Bytes::new();
+        if scanner.filter.matches(&content, &decoded) {
+            let shown = Shown::of(Message { partition, content }, &decoded);
+            self.bytes += shown.size();
+            self.messages.push(shown);
         }
-        Self { truncated: message.size() < bytes, message, bytes }
+        decoded.parts().next().is_some()
     }
 }

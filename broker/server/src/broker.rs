@@ -99,7 +99,7 @@ impl Broker {
         let (refused_sender, refused) = watch::channel(None);
         let (serving_sender, is_serving) = watch::channel(false);
         let port = Port::new(capacity.kafka(), backend.clone(), config.tokens);
-        let gateway = Arc::new(Gateway::new(
+        let gateway = Gateway::new(
             backend.clone(),
             config.id,
             kafka,
@@ -107,7 +107,8 @@ impl Broker {
             port.clone(),
             is_serving.clone(),
             capacity.http(),
-        ));
+        );
+        let gateway = Arc::new(gateway.with_schemas(config.schemas));
         let groups = Arc::new(GroupMonitor::new(gateway.clone()));
         let cleaner =
             Arc::new(Cleaner::new(client.clone(), registry.clone()).with_map_keys(capacity.cleaner_keys()));

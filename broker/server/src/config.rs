@@ -7,6 +7,7 @@ use std::sync::Arc;
 use broker_coordinators::group::Settings;
 use broker_core::service::{BrokerSettings, Listener};
 use broker_kafka::{Listeners, OutsideAddresses, Tokens};
+use broker_schemas::Registry;
 use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::memory::Memory;
 use manager_metadata::configs::ConfigValues;
@@ -66,6 +67,8 @@ pub struct BrokerConfig {
     pub cleaner_rate: u64,
     /// Its bucket, if it has one.
     pub backup: Option<BackupConfig>,
+    /// Lets the search of the HTTP API decode records.
+    pub schemas: Option<Arc<Registry>>,
     /// Raft timeouts and limits, for all Raft groups.
     pub raft: raft_core::Options,
     /// Sizes of the log.

@@ -56,13 +56,13 @@ pub(super) fn run(args: ConsumeArgs) -> Result<(), Failure> {
 /// Prints records to `out` until the end that was asked for, or until `is_stopping` is set.
 fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result<(), Failure> {
     let mut out = BufWriter::with_capacity(1 << 16, out);
+    let mut printer = Printer::new(args)?;
     let mut topic = find_topic(&args.topic, IfAbsent::Fail, &args.at)?;
     if let Some(group) = &args.share {
-        return consume_shared::read(args, topic, group, is_stopping, out);
+        return consume_shared::read(args, topic, group, printer, is_stopping, out);
     }
     let Range { mut positions, ends } = Range::of(args, &mut topic)?;
     let is_follower = ends.is_empty();
-    let printer = Printer::new(args);
     let refused = |error| refusal(args.group.as_deref().unwrap_or_default(), error);
     let mut assignment = match &args.group {
         Some(group) => {

@@ -28,6 +28,7 @@ pub(super) fn read(
     args: &ConsumeArgs,
     topic: Topic,
     group: &str,
+    printer: Printer<'_>,
     is_stopping: &AtomicBool,
     out: impl Write,
 ) -> Result<(), Failure> {
@@ -42,7 +43,7 @@ pub(super) fn read(
         note!("Waiting for records. Ctrl-C ends.");
     }
     let mut consumer = ShareConsumer::new(topic, group);
-    let printed = print(args, group, &mut consumer, is_stopping, out);
+    let printed = print(args, group, &mut consumer, printer, is_stopping, out);
     // If this fails, the group notices after the session timeout.
     let _ = consumer.leave().wait();
     printed
@@ -66,10 +67,11 @@ fn print(
     args: &ConsumeArgs,
     group: &str,
     consumer: &mut ShareConsumer,
+    mut printer: Printer<'_>,
     is_stopping: &AtomicBool,
     mut out: impl Write,
 ) -> Result<(), Failure> {
-    let (printer, mut left) = (Printer::new(args), args.count.unwrap_or(u64::MAX));
+    let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 && !is_stopping.load(Relaxed) {
         let leases =
             consumer.poll(left.min(RECORDS_AT_ONCE) as i32).wait().map_err(|error| refusal(group, error))?;

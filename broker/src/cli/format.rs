@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::str::FromStr;
 
 use broker_core::record::Content;
+use broker_schemas::{Decoded, DecodedRecord};
 use flotilla_ops::input::time;
 use flotilla_ops::table::is_hidden;
 use serde_json::{Map, Value, json};
@@ -66,6 +67,11 @@ impl FromStr for Format {
 }
 
 impl Format {
+    /// Whether it prints the key, and whether the value.
+    pub(super) fn parts(&self) -> (bool, bool) {
+        (self.0.contains(&Part::Key), self.0.contains(&Part::Value))
+    }
+
     /// Writes a record. Producers choose its bytes, so on a terminal those that could control it become `?`.
     pub(super) fn write(
         &self,
@@ -73,6 +79,7 @@ impl Format {
         is_terminal: bool,
         (topic, partition): (&str, i32),
         record: &Content,
+        decoded: &DecodedRecord,
     ) -> io::Result<()> {
         let put = |out: &mut dyn Write, bytes: Option<&[u8]>| match bytes.unwrap_or_default() {
             bytes if is_terminal => {
@@ -85,8 +92,8 @@ impl Format {
         let length = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
         self.0.iter().try_for_each(|part| match part {
             Part::Text(text) => out.write_all(text.as_bytes()),
-            Part::Key => put(out, record.key.as_deref()),
-            Part::Value => put(out, record.value.as_deref()),
+            Part::Key => put(out, decoded.key_json().map(str::as_bytes).or(record.key.as_deref())),
+            Part::Value => put(out, decoded.value_json().map(str::as_bytes).or(record.value.as_deref())),
             Part::Headers => record.headers().enumerate().try_for_each(|(position, (name, value))| {
                 let parts =
                     [if position == 0 { &b""[..] } else { b"," }, name, b"=", value.unwrap_or(b"NULL")];
@@ -110,8 +117,13 @@ pub(super) fn unescape(text: &str) -> String {
     text.split(r"\\").map(replace).collect::<Vec<_>>().join("\\")
 }
 
-/// Writes a record as a line of JSON.
-pub(super) fn write_json(out: &mut impl Write, partition: i32, record: &Content) -> io::Result<()> {
+/// Writes a record as a line of JSON. Key and value keep their bytes, so that `produce --json-lines` sends the same record.
+pub(super) fn write_json(
+    out: &mut impl Write,
+    partition: i32,
+    record: &Content,
+    decoded: &DecodedRecord,
+) -> io::Result<()> {
     let mut shown = json!({"partition": partition, "offset": record.offset.as_i64(),
                            "timestamp": record.timestamp_ms,
                            "key": text(record.key.as_deref()), "value": text(record.value.as_deref())});
@@ -127,7 +139,15 @@ pub(super) fn write_json(out: &mut impl Write, partition: i32, record: &Content)
         }
         shown["headers"] = headers.into();
     }
-    writeln!(out, "{shown}")
+    if decoded.parts().next().is_none() {
+        return writeln!(out, "{shown}");
+    }
+    // Decoded JSON is copied as text, which keeps the order of its fields and the digits of its numbers.
+    let parts = decoded.parts().map(|(name, Decoded { schema, json })| match json {
+        Ok(json) => format!(r#""{name}_schema":{schema},"{name}":{json}"#),
+        Err(why) => format!(r#""{name}_schema":{schema},"{name}_error":{}"#, Value::from(why.to_string())),
+    });
+    writeln!(out, r#"{{"decoded":{{{}}},{}"#, parts.collect::<Vec<_>>().join(","), &shown.to_string()[1..])
 }
 
 /// Text as a string, and other bytes as a list of numbers.
@@ -156,7 +176,7 @@ mod tests {
 
     fn written(format: &Format, is_terminal: bool) -> Vec<u8> {
         let mut out = Vec::new();
-        format.write(&mut out, is_terminal, ("lines", 2), &record()).unwrap();
+        format.write(&mut out, is_terminal, ("lines", 2), &record(), &DecodedRecord::default()).unwrap();
         out
     }
 
@@ -179,7 +199,7 @@ mod tests {
     #[test]
     fn json_has_text_as_strings_and_other_bytes_as_numbers() {
         let mut out = Vec::new();
-        write_json(&mut out, 2, &record()).unwrap();
+        write_json(&mut out, 2, &record(), &DecodedRecord::default()).unwrap();
         let expected = json!({"partition": 2, "offset": 3, "timestamp": 1000, "key": null, "value": "a\"\u{1b}",
                               "headers": {"kind": [255]}});
         assert_eq!(serde_json::from_slice::<Value>(&out).unwrap(), expected);

@@ -43,6 +43,8 @@ struct Record<'a> {
     _offset: Option<i64>,
     #[serde(rename = "bytes")]
     _bytes: Option<u64>,
+    #[serde(rename = "decoded")]
+    _decoded: Option<IgnoredAny>,
     #[serde(rename = "receipt")]
     _receipt: Option<IgnoredAny>,
     #[serde(rename = "deliveries")]
@@ -162,7 +164,7 @@ mod tests {
                       "headers": [{"key": "h", "value": null}, {"key": "i", "value_base64": "AP8="}]"#;
         for text in [
             r#"{"key": [255], "value": {"b": 1.50}, "headers": {"h": null, "i": [0, 255]}, "partition": 2, "timestamp": 7}"#,
-            &format!(r#"{{{http}, "bytes": 20, "truncated": false}}"#),
+            &format!(r#"{{{http}, "bytes": 20, "truncated": false, "decoded": {{"key_schema": 1}}}}"#),
             &format!(r#"{{"messages": [{{{http}, "receipt": "r", "deliveries": 1}}], "lock_ms": 5}}"#),
         ] {
             assert_eq!(parse(text), Ok(vec![(Some(2), record.clone())]), "{text}");

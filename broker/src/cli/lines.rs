@@ -9,6 +9,8 @@ use bytes::Bytes;
 use flotilla_ops::input::is_utf16;
 
 use super::args::ProduceArgs;
+use super::encoding::Encoding;
+use super::failure::Failure;
 use super::json_lines;
 
 /// A record with the number of its line.
@@ -36,16 +38,23 @@ pub(super) struct Syntax {
     separator: Option<String>,
     is_json: bool,
     is_raw: bool,
+    encoding: Encoding,
 }
 
 impl Syntax {
-    pub(super) fn of(args: &ProduceArgs) -> Self {
+    pub(super) fn of(args: &ProduceArgs) -> Result<Self, Failure> {
         let common = NewRecord {
             key: args.key.clone().map(Bytes::from),
             headers: args.header.clone(),
             ..NewRecord::default()
         };
-        Self { common, separator: args.key_separator.clone(), is_json: args.json_lines, is_raw: args.raw }
+        Ok(Self {
+            common,
+            separator: args.key_separator.clone(),
+            is_json: args.json_lines,
+            is_raw: args.raw,
+            encoding: Encoding::of(args)?,
+        })
     }
 
     /// The records of a line without its line ending. Only JSON can have another number than one.
@@ -56,7 +65,11 @@ impl Syntax {
         into: &mut impl Extend<Line>,
     ) -> Result<(), LineError> {
         if self.is_json {
-            let records = json_lines::read(&text, &self.common).map_err(LineError::Invalid)?;
+            let mut records = json_lines::read(&text, &self.common).map_err(LineError::Invalid)?;
+            records
+                .iter_mut()
+                .try_for_each(|(_, record)| self.encoding.apply(record))
+                .map_err(LineError::Invalid)?;
             into.extend(records.into_iter().map(|(partition, record)| Line { number, partition, record }));
             return Ok(());
         }
@@ -70,6 +83,7 @@ impl Syntax {
         } else {
             line.record.value = Some(text);
         }
+        self.encoding.apply(&mut line.record).map_err(LineError::Invalid)?;
         into.extend([line]);
         Ok(())
     }

@@ -14,6 +14,7 @@ mod consume_shared;
 mod describe;
 mod dev;
 mod dump;
+mod encoding;
 mod expiring;
 mod failure;
 mod format;
@@ -50,8 +51,8 @@ pub use args::{
     AclCommand, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, BucketArgs, ClusterArgs, Command,
     ConsumeArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand, LinkArgs, LinkCommand, LogCommand,
     ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs, ResetArgs, RestoreArgs, RightArgs, SaslMechanism,
-    ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns, TransactionCommand, TrimArgs, UserCommand,
-    VerifyArgs, WhoseArgs,
+    SchemaArgs, ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns, TransactionCommand, TrimArgs,
+    UserCommand, VerifyArgs, WhoseArgs,
 };
 pub use failure::Failure;
 pub use flotilla_ops::password::{Password, PasswordError};

@@ -36,6 +36,7 @@ type Chunk = Result<Vec<Line>, (u64, LineError)>;
 /// Sends all records. Returns when each is acknowledged.
 pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Failure> {
     check_topic_name(&args.topic)?;
+    let syntax = Syntax::of(&args)?;
     let is_absent = || {
         let found = client(&args.at).topic(&args.topic, IfAbsent::Fail).wait();
         found.is_err_and(|error| matches!(error.kind, ErrorKind::UnknownTopic { .. }))
@@ -43,7 +44,7 @@ pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Fai
     let may_grow = args.json_lines && !args.by_key && args.partition.is_none() && is_absent();
     let topic = find_topic(&args.topic, IfAbsent::Create, &args.at)?;
     args.partition.map_or(Ok(()), |partition| check_partition(&topic, partition))?;
-    let mut chunks = read(take(&mut args.records), Syntax::of(&args));
+    let mut chunks = read(take(&mut args.records), syntax);
     let mut sender = Sender {
         args: &args,
         partitions: (topic.partitions().count() as u32).max(1),

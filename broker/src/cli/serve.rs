@@ -51,7 +51,8 @@ pub async fn start(args: ServeArgs, wal: raft_wal::Options) -> Result<Broker, Fa
     let trust = args.trust.load(NodeId::new(args.id)).map_err(|why| Failure::new(why.to_string()))?;
     let tokens = args.options.tokens.load().map_err(|why| Failure::new(why.to_string()))?;
     let backup = args.options.bucket.load().map_err(Failure::new)?;
-    let broker = Broker::start(BrokerConfig { backup, ..config(args, trust, tokens, wal) }).await?;
+    let schemas = args.options.schemas.load().map_err(Failure::new)?;
+    let broker = Broker::start(BrokerConfig { backup, schemas, ..config(args, trust, tokens, wal) }).await?;
     tracing::info!(
         id = %broker.handle().id(), kafka = %broker.kafka(), peer = %broker.peer(), data, "serve: started, joining"
     );
@@ -132,6 +133,7 @@ fn config(
         memory: Memory::chosen(options.memory),
         cleaner_rate: options.cleaner_rate,
         backup: None,
+        schemas: None,
         raft: raft_core::Options::default(),
         wal: raft_wal::Options { moved: args.moved, ..wal },
     }

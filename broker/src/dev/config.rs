@@ -124,6 +124,7 @@ impl DevConfig {
             memory: Memory::detect(),
             cleaner_rate: DEFAULT_CLEANER_RATE,
             backup: None,
+            schemas: None,
             raft: raft_core::Options::default(),
             wal: raft_wal::Options { moved: true, ..raft_wal::Options::default() },
         })

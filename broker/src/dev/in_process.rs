@@ -8,7 +8,7 @@ use manager::serve::Manager;
 use raft_core::NodeId;
 use tokio::time::timeout;
 
-use super::node::{connected_to, start_broker};
+use super::node::{NodeOptions, connected_to, start_broker};
 use super::{DevConfig, DevError, MANAGERS, READY_WITHIN};
 
 /// A cluster in this process.
@@ -62,7 +62,7 @@ impl DevCluster {
 
     async fn start_brokers(&mut self) -> Result<(), DevError> {
         for position in 0..self.brokers.len() {
-            let broker = start_broker(&self.config, position, Vec::new(), None).await?;
+            let broker = start_broker(&self.config, position, NodeOptions::default()).await?;
             self.brokers[position] = Some(broker);
         }
         self.wait_ready().await
@@ -106,7 +106,7 @@ impl DevCluster {
     /// See [`DevError`].
     pub async fn start_broker(&mut self, position: usize) -> Result<(), DevError> {
         if position < self.brokers.len() && self.brokers[position].is_none() {
-            let broker = start_broker(&self.config, position, Vec::new(), None).await?;
+            let broker = start_broker(&self.config, position, NodeOptions::default()).await?;
             self.brokers[position] = Some(broker);
             return self.wait_ready().await;
         }

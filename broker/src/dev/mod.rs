@@ -34,7 +34,7 @@ use manager::serve::ServeError;
 
 pub use config::DevConfig;
 pub use in_process::DevCluster;
-pub(crate) use node::run as run_node;
+pub(crate) use node::{NodeOptions, run as run_node};
 pub(crate) use ports::local;
 pub use ports::{BrokerPorts, DevPorts, ManagerPorts, PortTaken};
 pub(crate) use supervisor::{Supervisor, say};

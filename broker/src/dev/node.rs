@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::AsFd;
+use std::sync::Arc;
 
+use broker_schemas::Registry;
 use broker_server::{BackupConfig, Broker, BrokerConfig};
 use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::process::StopSignals;
@@ -16,16 +18,19 @@ use tokio::sync::{mpsc, oneshot};
 use super::pipes::{self, Order, Report};
 use super::{DevConfig, DevError};
 
+/// What the flags of `flotilla dev` add to the configuration of its nodes.
+#[derive(Default)]
+pub(crate) struct NodeOptions {
+    pub(crate) allowed_hosts: Vec<AllowedHost>,
+    pub(crate) backup: Option<BackupConfig>,
+    pub(crate) schemas: Option<Arc<Registry>>,
+}
+
 /// Runs a node until the supervisor or a signal stops it.
 ///
 /// # Errors
 /// See [`DevError`]. The node has stopped then.
-pub(crate) async fn run(
-    config: &DevConfig,
-    id: NodeId,
-    hosts: Vec<AllowedHost>,
-    backup: Option<BackupConfig>,
-) -> Result<(), DevError> {
+pub(crate) async fn run(config: &DevConfig, id: NodeId, options: NodeOptions) -> Result<(), DevError> {
     end_with_parent();
     let no_pipe = |why| DevError::Process { node: format!("node {id}"), why };
     let orders = io::stdin().as_fd().try_clone_to_owned().and_then(pipes::read_from).map_err(no_pipe)?;
@@ -37,9 +42,9 @@ pub(crate) async fn run(
     // A broker has no use for the control, but as long as it exists, `asked` stays open.
     let (control, asked) = DevControl::new();
     let node = match role {
-        Role::Broker => Node::Broker(start_broker(config, position, hosts, backup).await?),
+        Role::Broker => Node::Broker(start_broker(config, position, options).await?),
         Role::Manager => {
-            let config = ManagerConfig { allowed_hosts: hosts, ..config.manager(position)? };
+            let config = ManagerConfig { allowed_hosts: options.allowed_hosts, ..config.manager(position)? };
             let started = manager::serve::run_in_dev(config, control.clone()).await;
             Node::Manager(started.map_err(|why| DevError::Manager { id: id.as_u64(), why })?)
         }
@@ -53,10 +58,9 @@ pub(crate) async fn run(
 pub(super) async fn start_broker(
     config: &DevConfig,
     position: usize,
-    hosts: Vec<AllowedHost>,
-    backup: Option<BackupConfig>,
+    NodeOptions { allowed_hosts, backup, schemas }: NodeOptions,
 ) -> Result<Broker, DevError> {
-    let config = BrokerConfig { allowed_hosts: hosts, backup, ..config.broker(position)? };
+    let config = BrokerConfig { allowed_hosts, backup, schemas, ..config.broker(position)? };
     let id = config.id.as_u64();
     Broker::start(config).await.map_err(|why| DevError::Broker { id, why })
 }

@@ -222,6 +222,7 @@ impl Cluster {
             memory: flotilla_ops::memory::Memory::detect(),
             cleaner_rate: broker_server::DEFAULT_CLEANER_RATE,
             backup: None,
+            schemas: None,
             raft: raft_core::Options::default(),
             wal: raft_wal::Options::default(),
         }

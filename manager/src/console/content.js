@@ -4,6 +4,7 @@ import { printable } from "./format.js";
 import { make } from "./page.js";
 
 /** @typedef {string | Uint8Array} Content Bytes if they are not UTF-8. */
+/** @typedef {{form: "JSON" | "Number", text: string, schema?: number}} Known What such bytes mean. */
 
 const BYTES_PER_LINE = 16;
 /** A schema registry's serializers write a zero and the schema's id before a value. */
@@ -43,7 +44,7 @@ export function parseHex(text) {
 
 /**
  * What a well-known serializer has meant: JSON behind a schema's id, or a big-endian integer as Kafka Streams writes it.
- * @param {Content} content @returns {{form: "JSON" | "Number", text: string, schema?: number} | null}
+ * @param {Content} content @returns {Known | null}
  */
 export function recognize(content) {
   if (!isBinary(content)) return null;

@@ -3,17 +3,22 @@
 import { href, recordHref } from "./address.js";
 import { bytesOf, hexDump, hexLine, isBinary, isJson, prettyJson, recognize } from "./content.js";
 import { toast } from "./dialog.js";
-import { moment, number, printable, size } from "./format.js";
+import { moment, number, printable, sentence, size } from "./format.js";
 import { make } from "./page.js";
 import { bar, button } from "./widgets.js";
 
-/** @import { Content } from "./content.js" */
+/** @import { Content, Known } from "./content.js" */
 /** @typedef {{key?: string | null, key_base64?: string, value?: string | null, value_base64?: string}} Pair */
 
 /**
+ * @typedef {{
+ *   key?: string, key_schema?: number, key_error?: string, value?: string, value_schema?: number, value_error?: string
+ * }} Decoded
  * @typedef {Pair & {
- *   partition: number, offset: number, timestamp_ms: number, headers?: Pair[], bytes: number, truncated: boolean
+ *   partition: number, offset: number, timestamp_ms: number, headers?: Pair[], bytes: number, truncated: boolean,
+ *   decoded?: Decoded
  * }} Message
+ * @typedef {{content: Content | null, known?: Known | null, schema?: number, error?: string}} Part A key or a value.
  */
 
 /** More characters do not fit into a line. */
@@ -29,13 +34,21 @@ function contentOf(pair, part) {
   return base64 === undefined ? (pair[part] ?? null) : Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0));
 }
 
+/** @param {Message} message @param {"key" | "value"} name @returns {Part} */
+function partOf(message, name) {
+  const [content, decoded = {}] = [contentOf(message, name), message.decoded];
+  const text = decoded[name];
+  /** @type {Known | null} */
+  const known = text === undefined ? (content ? recognize(content) : null) : { form: "JSON", text };
+  return { content, known, schema: decoded[`${name}_schema`] ?? known?.schema, error: decoded[`${name}_error`] };
+}
+
 /**
  * The start of a key or value, or the part with the text that was searched.
- * @param {Content | null} content @param {string} filter
+ * @param {Part} part @param {string} filter
  */
-function preview(content, filter) {
+function preview({ content, known }, filter) {
   if (content === null || content === "") return make("i", {}, content === null ? "null" : "empty");
-  const known = recognize(content);
   if (!known && isBinary(content))
     return make("span", { className: "hex" }, hexLine(bytesOf(content).subarray(0, PREVIEW / 3)));
   const text = known?.text ?? String(content);
@@ -56,7 +69,7 @@ export const recordHeads = () => make("div", { className: "line heads", ariaHidd
 /** @param {string} topic @param {Message} message @param {string} filter @param {boolean} isOpen */
 export function makeRecord(topic, message, filter, isOpen) {
   const { timestamp_ms, partition, offset, bytes } = message;
-  const previews = [preview(contentOf(message, "key"), filter), preview(contentOf(message, "value"), filter)];
+  const previews = [preview(partOf(message, "key"), filter), preview(partOf(message, "value"), filter)];
   const cells = columns([moment(timestamp_ms), String(partition), String(offset), ...previews, size(bytes)]);
   const record = make("details", { open: isOpen }, make("summary", { className: "line" }, ...cells));
   record.addEventListener("toggle", () => record.append(details(topic, message)), { once: true });
@@ -67,7 +80,7 @@ export function makeRecord(topic, message, filter, isOpen) {
 function details(topic, message) {
   const { partition, offset, bytes, truncated, headers = [] } = message;
   const here = make("a", { href: recordHref(topic, partition, offset), className: "name" }, "Link to this record");
-  const parts = [viewer("Value", contentOf(message, "value")), viewer("Key", contentOf(message, "key"))];
+  const parts = [viewer("Value", partOf(message, "value")), viewer("Key", partOf(message, "key"))];
   if (headers.length) parts.push(headerList(headers));
   if (truncated) {
     const cut = `This record has ${size(bytes)}, and only its start is shown. flotilla consume prints all of it.`;
@@ -90,7 +103,7 @@ function origin(headers) {
 function headerList(headers) {
   /** @param {Content | null} content */
   function whole(content) {
-    if (!content) return preview(content, "");
+    if (!content) return preview({ content }, "");
     return isBinary(content)
       ? make("span", { className: "hex" }, hexLine(bytesOf(content)))
       : printable(String(content));
@@ -108,16 +121,15 @@ function headerList(headers) {
 
 /**
  * A key or value in the form that suits it, with buttons for the others.
- * @param {string} title @param {Content | null} content
+ * @param {string} title @param {Part} part
  */
-function viewer(title, content) {
+function viewer(title, { content, known, schema, error }) {
   const box = make("pre", { tabIndex: 0, ariaLabel: title });
   const className = title.toLowerCase();
   if (!content) {
-    box.append(preview(content, ""));
+    box.append(preview({ content }, ""));
     return make("div", { className }, bar(title), box);
   }
-  const known = recognize(content);
   const text = known?.text ?? (typeof content === "string" ? content : new TextDecoder().decode(content));
   const hasJson = known ? known.form === "JSON" : !isBinary(content) && isJson(text);
   /** @type {Record<string, () => Node | string>} */
@@ -143,6 +155,7 @@ function viewer(title, content) {
     make("div", { className: "choices" }, ...choices),
     button("Copy", copy, { hidden: !isSecureContext }),
   ];
-  const named = known?.schema === undefined ? title : `${title}, schema ${known.schema}`;
-  return make("div", { className }, bar(named, ...controls), box);
+  const named = schema === undefined ? title : `${title}, schema ${schema}`;
+  const reason = error ? [make("p", { className: "warning" }, sentence(error))] : [];
+  return make("div", { className }, bar(named, ...controls), ...reason, box);
 }

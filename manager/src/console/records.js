@@ -1,7 +1,7 @@
 // The tab that browses, filters and tails the records of a topic.
 
 import { address, remember } from "./address.js";
-import { moment, number, runs, sentence } from "./format.js";
+import { moment, number, printable, runs, sentence } from "./format.js";
 import { waiting } from "./held.js";
 import { count, make, show, write } from "./page.js";
 import { makeRecord, recordHeads } from "./record.js";
@@ -77,7 +77,7 @@ function searchForm(onSubmit) {
  * What a search has done so far, in words.
  * @param {Search} search @param {string} state @param {Topic["partitions"]} partitions Those that it reads.
  */
-function status({ messages, scanned, remaining, skipped, passed, unavailable, trouble }, state, partitions) {
+function status({ messages, scanned, remaining, skipped, undecoded, passed, unavailable, trouble }, state, partitions) {
   const held = waiting(partitions);
   const ending = held ? "" : " The search is complete.";
   const found = count(messages.length, "record");
@@ -97,6 +97,7 @@ function status({ messages, scanned, remaining, skipped, passed, unavailable, tr
     passed > 0 && `${number(passed)} were left out to keep up.`,
     unavailable.size > 0 && `No leader answers for partition ${runs([...unavailable])}.`,
     skipped > 0 && `Batches that were too large to read: ${number(skipped)}.`,
+    undecoded && `Some values stay bytes, also for the filter, because ${printable(undecoded)}.`,
     trouble && `${sentence(trouble)} Trying again.`,
   ];
   return notes.filter(Boolean).join(" ");

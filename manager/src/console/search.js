@@ -37,6 +37,8 @@ export class Search {
   remaining = 0;
   /** The batches that were too large to read. */
   skipped = 0;
+  /** Why the first value that names a schema was not decoded. @type {string | undefined} */
+  undecoded;
   /** The offsets that a tail has left out to keep up. */
   passed = 0;
   /** The partitions without a leader. @type {Set<number>} */
@@ -78,6 +80,7 @@ export class Search {
     signal.throwIfAborted();
     this.scanned += found.scanned;
     this.skipped += found.skipped;
+    this.undecoded ??= found.undecoded?.reason;
     for (const partition of this.unavailable) if (partition in found.next) this.unavailable.delete(partition);
     for (const partition of found.unavailable) {
       this.unavailable.add(partition);

@@ -11,6 +11,7 @@ use flotilla_ops::input::address::{self, MANAGER_HTTP_PORT};
 use raft_net::HostPort;
 
 use super::bucket::BucketArgs;
+use super::schemas::SchemaArgs;
 use crate::dev::MAX_BROKERS;
 
 /// The HTTP addresses of the managers, unless flags choose others.
@@ -108,6 +109,9 @@ pub struct ClusterArgs {
     /// Backups and tiered storage.
     #[command(flatten)]
     pub bucket: BucketArgs,
+    /// The schemas of records.
+    #[command(flatten)]
+    pub schemas: SchemaArgs,
 }
 
 impl ClusterArgs {
@@ -134,6 +138,7 @@ impl ClusterArgs {
             .chain(data)
             .chain(hosts)
             .chain(self.bucket.to_flags())
+            .chain(self.schemas.to_flags())
             .collect()
     }
 }
@@ -165,6 +170,7 @@ mod tests {
             "flotilla dev --data DIR --brokers 5 --default-partitions 1 --kafka-port 1000 --http-port 2000",
             "flotilla dev --base-port 20000 --allow-host a.example,*.b.example",
             "flotilla dev --bucket https://store/backups --bucket-keys keys --backup-interval 90s",
+            "flotilla dev --schema-registry https://a,b:8081 --schema-registry-login-file login",
         ] {
             let cluster = parse(line.split(' ').map(OsString::from)).cluster;
             let words =

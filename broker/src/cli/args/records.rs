@@ -7,6 +7,7 @@ use flotilla_ops::input::{time, trim};
 
 use super::Bootstrap;
 use super::groups::target;
+use super::schemas::SchemaArgs;
 use crate::cli::format::{Format, unescape};
 
 /// The flags of `flotilla produce`.
@@ -41,6 +42,21 @@ pub struct ProduceArgs {
     /// The partition. Default: that of the key. Records without a key all go to one partition, so they keep their order.
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
+    /// Each value is JSON, and is encoded in the latest schema of this subject, such as TOPIC-value.
+    #[arg(long, value_name = "SUBJECT", conflicts_with = "raw")]
+    pub schema: Option<String>,
+    /// The message of a Protobuf schema. Default: the first.
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    pub message: Option<String>,
+    /// Like --schema, for the keys.
+    #[arg(long, value_name = "SUBJECT", conflicts_with = "raw")]
+    pub key_schema: Option<String>,
+    /// Like --message, for the keys.
+    #[arg(long, value_name = "NAME", requires = "key_schema")]
+    pub key_message: Option<String>,
+    /// The schemas of records.
+    #[command(flatten)]
+    pub schemas: SchemaArgs,
     /// The broker to connect to.
     #[command(flatten)]
     pub at: Bootstrap,
@@ -99,6 +115,12 @@ pub struct ConsumeArgs {
     /// read_committed, or read_uncommitted to print the records of open and aborted transactions, too.
     #[arg(long, visible_alias = "isolation-level", value_name = "LEVEL", default_value = "read_committed")]
     pub isolation: broker_core::record::Isolation,
+    /// Print the bytes of keys and values, although there is a schema registry.
+    #[arg(long)]
+    pub raw: bool,
+    /// The schemas of records.
+    #[command(flatten)]
+    pub schemas: SchemaArgs,
     /// The broker to connect to.
     #[command(flatten)]
     pub at: Bootstrap,

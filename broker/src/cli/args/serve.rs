@@ -20,7 +20,7 @@ use manager_metadata::configs::ConfigValues;
 use raft_core::NodeId;
 use raft_net::{Founders, HostPort};
 
-use super::{BucketArgs, TokenArgs};
+use super::{BucketArgs, SchemaArgs, TokenArgs};
 
 /// The default port of the listener for clients outside.
 const OUTSIDE_PORT: u16 = 19092;
@@ -116,6 +116,9 @@ pub struct BrokerOptions {
     /// Backups and tiered storage.
     #[command(flatten)]
     pub bucket: BucketArgs,
+    /// The schemas of records.
+    #[command(flatten)]
+    pub schemas: SchemaArgs,
     /// Logins with tokens.
     #[command(flatten)]
     pub tokens: TokenArgs,

@@ -15,7 +15,7 @@ use super::args::{ClusterArgs, DevArgs, DevCommand};
 use super::failure::Failure;
 use super::on_runtime;
 use super::verify::Beside;
-use crate::dev::{DevConfig, DevError, DevPorts, Supervisor, local, run_node, say};
+use crate::dev::{DevConfig, DevError, DevPorts, NodeOptions, Supervisor, local, run_node, say};
 
 /// Runs a cluster or one of its nodes, or asks a running cluster for something.
 pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
@@ -24,15 +24,14 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
         Some(DevCommand::Node { id, cluster }) => {
             let data = cluster.data.clone().unwrap_or_default();
             return on_runtime(async {
-                let backup = cluster.bucket.load().map_err(Failure::new)?;
-                run_node(&config(&cluster, data), NodeId::new(id), cluster.allow_host.clone(), backup)
-                    .await
-                    .map_err(|error| match error {
+                run_node(&config(&cluster, data), NodeId::new(id), options(&cluster)?).await.map_err(
+                    |error| match error {
                         // The supervisor writes the node's name before each line.
                         DevError::Broker { why, .. } => Failure::new(why.to_string()),
                         DevError::Manager { why, .. } => Failure::new(why.to_string()),
                         error => error.into(),
-                    })
+                    },
+                )
             });
         }
         Some(DevCommand::Kill(node)) => ("kill", node),
@@ -45,10 +44,19 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
     control::act(action, &node)
 }
 
+/// Reads the files that the flags name.
+fn options(args: &ClusterArgs) -> Result<NodeOptions, Failure> {
+    Ok(NodeOptions {
+        allowed_hosts: args.allow_host.clone(),
+        backup: args.bucket.load().map_err(Failure::new)?,
+        schemas: args.schemas.load().map_err(Failure::new)?,
+    })
+}
+
 /// Runs a cluster until SIGINT or SIGTERM, then stops it cleanly.
 async fn run_cluster(args: ClusterArgs, verifies: bool) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
-    args.bucket.load().map_err(Failure::new)?;
+    options(&args)?;
     let program =
         std::env::current_exe().map_err(|why| Failure::new(format!("cannot find this program: {why}")))?;
     let (data, temporary) = data_dir(args.data.clone())?;

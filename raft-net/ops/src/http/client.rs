@@ -72,12 +72,14 @@ pub struct HttpClient {
     max_body_bytes: usize,
     /// The `Authorization` header of requests without a token.
     authorization: Option<HeaderValue>,
+    /// The `Host` header, if it is not the server's IP address.
+    host: Option<String>,
 }
 
 impl HttpClient {
     /// A client that reads only the first `max_body_bytes` of a body.
     pub fn new(tls: Tls, max_body_bytes: usize) -> Self {
-        Self { tls, max_body_bytes, authorization: None }
+        Self { tls, max_body_bytes, authorization: None, host: None }
     }
 
     /// The same client, which logs in with RFC 7617's `credentials` unless it has a token. It sends them only over TLS.
@@ -86,6 +88,12 @@ impl HttpClient {
         let mut authorization = HeaderValue::try_from(format!("Basic {credentials}")).ok();
         authorization.iter_mut().for_each(|header| header.set_sensitive(true));
         Self { authorization: authorization.filter(|_| !matches!(self.tls, Tls::Off)), ..self }
+    }
+
+    /// The same client for a server that chooses its site by the `Host` header, as a proxy does.
+    #[must_use]
+    pub fn with_host_header(self, host: &str) -> Self {
+        Self { host: Some(host.to_owned()), ..self }
     }
 
     /// Sends a request, with a bearer token if there is one. `target` is the path and the query.
@@ -116,7 +124,8 @@ impl HttpClient {
     ) -> Result<Response, SendError> {
         let (stream, from) = connect(server).await?;
         // Our servers may refuse a name with a dot, but never an IP address.
-        let mut request = Request::builder().method(method).uri(target).header(HOST, from.to_string());
+        let host = self.host.clone().unwrap_or_else(|| from.to_string());
+        let mut request = Request::builder().method(method).uri(target).header(HOST, host);
         if let Some(token) = token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         } else if let Some(authorization) = &self.authorization {

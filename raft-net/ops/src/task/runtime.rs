@@ -22,6 +22,8 @@ const WORKER_THREAD: &str = "server-worker";
 const BLOCKING_THREAD: &str = "server-blocking";
 /// How long a thread for blocking work stays idle before it ends and gives back its share of the heap.
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
+/// Unoptimised, the Avro decoder needs 3 MB for a record at its limit of depth.
+const UNOPTIMISED_STACK_BYTES: usize = 8 << 20;
 
 #[derive(Clone, Copy)]
 enum Kind {
@@ -67,6 +69,9 @@ impl ServerRuntime {
             move || if is_built.load(Ordering::SeqCst) { BLOCKING_THREAD } else { WORKER_THREAD }.to_owned()
         };
         let mut builder = Builder::new_multi_thread();
+        if cfg!(debug_assertions) {
+            builder.thread_stack_size(UNOPTIMISED_STACK_BYTES);
+        }
         let runtime = builder.enable_all().thread_name_fn(name).thread_keep_alive(KEEP_ALIVE).build()?;
         // Both kinds of thread take their work from one queue. So blocking work must not begin before each worker has its thread.
         let metrics = runtime.metrics();

@@ -1,0 +1,147 @@
+use proptest::prelude::*;
+
+use super::Fixture;
+
+const ORDER: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [
+    {"name": "id", "type": "long"},
+    {"name": "status", "type": {"type": "enum", "name": "Status", "symbols": ["NEW", "PAID"]}, "default": "NEW"},
+    {"name": "to", "type": ["null", "Customer"], "default": null},
+    {"name": "items", "type": {"type": "array", "items": {"type": "record", "name": "Item", "fields": [
+        {"name": "price", "type": {"type": "bytes", "logicalType": "decimal", "precision": 6, "scale": 2}}]}}, "default": []}]}"#;
+const CUSTOMER: &str =
+    r#"{"type": "record", "name": "shop.Customer", "fields": [{"name": "country", "type": "geo.Country"}]}"#;
+const COUNTRY: &str = r#"{"type": "enum", "name": "Country", "namespace": "geo", "symbols": ["DE", "FR"]}"#;
+const LIST: &str =
+    r#"{"type": "record", "name": "List", "fields": [{"name": "next", "type": ["null", "List"]}]}"#;
+
+fn orders() -> Fixture {
+    Fixture::new("AVRO", ORDER, &[("shop.Customer", CUSTOMER), ("geo.Country", COUNTRY)])
+}
+
+fn of(schema: &str) -> Fixture {
+    Fixture::new("AVRO", schema, &[])
+}
+
+fn logical(typ: &str, name: &str) -> String {
+    format!(r#"{{"type": "{typ}", "logicalType": "{name}"}}"#)
+}
+
+#[test]
+fn a_record_with_references_has_the_bytes_of_the_specification() {
+    let json = r#"{"id":-65,"status":"PAID","to":{"country":"FR"},"items":[{"price":"12.50"}]}"#;
+    let bytes = b"\x81\x01\x02\x02\x02\x02\x04\x04\xe2\x00";
+    assert_eq!(orders().decode(bytes), json);
+    assert_eq!(orders().encode(json).unwrap(), bytes);
+    let named = r#"{"id": -65, "status": "PAID", "to": {"shop.Customer": {"country": "FR"}}, "items": [{"price": 12.5}]}"#;
+    assert_eq!(orders().encode(named).unwrap(), bytes);
+    assert_eq!(orders().round_trip(r#"{"id": 1}"#), r#"{"id":1,"status":"NEW","to":null,"items":[]}"#);
+}
+
+#[test]
+fn each_type_has_a_json_form_that_reads_back() {
+    let fixed_decimal = r#"{"type": "fixed", "name": "D", "size": 16, "logicalType": "decimal", "precision": 38, "scale": 3}"#;
+    for (schema, json) in [
+        (r#""long""#, "9007199254740993"),
+        (r#""float""#, "0.1"),
+        (r#""double""#, r#""-Infinity""#),
+        (r#""double""#, "0.30000000000000004"),
+        (r#"["null", "bytes"]"#, r#""AP8=""#),
+        (r#"["int", "long"]"#, "4294967296"),
+        (r#"{"type": "map", "values": "boolean"}"#, r#"{"a":true,"b":false,"c":true}"#),
+        (r#"{"type": "fixed", "name": "F", "size": 2}"#, r#""AP8=""#),
+        (
+            r#"{"type": "fixed", "name": "U", "size": 16, "logicalType": "uuid"}"#,
+            r#""67e55044-10b1-426f-9247-bb680e5fe0c8""#,
+        ),
+        (fixed_decimal, r#""-12345678901234567890123.450""#),
+        (&logical("bytes", "big-decimal"), r#""0.000001""#),
+        (&logical("string", "uuid"), r#""Not a UUID""#),
+        (&logical("int", "date"), r#""1969-12-31""#),
+        (&logical("int", "time-millis"), r#""23:59:59.999""#),
+        (&logical("long", "timestamp-micros"), r#""1969-12-31T23:59:59.000001Z""#),
+        (&logical("long", "local-timestamp-millis"), r#""2026-03-01T14:30:00""#),
+        (&logical("long", "timestamp-millis"), "9223372036854775807"),
+    ] {
+        assert_eq!(of(schema).round_trip(json), json, "{schema}");
+    }
+    let millis = of(&logical("long", "timestamp-millis"));
+    assert_eq!(millis.round_trip("1772375400000"), r#""2026-03-01T14:30:00Z""#);
+    assert_eq!(millis.round_trip(r#""2026-03-01T15:30:00+01:00""#), r#""2026-03-01T14:30:00Z""#);
+    assert_eq!(of(r#""bytes""#).encode(r#""AP8=""#).unwrap(), [0, 255]);
+    assert_eq!(
+        ["ann", r#""ann""#, "7"].map(|key| of(r#""string""#).round_trip(key)),
+        [r#""ann""#, r#""ann""#, r#""7""#]
+    );
+}
+
+#[test]
+fn an_error_names_the_field_that_does_not_fit() {
+    let price =
+        "field items[1].price: expected a string with a decimal of up to 6 digits, 2 after the point, found";
+    for (json, why) in [
+        (r#"{"id": "1"}"#, r#"field id: expected long, found "1""#),
+        (r#"{"id": 1.5}"#, "field id: expected long, found 1.5"),
+        ("{}", "field id: it is missing, and has no default"),
+        (r#"{"id": 1, "Status": "NEW"}"#, "field Status: shop.Order has no such field"),
+        (r#"{"id": 1, "to": {"country": "UK"}}"#, r#"field to.country: expected one of DE, FR, found "UK""#),
+        (r#"{"id": 1, "to": 5}"#, "field to: expected null or shop.Customer, found 5"),
+        (r#"{"id": 1, "items": [{"price": 1}, {"price": 0.125}]}"#, &format!("{price} 0.125")),
+        (r#"{"id": 1, "items": [{"price": 1}, {"price": 10000}]}"#, &format!("{price} 10000")),
+        ("[]", "expected shop.Order, found a list"),
+        ("id=1", "it is not JSON: expected value at line 1 column 1"),
+    ] {
+        assert_eq!(orders().encode(json).unwrap_err(), why);
+    }
+    let precise = of(&logical("long", "timestamp-millis")).encode(r#""2026-03-01T14:30:00.0001Z""#);
+    assert!(precise.unwrap_err().starts_with(r#"expected a time such as "2026-03-01T14:30:00.123Z""#));
+    assert!(of(r#""float""#).encode("1e40").is_err());
+    assert!(of(&logical("bytes", "big-decimal")).encode("0.12345678901234567890").is_err());
+}
+
+#[test]
+fn defaults_are_checked_only_when_they_are_used() {
+    let fixture =
+        of(r#"{"type": "record", "name": "R", "fields": [{"name": "a", "type": "string", "default": null},
+                         {"name": "b", "type": "bytes", "default": "\u00ff"}]}"#);
+    assert_eq!(fixture.round_trip(r#"{"a": ""}"#), r#"{"a":"","b":"/w=="}"#);
+    assert_eq!(fixture.round_trip("{}"), "field a: it is missing, and its default is invalid");
+    let endless =
+        of(r#"{"type": "record", "name": "R", "fields": [{"name": "r", "type": "R", "default": {}}]}"#);
+    assert_eq!(endless.round_trip("{}"), "field r: it is missing, and its default is invalid");
+    assert_eq!(endless.decode(b""), "the record cannot be decoded: it has more than 32 levels");
+}
+
+#[test]
+fn a_damaged_or_excessive_record_has_a_reason() {
+    let levels = |count: usize| [vec![2; count - 1], vec![0]].concat();
+    assert_eq!(of(LIST).decode(&levels(32)), format!("{}null{}", r#"{"next":"#.repeat(32), "}".repeat(32)));
+    let nulls = r#"{"type": "array", "items": "null"}"#;
+    let long_names = format!(
+        r#"{{"type": "array", "items": {{"type": "enum", "name": "E", "symbols": ["{}"]}}}}"#,
+        "A".repeat(1000)
+    );
+    let decimal = r#"{"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 0}"#;
+    for (schema, payload, why) in [
+        (LIST, vec![2], "it has fewer bytes than its schema describes"),
+        (LIST, vec![0, 0], "it has more bytes than its schema describes"),
+        (LIST, vec![4], "Union index 2 out of bounds: 2"),
+        (LIST, levels(33), "it has more than 32 levels"),
+        (LIST, levels(500_000), "it has more than 32 levels"),
+        (LIST, vec![0; 1 << 20], "it has more than 1048576 bytes"),
+        (nulls, b"\xfe\xff\xff\x07\0".to_vec(), "its values would take more than 33554432 bytes"),
+        (&long_names, [&b"\xa0\x9c\x01"[..], &[0; 10_001]].concat(), "its JSON has more than 8388608 bytes"),
+        (decimal, [&b"\xa0\x9c\x01"[..], &[1; 10_000]].concat(), "a decimal has more than 1000 digits"),
+    ] {
+        assert_eq!(of(schema).decode(&payload), format!("the record cannot be decoded: {why}"));
+    }
+}
+
+proptest! {
+    #[test]
+    fn any_bytes_give_json_that_encodes_again_or_a_reason(payload in prop::collection::vec(0..5_u8, 0..9)) {
+        let (fixture, shown) = (orders(), orders().decode(&payload));
+        if !shown.starts_with("the record cannot be decoded: ") {
+            prop_assert_eq!(fixture.round_trip(&shown), shown);
+        }
+    }
+}

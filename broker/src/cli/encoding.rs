@@ -1,0 +1,50 @@
+//! `produce --schema`: encodes the JSON of keys and values.
+
+use std::sync::Arc;
+
+use broker_core::record::builder::NewRecord;
+use broker_schemas::Encoder;
+
+use super::args::ProduceArgs;
+use super::failure::Failure;
+
+/// The schemas of the key and of the value.
+#[derive(Clone, Default)]
+pub(super) struct Encoding([Option<Subject>; 2]);
+
+#[derive(Clone)]
+struct Subject {
+    name: String,
+    encoder: Arc<Encoder>,
+}
+
+impl Encoding {
+    /// Fetches the schemas that the flags name.
+    pub(super) fn of(args: &ProduceArgs) -> Result<Self, Failure> {
+        let subject = |name: &Option<String>, message: &Option<String>| {
+            let Some(name) = name.clone() else { return Ok(None) };
+            let registry = args.schemas.load_for_command().map_err(Failure::new)?.ok_or_else(|| {
+                Failure::new("a schema needs a schema registry")
+                    .hint("name it with --schema-registry URL, FLOTILLA_SCHEMA_REGISTRY, or schema-registry in a profile")
+            })?;
+            let encoder = Encoder::latest(&registry, &name, message.as_deref());
+            let encoder = encoder.map_err(|why| Failure::new(why.to_string()))?;
+            Ok::<_, Failure>(Some(Subject { name, encoder: Arc::new(encoder) }))
+        };
+        Ok(Self([subject(&args.key_schema, &args.key_message)?, subject(&args.schema, &args.message)?]))
+    }
+
+    /// A null key and a tombstone stay null.
+    pub(super) fn apply(&self, record: &mut NewRecord) -> Result<(), String> {
+        for ((part, bytes), subject) in
+            [("key", &mut record.key), ("value", &mut record.value)].into_iter().zip(&self.0)
+        {
+            if let (Some(bytes), Some(Subject { name, encoder })) = (bytes, subject) {
+                let misfit =
+                    |why| format!("its {part} does not fit schema {} of '{name}': {why}", encoder.id());
+                *bytes = encoder.encode(bytes).map_err(misfit)?.into();
+            }
+        }
+        Ok(())
+    }
+}
