@@ -83,6 +83,7 @@ POINTS = {
     "unwell": "unwell",
     "console": "console",
     "console-data": "console_data",
+    "schemas": "with_schemas",
     "dashboard": "dashboard",
     "serve": "served",
     "standalone": "standalone",

@@ -20,6 +20,7 @@ import bench_bucket  # noqa: E402
 import bench_compaction  # noqa: E402
 import bench_links  # noqa: E402
 import bench_queue  # noqa: E402
+import bench_schemas  # noqa: E402
 import bench_transactions  # noqa: E402
 import beside_etcd  # noqa: E402
 import beside_kafka  # noqa: E402
@@ -90,6 +91,7 @@ def main():
     )
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
     words.add_argument("--distance", type=int, metavar="N", help="only compare nodes that are 2 ms apart with nodes that are not, in N rounds")
+    words.add_argument("--schemas", type=int, metavar="N", help="only compare a filter over Avro and Protobuf with one over JSON, in N rounds")
     words.add_argument("--http", type=int, metavar="N", help="only compare producing over HTTP with the Kafka port, in N rounds")
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
@@ -115,6 +117,9 @@ def main():
     if given.bucket:
         say(machine)
         return print(bench_bucket.measure(given.bucket, given.scale))
+    if given.schemas:
+        say(machine)
+        return print(bench_schemas.measure(given.schemas))
     if given.links:
         say(machine)
         return print(bench_links.measure(given.links, given.scale))

@@ -70,6 +70,13 @@ def clients(stage):
         report.check(f"a command in container {number} finds the admin token", f"ann-{number}" in said, said.strip())
 
 
+def schemas(stage):
+    """Only the step before Karapace, whose image is in no archive."""
+    compose("run --rm -T schemas-topic")
+    described = sh("flotilla topic describe _schemas")
+    report.check("the topic of the schema registry is compacted", "compact" in described, described)
+
+
 def restarts(stage):
     compose("kill flotilla-1")
     sh("flotilla produce spread 3 --bootstrap 127.0.0.1:9093")
@@ -98,7 +105,7 @@ def docker_run(stage):
 def all_stories(stage):
     engine(stage)
     try:
-        for story in up, clients, restarts, docker_run:
+        for story in up, clients, schemas, restarts, docker_run:
             report.point = story.__name__
             story(stage)
     except Exception:

@@ -4,6 +4,8 @@
 #
 # Programs on this machine connect to 127.0.0.1:9092, and other containers to flotilla-1:9092. The console is at
 # http://127.0.0.1:8101. There is no TLS and no login, so the ports are published only on the loopback address.
+#
+# With COMPOSE_PROFILES=schemas, Karapace runs as a schema registry at http://127.0.0.1:8081.
 name: flotilla
 
 x-settings: &settings
@@ -12,6 +14,7 @@ x-settings: &settings
   # Clients on the host cannot resolve the names of containers. A second listener tells them the published ports.
   FLOTILLA_OUTSIDE: 0.0.0.0:19092
   FLOTILLA_OUTSIDE_BROKERS: 1=127.0.0.1:9092,2=127.0.0.1:9093,3=127.0.0.1:9094
+  FLOTILLA_SCHEMA_REGISTRY: ${COMPOSE_PROFILES:+http://karapace:8081}
 
 x-node: &node
   image: flotilla
@@ -43,6 +46,30 @@ services:
     environment: { <<: *settings, FLOTILLA_ID: "3" }
     ports: ["127.0.0.1:9094:19092", "127.0.0.1:8003:8001", "127.0.0.1:8103:8101"]
     volumes: ["data-3:/data"]
+
+  # Karapace may not get ready if it has to create its topic: see docs/schemas.md.
+  schemas-topic:
+    profiles: [schemas]
+    image: flotilla
+    command: flotilla topic create _schemas --partitions 1 --config cleanup.policy=compact --if-not-exists -b flotilla-1
+    depends_on:
+      flotilla-1: { condition: service_healthy }
+      flotilla-2: { condition: service_healthy }
+      flotilla-3: { condition: service_healthy }
+  karapace:
+    profiles: [schemas]
+    image: ghcr.io/aiven-open/karapace:5.0.3
+    entrypoint: [python3, -m, karapace]
+    restart: unless-stopped
+    environment:
+      KARAPACE_KARAPACE_REGISTRY: "true"
+      KARAPACE_BOOTSTRAP_URI: flotilla-1:9092,flotilla-2:9092,flotilla-3:9092
+      KARAPACE_ADVERTISED_HOSTNAME: karapace
+      KARAPACE_HOST: 0.0.0.0
+      KARAPACE_PORT: "8081"
+    ports: ["127.0.0.1:8081:8081"]
+    depends_on:
+      schemas-topic: { condition: service_completed_successfully }
 
 volumes:
   data-1:

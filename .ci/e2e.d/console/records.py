@@ -34,7 +34,7 @@ def play(visitor, api, bootstrap, downloads):
     producer.close()
 
 
-def _search(visitor, **fields):
+def search(visitor, **fields):
     visitor.fill(".search", **fields)
     visitor.click("Search")
 
@@ -73,10 +73,10 @@ def _contents(visitor, fill, downloads):
     visitor.sees("the address of a record", lambda: "offset=1" in visitor.address())
     visitor.visit(visitor.address())
     visitor.sees("that record, open, from a shared link", lambda: browser.texts(".value pre"), [dump])
-    _search(visitor, **{"from": "newest", "filter": "<IMG SRC"})
+    search(visitor, **{"from": "newest", "filter": "<IMG SRC"})
     visitor.sees("what a filter with markup has matched", lambda: browser.texts("mark"), ["<img src"] * 2)
     visitor.check_no_markup("matches")
-    _search(visitor, filter="", partition=9)
+    search(visitor, filter="", partition=9)
     visitor.reads("that a partition does not exist", ".panel .notice", "no partition 9")
 
 
@@ -88,7 +88,7 @@ def _fields(visitor, fill):
     visitor.sees("JSON behind a schema's id, and a count", lambda: visitor.values()[2:], [framed, str(2**60 + 1)])
     visitor.browser.click(".records details:nth-child(3) summary")
     visitor.reads("that id", ".record h3", "Value, schema 258")
-    _search(visitor, filter="status = PAID")
+    search(visitor, filter="status = PAID")
     visitor.sees("the records with a field", visitor.values, [paid, framed])
     visitor.check_no_markup("fields")
 
@@ -111,9 +111,9 @@ def _order(visitor, fill):
     visitor.reads("the past throughput, one record a second", ".chart svg[aria-label$='at most 1/s']", "")
     visitor.sees("the scale of the chart", lambda: visitor.browser.texts(".chart .level")[:2], ["0", "1"])
 
-    _search(visitor, **{"from": "oldest", "partition": 1})
+    search(visitor, **{"from": "oldest", "partition": 1})
     visitor.sees("one partition from its start", visitor.values, names[1:30:3])
-    _search(visitor, **{"from": "offset", "offset": 8})
+    search(visitor, **{"from": "offset", "offset": 8})
     visitor.sees("the records from an offset", visitor.values, ["n025", "n028"])
     since = datetime.fromtimestamp(start + 127, UTC).strftime("%FT%TZ")
     visitor.visit(f"#/topics/numbered/records?from=time&time={since}")
@@ -161,7 +161,7 @@ def _progress(visitor, fill):
     visitor.visit("#/topics/haystack", "watch.js")
     visitor.sees("the end of a large topic", lambda: len(visitor.values()), 50)
     browser.run("watch.allowed = 3")
-    _search(visitor, filter="NEEDLE")
+    search(visitor, filter="NEEDLE")
     visitor.sees("a search that waits for the broker", lambda: browser.run("return watch.held"), 1)
     visitor.reads("how far it is", ".progress", f"of {HAYSTACK:,} offsets read")
     share = browser.run("return document.querySelector('.progress progress:not([hidden])').value")

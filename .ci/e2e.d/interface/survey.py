@@ -16,6 +16,7 @@ from .scenarios import (
     broker_http,
     bucket,
     config,
+    decoding,
     dev,
     job_queue,
     kafka,
@@ -59,6 +60,7 @@ def _play_scenarios(observer: Observer, stage: Stage) -> None:
     logs.play(observer, "broker", cluster.data(1))
     logs.play(observer, "manager", cluster.data(manager.ID))
     bucket.play(observer)
+    decoding.play(observer)
     dev.play(observer, stage)
     atm.play(observer)
     sim.play(observer, stage)

@@ -79,13 +79,23 @@ pub(crate) fn json(value: &impl Serialize) -> Result<String, Error> {
 
 pub(crate) struct Text(Vec<u8>);
 
+#[cold]
+fn too_long() -> io::Error {
+    io::Error::other(format!("its JSON has more than {MAX_JSON_BYTES} bytes"))
+}
+
 impl Write for Text {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.0.len() + bytes.len() > MAX_JSON_BYTES {
-            return Err(io::Error::other(format!("its JSON has more than {MAX_JSON_BYTES} bytes")));
+            return Err(too_long());
         }
         self.0.extend_from_slice(bytes);
-        Ok(bytes.len())
+        Ok(())
     }
 
     fn flush(&mut self) -> io::Result<()> {

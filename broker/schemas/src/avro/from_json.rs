@@ -10,9 +10,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value as Json};
 
+use super::lenient::DEFAULT;
 use super::time::Clock;
 use super::to_json::MAX_DIGITS;
-use super::{DEFAULT, LEVELS_PER_LEVEL, Named};
+use super::{LEVELS_PER_LEVEL, Named};
 use crate::error::Error;
 use crate::limits::{MAX_RECORD_DEPTH, too_deep};
 

@@ -1,6 +1,7 @@
 //! Avro. `apache-avro` parses schemas and handles the bytes, and the modules here map its values to plain JSON and back.
 
 mod from_json;
+mod lenient;
 mod time;
 mod to_json;
 
@@ -21,8 +22,6 @@ use crate::source::Source;
 const MAX_VALUE_BYTES: usize = 32 << 20;
 /// The library's levels for one of ours: a union, a name, and the record that has it.
 const LEVELS_PER_LEVEL: usize = 3;
-/// The attribute that a field's `default` moves to.
-const DEFAULT: &str = "unchecked-default";
 
 pub(crate) struct Schema(Cell);
 
@@ -62,10 +61,7 @@ impl Schema {
         // These hold for the whole process, from the first call on.
         apache_avro::util::max_allocation_bytes(MAX_VALUE_BYTES);
         apache_avro::util::max_decode_recursion_depth(LEVELS_PER_LEVEL * (MAX_RECORD_DEPTH + 1));
-        let references =
-            source.references.iter().map(|(_, text)| relaxed(text)).collect::<Result<Vec<_>, _>>()?;
-        let (root, references) =
-            Type::parse_str_with_list(&relaxed(&source.text)?, references).map_err(Error::schema)?;
+        let (root, references) = lenient::parse(source)?;
         Cell::try_new(Parsed { root, references }, |parsed| Codec::new(parsed))
             .map(Self)
             .map_err(Error::schema)
@@ -127,32 +123,4 @@ fn undecodable(error: apache_avro::Error) -> Error {
         _ if cause.is_some() => Error::record("it has fewer bytes than its schema describes"),
         other => Error::record(other),
     }
-}
-
-/// A schema without what the library checks and other implementations do not: defaults, and the form of UUIDs in strings.
-/// Durations become their bytes.
-fn relaxed(text: &str) -> Result<String, Error> {
-    fn relax(typ: &mut Json) {
-        match typ {
-            Json::Array(types) => types.iter_mut().for_each(relax),
-            Json::Object(object) => {
-                if object.get("logicalType").is_some_and(|name| name == "duration")
-                    || object.get("type").is_some_and(|name| name == "string")
-                {
-                    object.remove("logicalType");
-                }
-                if let Some(default) = object.remove("default") {
-                    object.insert(DEFAULT.to_owned(), default);
-                }
-                let inner = object
-                    .iter_mut()
-                    .filter(|(key, _)| ["type", "fields", "items", "values"].contains(&key.as_str()));
-                inner.for_each(|(_, typ)| relax(typ));
-            }
-            _ => {}
-        }
-    }
-    let mut typ = serde_json::from_str(text).map_err(Error::schema)?;
-    relax(&mut typ);
-    Ok(typ.to_string())
 }

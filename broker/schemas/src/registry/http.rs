@@ -79,12 +79,17 @@ impl Instance {
         let response = sent.map_err(|_| "no response in time")?.map_err(|why| why.to_string())?;
         match response.status.as_u16() {
             200 => Ok(response),
-            // Any server answers like this for a wrong path, but only a registry has such a code.
-            404 if response.body.contains("\"error_code\"") => Ok(response),
+            404 if is_absent(&response.body) => Ok(response),
             401 | 403 => Err(format!("{}: check schema-registry-login-file", response.status)),
             _ => Err(format!("it answers {}", response.status)),
         }
     }
+}
+
+/// Tells a missing subject, version or schema, whose codes are 40401 to 40403, from a wrong path.
+fn is_absent(body: &str) -> bool {
+    let body: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
+    body["error_code"].as_u64().is_some_and(|code| code / 100 == 404)
 }
 
 impl RegistryUrls {
@@ -156,6 +161,12 @@ mod tests {
         {
             assert!(text.parse::<RegistryUrls>().unwrap_err().contains(why), "{text}");
         }
+    }
+
+    #[test]
+    fn a_wrong_path_is_no_missing_schema() {
+        let bodies = [r#"{"error_code": 40403}"#, r#"{"error_code": 404}"#, "[]", "<html>"];
+        assert_eq!(bodies.map(is_absent), [true, false, false, false]);
     }
 
     #[test]

@@ -1,3 +1,5 @@
+//! Avro records, to and from JSON.
+
 use proptest::prelude::*;
 
 use super::Fixture;
@@ -44,7 +46,6 @@ fn each_type_has_a_json_form_that_reads_back() {
         (r#""long""#, "9007199254740993"),
         (r#""float""#, "0.1"),
         (r#""double""#, r#""-Infinity""#),
-        (r#""double""#, "0.30000000000000004"),
         (r#"["null", "bytes"]"#, r#""AP8=""#),
         (r#"["int", "long"]"#, "4294967296"),
         (r#"{"type": "map", "values": "boolean"}"#, r#"{"a":true,"b":false,"c":true}"#),
@@ -99,6 +100,19 @@ fn an_error_names_the_field_that_does_not_fit() {
 }
 
 #[test]
+fn schemas_that_java_accepts_are_read() {
+    let fixture = of(
+        r#"{"type": "record", "name": "Größe", "namespace": "db-1.public", "doc": null, "fields": [
+        {"name": "höhe", "type": {"type": "enum", "name": "E", "symbols": ["in-use"]}}, {"name": "b", "type": "E"}]}"#,
+    );
+    assert_eq!(fixture.decode(b"\0\0"), r#"{"höhe":"in-use","b":"in-use"}"#);
+    let references = [("Country", COUNTRY), ("shop.Customer", CUSTOMER), ("geo.Country", COUNTRY)];
+    let either = Fixture::new("AVRO", r#"["shop.Customer", "geo.Country"]"#, &references);
+    assert_eq!([r#"{"country":"FR"}"#, r#""FR""#].map(|json| either.encode(json).unwrap()), [[0, 2], [2, 2]]);
+    assert_eq!(either.decode(b"\0\x02"), r#"{"country":"FR"}"#);
+}
+
+#[test]
 fn defaults_are_checked_only_when_they_are_used() {
     let fixture =
         of(r#"{"type": "record", "name": "R", "fields": [{"name": "a", "type": "string", "default": null},
@@ -137,6 +151,11 @@ fn a_damaged_or_excessive_record_has_a_reason() {
 }
 
 proptest! {
+    #[test]
+    fn a_double_keeps_its_bits(number in prop::num::f64::NORMAL) {
+        prop_assert_eq!(of(r#""double""#).encode(&format!("{number:e}")).unwrap(), number.to_le_bytes());
+    }
+
     #[test]
     fn any_bytes_give_json_that_encodes_again_or_a_reason(payload in prop::collection::vec(0..5_u8, 0..9)) {
         let (fixture, shown) = (orders(), orders().decode(&payload));

@@ -1,3 +1,5 @@
+//! JSON Schema records, and their validation.
+
 use super::Fixture;
 
 const ORDER: &str = r#"{"$id": "https://example.com/schemas/order.json", "type": "object", "required": ["id"], "properties": {

@@ -1,3 +1,5 @@
+//! Protobuf records, to and from JSON.
+
 use prost_reflect::prost::encoding::encode_varint;
 
 use super::Fixture;

@@ -1,3 +1,5 @@
+//! Lookups of schemas, and their limits.
+
 use super::Fixture;
 use crate::{DecodedRecord, Decoder, Error};
 

@@ -19,6 +19,14 @@ impl Pattern {
         if text.len() > PATTERN_BYTES_MAX {
             return Err(GroupError::InvalidPattern(format!("it has more than {PATTERN_BYTES_MAX} bytes")));
         }
+        // RE2 has no such flag. With it, a pattern could take seconds to fold the case of Unicode's classes.
+        if text
+            .split("(?")
+            .skip(1)
+            .any(|flags| flags.chars().take_while(char::is_ascii_alphabetic).any(|it| it == 'u'))
+        {
+            return Err(GroupError::InvalidPattern("unrecognized flag".to_owned()));
+        }
         let text = from_re2(text);
         // Alone first, because `a)|(b` would be valid within the group.
         compile(&text)?;
@@ -80,6 +88,7 @@ mod tests {
             ("(?i)ORDERS", "orders", true),
             ("\\Qa.b\\E-\\w", "a.b-1", true),
             ("\\Qa.b\\E-\\w", "axb-1", false),
+            ("(?:users)", "users", true),
             ("\\Qa.b", "a.b", true),
             ("[\\w-.]+", "a-b.c", true),
             ("[\\d-_]+", "A", false),
@@ -97,6 +106,7 @@ mod tests {
             ("[", "unclosed character class"),
             ("a)|(b", "unopened group"),
             ("(?=a)", "look-around"),
+            ("a(?iu:\\p{Any})", "unrecognized flag"),
             ("a\\", "incomplete escape"),
             ("(a{1000}){1000}", "size limit"),
             (&long, "more than 4096 bytes"),

@@ -1,0 +1,1 @@
+"""Records with schemas: a registry, real serializers, and the parts of the point `schemas`."""
