@@ -75,6 +75,8 @@ PROFILE_KEYS = {
     "user": "`--user`. It needs `password-file`",
     "password-file": "`--password-file`",
     "token-file": "`--token-file`",
+    "schema-registry": "`--schema-registry` of `consume` and `produce`",
+    "schema-registry-login-file": "`--schema-registry-login-file`",
 }
 
 
