@@ -79,7 +79,7 @@ enum Command {
     #[command(subcommand)]
     Config(ConfigCommand),
     #[command(flatten)]
-    Queue(QueueCommand),
+    Queue(Box<QueueCommand>),
     /// Show the health of the cluster, and add, replace and remove its nodes, through any manager.
     #[command(subcommand)]
     Cluster(Cluster),

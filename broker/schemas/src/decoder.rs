@@ -90,7 +90,7 @@ impl PartDecoder {
             }
             Schema::Avro(schema) => schema.decode(payload),
             Schema::Protobuf(schema) => schema.decode(payload),
-            Schema::JsonSchema => json_schema::decode(payload),
+            Schema::Json => json_schema::decode(payload),
         });
         Some(Decoded { schema: id, json })
     }

@@ -21,7 +21,7 @@ const MIN_BYTES: usize = 8 << 10;
 pub(crate) enum Schema {
     Avro(avro::Schema),
     Protobuf(protobuf::Schema),
-    JsonSchema,
+    Json,
 }
 
 impl Schema {
@@ -29,7 +29,7 @@ impl Schema {
         match source.format {
             Format::Avro => avro::Schema::compile(source).map(Self::Avro),
             Format::Protobuf => protobuf::Schema::compile(source).map(Self::Protobuf),
-            Format::JsonSchema => Ok(Self::JsonSchema),
+            Format::JsonSchema => Ok(Self::Json),
         }
     }
 }
@@ -101,7 +101,7 @@ mod tests {
     fn a_schema_is_fetched_again_in_time_but_outlasts_an_outage() {
         let (mut cache, start) = (Cache::default(), Instant::now());
         let (later, away) = (start + REFRESH_AFTER, Error::Unavailable("away".into()));
-        assert!(cache.insert(1, Ok((Schema::JsonSchema, 10)), start).is_ok());
+        assert!(cache.insert(1, Ok((Schema::Json, 10)), start).is_ok());
         assert_eq!([start, later].map(|at| state(&cache, 1, at)), [Some(Ok(())), None]);
         assert!(cache.insert(1, Err(away.clone()), later).is_ok());
         assert_eq!([1, 2].map(|id| state(&cache, id, later)), [Some(Ok(())), Some(Err(away))]);
@@ -112,7 +112,7 @@ mod tests {
     fn unknown_ids_are_soon_forgotten_and_push_no_schema_out() {
         let (mut cache, now) = (Cache::default(), Instant::now());
         let unknown = Error::NotFound("such schema".into());
-        assert!(cache.insert(1, Ok((Schema::JsonSchema, MAX_BYTES / 2)), now).is_ok());
+        assert!(cache.insert(1, Ok((Schema::Json, MAX_BYTES / 2)), now).is_ok());
         for id in 2..1_000 {
             assert!(cache.insert(id, Err(unknown.clone()), now).is_err());
         }
@@ -126,7 +126,7 @@ mod tests {
         let (mut cache, now) = (Cache::default(), Instant::now());
         for id in 1..=3 {
             let at = now + Duration::from_secs(id.into());
-            assert!(cache.insert(id, Ok((Schema::JsonSchema, MAX_BYTES / 2)), at).is_ok());
+            assert!(cache.insert(id, Ok((Schema::Json, MAX_BYTES / 2)), at).is_ok());
         }
         assert_eq!([1, 2, 3].map(|id| state(&cache, id, now).is_some()), [false, true, true]);
     }

@@ -15,6 +15,13 @@ const CUSTOMER: &str =
 const COUNTRY: &str = r#"{"type": "enum", "name": "Country", "namespace": "geo", "symbols": ["DE", "FR"]}"#;
 const LIST: &str =
     r#"{"type": "record", "name": "List", "fields": [{"name": "next", "type": ["null", "List"]}]}"#;
+const TIMES: [(&str, &str); 5] = [
+    ("int", "date"),
+    ("long", "time-micros"),
+    ("long", "timestamp-millis"),
+    ("long", "timestamp-nanos"),
+    ("long", "local-timestamp-micros"),
+];
 
 fn orders() -> Fixture {
     Fixture::new("AVRO", ORDER, &[("shop.Customer", CUSTOMER), ("geo.Country", COUNTRY)])
@@ -151,6 +158,14 @@ fn a_damaged_or_excessive_record_has_a_reason() {
 }
 
 proptest! {
+    #[test]
+    fn every_number_is_a_time_or_stays_a_number(number in any::<i64>(), shift in 0..63_u32, name in prop::sample::select(&TIMES[..])) {
+        let (fixture, number) = (of(&logical(name.0, name.1)), (number >> shift).to_string());
+        if let Ok(bytes) = fixture.encode(&number) {
+            prop_assert_eq!(fixture.encode(&fixture.decode(&bytes)), Ok(bytes));
+        }
+    }
+
     #[test]
     fn a_double_keeps_its_bits(number in prop::num::f64::NORMAL) {
         prop_assert_eq!(of(r#""double""#).encode(&format!("{number:e}")).unwrap(), number.to_le_bytes());

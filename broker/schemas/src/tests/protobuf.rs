@@ -1,5 +1,6 @@
 //! Protobuf records, to and from JSON.
 
+use proptest::prelude::*;
 use prost_reflect::prost::encoding::encode_varint;
 
 use super::Fixture;
@@ -123,5 +124,19 @@ fn a_damaged_or_excessive_record_has_a_reason() {
     ] {
         let error = decode(&message);
         assert!(error.starts_with("the record cannot be decoded: ") && error.contains(why), "{error}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn any_fields_give_json_that_encodes_again_or_a_reason(
+        fields in prop::collection::vec((1..6_u8, prop::collection::vec(prop_oneof![Just(8), Just(10), any::<u8>()], 0..4)), 0..3),
+    ) {
+        let message: Vec<u8> = fields.iter().flat_map(|(number, bytes)| field(number << 3 | 2, bytes)).collect();
+        let (fixture, payload) = (orders(), [&[0], &message[..]].concat());
+        let shown = fixture.decode(&payload);
+        if !shown.starts_with("the record cannot be decoded: ") {
+            prop_assert_eq!(fixture.round_trip(&shown), shown);
+        }
     }
 }
