@@ -47,7 +47,7 @@ services:
     ports: ["127.0.0.1:9094:19092", "127.0.0.1:8003:8001", "127.0.0.1:8103:8101"]
     volumes: ["data-3:/data"]
 
-  # Karapace may not get ready if it has to create its topic: see docs/schemas.md.
+  # Karapace may wait for a minute if it has to create its topic: see docs/schemas.md.
   schemas-topic:
     profiles: [schemas]
     image: flotilla
