@@ -96,7 +96,7 @@ one_core() { # COMMAND...: runs it on the first core that this process may use
 # raft-core must build alone: without std, with each feature, and with the oldest compiler that it supports.
 core_alone() {
     local oldest
-    oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1.0/p' Cargo.toml)
+    oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1.0/p' raft-core/Cargo.toml)
     cargo check --locked -p raft-core --lib --target thumbv7em-none-eabi &&
         cargo check --locked -p raft-core --lib --target thumbv7em-none-eabi --features serde &&
         CARGO_TARGET_DIR="$target/oldest" cargo "+$oldest" check --locked -p raft-core --lib &&
