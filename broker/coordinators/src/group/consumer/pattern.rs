@@ -19,11 +19,11 @@ impl Pattern {
         if text.len() > PATTERN_BYTES_MAX {
             return Err(GroupError::InvalidPattern(format!("it has more than {PATTERN_BYTES_MAX} bytes")));
         }
-        // RE2 has no such flag. With it, a pattern could take seconds to fold the case of Unicode's classes.
+        // RE2 has neither flag. With `u`, folding the case of Unicode's classes can take seconds, and `x` lets spaces hide it.
         if text
             .split("(?")
             .skip(1)
-            .any(|flags| flags.chars().take_while(char::is_ascii_alphabetic).any(|it| it == 'u'))
+            .any(|flags| flags.chars().take_while(char::is_ascii_alphabetic).any(|it| "ux".contains(it)))
         {
             return Err(GroupError::InvalidPattern("unrecognized flag".to_owned()));
         }
@@ -107,6 +107,7 @@ mod tests {
             ("a)|(b", "unopened group"),
             ("(?=a)", "look-around"),
             ("a(?iu:\\p{Any})", "unrecognized flag"),
+            ("(?x)( ?iu)\\pL", "unrecognized flag"),
             ("a\\", "incomplete escape"),
             ("(a{1000}){1000}", "size limit"),
             (&long, "more than 4096 bytes"),
