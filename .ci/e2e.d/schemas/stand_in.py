@@ -1,4 +1,4 @@
-"""Stands in for Karapace, which no package registry has.
+"""Stands in for Karapace, which the scripts do not install.
 
 It takes Karapace's variables, keeps its schemas in the topic `_schemas`, and has the routes of Confluent's API that
 serializers use. It neither validates nor compares schemas, and has one instance.
