@@ -9,7 +9,7 @@ use raft_core::GroupId;
 use raft_net::NodeHandle;
 use serde::{Deserialize, Serialize};
 
-use crate::state::BrokerId;
+use crate::state::{BrokerId, Metadata};
 
 /// With these bounds, a report is smaller than the 64 KiB that managers accept.
 const MAX_OFFENDERS: usize = 16;
@@ -35,6 +35,37 @@ pub struct Alerts {
     pub has_expired_certificate: bool,
     /// The time up to which the bucket has all that it leads, in milliseconds since 1970. `None` if it cannot say.
     pub recovery_point_ms: Option<i64>,
+    /// What that recovery point covers. `None` from a broker that does not know feature level 11.
+    pub backup_coverage: Option<Coverage>,
+    /// The size of the other timelines and clusters in the bucket. Only the broker that writes the catalog measures it.
+    pub other_backup_bytes: Option<u64>,
+}
+
+/// A checksum of a set of Raft groups. The coverages of all brokers add up to that of the cluster only if exactly one broker
+/// reports each partition. [`GroupId::ROOT`] stands for the catalog.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Coverage(u64);
+
+impl Coverage {
+    /// The coverage of one group.
+    pub fn of(group: GroupId) -> Self {
+        // Neighbouring numbers must not add up to each other.
+        let spread = group.as_u64().wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        Self((spread ^ (spread >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9).rotate_left(31))
+    }
+
+    /// The coverage of the catalog and of all partitions that are backed up.
+    pub fn of_cluster(metadata: &Metadata) -> Self {
+        let topics = metadata.topics().filter(|topic| metadata.is_backed_up(topic));
+        let groups = topics.flat_map(|topic| &topic.partitions).map(|partition| partition.group);
+        groups.chain([GroupId::ROOT]).map(Self::of).sum()
+    }
+}
+
+impl std::iter::Sum for Coverage {
+    fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
+        Self(parts.fold(0, |sum, part| sum.wrapping_add(part.0)))
+    }
 }
 
 /// A client that has used up its share of one of a broker's resources.

@@ -264,6 +264,15 @@ impl ManagerClient {
         self.submit(command, |response| (response == Response::ConfirmRecovery).then_some(Ok(()))).await
     }
 
+    /// Begins a timeline with this id, unless the timeline `parent` has already ended: see [`Metadata::timeline`].
+    ///
+    /// # Errors
+    /// [`RequestError`]. It is safe to repeat the call.
+    pub async fn begin_timeline(&self, parent: u64, id: u64) -> Result<(), RequestError<Infallible>> {
+        let command = Command::BeginTimeline { parent, id };
+        self.submit(command, |response| (response == Response::BeginTimeline).then_some(Ok(()))).await
+    }
+
     /// Adds partitions to a topic, the first with number `first`: see [`Command::AddPartitions`].
     ///
     /// # Errors

@@ -150,6 +150,8 @@ paths:
                     properties:
                       recovery_point_ms: {type: [integer, 'null'], description: Since 1970}
                       age_seconds: {type: [integer, 'null']}
+                      timeline: {type: string, description: "The timeline that the brokers write: first, or 16 hexadecimal digits"}
+                      other_bytes: {type: [integer, 'null'], description: The size of the other timelines and clusters in the bucket}
                   manager: {type: integer, description: The manager that responds}
                   leader: {type: [integer, 'null']}
                   managers_up: {type: array, items: {type: integer}}

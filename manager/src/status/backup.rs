@@ -4,21 +4,27 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use flotilla_ops::input::time;
-use manager_metadata::alerts::Alerts;
+use flotilla_ops::input::{time, units};
+use manager_metadata::alerts::{Alerts, Coverage};
 use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::view::ClusterView;
 
-/// What the bucket has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// What the bucket contains.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupStatus {
     /// A restore has every record that was acknowledged before this time, in milliseconds since 1970. `None` while a partition has
     /// no leader that can tell.
     pub recovery_point_ms: Option<i64>,
     /// How long ago that is.
     pub age_seconds: Option<u64>,
+    /// The timeline that the brokers write: `first`, or 16 hexadecimal digits.
+    #[serde(default)]
+    pub timeline: String,
+    /// The size of the other timelines and of the backups of other clusters in the bucket. `None` until a broker has measured it.
+    #[serde(default)]
+    pub other_bytes: Option<u64>,
 }
 
 impl BackupStatus {
@@ -26,19 +32,41 @@ impl BackupStatus {
     pub(super) fn of(view: &ClusterView, alerts: &BTreeMap<NodeId, Alerts>, is_led: bool) -> Option<Self> {
         view.metadata.bucket_id()?;
         let live = view.metadata.brokers().filter(|broker| view.live.contains(&broker.id()));
-        let point =
-            live.map(|broker| alerts.get(&broker.id())?.recovery_point_ms).min().flatten().filter(|_| is_led);
+        let reports: Vec<Option<&Alerts>> = live.map(|broker| alerts.get(&broker.id())).collect();
+
+        // The reports are from different moments. Around an election, a partition can be in none of them.
+        let coverage: Option<Coverage> = reports.iter().map(|report| (*report)?.backup_coverage).sum();
+        let is_covered = coverage.is_none_or(|coverage| coverage == Coverage::of_cluster(&view.metadata));
+        let point = reports.iter().map(|report| (*report)?.recovery_point_ms).min().flatten();
+        let point = point.filter(|_| is_led && is_covered);
+
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let age = point.map(|ms| now.saturating_sub(Duration::from_millis(ms.unsigned_abs())).as_secs());
-        Some(Self { recovery_point_ms: point, age_seconds: age })
+        let timeline = view.metadata.timeline().id;
+        Some(Self {
+            recovery_point_ms: point,
+            age_seconds: point
+                .map(|ms| now.saturating_sub(Duration::from_millis(ms.unsigned_abs())).as_secs()),
+            timeline: if timeline == 0 { "first".to_owned() } else { format!("{timeline:016x}") },
+            other_bytes: reports.iter().filter_map(|report| (*report)?.other_backup_bytes).max(),
+        })
     }
 }
 
 impl fmt::Display for BackupStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.recovery_point_ms.zip(self.age_seconds) {
-            Some((ms, age)) => write!(f, "Backed up to {} ({age} s ago)", time::show(ms - ms % 1_000)),
-            None => f.write_str("The recovery point is not known yet"),
+            Some((ms, age)) => write!(f, "Backed up to {} ({age} s ago)", time::show(ms - ms % 1_000))?,
+            None => f.write_str("The recovery point is not known yet")?,
+        }
+
+        if !matches!(self.timeline.as_str(), "" | "first") {
+            write!(f, ", in timeline {}", self.timeline)?;
+        }
+        match self.other_bytes.filter(|bytes| *bytes > 0) {
+            Some(bytes) => {
+                write!(f, ". Other backups take {}: see `flotilla backup list`", units::show_size(bytes))
+            }
+            None => Ok(()),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! What the status says about clusters with all kinds of faults.
 
-use manager_metadata::alerts::Offender;
+use manager_metadata::alerts::{Coverage, Offender};
+use manager_metadata::configs::{ConfigChange, ConfigResource};
 use manager_metadata::testing::{apply_all, create, register, registration, replicas};
 use manager_metadata::{BrokerRegistration, Command, FeatureLevel, Replicas};
 use raft_core::{GroupId, Term};
@@ -464,4 +465,45 @@ fn a_drain_that_waits_for_a_rack_says_so() {
     assert!(problem.starts_with("the drain of broker 5 waits for broker 6 in rack r3, which"), "{problem}");
     assert_eq!(waits(2, 4), None, "broker 6 takes the replica");
     assert_eq!(waits(6, 300), None, "broker 6 is lost");
+}
+
+#[test]
+fn the_recovery_point_is_unknown_while_no_broker_reports_one_of_the_partitions() {
+    let mut commands = vec![register(1), register(2), register(3), create("lines", 7, &[&[1, 2, 3][..]; 2])];
+    for id in 1..=3 {
+        commands.push(Command::RegisterBroker(BrokerRegistration {
+            knows: FeatureLevel::NEWEST,
+            ..registration(id)
+        }));
+    }
+    let manager = NodeId::new(101);
+    commands.extend([
+        Command::RegisterManager { manager, knows: FeatureLevel::NEWEST },
+        Command::RaiseLevel { to: FeatureLevel::NEWEST, managers: vec![manager] },
+        Command::AlterConfigs {
+            resource: ConfigResource::Broker(None),
+            changes: vec![ConfigChange::set("bucket.id", "5")],
+        },
+    ]);
+    let view = ClusterView { metadata: apply_all(&commands).into(), ..cluster_view() };
+
+    let point = |reported: [&[GroupId]; 3]| {
+        let alerts = (1..).zip(reported).map(|(broker, groups)| {
+            let alerts = Alerts {
+                recovery_point_ms: Some(1_000 * broker as i64),
+                backup_coverage: Some(groups.iter().copied().map(Coverage::of).sum()),
+                ..Alerts::default()
+            };
+            (NodeId::new(broker), alerts)
+        });
+        Status::with_alerts(&view, &alerts.collect()).backup.unwrap().recovery_point_ms
+    };
+    let [first, second] = [1, 2].map(|number| GroupId::new(number, 1));
+    assert_eq!(point([&[GroupId::ROOT, first], &[second], &[]]), Some(1_000));
+    assert_eq!(
+        point([&[GroupId::ROOT, first], &[], &[]]),
+        None,
+        "the second partition is between two leaders"
+    );
+    assert_eq!(point([&[first], &[second], &[]]), None, "no broker writes the catalog");
 }

@@ -19,7 +19,7 @@ impl fmt::Display for Status {
             Some(moving @ 1..) => format!(", {moving} of them moving"),
             _ => String::new(),
         };
-        let backup = self.backup.map(|backup| format!("\n{backup}")).unwrap_or_default();
+        let backup = self.backup.as_ref().map(|backup| format!("\n{backup}")).unwrap_or_default();
         writeln!(
             f,
             "\nManagers {} ({leader}), {}{moving}{backup}\n",

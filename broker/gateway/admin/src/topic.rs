@@ -16,7 +16,7 @@ use broker_kafka::check_promise;
 use manager_metadata::TopicName;
 use manager_metadata::access::{Operation, Resource};
 use manager_metadata::configs::ConfigChange;
-use manager_metadata::configs::table::{LINK_SOURCE, TOPIC_CONFIGS};
+use manager_metadata::configs::table::{PROVENANCE, TOPIC_CONFIGS};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -95,9 +95,9 @@ impl Admin {
     }
 }
 
-/// Without `flotilla.link.source`, which an editor of configs should not offer to reset.
+/// Without the configs of the provenance, which an editor of configs should not offer to reset.
 fn described(configs: &TopicConfigs) -> Value {
-    let all = TOPIC_CONFIGS.iter().filter(|config| **config != LINK_SOURCE).map(|config| {
+    let all = TOPIC_CONFIGS.iter().filter(|config| !PROVENANCE.contains(config)).map(|config| {
         let set = configs.set.own(config);
         let value = configs.set.get(config).map_or_else(|| configs.default_value(config), str::to_owned);
         json!({"name": config.name, "value": value, "is_default": set.is_none(), "documentation": config.documentation})

@@ -77,7 +77,7 @@ fn replacement(resource: &AlterConfigsResource) -> Result<Vec<ConfigChange>, Top
     let others = known
         .iter()
         .chain(of_cluster)
-        .filter(|known| **known != table::LINK_SOURCE)
+        .filter(|known| !table::PROVENANCE.contains(known) && !cluster::bucket::BOOKKEEPING.contains(known))
         .filter(|known| !resource.configs.iter().any(|config| config.name.as_str() == known.name));
     resource
         .configs

@@ -84,7 +84,7 @@ impl From<Assigned<'_>> for Synonym {
     }
 }
 
-/// All configs of a topic. Only a linked one has `flotilla.link.source`, as read-only, so that no tool copies that.
+/// All configs of a topic. The configs of its provenance are listed only if they are set, and as read-only, so that no tool copies them.
 pub(super) fn of_topic(configs: &TopicConfigs, cluster: &ClusterConfigs) -> Vec<Entry> {
     let none = ClusterConfigs::default();
     let cluster = if configs.is_internal { &none } else { cluster };
@@ -93,11 +93,11 @@ pub(super) fn of_topic(configs: &TopicConfigs, cluster: &ClusterConfigs) -> Vec<
         let in_force = own.map(str::to_owned).or_else(|| cluster.default_of(config));
         let default = configs.default_value(config);
         let synonyms = synonyms(config, own.map(|value| (Source::DynamicTopic, value)), cluster, &default);
-        let is_read_only = *config == table::LINK_SOURCE;
+        let is_read_only = table::PROVENANCE.contains(config);
         Entry { value: in_force.unwrap_or(default), is_read_only, ..Entry::new(config, synonyms) }
     };
     let is_listed =
-        |config: &&ConfigDef| **config != table::LINK_SOURCE || configs.set.link_source().is_some();
+        |config: &&ConfigDef| !table::PROVENANCE.contains(config) || configs.set.own(config).is_some();
     table::TOPIC_CONFIGS.iter().filter(is_listed).map(entry).collect()
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{AccessChange, Resource};
 use super::assignments::AssignmentChange;
-use super::configs::{ConfigChange, ConfigResource, ConfigValues};
+use super::configs::{ConfigChange, ConfigResource, ConfigValues, came_with_timelines};
 use super::groups::{GroupChange, GroupRefused};
 use super::level::FeatureLevel;
 use super::model::{BrokerState, ProducerIdBlock, TopicKind};
@@ -142,6 +142,13 @@ pub enum Command {
         /// All of them. They replace its last report.
         values: ConfigValues,
     },
+    /// Begins a new timeline in the bucket, unless another command has already ended `parent`.
+    BeginTimeline {
+        /// The id of the current timeline.
+        parent: u64,
+        /// The id of the new timeline, which the proposer draws.
+        id: u64,
+    },
 }
 
 /// What a broker says about itself at each start.
@@ -199,6 +206,8 @@ pub enum Response {
     ConfirmRecovery,
     /// The response to [`Command::ChangeGroup`].
     ChangeGroup(Result<(), GroupRefused>),
+    /// The response to [`Command::BeginTimeline`]. The metadata shows which timeline is current.
+    BeginTimeline,
 }
 
 /// The effect of a registration.
@@ -285,6 +294,13 @@ impl Command {
             Self::DeleteTopic { .. } => ("delete a topic", FIRST),
             Self::AddPartitions { .. } => ("add partitions", FIRST),
             Self::AlterSettings { .. } => ("change settings", FIRST),
+            Self::BeginTimeline { .. } => ("begin a timeline", FeatureLevel::TIMELINES),
+            Self::AlterConfigs { changes, .. } if changes.iter().any(ConfigChange::needs_timelines) => {
+                ("use this config of backups", FeatureLevel::TIMELINES)
+            }
+            Self::ReportConfigFile { values, .. } if values.keys().any(|name| came_with_timelines(name)) => {
+                ("use this config of backups", FeatureLevel::TIMELINES)
+            }
             Self::AlterConfigs { resource: ConfigResource::Broker(_), changes }
                 if changes.iter().any(ConfigChange::is_of_cluster) =>
             {

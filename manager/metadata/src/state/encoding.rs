@@ -50,7 +50,7 @@ pub enum DecodeError {
 
 /// The state at level 1, after the level itself. From level 2 on, [`Access`] follows it, from level 3 on
 /// [`LastRecovery`], from level 5 on [`DynamicConfigs`] and [`Assignments`], from level 6 on the held topics, from
-/// level 9 on the groups, and from level 10 on [`ClusterConfigs`].
+/// level 9 on the groups, from level 10 on [`ClusterConfigs`], and from level 11 on the timeline.
 #[derive(Serialize, Deserialize)]
 struct State {
     managers: Vec<(NodeId, FeatureLevel)>,
@@ -110,6 +110,7 @@ impl Metadata {
             (FeatureLevel::COMPACTION, to_bytes(&*self.held)),
             (FeatureLevel::SHARE_GROUPS, to_bytes(&self.groups)),
             (FeatureLevel::CLUSTER_CONFIGS, to_bytes(&*self.cluster_configs)),
+            (FeatureLevel::TIMELINES, to_bytes(&self.timeline)),
         ];
         let parts = parts.iter().filter(|(since, _)| *since <= self.level);
         parts.map(|(_, part)| &part[..]).collect::<Vec<_>>().concat().into()
@@ -184,8 +185,8 @@ impl State {
         let (configs, assignments): (DynamicConfigs, Assignments) = added.take(FeatureLevel::KAFKA_PARITY)?;
         let held = added.take(FeatureLevel::COMPACTION)?;
         let groups = added.take(FeatureLevel::SHARE_GROUPS)?;
-        let cluster: ClusterConfigs =
-            added.take(FeatureLevel::CLUSTER_CONFIGS).filter(|_| added.rest.is_empty())?;
+        let cluster: ClusterConfigs = added.take(FeatureLevel::CLUSTER_CONFIGS)?;
+        let timeline = added.take(FeatureLevel::TIMELINES).filter(|_| added.rest.is_empty())?;
         let founders = self.founders;
         let topics = self.topics.into_iter().map(|topic| topic.restore(&founders, &cluster).map(Arc::new));
         let topics = topics.collect::<Option<Vec<_>>>()?;
@@ -214,6 +215,7 @@ impl State {
             held: Arc::new(held),
             groups,
             cluster_configs: Arc::new(cluster),
+            timeline,
             changed_at: self.changed_at,
         })
     }

@@ -52,8 +52,11 @@ impl FeatureLevel {
     /// Adds the bucket: the objects of partitions, and tiered topics.
     pub const BUCKET: Self = Self::CLUSTER_CONFIGS;
 
+    /// Adds the timelines of the bucket, the origins of restored topics, the undo window and the erasure deadline.
+    pub const TIMELINES: Self = Self(11);
+
     /// The highest level that this program knows.
-    pub const NEWEST: Self = Self::CLUSTER_CONFIGS;
+    pub const NEWEST: Self = Self::TIMELINES;
 
     /// The level with this number.
     pub const fn new(number: u16) -> Self {

@@ -18,6 +18,7 @@ use super::names::{BrokerId, PartitionId, TopicId, TopicName};
 use super::racks::Racks;
 use super::recovery::LastRecovery;
 use super::replicas::Replicas;
+use super::timeline::Timeline;
 
 /// The metadata of a cluster after one entry of the log. A clone copies only a few pointers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +49,7 @@ pub struct Metadata {
     pub(super) held: Arc<BTreeSet<TopicId>>,
     pub(super) groups: Groups,
     pub(super) cluster_configs: Arc<ClusterConfigs>,
+    pub(super) timeline: Timeline,
     pub(super) changed_at: LogIndex,
 }
 
@@ -72,6 +74,7 @@ impl Default for Metadata {
             held: Arc::default(),
             groups: Groups::default(),
             cluster_configs: Arc::default(),
+            timeline: Timeline::default(),
             changed_at: LogIndex::ZERO,
         }
     }

@@ -33,6 +33,7 @@ mod recovery;
 mod refused;
 mod replicas;
 mod settings;
+mod timeline;
 
 pub use apply::Unreadable;
 pub use assignments::{AssignmentChange, Reassignment};
@@ -59,6 +60,7 @@ pub use refused::{
 };
 pub use replicas::{Replicas, ReplicasError};
 pub use settings::{CleanupPolicy, Setting, SettingChange, SettingError, SettingKey, TimestampType};
+pub use timeline::Timeline;
 
 /// The largest number of partitions of a topic.
 pub const MAX_PARTITIONS_PER_TOPIC: usize = 10_000;

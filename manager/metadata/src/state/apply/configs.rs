@@ -7,7 +7,7 @@ use raft_core::LogIndex;
 use crate::state::configs::cluster::bucket::BUCKET_ID;
 use crate::state::configs::table::REMOTE_STORAGE_ENABLE;
 use crate::state::configs::{
-    ClusterConfigs, ConfigChange, ConfigDef, ConfigResource, ConfigValues, DynamicConfigs,
+    ClusterConfigs, ConfigChange, ConfigDef, ConfigOperation, ConfigResource, ConfigValues, DynamicConfigs,
 };
 use crate::state::internal::InternalTopic;
 use crate::state::{
@@ -50,12 +50,21 @@ impl Metadata {
         let (keeps_cluster, keeps_broker) =
             (cluster.altered(broker, &of_cluster)? == *cluster, before.altered(&of_broker)? == before);
         changes.retain(|change| if change.is_of_cluster() { !keeps_cluster } else { !keeps_broker });
+        if self.level < FeatureLevel::TIMELINES {
+            changes
+                .retain(|change| !(change.needs_timelines() && change.operation == ConfigOperation::Delete));
+        }
         Ok(changes)
     }
 
     /// The number of the marker in the cluster's bucket. `None` if no broker has used one.
     pub fn bucket_id(&self) -> Option<i64> {
         Some(self.cluster_number(&BUCKET_ID)).filter(|id| *id > 0)
+    }
+
+    /// Whether the brokers back up this topic, provided that they have a bucket.
+    pub fn is_backed_up(&self, topic: &Topic) -> bool {
+        !topic.kind.is_internal() && self.topic_configs(topic).is_backed_up()
     }
 
     /// Checks that the cluster has a bucket if these configs need one.

@@ -96,6 +96,10 @@ impl Metadata {
                 self.confirm_recovery(at, broker, term);
                 Response::ConfirmRecovery
             }
+            Command::BeginTimeline { parent, id } => {
+                self.begin_timeline(at, parent, id);
+                Response::BeginTimeline
+            }
         }
     }
 

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::cluster::bucket;
 use super::definition::{ConfigDef, excerpt, items, join_distinct};
 use super::{group_table, table};
 use crate::state::{BrokerId, SettingError, TopicId};
@@ -67,6 +68,11 @@ impl ConfigChange {
         self.operation != ConfigOperation::Delete && configs.iter().any(|config| config.name == self.name)
     }
 
+    /// Whether it needs feature level 11. Older nodes ignore the deletion of a topic config that they do not know.
+    pub fn needs_timelines(&self) -> bool {
+        came_with_timelines(&self.name) && (self.operation != ConfigOperation::Delete || self.is_of_cluster())
+    }
+
     /// Whether it changes a cluster config.
     pub fn is_of_cluster(&self) -> bool {
         super::cluster::find(&self.name).is_some()
@@ -94,6 +100,12 @@ impl ConfigChange {
         };
         known()?.normalize(&value).map(Some)
     }
+}
+
+/// Whether feature level 11 has added the config with this name.
+pub(in crate::state) fn came_with_timelines(name: &str) -> bool {
+    let added = [table::ORIGIN, bucket::ERASURE_DEADLINE_MS, bucket::UNDO_WINDOW_MS, bucket::RESTORED_FROM];
+    added.iter().any(|config| config.name == name)
 }
 
 /// For logs. Names and values are escaped, because they come from clients.

@@ -14,6 +14,7 @@ mod offset_reset;
 pub mod table;
 mod topic;
 
+pub(super) use change::came_with_timelines;
 pub use change::{ConfigChange, ConfigOperation, ConfigResource};
 pub use cluster_values::{Assigned, ClusterConfigs, ConfigValues, Origin};
 pub use definition::{ConfigDef, MAX_CONFIG_VALUE_BYTES, Syntax};

@@ -25,6 +25,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         "Cannot matter: a segment that is deleted disturbs no reader.",
     ),
     LINK_SOURCE,
+    ORIGIN,
     config("flush.messages", Some("log.flush.interval.messages"), long(i64::MAX, 1), ALWAYS_SYNCED),
     config("flush.ms", Some("log.flush.interval.ms"), long(i64::MAX, 0), ALWAYS_SYNCED),
     FOLLOWER_THROTTLED_REPLICAS,
@@ -314,6 +315,18 @@ pub const LINK_SOURCE: ConfigDef = config(
     Syntax::List,
     "Not in Kafka. The ids of the cluster and the topic that a link copies. While it is set, the topic is read-only and has no retention of its own. Only a new topic can get it.",
 );
+
+/// `flotilla.origin`
+pub const ORIGIN: ConfigDef = config(
+    "flotilla.origin",
+    None,
+    Syntax::List,
+    "Not in Kafka. The backup from which `flotilla restore` has filled the topic. A later restore reads it to decide whether the topic is already restored.",
+);
+
+/// The configs that record where the records of a topic came from. Only a topic that has such a config lists it, and tools must
+/// neither copy nor reset it.
+pub const PROVENANCE: [ConfigDef; 2] = [LINK_SOURCE, ORIGIN];
 
 /// `follower.replication.throttled.rate`
 pub const FOLLOWER_THROTTLED_RATE: ConfigDef = config(

@@ -10,6 +10,7 @@ mod levels;
 mod nodes;
 mod properties;
 mod recovery;
+mod timelines;
 mod topics;
 
 use raft_core::{DiskId, LogIndex, NodeId, ReplicaId};
