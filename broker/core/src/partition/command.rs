@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::compaction::entries::BeginPass;
 use super::producers::ages::AgeProducers;
-use super::remote::entries::{ForgetUploads, Uploaded};
+use super::remote::entries::{ForgetUploads, TimelineId, Uploaded};
 use super::retention::seals::Seal;
 use super::transactions::open::UseTransactions;
 use crate::record::Offset;
@@ -34,9 +34,19 @@ pub enum Command {
     ForgetUploads(ForgetUploads),
     /// The log drops the records before this offset, as far as the bucket has them. Propose it only from feature level 10 on.
     LocalStartAt(Offset),
+    /// An upload to another timeline than the first. Such timelines exist only from feature level 11 on.
+    UploadedTo(TimelineId, Uploaded),
 }
 
 impl Command {
+    /// The command that adds an object to the table.
+    pub fn uploaded(row: Uploaded) -> Self {
+        match row.name.timeline {
+            TimelineId::FIRST => Self::Uploaded(row),
+            timeline => Self::UploadedTo(timeline, row),
+        }
+    }
+
     /// Encodes the command.
     pub fn to_bytes(&self) -> Bytes {
         // Numbers are written into a growing vector, which cannot fail.

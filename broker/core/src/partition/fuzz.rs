@@ -5,7 +5,7 @@ use manager_metadata::groups::GroupConfigs;
 use raft_core::{LogId, LogIndex, RoleKind, SoftState, Term, Time};
 use raft_net::{Body, LogMachine, Prepared};
 
-use super::remote::entries::{ForgetUploads, ObjectId, ObjectName, Uploaded};
+use super::remote::entries::{ForgetUploads, ObjectId, ObjectName, TimelineId, Uploaded};
 use super::step::is_step;
 use super::{
     AgeProducers, BeginPass, Command, Keep, PartitionMachine, ProducerPolicy, Retention, Seal, Step,
@@ -94,7 +94,8 @@ impl Replica {
 /// A command of the bucket.
 fn of_bucket(which: u8) -> Command {
     let (epoch, to) = (LeaderEpoch::from_term(Term::new(1)), Offset::new(3));
-    let name = ObjectName { id: ObjectId { epoch, counter: which.into() }, from: Offset::ZERO, to };
+    let id = ObjectId { epoch, counter: which.into() };
+    let name = ObjectName { id, from: Offset::ZERO, to, timeline: TimelineId(which.into()) };
     let row = Uploaded {
         name,
         from: name.from,
@@ -105,7 +106,7 @@ fn of_bucket(which: u8) -> Command {
         time_ms: 5,
     };
     match which {
-        0 | 1 => Command::Uploaded(row),
+        0 | 1 => Command::uploaded(row),
         2 => Command::LocalStartAt(Offset::new(2)),
         _ => Command::ForgetUploads(ForgetUploads { epoch, from: name.from }),
     }

@@ -229,6 +229,10 @@ impl PartitionMachine {
             Command::Seal(seal) => self.state.seal(seal.time_ms),
             Command::BeginPass(pass) => self.state.begin_pass(pass),
             Command::Uploaded(object) => self.state.note_upload(object, epoch),
+            Command::UploadedTo(timeline, mut object) => {
+                object.name.timeline = timeline;
+                self.state.note_upload(object, epoch);
+            }
             Command::ForgetUploads(command) => self.state.forget_uploads(command, epoch),
             Command::LocalStartAt(offset) => self.first_needed = self.state.local_start_at(offset),
             Command::UseTransactions(command) => {

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use super::read::{BatchRead, PIECE_MIN, WantedEntries};
 use super::read_ahead::{Entries, PIECE_BYTES, ReadAhead};
-use super::remote::chunk::RemoteTier;
+use super::remote::chunk::{RemoteTier, read_tier};
 use super::state::PartitionState;
 use crate::link::LinkState;
 use crate::record::{LeaderEpoch, Offset};
@@ -116,20 +116,9 @@ impl PartitionReader {
         from: Offset,
         limit: ReadLimit,
     ) -> Option<Result<Vec<Bytes>, PartitionError>> {
-        let (ReadLimit::AtMost(bytes) | ReadLimit::AtLeastOneBatch(bytes)) = limit;
-        let mut read = self.state.locate_remote(from)?;
-        let (Some(tier), Some(log)) = (&self.tier, &self.log) else {
-            return Some(Err(PartitionError::Storage));
-        };
-        loop {
-            let chunk = tier.chunk(log.group(), read, bytes >= PIECE_MIN).await;
-            let batches = chunk.and_then(|chunk| read.take(chunk, limit));
-            // A newer object may have taken the place of this one, and a sweep may have removed it.
-            match self.state.locate_remote(from) {
-                Some(moved) if batches.is_none() && moved.object != read.object => read = moved,
-                _ => return Some(self.check_range(from).and(batches.ok_or(PartitionError::Storage))),
-            }
-        }
+        let tier = self.tier.as_deref().zip(self.log.as_ref().map(LogReader::group));
+        let batches = read_tier(&self.state, tier, from, limit).await?;
+        Some(self.check_range(from).and(batches))
     }
 
     /// Reads the entries that `read` asks for.

@@ -11,7 +11,7 @@ use super::epochs::EpochTable;
 use super::index::StoredIndex;
 use super::producers::ages::Ages;
 use super::producers::table::{self, ProducerId, Window};
-use super::remote::table::Remote;
+use super::remote::table::{Remote, RowTimelines};
 use super::retention::seals::Seals;
 use super::section::Section;
 use super::share::deliveries::Deliveries;
@@ -95,6 +95,7 @@ impl Stored {
             tagged(&self.ages),
             tagged(&self.link),
             tagged(&self.remote),
+            tagged(&self.remote.as_ref().and_then(Remote::timelines)),
         ];
         let sections: Vec<_> = sections.into_iter().flatten().collect::<postcard::Result<_>>()?;
         postcard::to_io(&(FORMAT_WITH_SECTIONS, self, sections), out).map(drop)
@@ -112,6 +113,9 @@ impl Stored {
                 Ages::TAG => stored.ages = Some(decode(bytes)?),
                 LinkState::TAG => stored.link = Some(decode(bytes)?),
                 Remote::TAG => stored.remote = Some(decode(bytes)?),
+                RowTimelines::TAG => {
+                    stored.remote = Some(stored.remote.take()?.with_timelines(decode(bytes)?)?)
+                }
                 _ => return None,
             }
         }

@@ -76,6 +76,60 @@ impl Chunk {
         Ok(chunk)
     }
 
+    /// A chunk without records that ends at `end`. Consumers skip the offsets before that.
+    pub fn gap(end: Offset) -> Self {
+        let marker = ControlBatch { producer_id: 0, producer_epoch: 0, commit: false, timestamp_ms: -1 };
+        let batches = vec![marker.encode(Offset::new(end.as_i64() - 1), None)];
+        Self { batches, end, epoch: None, crc: 0, has_gaps: true }
+    }
+
+    /// Ends a chunk that begins at `from` before the first record that `is_late`, given its offset and its timestamp. Returns
+    /// whether there was such a record. The chunk may be empty then.
+    ///
+    /// # Errors
+    /// If a batch cannot be read.
+    pub fn cut(&mut self, from: Offset, is_late: impl Fn(Offset, i64) -> bool) -> Result<bool, BatchError> {
+        let whole = Bytes::from(self.batches.concat());
+        let mut kept = Vec::new();
+        let mut end = from;
+
+        for batch in Batches::new(whole) {
+            let batch = batch?;
+            let mut first_late = None;
+            let mut last_kept = None;
+            if is_late(Offset::new(batch.end_offset().as_i64() - 1), batch.header().max_timestamp) {
+                DecodedBatch::new(&batch)?.for_each(|record| match first_late {
+                    // A marker has the time of the broker, which can be far from the timestamps of the records around it.
+                    None if is_late(
+                        record.offset,
+                        if batch.header().is_control() { i64::MIN } else { record.timestamp_ms },
+                    ) =>
+                    {
+                        first_late = Some(record.offset);
+                    }
+                    None => last_kept = Some(record.offset),
+                    Some(_) => {}
+                })?;
+            }
+
+            let Some(first_late) = first_late else {
+                kept.push(batch.bytes().clone());
+                end = batch.end_offset();
+                continue;
+            };
+            if let Some(last) = last_kept {
+                let mut rewriter = Rewriter::new(0);
+                rewriter.add(&DecodedBatch::new(&batch)?, |record| record.offset < first_late, |_| ())?;
+                kept.push(rewriter.take()?.into());
+                end = last.plus(1);
+            }
+            self.batches = kept;
+            self.end = end;
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
     /// Returns whether the chunk now ends with a record.
     fn add(&mut self, batch: &Batch, is_visible: bool) -> Result<bool, BatchError> {
         let (header, size) = (batch.header(), batch.bytes().len());

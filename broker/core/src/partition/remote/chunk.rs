@@ -6,8 +6,10 @@ use raft_core::{GroupId, LogIndex};
 
 use super::entries::ObjectName;
 use crate::partition::compaction::rows::Row;
-use crate::record::{BatchError, Batches, Chunk, Offset, Visibility};
-use crate::service::{CommittedRead, Loading, ReadLimit};
+use crate::partition::read::PIECE_MIN;
+use crate::partition::state::PartitionState;
+use crate::record::{Batch, BatchError, Batches, Chunk, Offset, Visibility};
+use crate::service::{CommittedRead, Loading, PartitionError, ReadLimit};
 
 /// The committed records of some offsets, in one piece.
 #[derive(Debug)]
@@ -23,13 +25,19 @@ pub struct RemoteChunk {
 }
 
 impl RemoteChunk {
-    /// Takes a read from `from`. `None` if that has no batch.
+    /// Takes the batches of a read from `from`, as long as they are `wanted`. `None` if that leaves no batch.
     ///
     /// # Errors
     /// If its first batch cannot be read.
-    pub fn of(read: CommittedRead, from: Offset) -> Result<Option<Self>, BatchError> {
+    pub fn of(
+        read: CommittedRead,
+        from: Offset,
+        mut wanted: impl FnMut(&Batch) -> bool,
+    ) -> Result<Option<Self>, BatchError> {
         let visibility = Visibility::new(read.aborted.iter().map(|it| (it.first_offset, it.producer)));
-        let chunk = Chunk::of_batches(read.batches.into_iter().flat_map(Batches::new), from, visibility)?;
+        let batches = read.batches.into_iter().flat_map(Batches::new);
+        let batches = batches.take_while(|batch| batch.as_ref().map_or(true, &mut wanted));
+        let chunk = Chunk::of_batches(batches, from, visibility)?;
         let bytes = Bytes::from(chunk.batches.concat());
         let row = Row::of(&bytes, LogIndex::ZERO, from, chunk.end);
         Ok(row.map(|Row { to, latest, .. }| Self {
@@ -81,4 +89,30 @@ pub trait RemoteTier: Send + Sync + 'static {
 
     /// Begins to load that chunk. `None` if [`chunk`](Self::chunk) would not wait.
     fn loading(&self, group: GroupId, read: RemoteRead) -> Option<Loading>;
+}
+
+/// Reads the batches at `from` from the bucket. `None` if the log has that offset, or if the offset is deleted.
+///
+/// # Errors
+/// [`PartitionError::Storage`] if the object cannot be read, or if the broker has no `tier`. A failure never looks like a gap.
+pub async fn read_tier(
+    state: &PartitionState,
+    tier: Option<(&dyn RemoteTier, GroupId)>,
+    from: Offset,
+    limit: ReadLimit,
+) -> Option<Result<Vec<Bytes>, PartitionError>> {
+    let (ReadLimit::AtMost(bytes) | ReadLimit::AtLeastOneBatch(bytes)) = limit;
+    let mut read = state.locate_remote(from)?;
+    let Some((tier, group)) = tier else { return Some(Err(PartitionError::Storage)) };
+
+    loop {
+        let chunk = tier.chunk(group, read, bytes >= PIECE_MIN).await;
+        let batches = chunk.and_then(|chunk| read.take(chunk, limit));
+
+        // A newer object may have replaced this object, and a sweep may have deleted it.
+        match state.locate_remote(from) {
+            Some(moved) if batches.is_none() && moved.object != read.object => read = moved,
+            _ => return Some(batches.ok_or(PartitionError::Storage)),
+        }
+    }
 }

@@ -3,10 +3,36 @@
 //! Logs and snapshots have the postcard encodings, so never reorder fields.
 
 use std::fmt;
+use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
 use crate::record::{LeaderEpoch, Offset};
+
+/// One history of a cluster, with its own folder in the bucket. As text it is `first`, or 16 hexadecimal digits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct TimelineId(pub u64);
+
+impl TimelineId {
+    /// The timeline of a cluster that was never rolled back or cloned.
+    pub const FIRST: Self = Self(0);
+}
+
+impl fmt::Display for TimelineId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if *self == Self::FIRST { f.write_str("first") } else { write!(f, "{:016x}", self.0) }
+    }
+}
+
+impl FromStr for TimelineId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.trim().to_ascii_lowercase();
+        let id = Self(u64::from_str_radix(&text, 16).unwrap_or_default());
+        if id.to_string() == text { Ok(id) } else { Err("use `first`, or 16 hexadecimal digits") }
+    }
+}
 
 /// One attempt to upload. A later attempt has a greater id, so no PUT overwrites another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -26,16 +52,19 @@ pub struct ObjectName {
     pub from: Offset,
     /// The offset after its last one.
     pub to: Offset,
+    /// The timeline whose folder contains the object. Logs and snapshots store it separately.
+    #[serde(skip)]
+    pub timeline: TimelineId,
 }
 
 impl ObjectName {
-    /// Reads a name. `None` if it is not that of an object.
-    pub fn parse(text: &str) -> Option<Self> {
+    /// Reads a name in the folder of a timeline. `None` if it is not that of an object.
+    pub fn parse(text: &str, timeline: TimelineId) -> Option<Self> {
         let mut fields = text.split('-');
         let (epoch, counter) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
         let (from, to) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
         let id = ObjectId { epoch: LeaderEpoch::from_wire(epoch)?, counter };
-        Some(Self { id, from: Offset::new(from), to: Offset::new(to) })
+        Some(Self { id, from: Offset::new(from), to: Offset::new(to), timeline })
             .filter(|name| from < to && name.to_string() == text)
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::entries::{ObjectId, Uploaded};
+use super::entries::{ObjectId, TimelineId, Uploaded};
 use crate::partition::index::Latest;
 use crate::partition::section::Section;
 use crate::record::Offset;
@@ -35,7 +35,32 @@ impl Section for Remote {
     }
 }
 
+/// The timeline of each row. A snapshot contains this section only if an object is outside the first timeline.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RowTimelines(Vec<TimelineId>);
+
+impl Section for RowTimelines {
+    const TAG: u8 = 8;
+
+    fn fits(&self, _: &Range<Offset>) -> bool {
+        true
+    }
+}
+
 impl Remote {
+    pub(crate) fn timelines(&self) -> Option<RowTimelines> {
+        let timelines = || self.objects.iter().map(|row| row.name.timeline);
+        timelines().any(|it| it != TimelineId::FIRST).then(|| RowTimelines(timelines().collect()))
+    }
+
+    /// `None` unless there is one timeline for each row.
+    pub(crate) fn with_timelines(mut self, RowTimelines(timelines): RowTimelines) -> Option<Self> {
+        for (row, timeline) in self.objects.iter_mut().zip(&timelines) {
+            row.name.timeline = *timeline;
+        }
+        (timelines.len() == self.objects.len()).then_some(self)
+    }
+
     pub(super) fn new(first: ObjectId) -> Self {
         Self { objects: VecDeque::new(), last: first, local_start: Offset::ZERO }
     }

@@ -1,6 +1,6 @@
 //! What the uploader sees of a partition.
 
-use super::entries::{ObjectId, Uploaded};
+use super::entries::{ObjectId, ObjectName, Uploaded};
 use crate::partition::retention::policy::Retention;
 use crate::partition::state::Inner;
 use crate::record::Offset;
@@ -21,7 +21,7 @@ impl<'a> Tiers<'a> {
     }
 
     /// The log start offset.
-    pub fn start(self) -> Offset {
+    pub fn log_start(self) -> Offset {
         self.0.start
     }
 
@@ -36,18 +36,31 @@ impl<'a> Tiers<'a> {
     }
 
     /// The last stable offset.
-    pub fn stable(self) -> Offset {
+    pub fn last_stable(self) -> Offset {
         self.0.stable()
     }
 
     /// The high watermark.
-    pub fn end(self) -> Offset {
+    pub fn high_watermark(self) -> Offset {
         self.0.end
+    }
+
+    /// Whether the object has records that this log did not have in the epoch of the object. Either another history of the
+    /// partition has uploaded the object, or a later leader.
+    pub fn is_beyond_log(self, name: ObjectName) -> bool {
+        self.0.epochs.end_of(name.id.epoch, self.0.end).is_none_or(|(_, end)| name.to > end)
+    }
+
+    /// The timestamp of a record that is among the oldest that wait for their upload. `None` if no such record has one.
+    pub fn waiting_since_ms(self) -> Option<i64> {
+        let uploaded_end = self.uploaded_end();
+        let block = self.0.local_blocks().find(|block| block.end > uploaded_end)?;
+        Some(block.max_timestamp).filter(|timestamp| *timestamp >= 0)
     }
 
     /// The size of the batches from this offset to the last stable one, roughly.
     pub fn stable_bytes_from(self, offset: Offset) -> u64 {
-        self.0.bytes_from(offset).saturating_sub(self.0.bytes_from(self.stable()))
+        self.0.bytes_from(offset).saturating_sub(self.0.bytes_from(self.last_stable()))
     }
 
     /// Rises with each step of the cleaner.
