@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,6 +17,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::folder::ClusterFolder;
+use crate::lock;
 use crate::object::{Index, ReadError};
 use crate::store::StoreError;
 
@@ -25,11 +26,11 @@ const LOADS: usize = 16;
 const AHEAD: usize = 8;
 /// How many of those share a GET. Stores charge for each, in time and in money.
 const RUN: usize = 4;
-/// How long a read waits, and how long a load may take with its wait for a turn.
+/// How long a read waits, and how long a load may take with its wait for a permit.
 const READ_TIME: Duration = Duration::from_secs(10);
 const LOAD_TIME: Duration = Duration::from_secs(60);
 /// How long a chunk waits for its consumer.
-const PATIENCE: Duration = Duration::from_secs(10);
+const UNREAD_CHUNK_TTL: Duration = Duration::from_secs(10);
 /// How long a failure is the answer, and how long it is reported.
 const FAILURE_TIME: Duration = Duration::from_secs(1);
 const REPORT_TIME: Duration = Duration::from_secs(60);
@@ -64,7 +65,7 @@ struct Shared {
     folder: watch::Receiver<Option<ClusterFolder>>,
     capacity: usize,
     entries: Mutex<HashMap<Key, Entry>>,
-    turns: Semaphore,
+    permits: Semaphore,
     loaded_bytes: AtomicU64,
     failure: Mutex<Option<(Instant, ReadError)>>,
 }
@@ -72,14 +73,13 @@ struct Shared {
 impl Cache {
     /// Holds at most `capacity` bytes or one chunk, and the indexes in use. `folder` is set once the broker knows its cluster.
     pub fn new(folder: watch::Receiver<Option<ClusterFolder>>, capacity: usize) -> Self {
-        let (entries, loaded_bytes, failure) = Default::default();
         Self(Arc::new(Shared {
             folder,
             capacity,
-            entries,
-            turns: Semaphore::new(LOADS),
-            loaded_bytes,
-            failure,
+            entries: Mutex::default(),
+            permits: Semaphore::new(LOADS),
+            loaded_bytes: AtomicU64::default(),
+            failure: Mutex::default(),
         }))
     }
 
@@ -190,7 +190,7 @@ impl Cache {
         let (mut spare, mut all, mut awaited, now) = (Vec::new(), bytes, 0, Instant::now());
         for (key, entry) in &*entries {
             all += entry.bytes;
-            let is_recent = now - entry.used_at < PATIENCE;
+            let is_recent = now - entry.used_at < UNREAD_CHUNK_TTL;
             match &*entry.piece.borrow() {
                 None => awaited += entry.bytes,
                 Some(Piece::Chunk(_)) if is_recent && !entry.is_read => awaited += entry.bytes,
@@ -222,7 +222,7 @@ impl Cache {
         };
         let loading = async {
             let folder = self.0.folder.clone().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
-            let (folder, _turn) = (folder.ok_or_else(late)?, self.0.turns.acquire().await);
+            let (folder, _permit) = (folder.ok_or_else(late)?, self.0.permits.acquire().await);
             let Some((index, number)) = index.zip(number) else {
                 return folder.index(group, name).await.map(|index| vec![Piece::Index(Arc::new(index))]);
             };
@@ -266,9 +266,4 @@ impl RemoteTier for Cache {
     fn loading(&self, group: GroupId, read: RemoteRead) -> Option<Loading> {
         self.poll(group, read, false).err()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code panics while it holds a lock.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,20 +1,25 @@
 //! The bucket: a backup of every partition, and the tier for records that the disks have dropped.
 //!
-//! Only `store` and `cache` do I/O of their own, so the simulator runs the rest unchanged. A partition's table of objects is in
-//! [`broker_core::partition`].
+//! Only `store` and `cache` do I/O of their own. The server, the simulator and the tests poll the same futures for everything
+//! else. A partition's table of objects is in [`broker_core::partition`].
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`store`] | the four operations, on S3 or on a directory |
-//! | `folder`, `object`, [`state`] | the formats: the keys, the objects with records, and the state files |
+//! | [`store`] | the four operations, on an object store or on a directory |
+//! | `folder`, `object`, [`state`] | the formats: the keys, the objects with records, the state files and the timelines |
+//! | [`publish`] | how a broker joins its timeline, and writes its state files |
 //! | [`upload`] | what the leader of a partition uploads, and deletes again |
 //! | `cache` | reads below the local start |
-//! | [`restore`] | what a backup has, and the steps that copy it |
+//! | [`restore`] | what a backup contains, and the steps that copy it |
+//! | [`inventory`] | the sizes of the backups in a bucket, and how an old backup is pruned |
 #![forbid(unsafe_code)]
 
 mod cache;
 mod folder;
+pub mod inventory;
+mod moment;
 mod object;
+pub mod publish;
 pub mod restore;
 pub mod state;
 pub mod store;
@@ -24,6 +29,14 @@ pub mod testing;
 mod tests;
 pub mod upload;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 pub use cache::Cache;
 pub use folder::ClusterFolder;
+pub use moment::Moment;
 pub use object::ReadError;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // No code panics while it holds a lock.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -119,7 +119,8 @@ impl ClusterFolder {
 
     pub(crate) async fn index(&self, group: GroupId, name: ObjectName) -> Result<Index, ReadError> {
         let key = self.object(group, name);
-        let index = Index::decode(&self.get(&key, 0..HEAD_BYTES_MAX).await?, &key)?;
+        let mut index = Index::decode(&self.get(&key, 0..HEAD_BYTES_MAX).await?, &key)?;
+        index.name.timeline = name.timeline;
         if (index.group, index.name) != (group, name) {
             let why = format!("it has the content of {}/{}", index.group, index.name);
             return Err(ReadError::Damaged { key, why });

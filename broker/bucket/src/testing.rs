@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use async_trait::async_trait;
 use broker_core::link::{CheckedCopy, LinkState};
-use broker_core::partition::{ObjectId, ObjectName, RemoteRead};
+use broker_core::partition::{ObjectId, ObjectName, RemoteRead, TimelineId};
 use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::ReadLimit;
 use bytes::Bytes;
@@ -14,8 +14,7 @@ use futures_util::FutureExt;
 use raft_core::GroupId;
 
 use crate::folder::ClusterFolder;
-use crate::restore::Replay;
-use crate::state::PartitionEntry;
+use crate::restore::{Extent, Replay};
 use crate::store::{Listed, Store, StoreError};
 
 /// Never waits, and never fails.
@@ -25,12 +24,12 @@ pub struct MemoryStore(Mutex<BTreeMap<String, Bytes>>);
 impl MemoryStore {
     /// Its objects by key.
     pub fn objects(&self) -> MutexGuard<'_, BTreeMap<String, Bytes>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        crate::lock(&self.0)
     }
 
     /// The folder of a cluster in it.
     pub fn folder(self: &Arc<Self>) -> ClusterFolder {
-        ClusterFolder { store: self.clone(), cluster: "0".repeat(32) }
+        ClusterFolder::new(self.clone(), "0".repeat(32))
     }
 }
 
@@ -55,7 +54,7 @@ impl Store for MemoryStore {
         let named = within.filter_map(|(key, bytes)| Some((key.split_inclusive('/').next()?, bytes as u64)));
         Ok(named
             .filter(|(name, _)| seen.insert(*name))
-            .map(|(name, bytes)| Listed { name: name.to_owned(), bytes })
+            .map(|(name, bytes)| Listed { name: name.to_owned(), bytes, is_archived: false })
             .collect())
     }
 
@@ -81,7 +80,7 @@ pub fn fixture() -> (Vec<u8>, GroupId, ObjectName) {
     (
         hex.chunks(2).filter_map(byte).collect(),
         GroupId::new(7, 1),
-        ObjectName { id, from: Offset::ZERO, to: Offset::new(4) },
+        ObjectName { id, from: Offset::ZERO, to: Offset::new(4), timeline: TimelineId::FIRST },
     )
 }
 
@@ -112,7 +111,7 @@ pub fn fuzz_object(mut bytes: Vec<u8>) {
         let _ = at_once(folder.chunk(group, read)).map(|chunk| read.take(chunk, ReadLimit::AtMost(100)));
     }
     let (mut replay, mut end) =
-        (Replay::new(folder, group, PartitionEntry::default(), LinkState::default()), Offset::ZERO);
+        (Replay::new(folder, group, Extent::default(), LinkState::default()), Offset::ZERO);
     while let Ok(Some((step, bytes))) = at_once(replay.next()) {
         assert_eq!(std::mem::replace(&mut end, step.to), step.from);
         let _ = CheckedCopy::parse(bytes);

@@ -31,6 +31,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::backend::{ClusterBackend, reassignments, remote_leaders};
 use crate::backup::backups::Backups;
+use crate::backup::checkpoint::CheckpointFile;
 use crate::backup::{states, uploads};
 use crate::capacity::Capacity;
 use crate::config::{BrokerConfig, OutsideListener, StartBrokerError};
@@ -78,6 +79,7 @@ impl Broker {
     async fn assemble(config: BrokerConfig) -> Result<Self, StartBrokerError> {
         let capacity = Capacity::new(config.memory, open_files::limit());
         let (listeners, kafka) = listen(&config)?;
+        let checkpoint = CheckpointFile::new(&config.data, config.wal.moved);
         let (client, registration) = start_node(&config, kafka, &capacity).await?;
         capacity.announce();
         let certificates = config.trust.certificates().cloned();
@@ -148,7 +150,7 @@ impl Broker {
         tasks.spawn("open transactions", transactions::metrics::watch(registry.clone()));
         tasks.spawn("calls of brokers", calls::serve::run(backend.clone()));
         tasks.spawn("uploads", uploads::run(client.clone(), registry.clone()));
-        tasks.spawn("state files", states::run(client.clone(), registry.clone()));
+        tasks.spawn("state files", states::run(client.clone(), registry.clone(), checkpoint));
         tasks.spawn("retention", retention::run(client.clone(), registry));
         tasks.spawn("share-partitions", backend.clone().keep_share_partitions());
         tasks.spawn("log cleaner", cleaner.clone().run());

@@ -48,7 +48,7 @@ impl Findings {
         findings.problems.extend(linked.problem());
         findings.notices.extend(linked.notice());
         findings.problems.extend(registry.backups.problems(&metadata));
-        findings.notices.extend(registry.backups.notice());
+        findings.notices.extend(registry.backups.notices());
         port.add_refusals(&mut findings.problems, &mut findings.notices);
         findings.problems.extend(findings.usage.iter().filter_map(Usage::problem));
         findings.notices.extend(findings.usage.iter().filter_map(Usage::notice));

@@ -111,7 +111,7 @@ pub(super) async fn send_alerts(
         let mut alerts =
             Alerts::new(port.offenders(), stopped, cleaner.uncleanable()).with_texts(problems, notices);
         alerts.has_expired_certificate = CertificateFindings::of(backend.handle()).expired.is_some();
-        alerts.recovery_point_ms = backend.registry().backups.recovery_point_ms();
+        backend.registry().backups.add_alerts(&mut alerts);
         let is_empty = alerts == Alerts::default();
         if !(is_empty && was_empty) && backend.metadata().level() >= FeatureLevel::KAFKA_PARITY {
             backend.handle().report_to_founders(alerts.encode()).await;
@@ -184,7 +184,7 @@ impl Monitor {
         transactions::metrics::add(registry, &mut page);
         self.backend.shares.setbacks.add_metrics(&mut page);
         Linked::of(&self.backend.metadata(), registry).add_metrics(&mut page);
-        registry.backups.add_metrics(&mut page);
+        registry.backups.add_metrics(&mut page, &self.backend.metadata());
         let findings =
             Findings::gather(&self.backend, &self.port, &self.cleaner, &self.gateway, &self.groups);
         page.limits(findings.usage.iter().map(|usage| (usage.name, usage.used, usage.max)));

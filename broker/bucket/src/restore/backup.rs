@@ -1,46 +1,49 @@
 //! Finds the recovery point in the state files, and the positions of groups that go with it.
 //!
-//! The objects have every record that was acknowledged before that point. The positions come from files that are older than it. So
-//! a program that reads one topic and writes another may repeat work after a restore, but skips none.
+//! The objects contain every record that was acknowledged before that point. The positions come from files that were read before
+//! it. So a program that reads one topic and writes another may repeat work after a restore, but skips none.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use broker_core::record::Offset;
-use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
+use flotilla_ops::input::time;
 use raft_core::GroupId;
-use serde::de::DeserializeOwned;
 
+use super::catalogs::{self, Choice};
+use super::extent::{Extent, Until};
+use super::reader::{Content, Reader, until};
 use crate::folder::ClusterFolder;
 use crate::object::ReadError;
-use crate::state::{BrokerState, Catalog, CoordinatorEntry, PartitionEntry, StateFile, Writer};
-use crate::store::{Store, StoreError};
+use crate::state::{
+    BrokerState, CLOCK_SLACK_MS, Catalog, CatalogTopic, CoordinatorEntry, PartitionEntry, Stamp, StateFile,
+    Timeline,
+};
 
-/// How many state files are read at the same time.
-const AT_ONCE: usize = 4;
+/// A topic is late if its recovery point is so many periods of state files behind the catalog, and this time more.
+const LATE_PERIODS: u64 = 15;
+const LATE_MS: u64 = 120_000;
 
-/// What to restore.
-#[derive(Clone, Debug, Default)]
-pub struct Choice {
-    /// Only the last topic with this name, even if it is deleted.
-    pub topic: Option<String>,
-    /// The topics, configs and positions of this time, in milliseconds since 1970.
-    pub at_ms: Option<i64>,
-}
-
-/// What a bucket has of one cluster.
+/// What a bucket contains of one timeline of a cluster.
 #[derive(Debug)]
 pub struct Backup {
     /// Where it is.
     pub folder: ClusterFolder,
     /// The metadata, with only the chosen topics.
     pub catalog: Catalog,
+    /// The time of the catalog, if the choice has asked for a past state.
+    pub past_ms: Option<i64>,
+    /// The time after which records are left out.
+    pub until_ms: Option<i64>,
     /// The recovery point, in milliseconds since 1970. It does not hold for the `incomplete` partitions.
     pub point_ms: i64,
     /// The partitions for which no leader has vouched yet.
     pub incomplete: BTreeSet<GroupId>,
-    /// Where groups go on.
+    /// Where groups continue.
     pub positions: Positions,
+    /// The state files that are damaged or missing. The backup was read from older files instead.
+    pub gaps: Vec<String>,
+    /// What the user should know, although nothing is missing.
+    pub warnings: Vec<String>,
     known: BTreeMap<GroupId, Known>,
 }
 
@@ -60,10 +63,14 @@ pub struct Positions {
 struct Known {
     /// The last entry of the highest epoch.
     newest: Option<PartitionEntry>,
-    /// The same among those that vouch for a time.
+    /// The same among the entries that vouch for a time.
     vouched: Option<PartitionEntry>,
-    /// A time at which it did not exist yet.
-    absent_ms: Option<i64>,
+    /// A moment at which the partition did not exist yet.
+    absent: Option<Stamp>,
+    /// The last entry before the chosen time.
+    past: Option<PartitionEntry>,
+    /// The first high watermark after the time of `--until`.
+    later_end: Option<Offset>,
 }
 
 impl Known {
@@ -79,100 +86,261 @@ impl Known {
         }
     }
 
-    fn complete_ms(&self) -> Option<i64> {
-        self.vouched.as_ref().and_then(|entry| entry.complete_ms).or(self.absent_ms)
+    /// The recovery point of the partition.
+    fn complete(&self) -> Option<Stamp> {
+        let of_entry =
+            |entry: &PartitionEntry| Some(Stamp { time_ms: entry.complete_ms?, tick: entry.complete_tick });
+        self.vouched.as_ref().and_then(of_entry).or(self.absent)
     }
 }
 
-/// The ids of the clusters that have a backup in a store, each with the time of its last state file.
-///
-/// # Errors
-/// That of the store.
-pub async fn clusters(store: &Arc<dyn Store>) -> Result<BTreeMap<String, i64>, StoreError> {
-    let mut found = BTreeMap::new();
-    for listed in store.list("").await? {
-        let Some(cluster) = listed.name.strip_suffix('/').filter(|it| uuid::Uuid::try_parse(it).is_ok())
-        else {
-            continue;
-        };
-        let folder = ClusterFolder { store: store.clone(), cluster: cluster.to_owned() };
-        found.extend(folder.state_files().await?.first().map(|last| (folder.cluster, last.time_ms)));
+/// Whether the content of a file was read before a recovery point. Only files of feature level 10 need the clocks for that.
+fn precedes(file: &StateFile, point: Stamp) -> bool {
+    match file.stamp.tick.zip(point.tick) {
+        Some((tick, last)) => tick <= last,
+        None => file.stamp.time_ms <= point.time_ms,
     }
-    Ok(found)
 }
 
-/// The content of a state file.
-enum Content {
-    Catalog(Catalog),
-    Broker(BrokerState),
+/// The moment up to which a catalog contains every change.
+fn point_of(file: &StateFile, catalog: &Catalog) -> Stamp {
+    Stamp { time_ms: catalog.complete_ms.unwrap_or(file.stamp.time_ms), tick: catalog.complete_tick }
 }
 
 impl Backup {
-    /// Reads the state files, from the newest back as far as it must. `None` if no catalog fits the choice.
+    /// Reads the state files of a timeline, from the newest back as far as it must. `None` if no catalog fits the choice.
     ///
     /// # Errors
-    /// If one of them is damaged, or the store fails.
-    pub async fn open(folder: ClusterFolder, choice: &Choice) -> Result<Option<Self>, ReadError> {
-        let files = listed(&folder).await?;
-        let Some((point_ms, catalog)) = chosen(&folder, &files, choice).await? else { return Ok(None) };
-        let known = partitions_of(&catalog).map(|group| (group, Known::default())).collect();
-        let (incomplete, positions) = Default::default();
-        let mut backup = Self { folder, catalog, point_ms, incomplete, positions, known };
-        backup.find_point(&files).await?;
-        backup.positions = backup.positions_in(&files, backup.point_ms).await?;
+    /// If the store fails, or a newer version has written a file.
+    pub async fn open(timeline: &Timeline, choice: &Choice) -> Result<Option<Self>, ReadError> {
+        let (files, mut gaps) = usable_files(timeline, choice.now_ms);
+        let mut reader = Reader::new(&timeline.folder);
+        let has_topic = |catalog: &Catalog| {
+            choice.topic.iter().all(|name| catalog.topics.iter().any(|it| it.name == *name))
+        };
+
+        // Records can have timestamps from before their topic existed. Only those timestamps decide `--until` then.
+        let mut is_past = choice.past_ms().is_some();
+        let mut ranked = catalogs::ranked(&files, choice.past_ms());
+        let mut found = catalogs::find(&mut reader, &ranked, has_topic).await?;
+        if found.is_none() && is_past && choice.at_ms.is_none() {
+            is_past = false;
+            ranked = catalogs::ranked(&files, None);
+            found = catalogs::find(&mut reader, &ranked, has_topic).await?;
+        }
+        let Some((file, mut catalog)) = found else { return Ok(None) };
+        catalog.topics.retain(|topic| choice.topic.as_ref().is_none_or(|name| *name == topic.name));
+
+        let mut backup = Self {
+            folder: timeline.folder.clone(),
+            known: catalog.partitions().map(|group| (group, Known::default())).collect(),
+            catalog,
+            past_ms: is_past.then_some(file.stamp.time_ms),
+            until_ms: choice.until_ms,
+            point_ms: 0,
+            incomplete: BTreeSet::new(),
+            positions: Positions::default(),
+            gaps: Vec::new(),
+            warnings: Vec::new(),
+        };
+        let point = backup.find_point(&mut reader, &files, file).await?;
+        backup.point_ms = point.time_ms.min(choice.until_ms.unwrap_or(i64::MAX));
+        backup.positions =
+            backup.read_positions(&mut reader, files.iter().filter(|it| precedes(it, point))).await?;
+        if is_past {
+            backup.find_past(&mut reader, &files, file).await?;
+        }
+
+        gaps.extend(std::mem::take(&mut reader.damaged));
+        backup.gaps = gaps;
+        backup.warn_of_clocks(&files, file, choice);
+        backup.warn_of_late_topics(timeline, file);
+        if choice.topic.is_some() && !is_past {
+            let namesake_ms = catalogs::namesake_ms(&mut reader, &ranked, (file, &backup.catalog)).await?;
+            backup.warnings.extend(namesake_ms.map(|ms| {
+                format!(
+                    "an earlier topic of that name existed until {}. Choose that topic with --at",
+                    time::show(ms)
+                )
+            }));
+        }
         Ok(Some(backup))
     }
 
-    /// Lowers the point from the time of the catalog to that of the partition that is furthest behind.
-    async fn find_point(&mut self, files: &[StateFile]) -> Result<(), ReadError> {
-        let (catalog_ms, mut contents) = (self.point_ms, contents(&self.folder, files.iter()));
-        while let Some((time_ms, content)) = contents.try_next().await? {
+    /// Whether the timeline has ever had a topic, as far as its catalogs reach back.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub async fn has_had_topics(timeline: &Timeline) -> Result<bool, ReadError> {
+        let mut reader = Reader::new(&timeline.folder);
+        let ranked = catalogs::ranked(&timeline.files, None);
+        let found = catalogs::find(&mut reader, &ranked, |catalog| !catalog.topics.is_empty()).await?;
+        Ok(found.is_some() || !reader.damaged.is_empty())
+    }
+
+    /// Lowers the point from that of the catalog to that of the partition that is furthest behind.
+    async fn find_point(
+        &mut self,
+        reader: &mut Reader<'_>,
+        files: &[StateFile],
+        chosen: StateFile,
+    ) -> Result<Stamp, ReadError> {
+        let mut newest_missing_peer = None;
+        let visit = |file: StateFile, content| {
             match content {
                 Content::Broker(state) => {
+                    newest_missing_peer.get_or_insert(state.missing_peer);
                     for (group, entry) in &state.partitions {
                         self.known.entry(*group).and_modify(|known| known.note(entry));
                     }
                 }
-                Content::Catalog(older) if time_ms < catalog_ms => {
-                    let named: BTreeSet<GroupId> = partitions_of(&older).collect();
-                    for (_, known) in self.known.iter_mut().filter(|(group, _)| !named.contains(group)) {
-                        known.absent_ms.get_or_insert(time_ms);
+                Content::Catalog(older) if file.stamp < chosen.stamp => {
+                    for (_, known) in self.known.iter_mut().filter(|(group, _)| older.predates(**group)) {
+                        known.absent.get_or_insert(point_of(&file, &older));
                     }
                 }
                 Content::Catalog(_) => {}
             }
-            if self
-                .known
-                .values()
-                .all(|known| known.complete_ms().is_some_and(|complete| complete >= time_ms))
-            {
-                break;
-            }
-        }
-        self.point_ms = self.known.values().filter_map(Known::complete_ms).fold(catalog_ms, i64::min);
-        self.incomplete =
-            self.known.iter().filter(|(_, it)| it.complete_ms().is_none()).map(|(group, _)| *group).collect();
-        Ok(())
+            // A deposed leader may have written the newest file, so a later epoch can be in any file after the point.
+            until(
+                self.known.values().all(|known| known.complete().is_some_and(|point| precedes(&file, point))),
+            )
+        };
+        reader.scan(files.iter().copied(), visit).await?;
+
+        self.warnings.extend(newest_missing_peer.flatten().map(|peer| {
+            format!("broker {peer} was running, but did not write to this bucket. Another bucket may have its later records")
+        }));
+        let incomplete = self.known.iter().filter(|(_, known)| known.complete().is_none());
+        self.incomplete = incomplete.map(|(group, _)| *group).collect();
+        let earlier = |one: Stamp, other: Stamp| Stamp {
+            time_ms: one.time_ms.min(other.time_ms),
+            tick: one.tick.min(other.tick),
+        };
+        Ok(self.known.values().filter_map(Known::complete).fold(point_of(&chosen, &self.catalog), earlier))
     }
 
-    /// The last positions from before a time.
+    /// Reads each partition as it was at the chosen catalog, and how far it had come just after the time of `--until`.
+    async fn find_past(
+        &mut self,
+        reader: &mut Reader<'_>,
+        files: &[StateFile],
+        chosen: StateFile,
+    ) -> Result<(), ReadError> {
+        let is_earlier = |file: &&StateFile| file.stamp <= chosen.stamp;
+        let mut wanted: BTreeSet<GroupId> = self.known.keys().copied().collect();
+        let visit = |_, content| {
+            match content {
+                Content::Broker(state) => {
+                    for (group, entry) in
+                        state.partitions.into_iter().filter(|(group, _)| wanted.remove(group))
+                    {
+                        self.known.entry(group).or_default().past = Some(entry);
+                    }
+                }
+                Content::Catalog(older) => wanted.retain(|group| !older.predates(*group)),
+            }
+            until(wanted.is_empty())
+        };
+        reader.scan(files.iter().filter(is_earlier).copied(), visit).await?;
+
+        let Some(until_ms) = self.until_ms else { return Ok(()) };
+        let later = files.iter().rev().filter(|file| !is_earlier(file) && file.stamp.time_ms > until_ms);
+        let mut wanted: BTreeSet<GroupId> = self.known.keys().copied().collect();
+        let mut first_ends = BTreeMap::new();
+        let visit = |_, content| {
+            match content {
+                Content::Broker(state) if state.read_ms > Some(until_ms) => {
+                    // A leader that was deposed before that time has not seen all records. A later file shows that it was not.
+                    for (group, entry) in state.partitions {
+                        if !wanted.contains(&group) {
+                            continue;
+                        }
+                        let end = *first_ends.entry((group, entry.epoch)).or_insert(entry.high_watermark);
+                        if entry.complete_ms > Some(until_ms) {
+                            wanted.remove(&group);
+                            self.known.entry(group).or_default().later_end = end;
+                        }
+                    }
+                }
+                Content::Broker(_) => {}
+                Content::Catalog(newer) => {
+                    let named: BTreeSet<GroupId> = newer.partitions().collect();
+                    wanted.retain(|group| named.contains(group));
+                }
+            }
+            until(wanted.is_empty())
+        };
+        reader.scan(later.copied(), visit).await.map(drop)
+    }
+
+    /// Names the topics that hold the recovery point far back.
+    fn warn_of_late_topics(&mut self, timeline: &Timeline, chosen: StateFile) {
+        let period_ms = timeline.heads.iter().map(|head| head.period_ms).max();
+        let late_ms =
+            period_ms.map_or(u64::MAX, |ms| ms.saturating_mul(LATE_PERIODS).saturating_add(LATE_MS));
+        let lacks_first_upload = |group: &GroupId| {
+            let known =
+                self.known.get(group).filter(|known| known.vouched.is_none() && known.absent.is_some());
+            known
+                .and_then(|known| known.newest.as_ref())
+                .is_some_and(|entry| entry.high_watermark > Some(entry.end))
+        };
+
+        let mut warnings = Vec::new();
+        for topic in &self.catalog.topics {
+            let Some(point_ms) = self.point_of(topic) else { continue };
+            let is_late = point_ms.saturating_add_unsigned(late_ms) < chosen.stamp.time_ms;
+            if is_late || topic.partitions.iter().any(lacks_first_upload) {
+                warnings.push(format!(
+                    "the backup of topic '{}' was behind: it is complete only up to {}",
+                    topic.name,
+                    time::show(point_ms)
+                ));
+            }
+        }
+        self.warnings.extend(warnings);
+    }
+
+    fn warn_of_clocks(&mut self, files: &[StateFile], chosen: StateFile, choice: &Choice) {
+        if choice.now_ms.is_some_and(|now_ms| self.point_ms > now_ms.saturating_add(CLOCK_SLACK_MS)) {
+            let text = "the recovery point lies in the future, so the clock of the brokers or of this machine is wrong. The \
+                        backup is the latest, but its true time is not known";
+            self.warnings.push(text.to_owned());
+        }
+
+        let is_ahead =
+            |file: &StateFile| file.stamp.time_ms > chosen.stamp.time_ms.saturating_add(CLOCK_SLACK_MS);
+        if self.past_ms.is_some() && files.iter().any(|file| file.stamp < chosen.stamp && is_ahead(file)) {
+            let text = "a broker's clock was wrong before the chosen time, so that time may mean another moment than you expect";
+            self.warnings.push(text.to_owned());
+        }
+    }
+
+    /// The newest positions in the timeline. They can be ahead of the records, so no restore may use them.
     ///
     /// # Errors
     /// As [`open`](Self::open).
-    pub async fn positions_at(&self, time_ms: i64) -> Result<Positions, ReadError> {
-        self.positions_in(&listed(&self.folder).await?, time_ms).await
+    #[cfg(any(test, feature = "testing"))]
+    pub async fn newest_positions(&self, timeline: &Timeline) -> Result<Positions, ReadError> {
+        self.read_positions(&mut Reader::new(&self.folder), timeline.files.iter()).await
     }
 
-    async fn positions_in(&self, files: &[StateFile], time_ms: i64) -> Result<Positions, ReadError> {
+    async fn read_positions(
+        &self,
+        reader: &mut Reader<'_>,
+        files: impl Iterator<Item = &StateFile>,
+    ) -> Result<Positions, ReadError> {
         let mut wanted: BTreeSet<GroupId> =
             self.known.keys().chain(&self.catalog.coordinators).copied().collect();
-        let older = files.iter().filter(|file| file.time_ms <= time_ms);
-        let (mut positions, mut contents) = (Positions::default(), contents(&self.folder, older));
-        while !wanted.is_empty()
-            && let Some((_, content)) = contents.try_next().await?
-        {
+        let mut positions = Positions::default();
+        if self.known.is_empty() {
+            return Ok(positions);
+        }
+
+        let visit = |_, content| {
             match content {
-                Content::Broker(BrokerState { partitions, coordinators }) => {
+                Content::Broker(BrokerState { partitions, coordinators, .. }) => {
                     let partitions = partitions.into_iter().filter(|(group, _)| wanted.remove(group));
                     positions
                         .share_starts
@@ -182,68 +350,69 @@ impl Backup {
                 }
                 Content::Catalog(older) => {
                     let named: BTreeSet<GroupId> =
-                        partitions_of(&older).chain(older.coordinators.clone()).collect();
+                        older.partitions().chain(older.coordinators.clone()).collect();
                     wanted.retain(|group| named.contains(group));
                 }
             }
-        }
+            until(wanted.is_empty())
+        };
+        reader.scan(files.copied(), visit).await?;
         Ok(Positions { has_gaps: !wanted.is_empty(), ..positions })
     }
 
-    /// What the objects of a partition must have.
-    pub fn entry(&self, group: GroupId) -> PartitionEntry {
-        let Some(Known { newest: Some(newest), vouched, .. }) = self.known.get(&group) else {
-            return PartitionEntry::default();
-        };
-        PartitionEntry {
-            end: vouched.as_ref().map_or(newest.end, |it| it.end.max(newest.end)),
-            ..newest.clone()
+    /// The recovery point of one topic. `None` if its first backup is not complete.
+    pub fn point_of(&self, topic: &CatalogTopic) -> Option<i64> {
+        let points = topic.partitions.iter().map(|group| Some(self.known.get(group)?.complete()?.time_ms));
+        points.min().flatten()
+    }
+
+    /// What the objects of a partition of this topic must contain.
+    pub fn extent(&self, topic: &CatalogTopic, group: GroupId) -> Extent {
+        let none = Known::default();
+        let known = self.known.get(&group).unwrap_or(&none);
+        let mut entry = known.newest.clone().unwrap_or_default();
+        entry.end = entry.end.max(known.vouched.as_ref().map_or(Offset::ZERO, |it| it.end));
+
+        // A partition without an earlier entry was new, and so empty.
+        let empty = || PartitionEntry { version: Some(0), ..PartitionEntry::default() };
+        let past = self.past_ms.map(|_| known.past.clone().unwrap_or_else(empty));
+        let earliest = past.as_ref().map_or(Offset::ZERO, |past| past.high_watermark.unwrap_or(past.end));
+        let latest = known.later_end.map(|end| end.max(earliest));
+
+        Extent {
+            entry,
+            past,
+            until: self.until_ms.map(|time_ms| Until { time_ms, earliest, latest }),
+            is_compacted: topic
+                .configs
+                .get("cleanup.policy")
+                .is_some_and(|policy| policy.contains("compact")),
         }
     }
 }
 
-fn partitions_of(catalog: &Catalog) -> impl Iterator<Item = GroupId> {
-    catalog.topics.iter().flat_map(|topic| topic.partitions.iter().copied())
-}
+/// The state files whose place in the order is known, and what is wrong with the others.
+fn usable_files(timeline: &Timeline, now_ms: Option<i64>) -> (Vec<StateFile>, Vec<String>) {
+    let mut files = timeline.files.clone();
+    let mut gaps = Vec::new();
+    let folder = timeline.folder.states();
 
-async fn listed(folder: &ClusterFolder) -> Result<Vec<StateFile>, ReadError> {
-    folder.state_files().await.map_err(|why| ReadError::Store { key: folder.states(), why })
-}
-
-/// The newest catalog that fits a choice, and its time.
-async fn chosen(
-    folder: &ClusterFolder,
-    files: &[StateFile],
-    choice: &Choice,
-) -> Result<Option<(i64, Catalog)>, ReadError> {
-    let fits = |file: &&StateFile| {
-        file.writer == Writer::Catalog && choice.at_ms.is_none_or(|at| file.time_ms <= at)
-    };
-    let mut catalogs = contents(folder, files.iter().filter(fits));
-    while let Some((time_ms, Content::Catalog(mut catalog))) = catalogs.try_next().await? {
-        catalog.topics.retain(|topic| choice.topic.as_ref().is_none_or(|name| *name == topic.name));
-        if choice.topic.is_none() || !catalog.topics.is_empty() {
-            return Ok(Some((time_ms, catalog)));
-        }
+    let last_tick = files.first().and_then(|file| file.stamp.tick);
+    let written_tick = timeline.heads.iter().filter(|head| head.has_file).map(|head| head.tick).max();
+    if written_tick > last_tick {
+        gaps.push(format!("the list of {folder} lacks the newest state files. The list may be cut short"));
     }
-    Ok(None)
-}
 
-/// Reads files in their order, each with its time.
-fn contents<'a>(
-    folder: &'a ClusterFolder,
-    files: impl Iterator<Item = &'a StateFile>,
-) -> impl Stream<Item = Result<(i64, Content), ReadError>> + Unpin {
-    async fn read<T: DeserializeOwned>(
-        folder: &ClusterFolder,
-        file: &StateFile,
-        kind: fn(T) -> Content,
-    ) -> Result<Option<(i64, Content)>, ReadError> {
-        Ok(folder.read_state(file).await?.map(|content| (file.time_ms, kind(content))))
+    // Only the time orders the files of feature level 10.
+    let future_ms = now_ms.map_or(i64::MAX, |now_ms| now_ms.saturating_add(CLOCK_SLACK_MS));
+    let is_misplaced = |file: &StateFile| file.stamp.tick.is_none() && file.stamp.time_ms > future_ms;
+    if let Some(file) = files.first().filter(|file| is_misplaced(file)) {
+        gaps.push(format!(
+            "{folder}{file} is from the future, so it is not known which state file is the newest"
+        ));
     }
-    let reads = stream::iter(files).map(async |file| match file.writer {
-        Writer::Catalog => read(folder, file, Content::Catalog).await,
-        Writer::Broker(_) => read(folder, file, Content::Broker).await,
-    });
-    reads.buffered(AT_ONCE).try_filter_map(|content| std::future::ready(Ok(content)))
+    if files.iter().any(|file| file.is_catalog() && !is_misplaced(file)) {
+        files.retain(|file| !is_misplaced(file));
+    }
+    (files, gaps)
 }

@@ -1,10 +1,19 @@
 //! Reads a backup, and changes nothing in it.
 //!
-//! A [`Backup`] is what the state files say: the topics, the recovery point, and where each group goes on. A [`Replay`] turns the
-//! objects of one partition into the steps of a link.
+//! A [`Backup`] is what the state files of one timeline say: the topics, the recovery point, and where each group continues. A
+//! [`Replay`] turns the objects of one partition into the steps of a link.
 
 mod backup;
+mod catalogs;
+mod extent;
+mod listing;
+mod reader;
 mod replay;
+mod retrying;
 
-pub use backup::{Backup, Choice, Positions, clusters};
-pub use replay::{Replay, ReplayError};
+pub use backup::{Backup, Positions};
+pub use catalogs::Choice;
+pub use extent::{Extent, Until};
+pub(crate) use reader::{Content, Reader};
+pub use replay::{Gap, Replay, ReplayError};
+pub use retrying::Retrying;

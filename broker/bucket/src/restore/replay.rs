@@ -1,19 +1,17 @@
 //! Turns the objects of a partition into the steps of a link.
-//!
-//! It has no table, only their names. Each offset comes from the newest object that has it. The table's own object is at most as
-//! new, and every object has only committed records.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::fmt;
 
 use broker_core::link::{CopyStep, LinkState};
-use broker_core::partition::ObjectName;
 use broker_core::record::{Chunk, Offset, Visibility};
 use bytes::Bytes;
 use raft_core::GroupId;
 
+use super::extent::Extent;
+use super::listing::Listing;
 use crate::folder::ClusterFolder;
 use crate::object::{Index, ReadError};
-use crate::state::PartitionEntry;
 
 /// How many bytes one GET asks for, unless a chunk is larger.
 const RANGE_BYTES: u64 = 4 << 20;
@@ -24,12 +22,70 @@ const RANGE_BYTES: u64 = 4 << 20;
 pub enum ReplayError {
     #[error(transparent)]
     Read(#[from] ReadError),
-    #[error("an object is missing: none in {folder} has the offsets {from} to {}", .to.as_i64() - 1)]
-    Missing { folder: String, from: Offset, to: Offset },
-    #[error("the backup of this compacted partition is not complete: it lacks the offsets {from} to {}", .to.as_i64() - 1)]
-    Incomplete { from: Offset, to: Offset },
+    #[error("{0}")]
+    Gap(Gap),
     #[error("the objects were compacted meanwhile, so the copy must begin again")]
     Overtaken,
+}
+
+/// Records that the backup should contain and does not.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Gap {
+    /// The first offset.
+    pub from: Offset,
+    /// The offset after the last one.
+    pub to: Offset,
+    cause: Cause,
+    /// Whether the restore has also left out all earlier records.
+    has_dropped_earlier: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    /// No object in this folder contains the offsets.
+    Missing(String),
+    /// The same for offsets that the partition has deleted.
+    Expired,
+    Damaged(String),
+    /// The cleaner has removed earlier values in favour of these offsets.
+    Uncopied,
+    /// The cleaner has removed records that the partition had at the chosen time.
+    Compacted,
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let offsets = format!("the offsets {} to {}", self.from, self.to.as_i64() - 1);
+        match &self.cause {
+            Cause::Missing(folder) => write!(f, "an object is missing: none in {folder} has {offsets}"),
+            Cause::Expired => {
+                write!(f, "{offsets} were deleted before their upload, or longer ago than the undo window")
+            }
+            Cause::Damaged(why) => write!(f, "{why}, so {offsets} are lost"),
+            Cause::Uncopied => {
+                write!(f, "the backup of this compacted partition is not complete: it lacks {offsets}")
+            }
+            Cause::Compacted => write!(
+                f,
+                "{offsets} were compacted after the chosen time, and longer ago than the undo window"
+            ),
+        }?;
+        if self.has_dropped_earlier {
+            write!(
+                f,
+                ". All earlier records are left out too, because the gap may contain their tombstones"
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// What follows the end of the copy.
+enum Next {
+    Records(Chunk, u64),
+    /// The offsets up to this one are skipped.
+    Skip(Offset),
+    End,
 }
 
 /// The rest of one partition.
@@ -37,164 +93,289 @@ pub enum ReplayError {
 pub struct Replay {
     folder: ClusterFolder,
     group: GroupId,
-    entry: PartitionEntry,
+    extent: Extent,
     /// The copy after the steps so far.
     copy: LinkState,
     has_begun: bool,
+    has_ended: bool,
     listing: Option<Listing>,
+    /// The log start, and how far the copy must reach because of the cleaner.
+    start: Offset,
+    cleaned_end: Offset,
     /// The object that is being read, and those of its chunks that are loaded, each with its end.
     index: Option<Index>,
     loaded: VecDeque<(Bytes, Offset)>,
-}
-
-#[derive(Debug, Default)]
-struct Listing {
-    /// The objects that begin after the end of the copy, the next one last.
-    ahead: Vec<ObjectName>,
-    /// The others that reach beyond it.
-    begun: Vec<ObjectName>,
-    /// What the newest object says about the partition.
-    log_start: Offset,
-    cleaned_end: Offset,
-}
-
-impl Listing {
-    /// The newest object with this offset, among those that no newer one interrupts.
-    fn choose(&mut self, offset: Offset) -> Option<ObjectName> {
-        self.begun.extend(std::iter::from_fn(|| self.ahead.pop_if(|next| next.from <= offset)));
-        self.begun.retain(|name| name.to > offset);
-        let is_whole = |name: &&ObjectName| {
-            self.ahead.iter().rev().take_while(|later| later.from < name.to).all(|later| later.id < name.id)
-        };
-        self.begun.iter().filter(is_whole).max().copied()
-    }
+    /// `None` unless the replay continues past gaps.
+    gaps: Option<BTreeSet<Gap>>,
 }
 
 impl Replay {
-    /// Goes on after a copy in this state. `entry` is from [`Backup::entry`](super::Backup::entry).
-    pub fn new(folder: ClusterFolder, group: GroupId, entry: PartitionEntry, copy: LinkState) -> Self {
+    /// Continues a copy in this state.
+    pub fn new(folder: ClusterFolder, group: GroupId, extent: Extent, copy: LinkState) -> Self {
         Self {
             folder,
             group,
-            entry,
+            start: extent.start(),
+            extent,
             copy,
             has_begun: false,
+            has_ended: false,
             listing: None,
+            cleaned_end: Offset::ZERO,
             index: None,
             loaded: VecDeque::new(),
+            gaps: None,
         }
+    }
+
+    /// Continues past gaps if `is_allowed`. [`gaps`](Self::gaps) lists them.
+    #[must_use]
+    pub fn allowing_gaps(self, is_allowed: bool) -> Self {
+        Self { gaps: is_allowed.then(BTreeSet::new), ..self }
+    }
+
+    /// The gaps that it has passed.
+    pub fn gaps(&self) -> impl Iterator<Item = &Gap> {
+        self.gaps.iter().flatten()
     }
 
     /// The next step and its encoding. `None` at the end. There is at least one.
     ///
     /// # Errors
-    /// It skips no offset. A new replay can go on from the last step that was applied.
+    /// It skips no offset, unless it allows gaps. A new replay can continue from the last step that was applied.
     pub async fn next(&mut self) -> Result<Option<(CopyStep, Bytes)>, ReplayError> {
-        match self.advance().await {
+        match self.advance(false).await {
+            Err(ReplayError::Read(error @ ReadError::Store { .. })) if !error.is_absent() => {
+                Err(error.into())
+            }
             // A running cluster replaces objects, and a list is not made in one moment.
-            Err(ReplayError::Read(error)) if !error.is_absent() => Err(error.into()),
             Err(_) => {
-                (self.listing, self.index) = (None, None);
-                self.advance().await
+                self.listing = None;
+                self.index = None;
+                self.loaded.clear();
+                self.advance(true).await
             }
             step => step,
         }
     }
 
-    async fn advance(&mut self) -> Result<Option<(CopyStep, Bytes)>, ReplayError> {
-        let listing = match self.listing.take() {
-            Some(listing) => listing,
-            None => self.list().await?,
-        };
-        let start = self.listing.insert(listing).log_start.max(self.entry.start);
-        let (mut step, mut batches) = (CopyStep::idle(&self.copy), Vec::new());
-        step.start = start;
-        if step.from <= start {
-            (step.to, step.source_version) = (start, None);
+    /// Only the second attempt, `is_last`, takes a flaw for a gap.
+    async fn advance(&mut self, is_last: bool) -> Result<Option<(CopyStep, Bytes)>, ReplayError> {
+        if self.listing.is_none() {
+            self.list(is_last).await?;
         }
+
+        let mut step = CopyStep::idle(&self.copy);
+        let mut batches = Vec::new();
+        step.start = self.start;
+        if step.from <= step.start {
+            step.to = step.start;
+            step.source_version = None;
+        }
+
         if std::mem::replace(&mut self.has_begun, true) && step.to == step.from {
-            if self.loaded.is_empty() && !self.load(step.source_version).await? {
-                return Ok(None);
+            match self.read_next(step.source_version, is_last).await? {
+                Next::End => return Ok(None),
+                Next::Records(chunk, version) => {
+                    step.to = chunk.end;
+                    step.source_version =
+                        Some(step.source_version.map_or(version, |lowest| lowest.min(version)));
+                    batches = chunk.batches;
+                }
+                Next::Skip(to) if self.is_empty() || self.extent.is_compacted => {
+                    self.start = to;
+                    step = CopyStep { to, start: to, source_version: None, ..step };
+                }
+                Next::Skip(to) => {
+                    step.to = to;
+                    batches = Chunk::gap(to).batches;
+                }
             }
-            let (chunk, version) = self.take_chunk()?;
-            (step.to, batches) = (chunk.end, chunk.batches);
-            step.source_version = Some(step.source_version.map_or(version, |lowest| lowest.min(version)));
         }
-        step.source_end = self.entry.end.max(step.to);
+
+        step.source_end = self.extent.end().max(step.to);
         self.copy = self.copy.after(&step);
         Ok(Some((step, step.encode(&batches))))
     }
 
-    /// Objects beyond the state file's end are needed after a rewrite. Those of earlier epochs may be from before `log recover`.
-    async fn list(&self) -> Result<Listing, ReadError> {
-        let listed = self.folder.objects(self.group).await;
-        let listed =
-            listed.map_err(|why| ReadError::Store { key: self.folder.partition(self.group), why })?;
-        let counts = |name: &ObjectName| name.to <= self.entry.end || name.id.epoch >= self.entry.epoch;
-        let mut ahead: Vec<_> = listed.into_iter().map(|(name, _)| name).filter(counts).collect();
-        let Some(newest) = ahead.iter().max() else { return Ok(Listing::default()) };
-        let Index { log_start, cleaned_end, .. } = self.folder.index(self.group, *newest).await?;
-        ahead.sort_unstable_by_key(|name| std::cmp::Reverse(name.from));
-        Ok(Listing { ahead, begun: Vec::new(), log_start, cleaned_end })
+    fn is_empty(&self) -> bool {
+        self.copy.end <= self.copy.start
     }
 
-    /// Loads the next chunks. `lowest` is the lowest version in the copy. Returns `false` at the end.
-    async fn load(&mut self, lowest: Option<u64>) -> Result<bool, ReplayError> {
+    /// For the latest state, the newest object may know a later log start than the state file.
+    async fn list(&mut self, is_last: bool) -> Result<(), ReadError> {
+        let listing = Listing::read(&self.folder, self.group, &self.extent).await?;
+        if let Some(newest) = listing.newest.filter(|_| self.extent.past.is_none()) {
+            match self.folder.index(self.group, newest).await {
+                Ok(index) => {
+                    self.start = self.start.max(index.log_start);
+                    self.cleaned_end = index.cleaned_end;
+                }
+                // The replay reports the object when it needs its records.
+                Err(error) if is_last && is_loss(&error) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.listing = Some(listing);
+        Ok(())
+    }
+
+    /// `lowest` is the lowest version in the copy.
+    async fn read_next(&mut self, lowest: Option<u64>, is_last: bool) -> Result<Next, ReplayError> {
+        let at = self.copy.end;
+        if self.has_ended || self.extent.until.is_some_and(|until| until.is_late(at, i64::MIN)) {
+            return self.end(is_last);
+        }
+        if self.loaded.is_empty()
+            && let Some(other) = self.load(lowest, is_last).await?
+        {
+            return Ok(other);
+        }
+
+        let (mut chunk, version) = self.take_chunk()?;
+        if let Some(until) = self.extent.until {
+            let cut = chunk.cut(at, |offset, timestamp_ms| until.is_late(offset, timestamp_ms));
+            self.has_ended = cut.map_err(|why| self.damaged(why.to_string()))?;
+        }
+        if chunk.end == at { self.end(is_last) } else { Ok(Next::Records(chunk, version)) }
+    }
+
+    /// Loads the next chunks. Returns what follows instead, if there are none.
+    async fn load(&mut self, lowest: Option<u64>, is_last: bool) -> Result<Option<Next>, ReplayError> {
         let at = self.copy.end;
         let index = match self.index.take().filter(|index| index.name.to > at) {
             Some(index) => index,
             None => {
-                let Some(name) = self.next_object()? else { return Ok(false) };
-                self.folder.index(self.group, name).await?
+                let listing = self.listing.get_or_insert_default();
+                let Some((name, is_later)) = listing.choose(at) else {
+                    let to = listing.next_start().unwrap_or(self.extent.end());
+                    return self.pass_missing(to, is_last).map(Some);
+                };
+                let index = match self.folder.index(self.group, name).await {
+                    Err(error) if is_last && is_loss(&error) => {
+                        return self.pass_damaged(name.to, &error).map(Some);
+                    }
+                    index => index?,
+                };
+                self.check_past(&index, is_later, is_last)?;
+                index
             }
         };
-        // It may lack the tombstone of a value that the copy has.
+        // The object may lack the tombstone of a value that the copy has.
         if at < index.cleaned_end && lowest.is_some_and(|lowest| lowest < index.version) {
             return Err(ReplayError::Overtaken);
         }
-        let (first, mut bytes) = (index.chunk_at(at), 0);
+
+        // The second attempt reads one chunk, so that a damaged chunk costs no other.
+        let range_bytes = if is_last { 0 } else { RANGE_BYTES };
+        let first = index.chunk_at(at);
+        let mut bytes = 0;
         let wanted = index.chunks[first..].iter().take_while(|chunk| {
             let before = bytes;
             bytes += u64::from(chunk.bytes);
-            before == 0 || bytes <= RANGE_BYTES
+            before == 0 || bytes <= range_bytes
         });
         let ends: Vec<Offset> = wanted.map(|chunk| chunk.to).collect();
-        self.loaded =
-            self.folder.chunks(&index, first..first + ends.len()).await?.into_iter().zip(ends).collect();
+        let chunks = match self.folder.chunks(&index, first..first + ends.len()).await {
+            Err(error) if is_last && is_loss(&error) => {
+                return self.pass_damaged(index.chunks[first].to, &error).map(Some);
+            }
+            chunks => chunks?,
+        };
+
+        self.loaded = chunks.into_iter().zip(ends).collect();
         self.index = Some(index);
-        Ok(true)
+        Ok(None)
     }
 
-    fn next_object(&mut self) -> Result<Option<ObjectName>, ReplayError> {
-        let (from, listing) = (self.copy.end, self.listing.get_or_insert_default());
-        if let Some(name) = listing.choose(from) {
-            return Ok(Some(name));
+    /// Checks that an object can stand for the chosen time.
+    fn check_past(&mut self, index: &Index, is_later: bool, is_last: bool) -> Result<(), ReplayError> {
+        let Some(past) = &self.extent.past else { return Ok(()) };
+        let is_cleaned = self.copy.end < index.cleaned_end;
+        let was_cleaned_since =
+            is_later && is_cleaned && past.version.is_some_and(|then| index.version > then);
+        if is_cleaned {
+            self.cleaned_end = self.cleaned_end.max(index.cleaned_end);
         }
-        match listing.ahead.last().map_or(self.entry.end, |next| next.from) {
-            to if to > from => {
-                Err(ReplayError::Missing { folder: self.folder.partition(self.group), from, to })
-            }
-            _ if listing.cleaned_end > from => Err(ReplayError::Incomplete { from, to: listing.cleaned_end }),
-            _ => Ok(None),
+
+        if was_cleaned_since {
+            self.note(self.gap(index.name.to.min(index.cleaned_end), Cause::Compacted), is_last)?;
         }
+        Ok(())
+    }
+
+    /// No object contains the offsets up to `to`.
+    fn pass_missing(&mut self, to: Offset, is_last: bool) -> Result<Next, ReplayError> {
+        let to = self.extent.until.and_then(|until| until.latest).map_or(to, |latest| to.min(latest));
+        if to <= self.copy.end {
+            return self.end(is_last);
+        }
+
+        let is_deleted = to <= self.extent.entry.start;
+        let cause =
+            if is_deleted { Cause::Expired } else { Cause::Missing(self.folder.partition(self.group)) };
+        self.pass(self.gap(to, cause), is_last)
+    }
+
+    fn pass_damaged(&mut self, to: Offset, error: &ReadError) -> Result<Next, ReplayError> {
+        self.pass(self.gap(to, Cause::Damaged(error.to_string())), true)
+    }
+
+    /// Skips a gap. If no object follows the gap, the copy ends before it.
+    fn pass(&mut self, gap: Gap, is_last: bool) -> Result<Next, ReplayError> {
+        let objects_end = self.listing.as_ref().map_or(Offset::ZERO, |listing| listing.end);
+        let is_late = self.extent.until.is_some_and(|until| until.is_late(gap.to, i64::MIN));
+        let is_tail = gap.to >= objects_end || is_late;
+        let to = gap.to;
+
+        let has_dropped_earlier =
+            self.gaps.is_some() && self.extent.is_compacted && !is_tail && !self.is_empty();
+        self.note(Gap { has_dropped_earlier, ..gap }, is_last)?;
+        if is_tail { self.end(is_last) } else { Ok(Next::Skip(to)) }
+    }
+
+    /// A copy that ends before the cleaner's position may lack the last value of a key.
+    fn end(&mut self, is_last: bool) -> Result<Next, ReplayError> {
+        if self.cleaned_end > self.copy.end {
+            self.note(self.gap(self.cleaned_end, Cause::Uncopied), is_last)?;
+        }
+        self.has_ended = true;
+        Ok(Next::End)
+    }
+
+    fn gap(&self, to: Offset, cause: Cause) -> Gap {
+        Gap { from: self.copy.end, to, cause, has_dropped_earlier: false }
+    }
+
+    fn note(&mut self, gap: Gap, is_last: bool) -> Result<(), ReplayError> {
+        let Some(gaps) = self.gaps.as_mut().filter(|_| is_last) else { return Err(ReplayError::Gap(gap)) };
+        gaps.insert(gap);
+        Ok(())
     }
 
     /// The next batches, and the version of their object.
     fn take_chunk(&mut self) -> Result<(Chunk, u64), ReadError> {
-        let (at, (bytes, end)) = (self.copy.end, self.loaded.front().cloned().unwrap_or_default());
+        let at = self.copy.end;
+        let (bytes, end) = self.loaded.front().cloned().unwrap_or_default();
         let chunk =
             Chunk::of(bytes, at, Visibility::new([])).ok().filter(|chunk| at < chunk.end && chunk.end <= end);
         let Some((chunk, index)) = chunk.zip(self.index.as_ref()) else {
-            let key = self
-                .index
-                .as_ref()
-                .map(|index| self.folder.object(self.group, index.name))
-                .unwrap_or_default();
-            return Err(ReadError::Damaged { key, why: format!("it has no valid batch at offset {at}") });
+            return Err(self.damaged(format!("it has no valid batch at offset {at}")));
         };
+
         if chunk.end == end {
             self.loaded.pop_front();
         }
         Ok((chunk, index.version))
     }
+
+    fn damaged(&self, why: String) -> ReadError {
+        let key = self.index.as_ref().map(|index| self.folder.object(self.group, index.name));
+        ReadError::Damaged { key: key.unwrap_or_default(), why }
+    }
+}
+
+/// Whether the records are lost, as opposed to a store that fails.
+fn is_loss(error: &ReadError) -> bool {
+    error.is_absent() || matches!(error, ReadError::Damaged { .. })
 }

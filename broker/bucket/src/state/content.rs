@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_core::partition::{ObjectId, TimelineId};
 use broker_core::record::{LeaderEpoch, Offset};
 use raft_core::GroupId;
 use serde::{Deserialize, Serialize};
@@ -14,11 +15,17 @@ pub type Configs = BTreeMap<String, String>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerState {
     /// The partitions that are backed up.
-    #[serde(with = "by_group")]
+    #[serde(with = "by_name")]
     pub partitions: BTreeMap<GroupId, PartitionEntry>,
     /// The partitions that coordinate consumer groups.
-    #[serde(with = "by_group")]
+    #[serde(with = "by_name")]
     pub coordinators: BTreeMap<GroupId, CoordinatorEntry>,
+    /// When the content was read, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_ms: Option<i64>,
+    /// A live broker whose heads did not advance in this bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_peer: Option<u64>,
 }
 
 /// A partition, as its leader sees it.
@@ -30,8 +37,24 @@ pub struct PartitionEntry {
     pub start: Offset,
     /// The first offset that no object has.
     pub end: Offset,
-    /// See [`Schedule::complete_ms`](crate::upload::Schedule::complete_ms).
+    /// The objects contain every record that was acknowledged before this time, in milliseconds since 1970.
     pub complete_ms: Option<i64>,
+    /// They also contain every record that was acknowledged before a state file up to this tick was read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub complete_tick: Option<u64>,
+    /// The offset after the last acknowledged record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub high_watermark: Option<Offset>,
+    /// Rises with each step of the cleaner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
+    /// The greatest id that the table has taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_object: Option<ObjectId>,
+    /// The ancestors of the timeline to which the table refers, each with the greatest id there. Their later objects belong to
+    /// another history.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "by_name")]
+    pub inherited: BTreeMap<TimelineId, ObjectId>,
     /// The start offset of each share group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub share_starts: BTreeMap<String, Offset>,
@@ -67,6 +90,39 @@ pub struct Catalog {
     pub acls: Vec<Acl>,
     /// All quotas.
     pub quotas: Vec<Quota>,
+    /// The catalog contains every change from before this time, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub complete_ms: Option<i64>,
+    /// The catalog was read after all state files up to this tick.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub complete_tick: Option<u64>,
+    /// The greatest number of a Raft group in any topic, backed up or not. A partition with a greater number did not exist yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_group: Option<u32>,
+    /// The topics that are not backed up.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub excluded_topics: Vec<String>,
+    /// The partitions of those topics.
+    #[serde(default, skip_serializing_if = "Vec::is_empty", with = "groups")]
+    pub excluded_partitions: Vec<GroupId>,
+    /// The names of the users. A backup contains no passwords.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<String>,
+    /// Whether clients had to log in.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requires_login: bool,
+}
+
+impl Catalog {
+    /// The partitions of all its topics.
+    pub fn partitions(&self) -> impl Iterator<Item = GroupId> {
+        self.topics.iter().flat_map(|topic| topic.partitions.iter().copied())
+    }
+
+    /// Whether the catalog proves that a partition was created later. A partition that it merely lacks may have had no backup.
+    pub(crate) fn predates(&self, group: GroupId) -> bool {
+        self.last_group.is_some_and(|last| group.number() > last)
+    }
 }
 
 /// A topic.
@@ -80,6 +136,9 @@ pub struct CatalogTopic {
     pub replicas: u16,
     /// Its own configs, and those that it inherits from the cluster.
     pub configs: Configs,
+    /// The names of the inherited configs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inherited_configs: Vec<String>,
     /// The Raft group of each partition.
     #[serde(with = "groups")]
     pub partitions: Vec<GroupId>,
@@ -124,24 +183,25 @@ mod groups {
     }
 }
 
-/// The same for keys.
-mod by_group {
+/// Groups and timelines as keys, with the names of their folders.
+mod by_name {
     use std::collections::BTreeMap;
+    use std::fmt::Display;
+    use std::str::FromStr;
 
-    use raft_core::GroupId;
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    pub(super) fn serialize<T: Serialize, S: Serializer>(
-        map: &BTreeMap<GroupId, T>,
+    pub(super) fn serialize<K: Display, T: Serialize, S: Serializer>(
+        map: &BTreeMap<K, T>,
         out: S,
     ) -> Result<S::Ok, S::Error> {
-        out.collect_map(map.iter().map(|(group, value)| (group.to_string(), value)))
+        out.collect_map(map.iter().map(|(key, value)| (key.to_string(), value)))
     }
 
-    pub(super) fn deserialize<'a, T: Deserialize<'a>, D: Deserializer<'a>>(
+    pub(super) fn deserialize<'a, K: FromStr<Err: Display> + Ord, T: Deserialize<'a>, D: Deserializer<'a>>(
         input: D,
-    ) -> Result<BTreeMap<GroupId, T>, D::Error> {
+    ) -> Result<BTreeMap<K, T>, D::Error> {
         let named = BTreeMap::<String, T>::deserialize(input)?.into_iter();
         named.map(|(name, value)| Ok((name.parse().map_err(Error::custom)?, value))).collect()
     }

@@ -1,62 +1,125 @@
-//! Removes old state files, and the objects of topics that none of the others names.
+//! Deletes old state files, and the objects of deleted topics.
+//!
+//! Ages add up the steps from one state file to the next, and limit each step. So a clock that jumps ahead by a month makes the
+//! files at most two hours older.
 
 use std::collections::BTreeSet;
 
 use raft_core::GroupId;
 
+use super::files::{Stamp, StateFile};
 use crate::folder::ClusterFolder;
+use crate::moment::Moment;
 use crate::store::StoreError;
 
-const HOUR_MS: i64 = 60 * 60 * 1000;
-/// Up to this age all state files stay, and up to that one the last of each hour.
-const ALL_MS: i64 = 24 * HOUR_MS;
-const KEPT_MS: i64 = 7 * 24 * HOUR_MS;
-/// An object with this name and a time says when a partition was first found deleted.
+const HOUR_MS: u64 = 60 * 60 * 1000;
+/// Up to this age all state files are kept, and up to that age the last file of each hour.
+const ALL_MS: u64 = 24 * HOUR_MS;
+const HOURLY_MS: u64 = 7 * 24 * HOUR_MS;
+/// The longest step between two files that counts in full.
+const STEP_MS_MAX: u64 = 2 * HOUR_MS;
+/// How far a file may be ahead of the clock before it counts as a file from the future.
+pub(crate) const CLOCK_SLACK_MS: i64 = 2 * 60 * 1000;
+/// A file with this name, a time and a tick says when a partition was first found deleted.
 const DELETED: &str = "deleted-";
 
+/// How long the bucket keeps what the cluster has deleted, in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub struct Keep {
+    /// The undo window.
+    pub undo_ms: u64,
+    /// The erasure deadline, which follows the undo window.
+    pub erasure_ms: u64,
+}
+
+impl Keep {
+    fn deleted_topics_ms(self) -> u64 {
+        self.undo_ms.saturating_add(self.erasure_ms)
+    }
+}
+
+/// Each file with its age. The files are ordered from the newest to the oldest.
+fn with_ages(files: Vec<StateFile>) -> Vec<(StateFile, u64)> {
+    // Each writer has its own clock, so only the catalogs measure the time.
+    let mut newer_ms: Option<i64> = None;
+    let mut age_ms = 0;
+
+    let aged = files.into_iter().map(|file| {
+        if file.is_catalog() {
+            let step = newer_ms.map_or(0, |newer| newer.saturating_sub(file.stamp.time_ms));
+            age_ms += step.max(0).unsigned_abs().min(STEP_MS_MAX);
+            newer_ms = Some(file.stamp.time_ms);
+        }
+        (file, age_ms)
+    });
+    aged.collect()
+}
+
 impl ClusterFolder {
-    /// Removes what has expired at this time. `is_deleted` must be certain.
-    ///
-    /// # Errors
-    /// That of the store. The next call does the rest.
-    pub async fn expire(
+    /// Deletes what has expired in this timeline. `is_deleted` must be certain. Returns the number of files from the future.
+    pub(crate) async fn expire(
         &self,
         is_deleted: &(dyn Fn(GroupId) -> bool + Sync),
-        now_ms: i64,
-    ) -> Result<(), StoreError> {
+        keep: Keep,
+        now: Moment,
+    ) -> Result<usize, StoreError> {
+        let files = with_ages(self.state_files().await?);
+        for group in self.groups().await? {
+            if is_deleted(group) {
+                self.expire_partition(group, &files, keep, now).await?;
+            }
+        }
+
+        // A restore at the edge of the undo window needs the files just before that edge.
+        let all_ms = ALL_MS.max(keep.undo_ms.saturating_add(HOUR_MS));
+        let hourly_ms = HOURLY_MS.max(keep.deleted_topics_ms()).saturating_add(2 * STEP_MS_MAX);
         let mut hours = BTreeSet::new();
-        for file in self.state_files().await? {
-            let (age, is_last) =
-                (now_ms.saturating_sub(file.time_ms), hours.insert((file.time_ms / HOUR_MS, file.writer)));
-            if age > if is_last { KEPT_MS } else { ALL_MS } {
-                self.store.delete(&self.state_key(&file)).await?;
+        for (file, age_ms) in &files {
+            let is_last_of_hour = hours.insert((file.stamp.time_ms / HOUR_MS as i64, file.writer));
+            if *age_ms > if is_last_of_hour { hourly_ms } else { all_ms } {
+                self.store.delete(&self.state_key(file)).await?;
             }
         }
-        for listed in self.store.list(&self.partitions()).await? {
-            if let Some(group) =
-                listed.name.trim_end_matches('/').parse().ok().filter(|group| is_deleted(*group))
-            {
-                self.expire_partition(group, now_ms).await?;
-            }
-        }
-        Ok(())
+
+        let future_ms = now.wall_ms.saturating_add(CLOCK_SLACK_MS);
+        Ok(files.iter().filter(|(file, _)| file.stamp.time_ms > future_ms).count())
     }
 
-    async fn expire_partition(&self, group: GroupId, now_ms: i64) -> Result<(), StoreError> {
+    async fn expire_partition(
+        &self,
+        group: GroupId,
+        files: &[(StateFile, u64)],
+        keep: Keep,
+        now: Moment,
+    ) -> Result<(), StoreError> {
         let folder = self.partition(group);
-        let mut listed = self.store.list(&folder).await?;
-        let since = listed.iter().filter_map(|it| it.name.strip_prefix(DELETED)?.parse::<i64>().ok()).min();
-        match since {
-            None if listed.is_empty() => {}
-            None => self.store.put(&format!("{folder}{DELETED}{now_ms}"), vec!["\n".into()]).await?,
-            Some(since) if now_ms.saturating_sub(since) <= KEPT_MS => {}
-            Some(_) => {
-                listed.sort_by_key(|it| it.name.starts_with(DELETED));
-                for object in listed {
-                    self.store.delete(&format!("{folder}{}", object.name)).await?;
-                }
+        let mut listed = self.files(&folder).await?;
+        let Some(since) = listed.iter().filter_map(|file| deleted_at(&file.name)).min() else {
+            let tick = files.first().and_then(|(file, _)| file.stamp.tick);
+            let tick = tick.map(|tick| format!("-{tick}")).unwrap_or_default();
+            let key = format!("{folder}{DELETED}{}{tick}", now.latest_ms());
+            return if listed.is_empty() { Ok(()) } else { self.store.put(&key, vec!["\n".into()]).await };
+        };
+
+        let age_ms = match since.tick {
+            Some(tick) => {
+                let later = files.iter().take_while(|(file, _)| file.stamp.tick > Some(tick));
+                later.last().map_or(0, |(_, age_ms)| *age_ms)
+            }
+            None => now.earliest_ms().saturating_sub(since.time_ms).max(0).unsigned_abs(),
+        };
+        if age_ms > keep.deleted_topics_ms() {
+            listed.sort_by_key(|file| file.name.starts_with(DELETED));
+            for file in listed {
+                self.store.delete(&format!("{folder}{}", file.name)).await?;
             }
         }
         Ok(())
     }
+}
+
+fn deleted_at(name: &str) -> Option<Stamp> {
+    let mut fields = name.strip_prefix(DELETED)?.split('-');
+    let time_ms = fields.next()?.parse().ok()?;
+    Some(Stamp { time_ms, tick: fields.next().and_then(|tick| tick.parse().ok()) })
 }

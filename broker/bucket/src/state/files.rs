@@ -1,10 +1,11 @@
-//! Writes, lists and reads state files. A name has the time, the writer and the CRC of the content.
+//! Writes, lists and reads state files. A name contains the time, the writer, the place in the order and the CRC of the content.
 
+use std::cmp::Reverse;
 use std::fmt;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::content::{BrokerState, Catalog};
 use crate::folder::ClusterFolder;
 use crate::object::ReadError;
 use crate::store::StoreError;
@@ -13,68 +14,80 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 
 /// Says which kind a file has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Writer {
-    /// It has a [`Catalog`].
+pub(crate) enum Writer {
+    /// It contains a [`Catalog`](super::Catalog).
     Catalog,
-    /// It has the [`BrokerState`] of the broker with this id.
+    /// It contains the [`BrokerState`](super::BrokerState) of the broker with this id.
     Broker(u64),
+}
+
+/// When a file was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Stamp {
+    /// Orders the files: see [`crate::publish`]. `None` below feature level 11, where only the time orders them.
+    pub(crate) tick: Option<u64>,
+    /// The writer's wall clock, in milliseconds since 1970.
+    pub(crate) time_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StateFile {
-    /// In milliseconds since 1970.
-    pub(crate) time_ms: i64,
+    pub(crate) stamp: Stamp,
     pub(crate) writer: Writer,
-    crc: u32,
-    bytes: u64,
+    /// For a catalog with a tick, the index of the last change in the log of the metadata. Otherwise 0.
+    pub(crate) index: u64,
+    pub(crate) crc: u32,
+    pub(crate) bytes: u64,
 }
 
 impl StateFile {
     fn parse(name: &str, bytes: u64) -> Option<Self> {
-        let (time, rest) = name.strip_suffix(".json")?.split_once('-')?;
-        let (writer, crc) = rest.rsplit_once('-')?;
-        let writer = match writer.strip_prefix("broker-") {
-            Some(id) => Writer::Broker(id.parse().ok()?),
-            None => Writer::Catalog,
+        let fields: Vec<&str> = name.strip_suffix(".json")?.split('-').collect();
+        let [time, kind, numbers @ .., crc] = &fields[..] else { return None };
+        let numbers: Vec<u64> = numbers.iter().map(|number| number.parse().ok()).collect::<Option<_>>()?;
+
+        let (writer, tick, index) = match (*kind, &numbers[..]) {
+            ("catalog", []) => (Writer::Catalog, None, 0),
+            ("catalog", &[tick, index]) => (Writer::Catalog, Some(tick), index),
+            ("broker", &[id]) => (Writer::Broker(id), None, 0),
+            ("broker", &[id, tick]) => (Writer::Broker(id), Some(tick), 0),
+            _ => return None,
         };
-        Some(Self { time_ms: time.parse().ok()?, writer, crc: u32::from_str_radix(crc, 16).ok()?, bytes })
-            .filter(|file| file.to_string() == name)
+        let stamp = Stamp { tick, time_ms: time.parse().ok()? };
+        let crc = u32::from_str_radix(crc, 16).ok()?;
+
+        Some(Self { stamp, writer, index, crc, bytes }).filter(|file| file.to_string() == name)
+    }
+
+    pub(crate) fn is_catalog(&self) -> bool {
+        self.writer == Writer::Catalog
     }
 }
 
 impl fmt::Display for StateFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.writer {
-            Writer::Catalog => write!(f, "{}-catalog-{:08x}.json", self.time_ms, self.crc),
-            Writer::Broker(id) => write!(f, "{}-broker-{id}-{:08x}.json", self.time_ms, self.crc),
+        write!(f, "{}-", self.stamp.time_ms)?;
+        match (self.writer, self.stamp.tick) {
+            (Writer::Catalog, None) => write!(f, "catalog")?,
+            (Writer::Catalog, Some(tick)) => write!(f, "catalog-{tick}-{}", self.index)?,
+            (Writer::Broker(id), None) => write!(f, "broker-{id}")?,
+            (Writer::Broker(id), Some(tick)) => write!(f, "broker-{id}-{tick}")?,
         }
+        write!(f, "-{:08x}.json", self.crc)
     }
 }
 
 impl ClusterFolder {
-    /// Writes what a broker leads. Its offsets must have been committed before `time_ms`.
-    ///
-    /// # Errors
-    /// That of the store.
-    pub async fn write_state(
+    /// Writes a state file. `index` is that of a catalog.
+    pub(crate) async fn write_state(
         &self,
-        broker: u64,
-        state: &BrokerState,
-        time_ms: i64,
+        writer: Writer,
+        stamp: Stamp,
+        index: u64,
+        content: &(impl Serialize + Sync),
     ) -> Result<(), StoreError> {
-        self.write(Writer::Broker(broker), serde_json::to_vec(state).unwrap_or_default(), time_ms).await
-    }
-
-    /// Writes the metadata. It must have all changes from before `time_ms`.
-    ///
-    /// # Errors
-    /// That of the store.
-    pub async fn write_catalog(&self, catalog: &Catalog, time_ms: i64) -> Result<(), StoreError> {
-        self.write(Writer::Catalog, serde_json::to_vec(catalog).unwrap_or_default(), time_ms).await
-    }
-
-    async fn write(&self, writer: Writer, json: Vec<u8>, time_ms: i64) -> Result<(), StoreError> {
-        let file = StateFile { time_ms, writer, crc: crc32c::crc32c(&json), bytes: json.len() as u64 };
+        let json = serde_json::to_vec(content).unwrap_or_default();
+        let file = StateFile { stamp, writer, index, crc: crc32c::crc32c(&json), bytes: json.len() as u64 };
         self.store.put(&self.state_key(&file), vec![json.into()]).await
     }
 
@@ -86,7 +99,7 @@ impl ClusterFolder {
     pub(crate) async fn state_files(&self) -> Result<Vec<StateFile>, StoreError> {
         let listed = self.store.list(&self.states()).await?;
         let mut files: Vec<_> = listed.iter().filter_map(|it| StateFile::parse(&it.name, it.bytes)).collect();
-        files.sort_unstable_by(|one, other| other.cmp(one));
+        files.sort_unstable_by_key(|file| Reverse(*file));
         Ok(files)
     }
 
@@ -100,7 +113,8 @@ impl ClusterFolder {
             Err(error) if error.is_absent() => return Ok(None),
             json => json?,
         };
-        if crc32c::crc32c(&json) != file.crc {
+
+        if json.is_empty() || crc32c::crc32c(&json) != file.crc {
             return Err(ReadError::Damaged { key, why: "it has a wrong CRC".to_owned() });
         }
         serde_json::from_slice(&json).map(Some).map_err(|_| ReadError::Newer { key })

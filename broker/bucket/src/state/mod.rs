@@ -1,13 +1,18 @@
-//! The state files: what a restore needs beside the records. See `docs/formats/bucket.md`.
+//! What a restore needs beside the records: the state files, the heads and the timelines. See `docs/formats/bucket.md`.
 //!
-//! Each broker writes a [`BrokerState`] now and then, and one of them a [`Catalog`].
+//! Each broker regularly writes a [`BrokerState`], and one broker also writes a [`Catalog`].
 
 mod content;
 mod expiry;
 mod files;
+mod heads;
+mod timelines;
 
 pub use content::{
     Acl, BrokerState, Catalog, CatalogTopic, Committed, Configs, CoordinatorEntry, PartitionEntry, Quota,
 };
-pub(crate) use files::StateFile;
-pub use files::Writer;
+pub(crate) use expiry::CLOCK_SLACK_MS;
+pub use expiry::Keep;
+pub(crate) use files::{Stamp, StateFile, Writer};
+pub(crate) use heads::Head;
+pub use timelines::Timeline;

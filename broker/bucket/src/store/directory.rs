@@ -45,7 +45,17 @@ impl Directory {
 impl Store for Directory {
     async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
         let folder = self.root.join(UNFINISHED);
+        let cluster =
+            key.split_once('/').filter(|(_, rest)| rest.contains('/')).map(|(top, _)| self.root.join(top));
         self.at(key, move |path| {
+            // Only the marker creates the folder of a cluster. Without that folder, this may be an empty mount point.
+            if let Some(cluster) = cluster.filter(|cluster| !cluster.is_dir()) {
+                return Err(io::Error::other(format!(
+                    "{} is missing. Is the directory mounted?",
+                    cluster.display()
+                )));
+            }
+
             create_folder(&folder)?;
             remove_abandoned(&folder);
             let unfinished = folder.join(uuid::Uuid::new_v4().to_string());
@@ -77,7 +87,7 @@ impl Store for Directory {
                 };
                 let name =
                     entry.file_name().to_string_lossy().into_owned() + if found.is_dir() { "/" } else { "" };
-                listed.push(Listed { name, bytes: found.len() });
+                listed.push(Listed { name, bytes: found.len(), is_archived: false });
             }
             Ok(listed)
         });

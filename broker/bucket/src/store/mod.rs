@@ -44,6 +44,8 @@ pub struct Listed {
     pub name: String,
     /// The size of an object.
     pub bytes: u64,
+    /// Whether the list says that the object cannot be read without a restore.
+    pub is_archived: bool,
 }
 
 /// Why an operation has failed. No text has a secret or a signed URL.

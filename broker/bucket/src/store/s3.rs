@@ -207,7 +207,7 @@ impl Store for S3 {
             let objects = page.contents.into_iter().map(|object| (object.key, object.size));
             for (key, bytes) in objects.chain(page.common_prefixes.into_iter().map(|it| (it.prefix, 0))) {
                 let name = key.strip_prefix(&folder).ok_or_else(unlike_s3)?;
-                listed.push(Listed { name: name.to_owned(), bytes });
+                listed.push(Listed { name: name.to_owned(), bytes, is_archived: false });
             }
             match page.next_continuation_token.filter(|next| !next.is_empty()) {
                 None => return Ok(listed),

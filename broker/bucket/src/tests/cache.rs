@@ -59,7 +59,7 @@ async fn a_consumer_finds_its_next_chunks_loaded() {
     let ((leader, slow, cache), begun) = (cached(32), tokio::time::Instant::now());
     for from in (0..100).map(Offset::new) {
         let chunk = cache.chunk(GROUP, leader.state.locate_remote(from).unwrap(), true).await;
-        assert_eq!(chunk, leader.read(from).batches.pop());
+        assert_eq!(chunk, leader.read(from).unwrap().batches.pop());
     }
     assert_eq!(
         slow.gets.load(Ordering::Relaxed),

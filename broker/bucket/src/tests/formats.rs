@@ -11,7 +11,15 @@ use crate::testing::{fixture, fuzz_object};
 #[test]
 fn an_object_of_format_1_is_written_and_read() {
     let (mut leader, (bytes, group, name)) = (Leader::new(), fixture());
-    leader.upload("a=1 b=2 a c=3");
+    // The fixture has this timestamp, and the first counter.
+    let started_ms = std::mem::replace(&mut leader.now, 1_000_000);
+    leader.write("a=1 b=2 a c=3");
+    leader.now = started_ms;
+    leader.wait(101);
+    leader.run_next();
+    leader.attempts = 0;
+    leader.work();
+
     let key = leader.folder.object(group, name);
     let written = leader.store.objects().insert(key.clone(), bytes.clone().into()).unwrap();
     assert!(written == bytes, "{written:x}");
@@ -27,13 +35,15 @@ fn state_files_keep_their_fields() {
     }
     rewritten::<BrokerState>(include_str!("broker-1.json"));
     rewritten::<Catalog>(include_str!("catalog-1.json"));
+    rewritten::<BrokerState>(include_str!("broker-2.json"));
+    rewritten::<Catalog>(include_str!("catalog-2.json"));
 }
 
 #[test]
 fn only_the_name_that_a_broker_writes_is_that_of_an_object() {
     let names =
         ["0000000001-000000000001-4-4", "1-1-0-4", "0000000001-000000000001-0-4 (copy)", "deleted-5", ""];
-    assert_eq!(names.map(ObjectName::parse), [None; 5]);
+    assert_eq!(names.map(|name| ObjectName::parse(name, TimelineId::FIRST)), [None; 5]);
 }
 
 #[tokio::test]
@@ -42,7 +52,9 @@ async fn a_directory_behaves_like_a_bucket() {
     let url: BucketUrl = format!("file://{}/new", dir.path().display()).parse().unwrap();
     for store in [url.open(None, |_| None, |_| unreachable!()).unwrap(), Arc::new(MemoryStore::default())] {
         assert_eq!(store.list("a/").await, Ok(Vec::new()));
+        store.put("a/marker", vec!["1".into()]).await.unwrap();
         store.put("a/b/c", vec!["12".into(), "345".into()]).await.unwrap();
+        store.delete("a/marker").await.unwrap();
         assert_eq!(
             (store.get("a/b/c", 1..4).await.unwrap(), store.get("a/b/c", 4..99).await.unwrap()),
             ("234".into(), "5".into())
@@ -59,6 +71,17 @@ async fn a_directory_behaves_like_a_bucket() {
             (Err(crate::store::StoreError::Absent), Ok(Vec::new()))
         );
     }
+}
+
+#[tokio::test]
+async fn only_a_marker_creates_the_folder_of_a_cluster_in_a_directory() {
+    let mount_point = tempfile::tempdir().unwrap();
+    let url: BucketUrl = format!("file://{}", mount_point.path().display()).parse().unwrap();
+    let store = url.open(None, |_| None, |_| unreachable!()).unwrap();
+
+    let error = store.put("cluster/partitions/7.1/object", vec!["1".into()]).await.unwrap_err();
+    assert!(error.to_string().ends_with("is missing. Is the directory mounted?"), "{error}");
+    assert_eq!(std::fs::read_dir(mount_point.path()).unwrap().count(), 0);
 }
 
 proptest! {

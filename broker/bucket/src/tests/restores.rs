@@ -1,11 +1,7 @@
 //! What a restore takes from the objects and the state files.
 
 use super::*;
-use crate::restore::{Backup, Choice};
-use crate::state::{BrokerState, Catalog, CatalogTopic, Committed};
-
-const DAY_MS: i64 = 24 * 60 * 60 * 1000;
-const COORDINATOR: GroupId = GroupId::new(1, 1);
+use crate::state::{BrokerState, Catalog, CatalogTopic, Committed, Stamp, Writer};
 
 #[test]
 fn it_takes_later_objects_and_no_record_below_the_log_start() {
@@ -47,7 +43,7 @@ fn it_goes_on_after_a_sweep_has_removed_merged_objects() {
     (0..4).for_each(|_| leader.upload("a=1"));
     let (mut copy, mut replay) = (
         Restoring::default(),
-        Replay::new(leader.folder.clone(), GROUP, leader.entry(), LinkState::default()),
+        Replay::new(leader.folder.clone(), GROUP, leader.entry().into(), LinkState::default()),
     );
     assert_eq!(copy.take(&mut replay, 2).unwrap(), "0:a=1");
     leader.upload("a=2");
@@ -76,27 +72,77 @@ fn a_backup_that_was_switched_off_has_no_recovery_point_until_it_has_followed_th
     assert!(leader.clean(false));
     let first = leader.put();
     leader.commit(Body::Command(first));
-    assert_eq!(leader.schedule.complete_ms(), None);
-    assert_eq!(
-        leader.restored(old.clone()),
-        Err(ReplayError::Incomplete { from: Offset::new(2), to: Offset::new(4) })
+    assert_eq!(leader.entry().complete_ms, None);
+    assert!(
+        leader
+            .restored(old.clone())
+            .unwrap_err()
+            .to_string()
+            .ends_with("not complete: it lacks the offsets 2 to 3")
     );
     leader.work();
     assert_eq!(leader.restored(old).unwrap(), "1:b=1 2:c=1 3:a=2");
 }
 
 #[test]
-fn the_objects_of_a_history_that_log_recover_has_given_up_stay_and_do_not_count() {
+fn a_restore_that_allows_gaps_names_them_and_has_everything_else() {
+    let mut leader = Leader::with(Tuning { chunk_bytes: 1, merge_rows: 99, ..TUNING });
+    ["a=1", "b=1", "c=1", "d=1 e=1 f=1", "g=1"].into_iter().for_each(|it| leader.back_up(it));
+    let key = leader.folder.object(GROUP, leader.row(3));
+    let mut damaged = leader.store.objects()[&key].to_vec();
+    let inside_second_chunk = damaged.len() - 100;
+    damaged[inside_second_chunk] ^= 1;
+    leader.store.objects().insert(key, damaged.into());
+    [0, 2, 4].into_iter().for_each(|row| leader.lose(row));
+
+    let (records, gaps) = leader.restore_past_gaps(&Choice::default());
+    assert_eq!(records, "1:b=1 3:d=1 5:f=1");
+    let expected = ["offsets 0 to 0", "offsets 2 to 2", "offsets 4 to 4 are lost", "offsets 6 to 6"];
+    assert!(gaps.len() == 4 && gaps.iter().zip(expected).all(|(gap, end)| gap.ends_with(end)), "{gaps:?}");
+    assert!(matches!(leader.restore(&Choice::default()), Err(ReplayError::Gap(_))));
+}
+
+#[test]
+fn no_value_of_a_table_outlives_a_gap_that_may_have_its_tombstone() {
     let mut leader = Leader::new();
-    leader.upload("a=1");
-    let (snapshot, log) = (leader.snapshot(), leader.log.clone());
-    (0..4).for_each(|_| leader.upload("a=lost"));
-    leader.log = log;
-    leader.fail_over(&snapshot, raft_net::Recovery::TERMS);
-    assert_eq!(leader.restored(leader.entry()).unwrap(), "0:a=1");
-    leader.upload(&"a=2 ".repeat(5));
-    (0..3).for_each(|_| leader.sweep());
-    assert_eq!((leader.restored(leader.entry()).unwrap(), leader.store.objects().len()), (leader.text(), 6));
+    leader.is_compacted = true;
+    ["a=1", "a", "b=1"].into_iter().for_each(|it| leader.back_up(it));
+    leader.lose(1);
+
+    let (records, gaps) = leader.restore_past_gaps(&Choice::default());
+    assert_eq!(records, "2:b=1");
+    assert!(gaps[0].contains("All earlier records are left out"), "{gaps:?}");
+}
+
+#[test]
+fn a_damaged_or_unlisted_state_file_is_a_gap_and_hides_no_other_file() {
+    let mut leader = Leader::new();
+    leader.back_up("a=1");
+    let newest = leader.timelines()[0].files[..2].to_vec();
+    let keys: Vec<_> = newest.iter().map(|file| leader.folder.state_key(file)).collect();
+
+    keys.iter().for_each(|key| drop(leader.store.objects().insert(key.clone(), Bytes::new())));
+    let gaps = leader.backup(TimelineId::FIRST, &Choice::default()).unwrap().gaps;
+    assert!(gaps.len() == 2 && keys.iter().all(|key| gaps.iter().any(|gap| gap.contains(key))), "{gaps:?}");
+    assert_eq!(leader.restore(&Choice::default()).unwrap(), "0:a=1");
+
+    keys.iter().for_each(|key| drop(leader.store.objects().remove(key)));
+    let gaps = leader.backup(TimelineId::FIRST, &Choice::default()).unwrap().gaps;
+    assert!(gaps[0].contains("lacks the newest state files"), "{gaps:?}");
+}
+
+#[test]
+fn a_topic_that_an_older_catalog_lacks_was_empty_only_if_it_did_not_exist() {
+    let mut leader = Leader::new();
+    leader.policy.is_backed_up = false;
+    leader.back_up("a=1");
+    leader.policy.is_backed_up = true;
+    leader.fail_over(&leader.snapshot(), 1);
+    leader.more_topics.push(("new", GroupId::new(8, 1)));
+    leader.round();
+
+    let backup = leader.backup(TimelineId::FIRST, &Choice::default()).unwrap();
+    assert_eq!(Vec::from_iter(backup.incomplete), [GROUP]);
 }
 
 fn catalog(topics: &[(&str, GroupId)]) -> Catalog {
@@ -108,6 +154,7 @@ fn catalog(topics: &[(&str, GroupId)]) -> Catalog {
     Catalog {
         topics: topics.iter().map(topic).collect(),
         coordinators: vec![COORDINATOR],
+        last_group: topics.iter().map(|(_, group)| group.number()).max(),
         ..Catalog::default()
     }
 }
@@ -126,18 +173,22 @@ fn write_state(folder: &ClusterFolder, time_ms: i64, epoch: i32, complete_ms: Op
         metadata: String::new(),
     };
     let coordinators = [(COORDINATOR, [("billing".to_owned(), vec![committed])].into())].into();
-    at_once(folder.write_state(
-        1,
-        &BrokerState { partitions: [(GROUP, entry)].into(), coordinators },
-        time_ms,
-    ))
-    .unwrap();
+    let state = BrokerState { partitions: [(GROUP, entry)].into(), coordinators, ..BrokerState::default() };
+    at_once(folder.write_state(Writer::Broker(1), Stamp { tick: None, time_ms }, 0, &state)).unwrap();
+}
+
+/// Like `write_state`, it writes the names of feature level 10.
+fn write_catalog(folder: &ClusterFolder, topics: &[(&str, GroupId)], time_ms: i64) {
+    at_once(folder.write_state(Writer::Catalog, Stamp { tick: None, time_ms }, 0, &catalog(topics))).unwrap();
+}
+
+fn open(folder: &ClusterFolder, choice: &Choice) -> Option<Backup> {
+    at_once(Backup::open(&at_once(Timeline::read(folder.clone())).unwrap(), choice)).unwrap()
 }
 
 /// The recovery point, and the offset of the group.
 fn point(folder: &ClusterFolder, topic: Option<&str>, at_ms: Option<i64>) -> Option<(i64, i64)> {
-    let backup =
-        at_once(Backup::open(folder.clone(), &Choice { topic: topic.map(Into::into), at_ms })).unwrap()?;
+    let backup = open(folder, &Choice { topic: topic.map(Into::into), at_ms, ..Choice::default() })?;
     assert!(backup.incomplete.is_empty());
     Some((backup.point_ms, backup.positions.committed["billing"][0].offset.as_i64()))
 }
@@ -149,12 +200,12 @@ fn the_highest_epoch_says_the_recovery_point_and_offsets_are_older_than_that() {
         [(10, 1, Some(5)), (20, 1, Some(15)), (30, 2, Some(25)), (40, 1, Some(29)), (50, 3, None)]
     {
         write_state(&folder, time_ms, epoch, complete_ms);
-        at_once(folder.write_catalog(&catalog(&[("orders", GROUP)]), time_ms)).unwrap();
+        write_catalog(&folder, &[("orders", GROUP)], time_ms);
     }
     assert_eq!(point(&folder, None, None), Some((25, 20)));
-    at_once(folder.write_catalog(&catalog(&[("orders", GROUP), ("new", GroupId::new(8, 1))]), 60)).unwrap();
+    write_catalog(&folder, &[("orders", GROUP), ("new", GroupId::new(8, 1))], 60);
     assert_eq!(point(&folder, None, None), Some((25, 20)));
-    at_once(folder.write_catalog(&catalog(&[]), 70)).unwrap();
+    write_catalog(&folder, &[], 70);
     assert_eq!(
         [None, Some(19), Some(9)].map(|at| point(&folder, Some("orders"), at)),
         [Some((25, 20)), Some((10, 10)), None]
@@ -162,18 +213,32 @@ fn the_highest_epoch_says_the_recovery_point_and_offsets_are_older_than_that() {
 }
 
 #[test]
-fn state_files_are_thinned_after_a_day_and_a_deleted_topic_outlives_the_last_that_names_it() {
+fn a_file_of_level_10_from_the_future_is_a_gap_and_hides_no_topic() {
+    let folder = Arc::new(MemoryStore::default()).folder();
+    write_catalog(&folder, &[], DAY_MS);
+    write_catalog(&folder, &[("orders", GROUP)], 20);
+
+    let backup = open(&folder, &Choice { now_ms: Some(30), ..Choice::default() }).unwrap();
+    assert_eq!((backup.catalog.topics.len(), backup.gaps.len()), (1, 1));
+}
+
+#[test]
+fn state_files_are_thinned_after_a_day_and_a_deleted_topic_goes_at_its_erasure_deadline() {
     let mut leader = Leader::new();
     leader.upload("a=1");
-    [10, 20, 3_600_010].into_iter().for_each(|time_ms| write_state(&leader.folder, time_ms, 1, None));
-    let left_at = |now_ms: i64, is_deleted: bool| {
-        at_once(leader.folder.expire(&|_| is_deleted, now_ms)).unwrap();
-        (
-            at_once(leader.folder.state_files()).unwrap().len(),
-            at_once(leader.folder.objects(GROUP)).unwrap().len(),
-        )
+    let mut pass_hours = |hours: i64| {
+        for _ in 0..2 * hours {
+            // The round takes a millisecond.
+            leader.now += DAY_MS / 48 - 1;
+            leader.round();
+        }
+        let session = leader.uploader.as_ref().unwrap().session();
+        at_once(session.expire(&|_| true, leader.policy.keep, leader.moment())).unwrap();
+        (leader.timelines()[0].files.iter().filter(|file| file.is_catalog()).count(), leader.objects())
     };
-    assert_eq!([DAY_MS, 2 * DAY_MS, 8 * DAY_MS].map(|now| left_at(now, true)), [(3, 1), (2, 1), (0, 1)]);
-    assert_eq!([false, true].map(|is_deleted| left_at(9 * DAY_MS, is_deleted)), [(0, 1), (0, 0)]);
-    assert!(leader.store.objects().is_empty());
+
+    assert_eq!(pass_hours(0), (3, 1));
+    assert_eq!(pass_hours(48), (49 + 24, 1));
+    assert_eq!(pass_hours(5 * 24), (49 + 6 * 24, 1));
+    assert_eq!(pass_hours(24), (49 + 6 * 24 + 4, 0));
 }

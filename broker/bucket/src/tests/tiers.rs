@@ -34,7 +34,7 @@ fn retention_counts_each_record_once_and_needs_no_object() {
     let start_for =
         |bytes, ms| leader.state.start_for(Retention { bytes, ms }, leader.now).map(Offset::as_i64);
     assert_eq!([local + 1, local].map(|bytes| start_for(Some(bytes), None)), [None, Some(2)]);
-    assert_eq!([203, 201, 100].map(|ms| start_for(None, Some(ms))), [None, Some(2), Some(4)]);
+    assert_eq!([205, 203, 100].map(|ms| start_for(None, Some(ms))), [None, Some(2), Some(4)]);
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn an_object_without_timestamps_is_as_old_as_its_upload() {
     leader.work();
     let start_after =
         |ms: i64| leader.state.start_for(Retention { bytes: None, ms: Some(50) }, leader.now + ms);
-    assert_eq!([50, 51].map(start_after), [None, Some(Offset::new(1))]);
+    assert_eq!([49, 50].map(start_after), [None, Some(Offset::new(1))]);
 }
 
 #[test]
@@ -78,4 +78,30 @@ fn a_compacted_partition_that_becomes_tiered_revives_no_key() {
     leader.policy.local_retention = EMPTY_DISKS;
     leader.work();
     assert_eq!((leader.text().as_str(), leader.state.local_start()), ("2:b=1", Offset::new(3)));
+}
+
+#[test]
+fn retention_reaches_the_records_of_a_partition_with_little_traffic() {
+    let mut leader = tiered(&[]);
+    leader.policy.retention_ms = Some(2_000);
+    leader.policy.segment_ms = 1_000;
+    (0..40).for_each(|_| leader.upload("a=1"));
+
+    // Each upload takes 102 ms. So 20 records have expired, and an object spans 10 records at most.
+    let start = leader.state.start_for(Retention { bytes: None, ms: Some(2_000) }, leader.now).unwrap();
+    assert!((11..=21).contains(&start.as_i64()), "{start}");
+    assert!(leader.table().split(' ').count() < 20, "small objects are still merged: {}", leader.table());
+}
+
+#[test]
+fn the_first_upload_of_old_records_is_split_by_their_time() {
+    let mut leader = tiered(&[]);
+    leader.policy.retention_ms = Some(10_000);
+    leader.policy.segment_ms = 1_000;
+    for _ in 0..3 {
+        leader.write("a=1 a=2");
+        leader.now += 1_000;
+    }
+    leader.work();
+    assert_eq!(leader.table(), "0..2 2..4 4..6");
 }

@@ -1,18 +1,16 @@
 //! What a leader uploads, merges and deletes, and what it vouches for.
 
 use super::*;
-use crate::upload::UploadError;
 
 #[test]
 fn records_wait_for_the_interval_or_a_full_object_and_an_idle_partition_asks_nothing() {
     let mut leader = Leader::with(Tuning { object_bytes: 300, ..TUNING });
     assert_eq!(leader.work(), 0);
     leader.write("a=1");
-    leader.wait(99);
-    assert!(leader.next().is_none());
+    leader.wait(98);
+    assert_eq!(leader.run_next(), None);
     leader.write("a=2 a=3 a=4 a=5 a=6");
-    let job = leader.next().unwrap();
-    leader.run(job);
+    while leader.run_next().is_some() {}
     assert_eq!(leader.table(), "0..5");
     leader.work();
     assert_eq!((leader.table().as_str(), leader.work()), ("0..5 5..6", 0));
@@ -22,21 +20,21 @@ fn records_wait_for_the_interval_or_a_full_object_and_an_idle_partition_asks_not
 fn a_leader_vouches_only_for_uploaded_records_and_for_times_that_it_has_outlasted() {
     let mut leader = Leader::new();
     leader.wait(50);
-    assert_eq!(leader.schedule.complete_ms(), Some(leader.now - 10));
+    assert_eq!(leader.entry().complete_ms, Some(leader.now - 10));
     let written_at = leader.now;
     leader.write("a=1");
     leader.wait(50);
-    assert_eq!(leader.schedule.complete_ms(), Some(written_at));
+    assert_eq!(leader.entry().complete_ms, Some(written_at));
     leader.work();
     leader.wait(1);
-    let before_pause = leader.schedule.complete_ms();
+    let before_pause = leader.entry().complete_ms;
     assert_eq!(before_pause, Some(leader.now - 10));
     leader.now += 5_000;
     leader.wait(10);
-    assert_eq!(leader.schedule.complete_ms(), before_pause);
+    assert_eq!(leader.entry().complete_ms, before_pause);
     leader.fail_over(&leader.snapshot(), 1);
     leader.wait(50);
-    assert_eq!(leader.schedule.complete_ms(), None, "it has not seen the objects yet");
+    assert_eq!(leader.entry().complete_ms, None, "it has not seen the objects yet");
 }
 
 #[test]
@@ -67,9 +65,14 @@ fn an_upload_counts_once_in_its_own_epoch_and_only_from_the_log_start_on() {
 #[test]
 fn a_read_without_records_ends_the_upload() {
     let mut leader = Leader::new();
-    leader.write("a=1");
-    let Some(Job::Upload(mut upload)) = leader.next() else { panic!() };
-    assert_eq!(upload.feed(CommittedRead::default()), Err(UploadError::Missing { at: Offset::ZERO }));
+    leader.upload("a=1");
+    leader.command(Command::LocalStartAt(Offset::new(1)));
+    (0..3).for_each(|_| leader.upload("a=2"));
+    leader.lose(0);
+
+    leader.upload("a=3");
+    assert_eq!(leader.status().failure.unwrap(), "this broker cannot read the records from offset 0 on");
+    assert_eq!(leader.table(), "0..1 1..2 2..3 3..4");
 }
 
 #[test]
@@ -79,9 +82,9 @@ fn small_objects_are_merged_and_go_in_the_second_sweep() {
     assert_eq!(leader.table(), "0..1 1..2 2..3 3..4");
     leader.upload("a=1");
     leader.sweep();
-    assert_eq!((leader.table().as_str(), leader.store.objects().len()), ("0..5", 5));
+    assert_eq!((leader.table().as_str(), leader.objects()), ("0..5", 5));
     leader.sweep();
-    assert_eq!(leader.store.objects().len(), 1);
+    assert_eq!(leader.objects(), 1);
 }
 
 #[test]
@@ -91,15 +94,16 @@ fn a_sweep_spares_an_object_whose_command_is_in_flight_and_all_without_a_state_f
     leader.write("a=2");
     let in_flight = leader.put();
     leader.command(Command::StartAt(Offset::new(1)));
-    let sweep = |leader: &mut Leader, is_published: bool| {
+    leader.policy.is_backed_up = false;
+    let sweep = |leader: &mut Leader| {
         leader.now += 10_000;
-        let Some(Job::Sweep(sweep)) = leader.next() else { panic!() };
-        is_published.then(|| leader.schedule.published(leader.now));
-        let doomed =
-            leader.schedule.swept(sweep.classify(at_once(leader.folder.objects(GROUP)).unwrap()), leader.now);
-        doomed.iter().map(|name| name.to.as_i64()).collect::<Vec<_>>()
+        leader.run_next().unwrap();
+        leader.objects()
     };
-    assert_eq!([false, false, true].map(|it| sweep(&mut leader, it)), [vec![], vec![], vec![1]]);
+    assert_eq!([sweep(&mut leader), sweep(&mut leader)], [2, 2]);
+
+    leader.round();
+    assert_eq!(sweep(&mut leader), 1);
     leader.commit(Body::Command(in_flight));
     assert_eq!(leader.table(), "1..2");
 }
@@ -114,15 +118,15 @@ fn an_object_that_the_bucket_has_lost_is_uploaded_again_or_reported() {
     leader.sweep();
     leader.wait(20);
     assert_eq!(leader.restored(leader.entry()).unwrap(), "0:a=1 1:a=2 2:a=3");
-    assert!(leader.schedule.complete_ms().is_some());
+    assert!(leader.entry().complete_ms.is_some());
 
     leader.lose(0);
     leader.sweep();
     leader.wait(20);
-    assert_eq!((leader.schedule.lost(), leader.schedule.complete_ms()), (Some(leader.row(0)), None));
+    assert_eq!((leader.status().lost, leader.entry().complete_ms), (Some(leader.row(0)), None));
     leader.command(Command::StartAt(Offset::new(1)));
     leader.wait(20);
-    assert!(leader.schedule.lost().is_none() && leader.schedule.complete_ms().is_some());
+    assert!(leader.status().lost.is_none() && leader.entry().complete_ms.is_some());
 }
 
 #[test]
@@ -133,7 +137,7 @@ fn a_topic_that_opts_out_keeps_only_what_its_disks_lack() {
     leader.policy.is_backed_up = false;
     leader.upload("a=3");
     (0..2).for_each(|_| leader.sweep());
-    assert_eq!((leader.text().as_str(), leader.store.objects().len()), ("0:a=1 1:a=2 2:a=3", 1));
+    assert_eq!((leader.text().as_str(), leader.objects()), ("0:a=1 1:a=2 2:a=3", 1));
 }
 
 #[test]
@@ -157,9 +161,11 @@ fn a_merge_that_a_pass_has_overtaken_is_given_up() {
     leader.upload("a=1 b=1 c=1 d=1");
     ["a", "b=2", "b=3", "b=4"].into_iter().for_each(|it| leader.upload(it));
     leader.write("b=5");
+    let table = leader.table();
+
+    leader.before_read =
+        Some(|leader| assert!(leader.clean(false) && leader.clean(false) && !leader.text().contains('a')));
     leader.wait(101);
-    let Some(Job::Upload(merge)) = leader.next() else { panic!() };
-    assert_eq!(merge.wanted(), Some(Offset::new(4)));
-    assert!(leader.clean(false) && leader.clean(false) && !leader.text().contains('a'));
-    assert!(leader.build(*merge).is_none());
+    assert_eq!((leader.run_next(), leader.table()), (Some(0), table));
+    assert!(leader.before_read.is_none());
 }

@@ -1,16 +1,23 @@
-//! What the leader of a partition does to the bucket, without I/O.
+//! What the leader of a partition does to the bucket. All I/O is behind [`UploadHost`] and the store.
 //!
-//! A [`Schedule`] says which [`Job`] is due. Its driver runs one job of a partition at a time:
+//! An [`Uploader`] runs one job at a time, and its `schedule` says which job is due:
 //!
-//! - It feeds an [`Upload`] with reads, PUTs the object, and only then proposes its command.
-//! - It gives a [`Sweep`] the list of the partition's objects, and deletes the garbage.
+//! - An upload reads records into an object (`builder`), PUTs the object, and only then adds it to the table.
+//! - A `sweep` compares the objects with the table, and deletes the `garbage` that has outlived the undo window.
+//! - A confirmation reads from objects before the disks drop their records.
+//!
+//! `vouch` finds the recovery point of the partition.
 
 mod builder;
+mod garbage;
+mod host;
 mod schedule;
 mod sweep;
 mod tuning;
+mod uploader;
+mod vouch;
 
-pub use builder::{NewObject, Upload, UploadError};
-pub use schedule::{Job, Policy, Schedule};
-pub use sweep::{Sweep, Swept};
-pub use tuning::Tuning;
+pub use builder::{Upload, UploadError};
+pub use host::UploadHost;
+pub use tuning::{Policy, Tuning};
+pub use uploader::{UploadStatus, Uploader};

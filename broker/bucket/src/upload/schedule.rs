@@ -1,224 +1,272 @@
-//! Decides what the leader of a partition uploads next, and for which time it vouches. Nothing here is replicated.
+//! Decides which job the leader of a partition runs next. Nothing here is replicated.
 
-use std::collections::{BTreeSet, VecDeque};
-
-use broker_core::partition::{Command, ForgetUploads, ObjectName, Retention, Tiers};
-use broker_core::record::{LeaderEpoch, Offset};
-use bytes::Bytes;
+use broker_core::partition::{ObjectName, Tiers, Uploaded};
+use broker_core::record::Offset;
 
 use super::builder::Upload;
-use super::sweep::{Sweep, Swept};
-use super::tuning::Tuning;
+use super::sweep::{Flaws, Sweep};
+use super::tuning::{Policy, Spans, Tuning};
+use super::vouch::{Sample, Samples};
+use crate::moment::Moment;
 
-/// With more looks than this to remember, every second one goes.
-const LOOKS_MAX: usize = 64;
-
-/// The topic configs that matter here.
-#[derive(Clone, Copy, Debug)]
-pub struct Policy {
-    /// The opposite of `remote.log.copy.disable`.
-    pub is_backed_up: bool,
-    /// What the log keeps. `None` unless the topic has `remote.storage.enable`.
-    pub local_retention: Option<Retention>,
-}
+/// A confirmation is fresh for one interval, and at least for so many pauses between retries. The drop follows within seconds.
+const CONFIRMED_RETRIES: u64 = 15;
+/// The most objects that one job confirms.
+const CONFIRMED_ROWS_MAX: usize = 64;
 
 /// What to do next. Report its end with [`Schedule::ended`].
 #[derive(Debug)]
-pub enum Job {
-    /// List the objects, and pass what the sweep finds to [`Schedule::swept`].
+pub(super) enum Job {
     Sweep(Sweep),
-    /// Make an object.
     Upload(Box<Upload>),
-    /// Propose a command.
-    Submit(Bytes),
-}
-
-/// What one leader knows within one epoch. All times are in milliseconds since 1970.
-#[derive(Debug)]
-pub struct Schedule {
-    epoch: LeaderEpoch,
-    tuning: Tuning,
-    /// When it has seen each high watermark that it does not vouch for yet.
-    looks: VecDeque<(i64, Offset)>,
-    looked_at: i64,
-    /// The last look that it vouches for.
-    complete: Option<(i64, Offset)>,
-    /// When the objects last had all stable records.
-    fresh_at: Option<i64>,
-    /// The same once the running upload has come to this offset.
-    freshening: Option<(i64, Offset)>,
-    /// Merges and rewrites take turns with new records, so that neither can hold up the other.
-    has_replaced: bool,
-    swept_at: Option<i64>,
-    /// What the last sweep has found. `None` until it knows that the bucket has what the table says.
-    swept: Option<Swept>,
-    published_at: Option<i64>,
-    failed_at: Option<i64>,
-}
-
-impl Schedule {
-    /// Begins an epoch.
-    pub fn new(epoch: LeaderEpoch, tuning: Tuning, now: i64) -> Self {
-        Self {
-            epoch,
-            tuning,
-            looks: VecDeque::new(),
-            looked_at: now,
-            complete: None,
-            fresh_at: None,
-            freshening: None,
-            has_replaced: false,
-            swept_at: None,
-            swept: None,
-            published_at: None,
-            failed_at: None,
-        }
-    }
-
-    /// Its epoch.
-    pub fn epoch(&self) -> LeaderEpoch {
-        self.epoch
-    }
-
-    /// Looks at a partition that is serving in that epoch. Call it many times within the margin.
-    pub fn observe(&mut self, tiers: Tiers<'_>, now: i64) {
-        let (margin, uploaded_end) = (self.tuning.margin_ms, tiers.uploaded_end());
-        let before = std::mem::replace(&mut self.looked_at, now);
-        // A process that was paused may not know that it is deposed.
-        if now < before || now.abs_diff(before) > margin / 2 {
-            self.looks.retain(|(at, _)| at.saturating_add_unsigned(margin) <= before.min(now));
-        }
-        if self.looks.len() >= LOOKS_MAX {
-            self.looks = self.looks.iter().copied().step_by(2).collect();
-        }
-        self.looks.push_back((now, tiers.end()));
-        if uploaded_end >= tiers.stable() {
-            self.fresh_at = Some(now);
-        }
-        if tiers.last_id().is_none() {
-            self.swept.get_or_insert_default();
-        }
-        if let Some(swept) = &mut self.swept {
-            swept.redo_from.take_if(|from| *from >= uploaded_end);
-            swept.lost.take_if(|name| name.to <= tiers.start());
-        }
-        let is_sound = self.is_sound() && tiers.cleaned_end() <= uploaded_end;
-        self.complete.take_if(|(_, end)| !is_sound || *end > uploaded_end);
-        while let Some(&(at, end)) = self.looks.front().filter(|_| is_sound)
-            && end <= uploaded_end
-            && now.abs_diff(at) >= margin
-        {
-            self.complete = self.looks.pop_front();
-        }
-    }
-
-    fn is_sound(&self) -> bool {
-        self.swept.as_ref().is_some_and(|swept| swept.redo_from.is_none() && swept.lost.is_none())
-    }
-
-    /// The objects have every record that was acknowledged before this time. `None` if it cannot say that of any time.
-    pub fn complete_ms(&self) -> Option<i64> {
-        self.complete.map(|(at, _)| at)
-    }
-
-    /// An object that the bucket has lost, and whose records the log no longer has.
-    pub fn lost(&self) -> Option<ObjectName> {
-        self.swept.as_ref()?.lost
-    }
-
-    /// Whether [`next`](Self::next) has a job. If so, about how many bytes that holds in memory.
-    pub fn due(&self, tiers: Tiers<'_>, policy: Policy, now: i64) -> Option<u64> {
-        Some(match self.choose(tiers, policy, now)? {
-            Choice::Upload(from) => tiers.stable_bytes_from(from).min(self.tuning.object_bytes),
-            Choice::Sweep | Choice::Forget(_) => 0,
-        })
-    }
-
-    /// Begins the job that is due.
-    pub fn next(&mut self, tiers: Tiers<'_>, policy: Policy, now: i64) -> Option<Job> {
-        Some(match self.choose(tiers, policy, now)? {
-            Choice::Sweep => Job::Sweep(Sweep::new(tiers)),
-            Choice::Forget(from) => {
-                Job::Submit(Command::ForgetUploads(ForgetUploads { epoch: self.epoch, from }).to_bytes())
-            }
-            Choice::Upload(from) => {
-                (self.has_replaced, self.freshening) =
-                    (from < tiers.uploaded_end(), Some((now, tiers.stable())));
-                Job::Upload(Box::new(Upload::new(from, tiers, self.tuning)))
-            }
-        })
-    }
-
-    fn choose(&self, tiers: Tiers<'_>, policy: Policy, now: i64) -> Option<Choice> {
-        let (tuning, end) = (&self.tuning, tiers.uploaded_end());
-        let has_passed = |since: Option<i64>, ms: u64| since.is_none_or(|since| now.abs_diff(since) >= ms);
-        if !has_passed(self.failed_at, tuning.retry_ms) {
-            return None;
-        }
-        if tiers.last_id().is_some() && has_passed(self.swept_at, tuning.sweep_ms) {
-            return Some(Choice::Sweep);
-        }
-        let unwanted = (!policy.is_backed_up).then(|| tiers.local_start());
-        if let Some(from) = unwanted.or(self.swept.as_ref().and_then(|swept| swept.redo_from)) {
-            let last = tiers.objects().next_back();
-            return last
-                .filter(|last| last.from >= from.max(tiers.local_start()))
-                .map(|_| Choice::Forget(from));
-        }
-        let has_news = end < tiers.stable()
-            && (has_passed(self.fresh_at, tuning.interval_ms)
-                || tiers.stable_bytes_from(end) >= tuning.object_bytes);
-        // The log drops no record that the cleaner has changed since its upload.
-        let rewrite = tuning.rewrite_from(tiers).or_else(|| policy.local_retention.and(tiers.first_stale()));
-        let from = match rewrite {
-            Some(from) if tiers.cleaned_end() > end => from,
-            _ if has_news && self.has_replaced => end,
-            Some(from) if !tiers.is_cleaning() || policy.local_retention.is_some() => from,
-            _ if has_news => tuning.merge_from(tiers).unwrap_or(end),
-            _ => return None,
-        };
-        Some(Choice::Upload(from))
-    }
-
-    /// Notes that a state file has the partition as it was at this time.
-    pub fn published(&mut self, time_ms: i64) {
-        self.published_at = Some(time_ms);
-    }
-
-    /// Takes the result of a sweep. Returns the objects to delete: those that were garbage the last time too, so that a reader or
-    /// a restore has had time to finish.
-    pub fn swept(&mut self, swept: Swept, now: i64) -> BTreeSet<ObjectName> {
-        let before = self.swept.take().unwrap_or_default();
-        // A restore must have learnt from a state file that the log start has moved.
-        let is_published = self.published_at > self.swept_at;
-        let old = if is_published { &swept.garbage & &before.garbage } else { BTreeSet::new() };
-        (self.swept, self.swept_at) = (Some(swept), Some(now));
-        old
-    }
-
-    /// Notes the end of a job.
-    pub fn ended(&mut self, is_done: bool, tiers: Tiers<'_>, now: i64) {
-        self.failed_at = (!is_done).then_some(now);
-        let reached = self.freshening.take().filter(|(_, stable)| tiers.uploaded_end() >= *stable);
-        self.fresh_at = reached.map(|(at, _)| at).or(self.fresh_at);
-        if let Some(swept) = &mut self.swept
-            && swept.redo_from.take_if(|from| *from >= tiers.uploaded_end()).is_some()
-        {
-            (self.complete, self.fresh_at) = (None, None);
-        }
-    }
-
-    /// The command with which the log drops old records, if one is due. It needs no turn among the jobs.
-    pub fn drop_due(&self, tiers: Tiers<'_>, policy: Policy, now: i64) -> Option<Bytes> {
-        let retention = policy
-            .local_retention
-            .filter(|_| self.swept.as_ref().is_some_and(|it| it.redo_from.is_none()))?;
-        Some(Command::LocalStartAt(tiers.local_start_for(retention, now)?).to_bytes())
-    }
+    /// Remove the rows from this offset on.
+    Forget(Offset),
+    /// Check that these objects can be read, so that the disks may drop their records.
+    Confirm(Vec<Uploaded>),
 }
 
 enum Choice {
     Sweep,
     Forget(Offset),
     Upload(Offset),
+    /// Upload a row again, without the deleted records in its object.
+    Erase(Uploaded),
+    Confirm(Offset, Offset),
+}
+
+/// What one leader knows within one epoch and one session. Its times are those of the steady clock.
+#[derive(Debug)]
+pub(super) struct Schedule {
+    tuning: Tuning,
+    samples: Samples,
+    /// When the objects last had all stable records.
+    fresh_at: Option<Moment>,
+    /// The same once the running upload has come to this offset.
+    pending_upload: Option<(Moment, Offset)>,
+    /// Merges and rewrites take turns with new records, so that neither can hold up the other.
+    has_replaced: bool,
+    /// When the last sweep ended, and the time until the next sweep.
+    swept: Option<(Moment, u64)>,
+    /// `None` until the leader has compared the table with the bucket.
+    flaws: Option<Flaws>,
+    /// The first object with deleted records, and since when. `None` means since before the election.
+    trimmed: Option<(ObjectName, Option<Moment>)>,
+    /// When the objects were found readable, and up to which offset.
+    confirmed: Option<(Moment, Offset)>,
+    unconfirmed_at: Option<Moment>,
+    failed_at: Option<Moment>,
+}
+
+impl Schedule {
+    pub(super) fn new(tuning: Tuning, tiers: Tiers<'_>, policy: Policy, now: Moment) -> Self {
+        // An earlier leader may have waited in vain, and no record was deleted before its upload.
+        let may_be_overdue = |row: &&Uploaded| now.wall_ms.abs_diff(row.time_ms) >= policy.keep.erasure_ms;
+        Self {
+            tuning,
+            samples: Samples::new(tuning.margin_ms, now),
+            fresh_at: None,
+            pending_upload: None,
+            has_replaced: false,
+            swept: None,
+            flaws: None,
+            trimmed: first_trimmed(tiers).filter(may_be_overdue).map(|row| (row.name, None)),
+            confirmed: None,
+            unconfirmed_at: None,
+            failed_at: None,
+        }
+    }
+
+    /// Looks at the partition. `tick` is the greatest tick that the broker has seen in the bucket.
+    pub(super) fn observe(&mut self, tiers: Tiers<'_>, tick: u64, now: Moment) {
+        let uploaded_end = tiers.uploaded_end();
+        if uploaded_end >= tiers.last_stable() {
+            self.fresh_at = Some(now);
+        }
+
+        if tiers.last_id().is_none() {
+            self.flaws.get_or_insert_default();
+        }
+        if let Some(flaws) = &mut self.flaws {
+            flaws.redo_from.take_if(|from| *from >= uploaded_end);
+            flaws.lost.take_if(|name| name.to <= tiers.log_start());
+        }
+
+        let trimmed = first_trimmed(tiers).map(|row| row.name);
+        if self.trimmed.map(|(name, _)| name) != trimmed {
+            self.trimmed = trimmed.map(|name| (name, Some(now)));
+        }
+
+        let is_sound =
+            self.flaws.as_ref().is_some_and(Flaws::is_complete) && tiers.cleaned_end() <= uploaded_end;
+        self.samples
+            .note(Sample { at: now, tick, end: tiers.high_watermark() }, is_sound.then_some(uploaded_end));
+    }
+
+    /// The objects contain every record that was acknowledged before this sample.
+    pub(super) fn vouched(&self) -> Option<Sample> {
+        self.samples.vouched()
+    }
+
+    pub(super) fn flaws(&self) -> Option<&Flaws> {
+        self.flaws.as_ref()
+    }
+
+    /// Whether [`next`](Self::next) has a job. If so, about how many bytes that holds in memory.
+    pub(super) fn due(&self, tiers: Tiers<'_>, policy: Policy, now: Moment) -> Option<u64> {
+        let bytes = match self.choose(tiers, policy, now)? {
+            Choice::Upload(from) => tiers.stable_bytes_from(from),
+            Choice::Erase(row) => row.bytes,
+            Choice::Sweep | Choice::Forget(_) | Choice::Confirm(..) => 0,
+        };
+        Some(bytes.min(self.tuning.object_bytes))
+    }
+
+    /// Begins the job that is due.
+    pub(super) fn next(&mut self, tiers: Tiers<'_>, policy: Policy, now: Moment) -> Option<Job> {
+        let spans = Spans::of(policy, now.wall_ms);
+        Some(match self.choose(tiers, policy, now)? {
+            Choice::Sweep => Job::Sweep(Sweep::new(tiers)),
+            Choice::Forget(from) => Job::Forget(from),
+            Choice::Upload(from) => {
+                self.has_replaced = from < tiers.uploaded_end();
+                self.pending_upload = Some((now, tiers.last_stable()));
+                Job::Upload(Box::new(Upload::new(from, tiers, self.tuning, spans)))
+            }
+            Choice::Erase(row) => {
+                // A failure must not hold up new records.
+                self.trimmed = Some((row.name, Some(now)));
+                Job::Upload(Box::new(Upload::new(row.from, tiers, self.tuning, spans).replacing(&row)))
+            }
+            Choice::Confirm(from, to) => {
+                self.unconfirmed_at = Some(now);
+                let rows = tiers.objects().filter(|row| row.name.to > from && row.from < to);
+                Job::Confirm(rows.take(CONFIRMED_ROWS_MAX).copied().collect())
+            }
+        })
+    }
+
+    fn choose(&self, tiers: Tiers<'_>, policy: Policy, now: Moment) -> Option<Choice> {
+        let has_passed = |since: Option<Moment>, ms: u64| since.is_none_or(|since| now.since(since) >= ms);
+        if !has_passed(self.failed_at, self.tuning.retry_ms) {
+            return None;
+        }
+        let is_sweep_due = self.swept.is_none_or(|(at, wait_ms)| now.since(at) >= wait_ms);
+        if tiers.last_id().is_some() && is_sweep_due {
+            return Some(Choice::Sweep);
+        }
+
+        let unwanted = (!policy.is_backed_up).then(|| tiers.local_start());
+        if let Some(from) = unwanted.or(self.flaws.as_ref().and_then(|flaws| flaws.redo_from)) {
+            let last = tiers.objects().next_back().filter(|last| last.from >= from.max(tiers.local_start()));
+            if last.is_some() || unwanted.is_none() {
+                return last.map(|_| Choice::Forget(from));
+            }
+        }
+
+        let confirmed_end = self.confirmed_end(now).max(tiers.local_start());
+        if let Some(wanted) =
+            self.wanted_local_start(tiers, policy, now).filter(|wanted| *wanted > confirmed_end)
+            && has_passed(self.unconfirmed_at, self.tuning.interval_ms)
+        {
+            return Some(Choice::Confirm(confirmed_end, wanted));
+        }
+        if !policy.is_backed_up {
+            return None;
+        }
+
+        let erase_after_ms = policy
+            .keep
+            .erasure_ms
+            .clamp(self.tuning.interval_ms.min(self.tuning.sweep_ms), self.tuning.sweep_ms);
+        if self.trimmed.is_some_and(|(_, since)| has_passed(since, erase_after_ms))
+            && let Some(row) = first_trimmed(tiers).filter(|row| can_replace_alone(tiers, row))
+        {
+            return Some(Choice::Erase(*row));
+        }
+
+        // The first upload of a leader follows a list, which may reveal another history.
+        let from = self.upload_from(tiers, policy, now)?;
+        Some(if self.swept.is_none() { Choice::Sweep } else { Choice::Upload(from) })
+    }
+
+    fn upload_from(&self, tiers: Tiers<'_>, policy: Policy, now: Moment) -> Option<Offset> {
+        let tuning = &self.tuning;
+        let end = tiers.uploaded_end();
+        let has_waited = self.fresh_at.is_none_or(|since| now.since(since) >= tuning.interval_ms);
+        let has_news =
+            end < tiers.last_stable() && (has_waited || tiers.stable_bytes_from(end) >= tuning.object_bytes);
+
+        // The log drops no record that the cleaner has changed since its upload.
+        let rewrite = (tuning.rewrite_from(tiers))
+            .or_else(|| policy.local_retention.and(tiers.first_stale()))
+            .or_else(|| tuning.overdue_from(tiers, policy.keep, now.wall_ms));
+        match rewrite {
+            Some(from) if tiers.cleaned_end() > end => Some(from),
+            _ if has_news && self.has_replaced => Some(end),
+            Some(from) if !tiers.is_cleaning() || policy.local_retention.is_some() => Some(from),
+            _ if has_news => Some(tuning.merge_from(tiers, Spans::of(policy, now.wall_ms)).unwrap_or(end)),
+            _ => None,
+        }
+    }
+
+    /// Takes the result of a sweep. `due_ms` is the time until some garbage may be deleted.
+    pub(super) fn swept(&mut self, flaws: Flaws, due_ms: Option<u64>, now: Moment) {
+        let Tuning { sweep_ms, interval_ms, .. } = self.tuning;
+        let soon_ms = due_ms.filter(|ms| *ms < sweep_ms / 2).map(|ms| ms.max(interval_ms).min(sweep_ms));
+        if !flaws.is_complete() {
+            self.confirmed = None;
+        }
+        self.swept = Some((now, soon_ms.unwrap_or(sweep_ms)));
+        self.flaws = Some(flaws);
+    }
+
+    /// Notes that the objects up to `end` could be read at `begun`. `None` means that an object is missing.
+    pub(super) fn confirmed(&mut self, end: Option<Offset>, begun: Moment) {
+        let Some(end) = end else {
+            self.swept = None;
+            return;
+        };
+        self.confirmed = Some((begun, end));
+        self.unconfirmed_at = None;
+    }
+
+    /// Notes the end of a job.
+    pub(super) fn ended(&mut self, is_done: bool, tiers: Tiers<'_>, now: Moment) {
+        self.failed_at = (!is_done).then_some(now);
+        let reached = self.pending_upload.take().filter(|(_, stable)| tiers.uploaded_end() >= *stable);
+        self.fresh_at = reached.map(|(at, _)| at).or(self.fresh_at);
+
+        if let Some(flaws) = &mut self.flaws
+            && flaws.redo_from.take_if(|from| *from >= tiers.uploaded_end()).is_some()
+        {
+            self.samples.retract();
+            self.fresh_at = None;
+        }
+    }
+
+    /// Where the log may start now, if that is a change. The bucket has lately shown every object before that offset.
+    pub(super) fn local_start(&self, tiers: Tiers<'_>, policy: Policy, now: Moment) -> Option<Offset> {
+        let start = self.wanted_local_start(tiers, policy, now)?.min(self.confirmed_end(now));
+        (start > tiers.local_start()).then_some(start)
+    }
+
+    fn wanted_local_start(&self, tiers: Tiers<'_>, policy: Policy, now: Moment) -> Option<Offset> {
+        self.flaws.as_ref().filter(|flaws| flaws.redo_from.is_none())?;
+        tiers.local_start_for(policy.local_retention?, now.wall_ms)
+    }
+
+    fn confirmed_end(&self, now: Moment) -> Offset {
+        let fresh_ms = self.tuning.interval_ms.max(self.tuning.retry_ms.saturating_mul(CONFIRMED_RETRIES));
+        self.confirmed.filter(|(at, _)| now.since(*at) <= fresh_ms).map_or(Offset::ZERO, |(_, end)| end)
+    }
+}
+
+/// The first row whose object still contains records from before the log start.
+fn first_trimmed(tiers: Tiers<'_>) -> Option<&Uploaded> {
+    tiers.objects().find(|row| row.name.from < tiers.log_start())
+}
+
+/// Cleaned records must not follow a stale row. The erasure deadline rewrites all rows of such a partition instead.
+fn can_replace_alone(tiers: Tiers<'_>, row: &Uploaded) -> bool {
+    row.from >= tiers.cleaned_end() || tiers.first_stale().is_none() && !tiers.is_cleaning()
 }

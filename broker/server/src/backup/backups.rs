@@ -1,16 +1,19 @@
 //! What a broker knows about its bucket, and about the backup of the partitions that it leads.
 
 use std::collections::HashMap;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use broker_bucket::publish::Session;
+use broker_bucket::state::Keep;
 use broker_bucket::store::Store;
-use broker_bucket::upload::{Policy, Schedule, Tuning};
-use broker_bucket::{Cache, ClusterFolder};
+use broker_bucket::upload::{Policy, Tuning, Uploader};
+use broker_bucket::{Cache, ClusterFolder, Moment};
 use broker_core::partition::{PartitionReader, RemoteTier, Retention};
-use broker_core::record::{Offset, now_ms};
+use broker_core::record::{LeaderEpoch, Offset, now_ms};
 use bytes::Bytes;
+use manager_metadata::configs::cluster::bucket::{ERASURE_DEADLINE_MS, UNDO_WINDOW_MS};
 use manager_metadata::{Metadata, Topic};
 use raft_core::GroupId;
 use tokio::sync::watch;
@@ -33,7 +36,7 @@ pub struct BackupConfig {
 #[derive(Default)]
 pub(crate) struct Backups {
     pub(super) bucket: Option<Bucket>,
-    pub(super) led: Mutex<HashMap<GroupId, Arc<Led>>>,
+    pub(super) led: Mutex<HashMap<GroupId, Arc<PartitionBackup>>>,
     pub(super) report: Mutex<Report>,
     pub(super) uploaded_bytes: AtomicU64,
 }
@@ -44,36 +47,37 @@ pub(super) struct Bucket {
     pub(super) folder: watch::Sender<Option<ClusterFolder>>,
     pub(super) cache: Cache,
     pub(super) tuning: Tuning,
-    /// The number of the marker that it has last found there.
-    pub(super) marker: Mutex<Option<i64>>,
+    /// `None` while the broker may not write.
+    pub(super) session: Mutex<Option<Arc<Session>>>,
+    /// Both clocks at the start of the process.
+    started: (Instant, i64),
 }
 
-/// A partition that this broker leads, within one epoch and for one marker.
-pub(super) struct Led {
+/// A partition that this broker leads, within one epoch and one session.
+pub(super) struct PartitionBackup {
     pub(super) group: GroupId,
+    pub(super) epoch: LeaderEpoch,
     pub(super) reader: PartitionReader,
-    pub(super) marker: Option<i64>,
-    pub(super) since_ms: i64,
-    pub(super) progress: Mutex<Progress>,
-}
-
-pub(super) struct Progress {
-    pub(super) schedule: Schedule,
+    /// `None` without a session.
+    pub(super) uploader: Option<Arc<Uploader>>,
+    /// Stands in for the recovery point in the metric of its age, as long as the partition has no recovery point.
+    pub(super) waiting_since_ms: i64,
     /// Whether a task runs its jobs.
-    pub(super) is_busy: bool,
-    /// Why the last job has failed.
-    pub(super) failure: Option<String>,
-    /// The time for which the last state file vouches.
-    pub(super) published_ms: Option<i64>,
+    pub(super) is_busy: AtomicBool,
 }
 
 impl Backups {
     pub(crate) fn new(config: Option<BackupConfig>, object_bytes: usize, cache_bytes: usize) -> Self {
         let bucket = config.map(|BackupConfig { store, interval }| {
             let (folder, known) = watch::channel(None);
-            let tuning =
-                Tuning::new(interval.as_millis().try_into().unwrap_or(u64::MAX), object_bytes as u64);
-            Bucket { store, folder, cache: Cache::new(known, cache_bytes), tuning, marker: Mutex::default() }
+            Bucket {
+                store,
+                folder,
+                cache: Cache::new(known, cache_bytes),
+                tuning: Tuning::new(interval.as_millis().try_into().unwrap_or(u64::MAX), object_bytes as u64),
+                session: Mutex::default(),
+                started: (Instant::now(), now_ms()),
+            }
         });
         Self { bucket, ..Self::default() }
     }
@@ -97,33 +101,51 @@ impl Backups {
 
     /// The commands with which tiered partitions drop old records from their disks.
     pub(crate) fn drops_due(&self, metadata: &Metadata) -> Vec<(GroupId, Bytes)> {
-        let due = |led: &Arc<Led>| {
-            let (policy, progress) = (policy_of(metadata, led.group)?, lock(&led.progress));
+        let due = |led: &Arc<PartitionBackup>| {
+            let bucket = self.bucket.as_ref()?;
             let command =
-                led.reader.state().tiers(|tiers| progress.schedule.drop_due(tiers, policy, now_ms()));
-            command.filter(|_| led.marker.is_some()).map(|command| (led.group, command))
+                led.uploader.as_ref()?.drop_due(bucket.policy(metadata, led.group)?, bucket.now())?;
+            Some((led.group, command))
         };
         self.all_led().iter().filter_map(due).collect()
     }
 
-    pub(super) fn all_led(&self) -> Vec<Arc<Led>> {
+    pub(super) fn all_led(&self) -> Vec<Arc<PartitionBackup>> {
         lock(&self.led).values().cloned().collect()
     }
 }
 
 impl Bucket {
-    /// The number of the marker, if it is the one that the cluster has now.
-    pub(super) fn marker(&self, metadata: &Metadata) -> Option<i64> {
-        lock(&self.marker).filter(|id| metadata.bucket_id() == Some(*id))
+    pub(super) fn now(&self) -> Moment {
+        let (instant, wall_ms) = self.started;
+        Moment { steady_ms: wall_ms.saturating_add(instant.elapsed().as_millis() as i64), wall_ms: now_ms() }
     }
-}
 
-/// `None` if the topic is deleted.
-pub(super) fn policy_of(metadata: &Metadata, group: GroupId) -> Option<Policy> {
-    let configs = metadata.topic_configs(metadata.partition_of(group)?.0);
-    let local = Retention { bytes: configs.local_retention_bytes(), ms: configs.local_retention_ms() };
-    let is_tiered = configs.is_tiered() && !configs.compacts();
-    Some(Policy { is_backed_up: configs.is_backed_up(), local_retention: is_tiered.then_some(local) })
+    pub(super) fn session(&self) -> Option<Arc<Session>> {
+        lock(&self.session).clone().filter(|session| session.is_open())
+    }
+
+    pub(super) fn keep(&self, metadata: &Metadata) -> Keep {
+        Keep {
+            undo_ms: metadata.cluster_number(&UNDO_WINDOW_MS).try_into().unwrap_or(self.tuning.sweep_ms),
+            erasure_ms: metadata.cluster_number(&ERASURE_DEADLINE_MS).unsigned_abs(),
+        }
+    }
+
+    /// `None` if the topic is deleted.
+    pub(super) fn policy(&self, metadata: &Metadata, group: GroupId) -> Option<Policy> {
+        let configs = metadata.topic_configs(metadata.partition_of(group)?.0);
+        let local = Retention { bytes: configs.local_retention_bytes(), ms: configs.local_retention_ms() };
+        let is_tiered = configs.is_tiered() && !configs.compacts();
+
+        Some(Policy {
+            is_backed_up: configs.is_backed_up(),
+            local_retention: is_tiered.then_some(local),
+            retention_ms: configs.retention_ms().filter(|_| configs.deletes()),
+            segment_ms: configs.segment_ms(),
+            keep: self.keep(metadata),
+        })
+    }
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

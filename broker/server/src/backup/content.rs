@@ -1,11 +1,10 @@
 //! Makes the content of state files from the metadata and the replicas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_bucket::state::{
-    Acl, BrokerState, Catalog, CatalogTopic, Committed, Configs, CoordinatorEntry, PartitionEntry, Quota,
-};
+use broker_bucket::publish::Led;
+use broker_bucket::state::{Acl, Catalog, CatalogTopic, Committed, Configs, CoordinatorEntry, Quota};
 use broker_coordinators::group::GroupStore;
 use broker_core::record::Offset;
 use broker_kafka::{acl, client_quota};
@@ -14,22 +13,28 @@ use manager_metadata::configs::{Origin, cluster};
 use manager_metadata::groups::StartAt;
 use manager_metadata::{InternalTopic, Metadata, Topic};
 
-use super::backups::{Led, lock, policy_of};
+use super::backups::PartitionBackup;
 use crate::replicas::registry::Registry;
 
-pub(super) fn state(metadata: &Metadata, registry: &Registry, led: &[Arc<Led>]) -> BrokerState {
-    let backed_up = led.iter().filter(|led| policy_of(metadata, led.group).is_some_and(|it| it.is_backed_up));
-    let partitions = backed_up.map(|led| {
-        let (share_starts, progress) = (share_starts(metadata, led), lock(&led.progress));
-        let (start, end) = led.reader.state().tiers(|tiers| (tiers.start(), tiers.uploaded_end()));
-        let (epoch, complete_ms) = (progress.schedule.epoch(), progress.schedule.complete_ms());
-        (led.group, PartitionEntry { epoch, start, end, complete_ms, share_starts })
-    });
+pub(super) fn led(metadata: &Metadata, registry: &Registry) -> Led {
+    let all = registry.backups.all_led();
+    let is_backed_up = |led: &&Arc<PartitionBackup>| {
+        metadata.partition_of(led.group).is_some_and(|(topic, _)| metadata.is_backed_up(topic))
+    };
     let coordinators = coordinators(metadata).into_iter().filter_map(|group| {
         let partition = registry.group_partition(group).filter(|it| it.runtime().is_ok())?;
         Some((group, partition.read_local(offsets)))
     });
-    BrokerState { partitions: partitions.collect(), coordinators: coordinators.collect() }
+
+    Led {
+        uploaders: all.iter().filter_map(|led| led.uploader.clone()).collect(),
+        share_starts: all
+            .iter()
+            .filter(is_backed_up)
+            .map(|led| (led.group, share_starts(metadata, led)))
+            .collect(),
+        coordinators: coordinators.collect(),
+    }
 }
 
 fn coordinators(metadata: &Metadata) -> Vec<raft_core::GroupId> {
@@ -56,7 +61,7 @@ fn offsets(store: &GroupStore) -> CoordinatorEntry {
 }
 
 /// A group that has not begun to read, and was not reset, has none.
-fn share_starts(metadata: &Metadata, led: &Led) -> BTreeMap<String, Offset> {
+fn share_starts(metadata: &Metadata, led: &PartitionBackup) -> BTreeMap<String, Offset> {
     let Some((topic, number)) = metadata.partition_of(led.group) else { return BTreeMap::new() };
     let starts = metadata.share_groups_of(topic.id).filter_map(|group| {
         let chosen = group.start(topic.id, number)?;
@@ -75,10 +80,13 @@ fn share_starts(metadata: &Metadata, led: &Led) -> BTreeMap<String, Offset> {
 }
 
 pub(super) fn catalog(metadata: &Metadata) -> Catalog {
-    let is_backed_up =
-        |topic: &&Arc<Topic>| !topic.kind.is_internal() && metadata.topic_configs(topic).is_backed_up();
+    let of_records = metadata.topics().filter(|topic| !topic.kind.is_internal());
+    let (backed_up, excluded): (Vec<_>, Vec<_>) = of_records.partition(|topic| metadata.is_backed_up(topic));
+    let groups = metadata.topics().flat_map(|topic| &topic.partitions).map(|partition| partition.group);
+    let users: BTreeSet<&str> = metadata.access().credentials().map(|(user, ..)| user.as_str()).collect();
+
     let at_run_time =
-        cluster::all().filter(|config| **config != cluster::bucket::BUCKET_ID).filter_map(|config| {
+        cluster::all().filter(|config| !cluster::bucket::BOOKKEEPING.contains(config)).filter_map(|config| {
             let set = *metadata
                 .cluster_configs()
                 .assigned(config)
@@ -107,13 +115,20 @@ pub(super) fn catalog(metadata: &Metadata) -> Catalog {
         key: kind.name().to_owned(),
         value: rate.as_u64(),
     });
+
     Catalog {
-        topics: metadata.topics().filter(is_backed_up).map(|topic| described(metadata, topic)).collect(),
+        topics: backed_up.into_iter().map(|topic| described(metadata, topic)).collect(),
         coordinators: coordinators(metadata),
         cluster_configs: owned(at_run_time),
         group_configs: metadata.configured_groups().filter_map(of_group).collect(),
         acls: acls.collect(),
         quotas: quotas.collect(),
+        last_group: Some(groups.map(|group| group.number()).max().unwrap_or(0)),
+        excluded_topics: excluded.iter().map(|topic| topic.name.to_string()).collect(),
+        excluded_partitions: excluded.iter().flat_map(|topic| &topic.partitions).map(|it| it.group).collect(),
+        users: users.into_iter().map(str::to_owned).collect(),
+        requires_login: metadata.access().is_on(),
+        ..Catalog::default()
     }
 }
 
@@ -128,7 +143,11 @@ fn described(metadata: &Metadata, topic: &Topic) -> CatalogTopic {
             if settings.deletes() { "delete" } else { "" }.to_owned(),
         );
     }
+
+    let inherited =
+        configs.keys().filter(|name| !settings.values().any(|(own, _)| own == *name)).cloned().collect();
     CatalogTopic {
+        inherited_configs: inherited,
         name: topic.name.to_string(),
         id: topic.id.as_uuid(),
         replicas: topic.partitions.first().map_or(1, |first| first.replicas.as_slice().len() as u16),

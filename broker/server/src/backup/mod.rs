@@ -1,9 +1,10 @@
-//! Backs up what this broker leads, and reads tiered records. The decisions are in [`broker_bucket`].
+//! Backs up what this broker leads, and reads tiered records. The logic is in [`broker_bucket`], and this module is its host.
 //!
-//! `uploads` runs the jobs of each partition. `states` finds the marker and writes the state files, whose `content` comes from the
-//! metadata. `backups` is what they share, and `report` what the operator sees.
+//! `uploads` hosts the uploader of each partition. `states` hosts the publisher, whose `content` comes from the metadata, and whose
+//! `checkpoint` is on the disk. `backups` is what they share, and `report` is what the operator sees.
 
 pub(crate) mod backups;
+pub(crate) mod checkpoint;
 mod content;
 pub(crate) mod report;
 pub(crate) mod states;

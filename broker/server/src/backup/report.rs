@@ -2,100 +2,157 @@
 
 use std::sync::atomic::Ordering;
 
+use broker_bucket::publish;
+use broker_bucket::upload::UploadStatus;
 use broker_core::record::now_ms;
 use flotilla_ops::metrics::MetricsText;
-use manager_metadata::Metadata;
+use manager_metadata::alerts::{Alerts, Coverage};
+use manager_metadata::{Metadata, Topic};
+use raft_core::GroupId;
 
-use super::backups::{Backups, lock};
+use super::backups::{Backups, Bucket, PartitionBackup, lock};
 
 /// A recovery point is late after so many intervals, and this time more.
 const LATE_INTERVALS: u64 = 3;
 const LATE_MS: u64 = 120_000;
+/// From this difference between two clocks on, the status has a notice.
+const SKEW_MS: u64 = 60_000;
 
 /// All times are in milliseconds since 1970.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
-    /// Why the last state file was not written.
-    pub(super) failure: Option<String>,
-    pub(super) written_ms: Option<i64>,
-    /// `None` if another broker writes the catalog. Otherwise the time of the last one, if there is one.
-    pub(super) catalog_ms: Option<Option<i64>>,
-    /// Whether a partition has a recovery point that no state file has.
-    pub(super) has_news: bool,
+    pub(super) published: publish::Report,
+    pub(super) expiry: Expiry,
     summary: Summary,
+}
+
+/// What the broker that writes the catalog has found in the bucket.
+#[derive(Debug, Default)]
+pub(super) struct Expiry {
+    pub(super) failure: Option<String>,
+    pub(super) future_files: usize,
+    pub(super) other_bytes: Option<u64>,
 }
 
 /// Of the partitions that this broker leads.
 #[derive(Debug, Default)]
 struct Summary {
-    /// The oldest recovery point, with its partition. One that has none counts from its election.
+    /// The oldest recovery point, with its partition. A partition without one counts from its oldest waiting record.
     oldest: Option<(i64, String)>,
-    /// How many have none.
+    /// How many partitions have no recovery point, and which partitions have one.
     waiting: u64,
+    coverage: Coverage,
+    /// Whether a partition has a recovery point that no state file contains.
+    has_news: bool,
     stored_bytes: u64,
-    /// One example of each kind.
+    /// One example of each kind of problem.
     failure: Option<String>,
+    delete_failure: Option<String>,
     lost: Option<String>,
+    unreadable: Option<String>,
     uncleanable: Option<String>,
+}
+
+impl Summary {
+    fn add(&mut self, metadata: &Metadata, bucket: &Bucket, led: &PartitionBackup) {
+        let Some((topic, number)) = metadata.partition_of(led.group) else { return };
+        let name = || format!("{}/{}", topic.name, number.as_u32());
+        let status = led.uploader.as_ref().map(|uploader| uploader.status()).unwrap_or_default();
+
+        let bytes = led
+            .reader
+            .state()
+            .tiers(|tiers| tiers.objects().fold(0, |sum, row| row.bytes.saturating_add(sum)));
+        self.stored_bytes = self.stored_bytes.saturating_add(bytes);
+
+        if metadata.is_backed_up(topic) {
+            let time_ms = status.published_ms.unwrap_or(led.waiting_since_ms);
+            if self.oldest.as_ref().is_none_or(|(oldest, _)| time_ms < *oldest) {
+                self.oldest = Some((time_ms, name()));
+            }
+            match status.published_ms {
+                Some(_) => self.coverage = [self.coverage, Coverage::of(led.group)].into_iter().sum(),
+                None => self.waiting += 1,
+            }
+            self.has_news |= status.published_ms.is_none() && status.is_vouching;
+        }
+
+        self.add_problems(bucket, led, status, &name);
+        if is_uncleanable(metadata, topic, led) {
+            self.uncleanable.get_or_insert_with(|| {
+                format!(
+                    "cannot compact {}, because some of its records are only in the bucket. \
+                     remote.log.delete.on.disable=true deletes those",
+                    name()
+                )
+            });
+        }
+    }
+
+    fn add_problems(
+        &mut self,
+        bucket: &Bucket,
+        led: &PartitionBackup,
+        status: UploadStatus,
+        name: &dyn Fn() -> String,
+    ) {
+        let key = |object| {
+            bucket.folder.borrow().as_ref().map(|folder| folder.object(led.group, object)).unwrap_or_default()
+        };
+
+        if let Some(why) = status.failure {
+            self.failure.get_or_insert_with(|| format!("cannot back up {}: {why}", name()));
+        }
+        self.delete_failure = self.delete_failure.take().or(status.delete_failure);
+        if let Some(object) = status.lost {
+            self.lost.get_or_insert_with(|| {
+                format!(
+                    "finds that the bucket has lost {}, the only copy of old records of {}. Put the object back, or delete \
+                     the records before offset {}",
+                    key(object),
+                    name(),
+                    object.to
+                )
+            });
+        }
+        if let Some((object, why)) = status.unreadable {
+            self.unreadable.get_or_insert_with(|| {
+                format!("cannot read {}, so {} cannot be restored: {why}", key(object), name())
+            });
+        }
+    }
+}
+
+fn is_uncleanable(metadata: &Metadata, topic: &Topic, led: &PartitionBackup) -> bool {
+    metadata.is_compacted(topic) && led.reader.state().tiers(|tiers| tiers.local_start() > tiers.log_start())
 }
 
 impl Backups {
     pub(super) fn summarize(&self, metadata: &Metadata) {
-        let (mut summary, mut has_news) = (Summary::default(), false);
+        let Some(bucket) = &self.bucket else { return };
         let mut all = self.all_led();
         all.sort_unstable_by_key(|led| led.group);
+
+        let mut summary = Summary::default();
         for led in all {
-            let Some((topic, number)) = metadata.partition_of(led.group) else { continue };
-            let (name, progress) = (|| format!("{}/{}", topic.name, number.as_u32()), lock(&led.progress));
-            let (is_tiered, bytes) = led.reader.state().tiers(|tiers| {
-                (
-                    tiers.local_start() > tiers.start(),
-                    tiers.objects().fold(0, |sum, row| row.bytes.saturating_add(sum)),
-                )
-            });
-            summary.stored_bytes = summary.stored_bytes.saturating_add(bytes);
-            if let Some(why) = &progress.failure {
-                summary.failure.get_or_insert_with(|| format!("cannot back up {}: {why}", name()));
-            }
-            if let Some(object) = progress.schedule.lost() {
-                summary.lost.get_or_insert_with(|| {
-                    format!(
-                        "finds that the bucket has lost partitions/{}/{object}, the only copy of old records of {}. Put it \
-                         back, or delete the records before offset {}",
-                        led.group,
-                        name(),
-                        object.to
-                    )
-                });
-            }
-            if is_tiered && metadata.is_compacted(topic) {
-                summary.uncleanable.get_or_insert_with(|| {
-                    format!(
-                        "cannot compact {}, because some of its records are only in the bucket. \
-                         remote.log.delete.on.disable=true deletes those",
-                        name()
-                    )
-                });
-            }
-            if metadata.topic_configs(topic).is_backed_up() {
-                let time_ms = progress.published_ms.unwrap_or(led.since_ms);
-                if summary.oldest.as_ref().is_none_or(|(oldest, _)| time_ms < *oldest) {
-                    summary.oldest = Some((time_ms, name()));
-                }
-                summary.waiting += u64::from(progress.published_ms.is_none());
-                has_news |= progress.published_ms.is_none() && progress.schedule.complete_ms().is_some();
-            }
+            summary.add(metadata, bucket, &led);
         }
-        let mut report = lock(&self.report);
-        (report.summary, report.has_news) = (summary, has_news);
+        lock(&self.report).summary = summary;
     }
 
-    /// The time up to which the bucket has all that this broker leads.
-    pub(crate) fn recovery_point_ms(&self) -> Option<i64> {
-        let report = lock(&self.report);
-        let is_known =
-            report.summary.waiting == 0 && report.written_ms.is_some() && report.catalog_ms != Some(None);
-        report.oldest_ms().filter(|_| is_known)
+    /// Adds the time up to which the bucket contains all that this broker leads.
+    pub(crate) fn add_alerts(&self, alerts: &mut Alerts) {
+        if self.bucket.is_none() {
+            return;
+        }
+        let Report { published, expiry, summary } = &*lock(&self.report);
+        let of_partitions = summary.oldest.as_ref().map_or(i64::MAX, |(time_ms, _)| *time_ms);
+        let catalog = published.writes_catalog.then(|| Coverage::of(GroupId::ROOT));
+
+        alerts.recovery_point_ms =
+            published.complete_ms.filter(|_| summary.waiting == 0).map(|ms| ms.min(of_partitions));
+        alerts.backup_coverage = Some(catalog.into_iter().chain([summary.coverage]).sum());
+        alerts.other_backup_bytes = expiry.other_bytes.filter(|_| published.writes_catalog);
     }
 
     /// Each continues "broker 1 ".
@@ -105,56 +162,108 @@ impl Backups {
                         If no broker should have one, run `flotilla cluster config reset bucket.id`";
             return metadata.bucket_id().map(|_| text.to_owned()).into_iter().collect();
         };
-        let Report { failure, summary, .. } = &*lock(&self.report);
-        let failure =
-            failure.as_ref().map(|why| format!("cannot use the bucket: {why}")).or(summary.failure.clone());
-        let unread =
-            bucket.cache.failure().map(|why| format!("cannot serve old records from the bucket: {why}"));
-        [failure, unread, summary.lost.clone(), summary.uncleanable.clone()].into_iter().flatten().collect()
-    }
+        let Report { published, expiry, summary } = &*lock(&self.report);
 
-    /// Continues "broker 1 ".
-    pub(crate) fn notice(&self) -> Option<String> {
-        let (interval_ms, report) = (self.bucket.as_ref()?.tuning.interval_ms, lock(&self.report));
-        let (time_ms, name) = report.summary.oldest.as_ref().filter(|_| report.failure.is_none())?;
-        let age_ms = u64::try_from(now_ms() - time_ms).ok()?;
-        (age_ms > interval_ms.saturating_mul(LATE_INTERVALS).saturating_add(LATE_MS)).then(|| {
+        let failure = published.failure.as_ref().map(|why| format!("cannot use the bucket: {why}"));
+        let undeleted = [&published.delete_failure, &summary.delete_failure, &expiry.failure]
+            .into_iter()
+            .flatten()
+            .next();
+        let undeleted = undeleted.filter(|_| failure.is_none());
+        let unshared = published.missing_peer.map(|peer| {
             format!(
-                "is {} minutes behind with the backup of {name}. The bucket is too slow, or a transaction is open there",
-                age_ms / 60_000
+                "sees no new files of broker {peer} in its bucket, so the backup is not complete and the disks keep all tiered \
+                 records. Give all brokers the same bucket"
             )
-        })
+        });
+
+        let problems = [
+            failure.or(summary.failure.clone()),
+            undeleted
+                .map(|why| format!("cannot delete from the bucket, so deleted records remain there: {why}")),
+            unshared,
+            bucket.cache.failure().map(|why| format!("cannot serve old records from the bucket: {why}")),
+            summary.lost.clone(),
+            summary.unreadable.clone(),
+            summary.uncleanable.clone(),
+        ];
+        problems.into_iter().flatten().collect()
     }
 
-    pub(crate) fn add_metrics(&self, page: &mut MetricsText) {
+    /// Each continues "broker 1 ".
+    pub(crate) fn notices(&self) -> Vec<String> {
+        let Some(bucket) = &self.bucket else { return Vec::new() };
+        let Report { published, expiry, summary } = &*lock(&self.report);
+
+        let late_ms = bucket.tuning.interval_ms.saturating_mul(LATE_INTERVALS).saturating_add(LATE_MS);
+        let late = summary.oldest.as_ref().filter(|_| published.failure.is_none()).and_then(|(time_ms, name)| {
+            let minutes = u64::try_from(now_ms() - time_ms).ok().filter(|age_ms| *age_ms > late_ms)? / 60_000;
+            Some(format!(
+                "is {minutes} minutes behind with the backup of {name}. The bucket is too slow, a transaction is open there, or \
+                 a clock is wrong"
+            ))
+        });
+        let skew = published.skew.filter(|(_, skew_ms)| *skew_ms >= SKEW_MS).map(|(peer, skew_ms)| {
+            format!(
+                "has a clock that is at least {} s ahead of the clock of broker {peer}. The recovery point follows the slower \
+                 clock. Synchronise the clocks",
+                skew_ms / 1_000
+            )
+        });
+        let future = (expiry.future_files > 0).then(|| {
+            format!(
+                "finds state files from the future in the bucket ({}), so a clock is or was wrong. `flotilla restore --at` may \
+                 misjudge the times around them",
+                expiry.future_files
+            )
+        });
+        [late, skew, future].into_iter().flatten().collect()
+    }
+
+    pub(crate) fn add_metrics(&self, page: &mut MetricsText, metadata: &Metadata) {
+        let problems = self.problems(metadata).len();
         let report = lock(&self.report);
+
         page.float(
             "flotilla_backup_age_seconds",
             "The age of the oldest recovery point among the partitions that this broker leads. 0 without a bucket.",
             report.oldest_ms().map_or(0, |time_ms| (now_ms() - time_ms).max(0)) as f64 / 1e3,
         );
         page.gauge(
+            "flotilla_backup_problems",
+            "Problems of this broker with the bucket, such as refused requests and lost or archived objects. The status names them.",
+            problems as u64,
+        );
+        page.gauge(
             "flotilla_backup_waiting_partitions",
-            "Those of them that have no recovery point yet. Their age counts from their election.",
+            "Partitions led by this broker that have no recovery point yet. Their age counts from their oldest record without a backup.",
             report.summary.waiting,
         );
-        page.gauge("flotilla_bucket_stored_bytes", "The size of their objects.", report.summary.stored_bytes);
+        page.gauge(
+            "flotilla_bucket_stored_bytes",
+            "Bytes that the partitions led by this broker store in the bucket.",
+            report.summary.stored_bytes,
+        );
         page.counter(
             "flotilla_bucket_uploaded_bytes_total",
-            "Objects with records that this broker has written.",
+            "Bytes of the objects with records that this broker has uploaded.",
             self.uploaded_bytes.load(Ordering::Relaxed),
         );
         page.counter(
             "flotilla_bucket_loaded_bytes_total",
-            "Records that it has loaded from the bucket.",
+            "Bytes of records that this broker has loaded from the bucket.",
             self.bucket.as_ref().map_or(0, |bucket| bucket.cache.loaded_bytes()),
         );
     }
 }
 
 impl Report {
+    pub(super) fn has_news(&self) -> bool {
+        self.summary.has_news
+    }
+
     fn oldest_ms(&self) -> Option<i64> {
         let of_partitions = self.summary.oldest.as_ref().map(|(time_ms, _)| *time_ms);
-        [of_partitions, self.written_ms, self.catalog_ms.flatten()].into_iter().flatten().min()
+        [of_partitions, self.published.written_ms, self.published.complete_ms].into_iter().flatten().min()
     }
 }

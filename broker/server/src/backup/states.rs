@@ -1,148 +1,197 @@
-//! Checks that the bucket is the cluster's, and writes the state files.
+//! Hosts the publisher, which joins the timeline and writes the state files.
 //!
-//! The live broker with the lowest id also writes the catalog, and removes what has expired.
+//! The live broker with the lowest id also writes the catalog, deletes what has expired, and measures the other backups.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_bucket::ClusterFolder;
-use broker_core::record::now_ms;
+use async_trait::async_trait;
+use broker_bucket::inventory::Others;
+use broker_bucket::publish::{Checkpoint, ClusterState, Identity, Led, Publisher, Session, StateHost};
+use broker_bucket::state::Catalog;
+use broker_bucket::store::StoreError;
+use broker_bucket::{ClusterFolder, Moment};
+use broker_core::partition::TimelineId;
 use flotilla_ops::rounds;
 use manager_metadata::configs::cluster::bucket::BUCKET_ID;
 use manager_metadata::configs::{ConfigChange, ConfigResource};
-use manager_metadata::{FeatureLevel, ManagerClient};
-use tokio::time::{Instant, sleep};
+use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
+use tokio::time::sleep;
 
 use super::backups::{Bucket, lock};
+use super::checkpoint::CheckpointFile;
 use super::content;
 use crate::leaders;
 use crate::replicas::registry::Registry;
 
-const TICK: Duration = Duration::from_millis(250);
-/// The state files in each `backup-interval`, and the least time between two.
-const FILES_PER_INTERVAL: u64 = 5;
-const PERIOD_MIN: Duration = Duration::from_secs(1);
-/// The time to the next file after a failure, or if a new leader has something to say.
-const SOON: Duration = Duration::from_secs(5);
+/// The longest time between two checks whether a round is due, in milliseconds.
+const TICK_MS_MAX: u64 = 250;
 
 struct States<'a> {
     client: &'a ManagerClient,
     registry: &'a Registry,
     bucket: &'a Bucket,
-    folder: ClusterFolder,
+    file: CheckpointFile,
 }
 
 /// Runs until the node stops.
-pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
+pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>, file: CheckpointFile) {
     let Some(bucket) = &registry.backups.bucket else { return };
+    let states = States { client: &client, registry: &registry, bucket, file: file.clone() };
+    let Ok(checkpoint) = tokio::task::spawn_blocking(move || file.load()).await else { return };
+    lock(&registry.backups.report).published.written_ms = checkpoint.written_ms;
+    // The next start may lack `--moved`. If the disk refuses the file, the publisher reports that.
+    if checkpoint.is_copy {
+        let _ = states.save(checkpoint).await;
+    }
+
     let cluster = loop {
         match client.handle().cluster().filter(|_| client.view().current().level() >= FeatureLevel::BUCKET) {
             Some(cluster) => break cluster.to_string(),
-            None => sleep(TICK).await,
+            None => sleep(Duration::from_millis(TICK_MS_MAX)).await,
         }
     };
-    let folder = ClusterFolder { store: bucket.store.clone(), cluster };
+    let folder = ClusterFolder::new(bucket.store.clone(), cluster);
     bucket.folder.send_replace(Some(folder.clone()));
-    let states = States { client: &client, registry: &registry, bucket, folder };
-    tokio::join!(states.keep_writing(), states.keep_expiring());
+
+    let replica = client.handle().replica();
+    let me = Identity { broker: replica.node.as_u64(), disk: replica.disk.as_u128(), run: states.random() };
+    let publisher = Publisher::new(folder, me, bucket.tuning, checkpoint);
+    tokio::join!(states.keep_publishing(publisher), states.keep_expiring());
 }
 
 impl States<'_> {
-    async fn keep_writing(&self) {
-        let period =
-            Duration::from_millis(self.bucket.tuning.interval_ms / FILES_PER_INTERVAL).max(PERIOD_MIN);
-        let (mut ticks, report) = (rounds::every(TICK), &self.registry.backups.report);
+    async fn keep_publishing(&self, mut publisher: Publisher) {
+        let report = &self.registry.backups.report;
+        let mut ticks =
+            rounds::every(Duration::from_millis(TICK_MS_MAX.min(self.bucket.tuning.period_ms / 5)));
         loop {
-            let (begun, id) = (Instant::now(), self.client.view().current().bucket_id());
-            let failure = self.write().await.err();
-            match (std::mem::replace(&mut lock(report).failure, failure.clone()), &failure) {
-                (None, Some(why)) => tracing::error!(why, "backup: cannot use the bucket"),
-                (Some(_), None) => tracing::info!("backup: the bucket works again"),
-                _ => {}
+            ticks.tick().await;
+            let has_news = lock(report).has_news();
+            if publisher.is_due(self, has_news) {
+                publisher.round(self).await;
             }
-            while begun.elapsed() < period && self.client.view().current().bucket_id() == id {
-                ticks.tick().await;
-                let (writes_catalog, mut report) = (self.writes_catalog(), lock(report));
-                report.catalog_ms = writes_catalog.then_some(report.catalog_ms.flatten());
-                let is_wanted = failure.is_some() || report.has_news || report.catalog_ms == Some(None);
-                if is_wanted && begun.elapsed() >= SOON {
-                    break;
-                }
-            }
-        }
-    }
 
-    async fn write(&self) -> Result<(), String> {
-        if !self.find_marker().await? {
-            return Ok(());
+            *lock(&self.bucket.session) = publisher.session();
+            let published = publisher.report(self);
+            lock(report).published = published;
         }
-        let (led, report) = (self.registry.backups.all_led(), &self.registry.backups.report);
-        let read_ms = now_ms();
-        let state = content::state(&self.client.view().current(), self.registry, &led);
-        let (id, time_ms) = (self.client.handle().id().as_u64(), now_ms());
-        self.folder.write_state(id, &state, time_ms).await.map_err(|why| why.to_string())?;
-        for led in led {
-            let mut progress = lock(&led.progress);
-            progress.schedule.published(read_ms);
-            progress.published_ms = state.partitions.get(&led.group).and_then(|it| it.complete_ms);
-        }
-        lock(report).written_ms = Some(time_ms);
-        // Without the managers the recovery point stands still, and the status has that problem already.
-        if self.writes_catalog()
-            && let Ok(metadata) = self.client.read_current().await
-        {
-            self.folder
-                .write_catalog(&content::catalog(&metadata), time_ms)
-                .await
-                .map_err(|why| why.to_string())?;
-            lock(report).catalog_ms = Some(Some(time_ms));
-        }
-        Ok(())
-    }
-
-    /// Writes a marker if the cluster has none. Returns `false` until this broker has heard which one counts.
-    async fn find_marker(&self) -> Result<bool, String> {
-        let Some(id) = self.client.view().current().bucket_id() else {
-            let id = (uuid::Uuid::new_v4().as_u64_pair().1 >> 12).max(1) as i64;
-            self.folder.mark(id).await.map_err(|why| why.to_string())?;
-            if self.client.read_current().await.is_ok_and(|metadata| metadata.bucket_id().is_none()) {
-                let change = ConfigChange::set(BUCKET_ID.name, &id.to_string());
-                // The next round repeats it.
-                let _ = self.client.alter_configs(ConfigResource::Broker(None), vec![change]).await;
-            }
-            return Ok(false);
-        };
-        let is_there = self.folder.has_marker(id).await.map_err(|why| why.to_string())?;
-        *lock(&self.bucket.marker) = is_there.then_some(id);
-        is_there.then_some(true).ok_or_else(|| {
-            format!(
-                "it lacks {}, so it is not the one of the other brokers. Give all brokers the same bucket. If that is a new \
-                 one, run `flotilla cluster config reset bucket.id`",
-                self.folder.marker(id)
-            )
-        })
-    }
-
-    fn writes_catalog(&self) -> bool {
-        let (metadata, handle) = (self.client.view().current(), self.client.handle());
-        leaders::live(handle).into_iter().find(|node| metadata.broker(*node).is_some()) == Some(handle.id())
     }
 
     async fn keep_expiring(&self) {
+        let tuning = self.bucket.tuning;
+        let mut others = Others::default();
         loop {
-            sleep(Duration::from_millis(self.bucket.tuning.interval_ms)).await;
-            if !self.writes_catalog() || lock(&self.registry.backups.report).failure.is_some() {
+            sleep(Duration::from_millis(tuning.period_ms)).await;
+            let Some(session) = self.bucket.session().filter(|_| self.writes_catalog()) else {
+                lock(&self.registry.backups.report).expiry = Default::default();
                 continue;
-            }
+            };
             // Managers that were restored from a backup may not know a topic. Some broker may know better.
             let Ok(metadata) = self.client.read_current().await else { continue };
-            if self.bucket.marker(&metadata).is_none() || self.client.check_followers(&metadata).is_err() {
+            if self.client.check_followers(&metadata).is_err() {
                 continue;
             }
-            match self.folder.expire(&|group| metadata.is_deleted(group), now_ms()).await {
-                Ok(()) => sleep(Duration::from_millis(self.bucket.tuning.sweep_ms)).await,
-                Err(why) => tracing::warn!(%why, "backup: cannot remove expired objects"),
+
+            let failure = self.expire(&session, &metadata, &mut others).await.err();
+            if let Some(why) = &failure {
+                tracing::warn!(%why, "backup: cannot remove expired objects");
             }
+            let pause_ms = if failure.is_some() { tuning.interval_ms } else { tuning.sweep_ms };
+            lock(&self.registry.backups.report).expiry.failure = failure.map(|why| why.to_string());
+            sleep(Duration::from_millis(pause_ms)).await;
         }
+    }
+
+    async fn expire(
+        &self,
+        session: &Session,
+        metadata: &Metadata,
+        others: &mut Others,
+    ) -> Result<(), StoreError> {
+        let report = &self.registry.backups.report;
+        let other_bytes = others.check(session.folder()).await.ok();
+        lock(report).expiry.other_bytes = other_bytes;
+
+        let is_deleted = |group| metadata.is_deleted(group);
+        let future_files = session.expire(&is_deleted, self.bucket.keep(metadata), self.now()).await?;
+        lock(report).expiry.future_files = future_files;
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl StateHost for States<'_> {
+    fn now(&self) -> Moment {
+        self.bucket.now()
+    }
+
+    fn random(&self) -> u64 {
+        // Each half of a UUID has a few fixed bits, in different places.
+        let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+        high ^ low
+    }
+
+    fn cluster(&self) -> ClusterState {
+        let metadata = self.client.view().current();
+        let has_timelines = metadata.level() >= FeatureLevel::TIMELINES;
+        // Below level 11, a recovery that all brokers have confirmed may be years old. It must not stop a rolling upgrade.
+        let is_recent = !metadata.last_recovery().unconfirmed.is_empty();
+
+        ClusterState {
+            marker: metadata.bucket_id(),
+            timeline: TimelineId(metadata.timeline().id),
+            parent: TimelineId(metadata.timeline().parent),
+            has_timelines,
+            is_recovered: metadata.needs_timeline() && (has_timelines || is_recent),
+        }
+    }
+
+    async fn refresh(&self) -> bool {
+        let me = self.client.handle().replica();
+        let is_registered =
+            |metadata: Arc<Metadata>| metadata.broker(me.node).is_some_and(|broker| broker.replica == me);
+        self.client.read_current().await.is_ok_and(is_registered)
+    }
+
+    fn peers(&self) -> Vec<u64> {
+        let metadata = self.client.view().current();
+        let handle = self.client.handle();
+        let writes_heads =
+            |node: &_| metadata.broker(*node).is_some_and(|broker| broker.knows >= FeatureLevel::TIMELINES);
+        let others = handle.live().into_iter().filter(|node| *node != handle.id());
+        others.filter(writes_heads).map(|node| node.as_u64()).collect()
+    }
+
+    async fn set_marker(&self, id: i64) {
+        if self.client.read_current().await.is_ok_and(|metadata| metadata.bucket_id().is_none()) {
+            let change = ConfigChange::set(BUCKET_ID.name, &id.to_string());
+            let _ = self.client.alter_configs(ConfigResource::Broker(None), vec![change]).await;
+        }
+    }
+
+    async fn begin_timeline(&self, parent: TimelineId, id: TimelineId) {
+        let _ = self.client.begin_timeline(parent.0, id.0).await;
+    }
+
+    async fn save(&self, checkpoint: Checkpoint) -> Result<(), String> {
+        let file = self.file.clone();
+        tokio::task::spawn_blocking(move || file.save(checkpoint)).await.map_err(|why| why.to_string())?
+    }
+
+    fn writes_catalog(&self) -> bool {
+        let metadata = self.client.view().current();
+        let handle = self.client.handle();
+        leaders::live(handle).into_iter().find(|node| metadata.broker(*node).is_some()) == Some(handle.id())
+    }
+
+    async fn catalog(&self) -> Option<(u64, Catalog)> {
+        // Without the managers the recovery point stands still, and the status has that problem already.
+        let metadata = self.client.read_current().await.ok()?;
+        Some((metadata.changed_at().as_u64(), content::catalog(&metadata)))
+    }
+
+    fn led(&self) -> Led {
+        content::led(&self.client.view().current(), self.registry)
     }
 }

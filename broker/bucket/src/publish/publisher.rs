@@ -1,0 +1,430 @@
+//! The rounds of one broker.
+
+use std::sync::Arc;
+
+use broker_core::partition::TimelineId;
+
+use super::host::{Checkpoint, ClusterState, Identity, Led, StateHost};
+use super::peers::Peers;
+use super::session::Session;
+use crate::folder::ClusterFolder;
+use crate::moment::Moment;
+use crate::state::{BrokerState, Head, Stamp, Writer};
+use crate::store::StoreError;
+use crate::upload::Tuning;
+
+/// How far the state files of a broker have come. All times are in milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// Why the last round has failed.
+    pub failure: Option<String>,
+    /// Why old heads cannot be deleted.
+    pub delete_failure: Option<String>,
+    /// When the broker last wrote a state file, possibly before its restart.
+    pub written_ms: Option<i64>,
+    /// Whether the broker writes the catalog.
+    pub writes_catalog: bool,
+    /// The time up to which the broker's files are complete, and were written to the bucket of all other brokers.
+    pub complete_ms: Option<i64>,
+    /// A live broker whose head does not advance in this bucket.
+    pub missing_peer: Option<u64>,
+    /// A broker with a slower clock, and how far that clock is behind in milliseconds.
+    pub skew: Option<(u64, u64)>,
+}
+
+/// Writes the state files of one process. Call [`round`](Self::round) whenever [`is_due`](Self::is_due) says so.
+#[derive(Debug)]
+pub struct Publisher {
+    folder: ClusterFolder,
+    me: Identity,
+    tuning: Tuning,
+    checkpoint: Checkpoint,
+    /// The tick on the disk when the process started.
+    first_tick: u64,
+    session: Option<Arc<Session>>,
+    peers: Peers,
+    /// When the last round began, and what the metadata said then.
+    last_round: Option<(Moment, ClusterState)>,
+    /// When the content of the last state file and of the last catalog was read, within this session.
+    state_read: Option<Moment>,
+    catalog_read: Option<Moment>,
+    failure: Option<String>,
+    delete_failure: Option<String>,
+}
+
+impl Publisher {
+    /// `folder` is that of any timeline of the cluster. `checkpoint` is from the broker's disk.
+    pub fn new(folder: ClusterFolder, me: Identity, tuning: Tuning, checkpoint: Checkpoint) -> Self {
+        Self {
+            folder,
+            me,
+            tuning,
+            checkpoint,
+            first_tick: checkpoint.tick,
+            session: None,
+            peers: Peers::default(),
+            last_round: None,
+            state_read: None,
+            catalog_read: None,
+            failure: None,
+            delete_failure: None,
+        }
+    }
+
+    /// The session in which uploaders may work.
+    pub fn session(&self) -> Option<Arc<Session>> {
+        self.session.clone().filter(|session| session.is_open())
+    }
+
+    /// Looks at the cluster, and says whether a round is due. Call it several times a second. `has_news` says that a partition has
+    /// its first recovery point.
+    pub fn is_due(&mut self, host: &impl StateHost, has_news: bool) -> bool {
+        let now = host.now();
+        self.note_peers(host);
+        if !host.writes_catalog() {
+            self.catalog_read = None;
+        }
+
+        let Some((begun, cluster)) = self.last_round else { return true };
+        let is_closed = self.session.as_ref().is_some_and(|session| session.has_met_other_history());
+        let is_wanted = has_news
+            || self.failure.is_some()
+            || self.session.is_none()
+            || self.peers.awaits_any(now)
+            || host.writes_catalog() && self.catalog_read.is_none();
+        let wait_ms =
+            if is_wanted { self.tuning.retry_ms.min(self.tuning.period_ms) } else { self.tuning.period_ms };
+
+        is_closed || cluster != host.cluster() || now.since(begun) >= wait_ms
+    }
+
+    /// Joins the timeline if that is necessary, and writes the state files.
+    pub async fn round(&mut self, host: &impl StateHost) {
+        self.last_round = Some((host.now(), host.cluster()));
+        let failure = self.try_round(host).await.err();
+
+        match (&self.failure, &failure) {
+            (None, Some(why)) => tracing::error!(why, "backup: cannot use the bucket"),
+            (Some(_), None) => tracing::info!("backup: the bucket works again"),
+            _ => {}
+        }
+        self.failure = failure;
+        self.note_peers(host);
+    }
+
+    /// What the operator should see.
+    pub fn report(&self, host: &impl StateHost) -> Report {
+        let now = host.now();
+        let writes_catalog = host.writes_catalog();
+        let is_complete = self.session().is_some()
+            && self.peers.are_sharing(now)
+            && self.state_read.is_some()
+            && (self.catalog_read.is_some() || !writes_catalog);
+        let moments = [self.state_read, self.catalog_read, self.peers.last_shared()];
+
+        Report {
+            failure: self.failure.clone(),
+            delete_failure: self.delete_failure.clone(),
+            written_ms: self.checkpoint.written_ms,
+            writes_catalog,
+            complete_ms: moments
+                .into_iter()
+                .flatten()
+                .map(|it| self.label(it, now))
+                .min()
+                .filter(|_| is_complete),
+            missing_peer: self.peers.first_missing(now).filter(|_| self.failure.is_none()),
+            skew: self.peers.skew(now),
+        }
+    }
+
+    /// The time of a moment on the slowest clock in the cluster.
+    fn label(&self, moment: Moment, now: Moment) -> i64 {
+        moment.label(now).saturating_sub_unsigned(self.peers.skew_ms(now))
+    }
+
+    fn note_peers(&mut self, host: &impl StateHost) {
+        let now = host.now();
+        let Some(session) = &self.session else { return };
+        self.peers.note_live(&host.peers(), self.tuning.period_ms, now);
+        session.set_shared(self.peers.are_sharing(now));
+    }
+
+    async fn try_round(&mut self, host: &impl StateHost) -> Result<(), String> {
+        if let Some(session) = self.session.clone() {
+            let cluster = host.cluster();
+            let timeline = session.folder().timeline;
+            if session.has_met_other_history() {
+                self.note_other_history(timeline);
+                self.leave();
+            } else if cluster.timeline != timeline {
+                self.leave();
+                self.withdraw_heads(session.folder()).await;
+            } else if cluster.marker != Some(session.marker) || cluster.is_recovered {
+                self.leave();
+            } else if !session.is_open() {
+                self.reopen(&session).await?;
+            }
+        }
+
+        if self.session.is_none() {
+            self.join(host).await?;
+        }
+        match self.session.clone() {
+            Some(session) => self.publish(host, &session).await,
+            None => Ok(()),
+        }
+    }
+
+    fn leave(&mut self) {
+        self.session.take().inspect(|session| session.close());
+        self.peers = Peers::default();
+        self.state_read = None;
+        self.catalog_read = None;
+    }
+
+    /// Opens a new session once the bucket that had gone away is back. Leaders then list their objects again.
+    async fn reopen(&mut self, closed: &Session) -> Result<(), String> {
+        self.list_heads(closed).await?;
+        self.leave();
+        self.session = Some(Arc::new(Session::new(closed.folder().clone(), closed.marker, closed.head())));
+        Ok(())
+    }
+
+    /// Opens a session, unless the cluster first needs a marker or a new timeline.
+    async fn join(&mut self, host: &impl StateHost) -> Result<(), String> {
+        // The status already reports managers that do not answer.
+        if !host.refresh().await {
+            return Ok(());
+        }
+        let cluster = host.cluster();
+        let Some(marker) = cluster.marker else {
+            let id = (host.random() >> 12).max(1) as i64;
+            self.folder.mark(id).await.map_err(failed("PUT"))?;
+            host.set_marker(id).await;
+            return Ok(());
+        };
+
+        let folder = self.folder.of(cluster.timeline);
+        self.find_marker(marker).await?;
+        let heads = folder.heads().await.map_err(failed("list"))?;
+        if self.checkpoint.timeline.is_some_and(|left| left != cluster.timeline) {
+            self.checkpoint.is_copy = false;
+        }
+        if cluster.is_recovered || self.checkpoint.is_copy || heads.iter().any(|head| self.is_foreign(head)) {
+            return self.branch(host, cluster).await;
+        }
+
+        // Of two clones that claim the timeline at the same time, at least one sees the claim of the other.
+        self.checkpoint.timeline = Some(cluster.timeline);
+        folder.describe(cluster.parent).await.map_err(failed("request"))?;
+        let claim = self.next_head(host, &heads, false).await?;
+        folder.write_head(&claim).await.map_err(failed("PUT"))?;
+        let session = Session::new(folder, marker, claim);
+        if self.list_heads(&session).await?.iter().any(|head| self.is_foreign(head)) {
+            self.withdraw_heads(session.folder()).await;
+            return self.branch(host, cluster).await;
+        }
+
+        self.probe(session.folder()).await?;
+        self.session = Some(Arc::new(session));
+        self.note_peers(host);
+        Ok(())
+    }
+
+    async fn find_marker(&self, id: i64) -> Result<(), String> {
+        let key = self.folder.marker(id);
+        if self.folder.has(&key).await.map_err(failed("GET"))? {
+            return Ok(());
+        }
+        Err(format!(
+            "the bucket lacks {key}, so it is not the one of the other brokers, or its directory is not mounted. Give all \
+             brokers the same bucket. If the bucket is new, run `flotilla cluster config reset bucket.id`"
+        ))
+    }
+
+    /// Tries the two operations that a claim does not need, so that a missing permission shows at the start.
+    async fn probe(&mut self, folder: &ClusterFolder) -> Result<(), String> {
+        let key = format!("{}probe-{}", folder.heads_folder(), self.me.broker);
+        folder.store.put(&key, vec!["probe\n".into()]).await.map_err(failed("PUT"))?;
+        if folder.store.get(&key, 1..4).await.map_err(failed("GET of a range"))? != "rob" {
+            return Err("a GET of a range returns other bytes than the PUT has written".to_owned());
+        }
+
+        self.note_delete(folder.store.delete(&key).await);
+        Ok(())
+    }
+
+    /// Whether another process has continued this broker beyond what its disk remembers. A disk without a checkpoint may be the
+    /// replacement of the disk in the head.
+    fn is_foreign(&self, head: &Head) -> bool {
+        let is_this_broker =
+            head.broker == self.me.broker && (head.disk == self.me.disk || self.first_tick > 0);
+        is_this_broker && head.run != self.me.run && head.tick > self.first_tick
+    }
+
+    fn note_other_history(&mut self, timeline: TimelineId) {
+        self.checkpoint.timeline = Some(timeline);
+        self.checkpoint.is_copy = true;
+    }
+
+    /// Asks the managers for a new timeline. The checkpoint makes a restarted broker ask again.
+    async fn branch(&mut self, host: &impl StateHost, cluster: ClusterState) -> Result<(), String> {
+        self.note_other_history(cluster.timeline);
+        host.save(self.checkpoint).await?;
+        if !cluster.has_timelines {
+            return Err("the cluster may have been rolled back or cloned, so it needs a new timeline in the bucket. That needs \
+                        feature level 11: upgrade all nodes"
+                .to_owned());
+        }
+
+        let id = TimelineId(host.random().max(1));
+        tracing::warn!(parent = %cluster.timeline, "backup: the cluster may have been rolled back or cloned, so it begins a new timeline");
+        host.begin_timeline(cluster.timeline, id).await;
+        Ok(())
+    }
+
+    /// Deletes the heads of this process in a timeline that it has left. They would look like a history that continues there. If
+    /// that fails, a restore only asks which timeline is meant.
+    async fn withdraw_heads(&self, folder: &ClusterFolder) {
+        for head in folder.heads().await.unwrap_or_default() {
+            if (head.broker, head.run) == (self.me.broker, self.me.run) {
+                let _ = folder.store.delete(&folder.head_key(&head)).await;
+            }
+        }
+    }
+
+    /// Lists the heads. Closes the session if this is no longer the bucket that has taken the last head.
+    async fn list_heads(&self, session: &Session) -> Result<Vec<Head>, String> {
+        let folder = session.folder();
+        let heads = folder.heads().await.map_err(failed("list"))?;
+        let key = folder.head_key(&session.head());
+        // A clone deletes the heads of this broker, because it takes them for its own earlier heads.
+        if heads.iter().any(|head| folder.head_key(head) == key || self.is_foreign(head)) {
+            return Ok(heads);
+        }
+        if folder.has(&key).await.map_err(failed("GET"))? {
+            return Err(format!("the list of {} omits a file that exists", folder.heads_folder()));
+        }
+
+        session.close();
+        self.find_marker(session.marker).await?;
+        Err(format!(
+            "the bucket lacks {key}, which this broker has written. It may have been replaced by an older copy. Put the right \
+             bucket back, or restart this broker to continue in the copy"
+        ))
+    }
+
+    /// Takes the next tick, and stores it on the disk.
+    async fn next_head(
+        &mut self,
+        host: &impl StateHost,
+        heads: &[Head],
+        has_file: bool,
+    ) -> Result<Head, String> {
+        let tick = heads.iter().map(|head| head.tick).fold(self.checkpoint.tick, u64::max) + 1;
+        self.checkpoint.tick = tick;
+        host.save(self.checkpoint).await?;
+
+        let Identity { broker, disk, run } = self.me;
+        Ok(Head {
+            broker,
+            disk,
+            run,
+            tick,
+            time_ms: host.now().wall_ms,
+            period_ms: self.tuning.period_ms,
+            has_file,
+        })
+    }
+
+    /// All content is read before the list, which gives the ticks their meaning.
+    async fn publish(&mut self, host: &impl StateHost, session: &Arc<Session>) -> Result<(), String> {
+        let folder = session.folder();
+        let catalog_read = host.now();
+        let seen_tick = session.tick();
+        let catalog = if host.writes_catalog() { host.catalog().await } else { None };
+        let state_read = host.now();
+        let mut led = host.led();
+        led.uploaders.retain(|uploader| Arc::ptr_eq(uploader.session(), session));
+        let state = self.state(&mut led, state_read);
+
+        let heads = self.list_heads(session).await?;
+        self.peers.note_heads(&heads, state_read);
+        let has_ticks = host.cluster().has_timelines;
+        if heads.iter().any(|head| self.is_foreign(head)) {
+            // One more head makes the other history leave too, so that neither deletes the objects that both refer to.
+            session.meet_other_history();
+            let last = self.next_head(host, &heads, false).await?;
+            return folder.write_head(&last).await.map_err(failed("PUT"));
+        }
+
+        let head = self.next_head(host, &heads, has_ticks).await?;
+        let stamp = Stamp { tick: has_ticks.then_some(head.tick), time_ms: head.time_ms };
+        folder.write_state(Writer::Broker(self.me.broker), stamp, 0, &state).await.map_err(failed("PUT"))?;
+        let has_catalog = catalog.is_some();
+        if let Some((index, mut catalog)) = catalog {
+            catalog.complete_ms = Some(self.label(catalog_read, host.now()));
+            catalog.complete_tick = Some(seen_tick);
+            let index = if has_ticks { index } else { 0 };
+            folder.write_state(Writer::Catalog, stamp, index, &catalog).await.map_err(failed("PUT"))?;
+        }
+        let head = Head { time_ms: host.now().wall_ms, ..head };
+        folder.write_head(&head).await.map_err(failed("PUT"))?;
+
+        let previous = session.head();
+        session.advance(head);
+        self.checkpoint.written_ms = Some(head.time_ms);
+        self.state_read = Some(state_read);
+        self.catalog_read = has_catalog.then_some(catalog_read).or(self.catalog_read);
+        for uploader in &led.uploaders {
+            uploader.published(state_read, state.partitions.get(&uploader.group()));
+        }
+
+        self.delete_heads(folder, &heads, previous.tick).await;
+        Ok(())
+    }
+
+    fn state(&self, led: &mut Led, now: Moment) -> BrokerState {
+        let skew_ms = self.peers.skew_ms(now);
+        let partitions = led.uploaders.iter().filter_map(|uploader| {
+            let share_starts = led.share_starts.remove(&uploader.group())?;
+            let mut entry = uploader.entry(now);
+            entry.share_starts = share_starts;
+            entry.complete_ms = entry.complete_ms.map(|ms| ms.saturating_sub_unsigned(skew_ms));
+            Some((uploader.group(), entry))
+        });
+
+        BrokerState {
+            partitions: partitions.collect(),
+            coordinators: std::mem::take(&mut led.coordinators),
+            read_ms: Some(self.label(now, now)),
+            missing_peer: self.peers.first_missing(now),
+        }
+    }
+
+    /// Two heads of this broker remain, so that a list that overlaps with a round finds at least one.
+    async fn delete_heads(&mut self, folder: &ClusterFolder, heads: &[Head], before_tick: u64) {
+        for head in heads {
+            if head.broker == self.me.broker && head.tick < before_tick {
+                self.note_delete(folder.store.delete(&folder.head_key(head)).await);
+                if self.delete_failure.is_some() {
+                    return;
+                }
+            }
+        }
+    }
+
+    fn note_delete(&mut self, outcome: Result<(), StoreError>) {
+        let failure = outcome.err().map(|why| why.to_string());
+        if let (None, Some(why)) = (&self.delete_failure, &failure) {
+            tracing::error!(why, "backup: cannot delete from the bucket");
+        }
+        self.delete_failure = failure;
+    }
+}
+
+/// Names the operation in the text of an error.
+fn failed(operation: &'static str) -> impl Fn(StoreError) -> String {
+    move |why| format!("a {operation} fails: {why}")
+}

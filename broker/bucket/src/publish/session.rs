@@ -1,0 +1,118 @@
+//! A broker's permission to write one timeline in one bucket.
+
+use std::sync::Mutex;
+
+use raft_core::GroupId;
+
+use crate::folder::ClusterFolder;
+use crate::lock;
+use crate::moment::Moment;
+use crate::state::{Head, Keep};
+use crate::store::StoreError;
+
+/// The publisher opens a session once it has seen that no other history writes the timeline. Everything that a leader knows about
+/// its objects holds only within one session.
+#[derive(Debug)]
+pub struct Session {
+    folder: ClusterFolder,
+    pub(super) marker: i64,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    /// The last head that the store has confirmed.
+    head: Head,
+    /// The greatest tick that the broker has seen in the bucket.
+    tick: u64,
+    is_open: bool,
+    is_shared: bool,
+    has_met_other_history: bool,
+}
+
+impl Session {
+    pub(crate) fn new(folder: ClusterFolder, marker: i64, head: Head) -> Self {
+        let state =
+            State { head, tick: head.tick, is_open: true, is_shared: false, has_met_other_history: false };
+        Self { folder, marker, state: Mutex::new(state) }
+    }
+
+    /// The folder of the timeline.
+    pub fn folder(&self) -> &ClusterFolder {
+        &self.folder
+    }
+
+    /// Whether the broker may still write and delete.
+    pub fn is_open(&self) -> bool {
+        lock(&self.state).is_open
+    }
+
+    /// Deletes old state files, and the objects of deleted topics. Returns the number of state files from the future.
+    ///
+    /// # Errors
+    /// That of the store. The next call does the rest.
+    pub async fn expire(
+        &self,
+        is_deleted: &(dyn Fn(GroupId) -> bool + Sync),
+        keep: Keep,
+        now: Moment,
+    ) -> Result<usize, StoreError> {
+        self.check().await?;
+        self.folder.expire(is_deleted, keep, now).await
+    }
+
+    /// Checks that the URL still leads to the bucket in which the session began. An empty mount point or an older copy of the
+    /// bucket lacks the latest head.
+    pub(crate) async fn check(&self) -> Result<(), StoreError> {
+        loop {
+            let head = self.head();
+            let is_there = self.folder.has(&self.folder.head_key(&head)).await?;
+            if is_there && self.is_open() {
+                return Ok(());
+            }
+            // The publisher deletes a head two rounds later.
+            if self.head() == head {
+                return Err(StoreError::Unavailable("the bucket has changed under this broker".to_owned()));
+            }
+        }
+    }
+
+    pub(crate) fn tick(&self) -> u64 {
+        lock(&self.state).tick
+    }
+
+    /// Whether all other live brokers are known to use the same bucket.
+    pub(crate) fn is_shared(&self) -> bool {
+        let state = lock(&self.state);
+        state.is_open && state.is_shared
+    }
+
+    /// Ends the session, because a partition's folder contains an object that this cluster has not written.
+    pub(crate) fn meet_other_history(&self) {
+        let mut state = lock(&self.state);
+        state.has_met_other_history = true;
+        state.is_open = false;
+    }
+
+    pub(crate) fn has_met_other_history(&self) -> bool {
+        lock(&self.state).has_met_other_history
+    }
+
+    pub(super) fn head(&self) -> Head {
+        lock(&self.state).head
+    }
+
+    pub(super) fn advance(&self, head: Head) {
+        let mut state = lock(&self.state);
+        state.head = head;
+        state.tick = head.tick;
+    }
+
+    pub(crate) fn set_shared(&self, is_shared: bool) {
+        lock(&self.state).is_shared = is_shared;
+    }
+
+    pub(super) fn close(&self) {
+        lock(&self.state).is_open = false;
+    }
+}

@@ -1,0 +1,96 @@
+//! Chooses the catalog of a restore. The log of the metadata orders the catalogs, and a time only selects among them.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use super::reader::{Content, Reader};
+use crate::object::ReadError;
+use crate::state::{CLOCK_SLACK_MS, Catalog, StateFile};
+
+/// The most catalogs that are read only to look for an older topic of the same name.
+const NAMESAKE_CATALOGS_MAX: usize = 200;
+
+/// What to restore. Times are in milliseconds since 1970.
+#[derive(Clone, Debug, Default)]
+pub struct Choice {
+    /// Only the last topic with this name, even if it is deleted.
+    pub topic: Option<String>,
+    /// The topics, configs and positions of this time, and the records that were deleted since.
+    pub at_ms: Option<i64>,
+    /// No record from after this time. It also stands for `at_ms`, unless that is earlier.
+    pub until_ms: Option<i64>,
+    /// The current time, by which files from the future are recognised.
+    pub now_ms: Option<i64>,
+}
+
+impl Choice {
+    /// The time whose state is wanted. `None` means the latest state.
+    pub fn past_ms(&self) -> Option<i64> {
+        self.at_ms.into_iter().chain(self.until_ms).min()
+    }
+}
+
+/// The catalogs up to a time, the best first. Of several catalogs with the same content, only the first is listed.
+pub(super) fn ranked(files: &[StateFile], at_ms: Option<i64>) -> Vec<StateFile> {
+    let fits = |file: &&StateFile| file.is_catalog() && at_ms.is_none_or(|at| file.stamp.time_ms <= at);
+    let mut catalogs: Vec<StateFile> = files.iter().filter(fits).copied().collect();
+    catalogs.sort_by_key(|file| Reverse((file.index, file.stamp)));
+
+    // A clock that was behind gives later catalogs an earlier time. The wanted catalog is near the latest time that fits.
+    if at_ms.is_some() {
+        let latest_ms = catalogs.iter().map(|file| file.stamp.time_ms).max().unwrap_or_default();
+        let first =
+            catalogs.iter().position(|file| file.stamp.time_ms >= latest_ms.saturating_sub(CLOCK_SLACK_MS));
+        catalogs.drain(..first.unwrap_or(0));
+    }
+    catalogs
+}
+
+/// Drops each catalog whose content an earlier one in the list has.
+fn distinct(catalogs: &[StateFile]) -> impl Iterator<Item = StateFile> {
+    let mut seen = BTreeSet::new();
+    let content = |file: &StateFile| file.stamp.tick.map_or((0, file.crc), |_| (file.index, 0));
+    catalogs.iter().copied().filter(move |file| seen.insert(content(file)))
+}
+
+/// The first of these catalogs that `fits`.
+pub(super) async fn find(
+    reader: &mut Reader<'_>,
+    catalogs: &[StateFile],
+    fits: impl Fn(&Catalog) -> bool,
+) -> Result<Option<(StateFile, Catalog)>, ReadError> {
+    let mut visit = |file, content| match content {
+        Content::Catalog(catalog) if fits(&catalog) => ControlFlow::Break((file, *catalog)),
+        _ => ControlFlow::Continue(()),
+    };
+
+    // A damaged catalog must not hide the sound catalogs with the same content.
+    let damaged = reader.damaged.len();
+    let found = reader.scan(distinct(catalogs), &mut visit).await?;
+    if reader.damaged.len() == damaged {
+        Ok(found)
+    } else {
+        reader.scan(catalogs.iter().copied(), visit).await
+    }
+}
+
+/// The time of the last catalog before `chosen` that has another topic with the same name as its only topic.
+pub(super) async fn namesake_ms(
+    reader: &mut Reader<'_>,
+    catalogs: &[StateFile],
+    (chosen, catalog): (StateFile, &Catalog),
+) -> Result<Option<i64>, ReadError> {
+    let [topic] = &catalog.topics[..] else { return Ok(None) };
+    let older = distinct(catalogs).filter(|file| file.stamp < chosen.stamp).take(NAMESAKE_CATALOGS_MAX);
+
+    let visit = |file: StateFile, content| match content {
+        Content::Catalog(older)
+            if older.topics.iter().any(|it| it.name == topic.name && it.id != topic.id) =>
+        {
+            ControlFlow::Break(file.stamp.time_ms)
+        }
+        _ => ControlFlow::Continue(()),
+    };
+    reader.scan(older, visit).await
+}

@@ -1,0 +1,56 @@
+//! Which records of a partition a restore wants.
+
+use broker_core::record::Offset;
+
+use crate::state::PartitionEntry;
+
+/// What the state files say about one partition.
+#[derive(Clone, Debug, Default)]
+pub struct Extent {
+    /// Its latest state. The objects must reach its `end`.
+    pub entry: PartitionEntry,
+    /// Its state at the chosen time, if a time was chosen.
+    pub past: Option<PartitionEntry>,
+    /// Where the wanted records end, if later records are unwanted.
+    pub until: Option<Until>,
+    /// Whether its topic is compacted.
+    pub is_compacted: bool,
+}
+
+/// The end of the records up to some time. The state files bound it, and the timestamps of the records decide in between. So a
+/// producer with a wrong clock can move the end only by the time between a few state files.
+#[derive(Clone, Copy, Debug)]
+pub struct Until {
+    /// In milliseconds since 1970.
+    pub time_ms: i64,
+    /// The records before this offset were acknowledged before that time.
+    pub earliest: Offset,
+    /// The records from this offset on were acknowledged after that time.
+    pub latest: Option<Offset>,
+}
+
+impl Until {
+    pub(super) fn is_late(self, offset: Offset, timestamp_ms: i64) -> bool {
+        self.latest.is_some_and(|latest| offset >= latest)
+            || offset >= self.earliest && timestamp_ms > self.time_ms
+    }
+}
+
+impl Extent {
+    /// The first offset to restore, as far as the state files tell.
+    pub fn start(&self) -> Offset {
+        self.past.as_ref().unwrap_or(&self.entry).start
+    }
+
+    /// The offset that the objects must reach.
+    pub fn end(&self) -> Offset {
+        let latest = self.until.and_then(|until| until.latest);
+        latest.map_or(self.entry.end, |latest| latest.min(self.entry.end))
+    }
+}
+
+impl From<PartitionEntry> for Extent {
+    fn from(entry: PartitionEntry) -> Self {
+        Self { entry, ..Self::default() }
+    }
+}

@@ -1,0 +1,66 @@
+//! Heads: small files that show how far each broker has come in a timeline. The name of a head contains all its information, so
+//! one list reads the heads of all brokers.
+
+use std::fmt;
+
+use crate::folder::ClusterFolder;
+use crate::store::StoreError;
+
+/// The latest round of one process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Head {
+    pub(crate) broker: u64,
+    pub(crate) disk: u128,
+    /// A random number that the process draws at its start.
+    pub(crate) run: u64,
+    pub(crate) tick: u64,
+    /// The broker's wall clock, in milliseconds since 1970.
+    pub(crate) time_ms: i64,
+    /// The time until its next head.
+    pub(crate) period_ms: u64,
+    /// Whether the round has written a state file with this tick in its name.
+    pub(crate) has_file: bool,
+}
+
+impl Head {
+    fn parse(name: &str) -> Option<Self> {
+        let fields: Vec<&str> = name.split('-').collect();
+        let ["broker", broker, disk, run, tick, time, period, kind] = fields[..] else { return None };
+
+        let head = Self {
+            broker: broker.parse().ok()?,
+            disk: u128::from_str_radix(disk, 16).ok()?,
+            run: u64::from_str_radix(run, 16).ok()?,
+            tick: tick.parse().ok().filter(|tick| *tick < u64::MAX / 2)?,
+            time_ms: time.parse().ok()?,
+            period_ms: period.parse().ok()?,
+            has_file: kind == "state",
+        };
+        Some(head).filter(|head| head.to_string() == name)
+    }
+}
+
+impl fmt::Display for Head {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { broker, disk, run, tick, time_ms, period_ms, has_file } = self;
+        let kind = if *has_file { "state" } else { "claim" };
+        write!(f, "broker-{broker}-{disk:x}-{run:x}-{tick}-{}-{period_ms}-{kind}", time_ms.max(&0))
+    }
+}
+
+impl ClusterFolder {
+    pub(crate) fn head_key(&self, head: &Head) -> String {
+        format!("{}{head}", self.heads_folder())
+    }
+
+    pub(crate) async fn heads(&self) -> Result<Vec<Head>, StoreError> {
+        let listed = self.store.list(&self.heads_folder()).await?;
+        Ok(listed.iter().filter_map(|file| Head::parse(&file.name)).collect())
+    }
+
+    pub(crate) async fn write_head(&self, head: &Head) -> Result<(), StoreError> {
+        self.store
+            .put(&self.head_key(head), vec!["A broker has written this timeline up to here.\n".into()])
+            .await
+    }
+}

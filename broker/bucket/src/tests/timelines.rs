@@ -1,0 +1,213 @@
+//! Clusters that were rolled back or cloned.
+
+use super::*;
+use crate::inventory::{Others, Prune, PruneError, Sizes};
+
+/// The state files and objects of the first timeline.
+fn first_files(leader: &Leader) -> BTreeMap<String, Bytes> {
+    let is_first =
+        |key: &str| key.starts_with(&leader.folder.states()) || key.starts_with(&leader.folder.partitions());
+    leader
+        .store
+        .objects()
+        .iter()
+        .filter(|(key, _)| is_first(key))
+        .map(|(key, it)| (key.clone(), it.clone()))
+        .collect()
+}
+
+fn candidates(leader: &Leader, at_ms: Option<i64>) -> Vec<TimelineId> {
+    Timeline::candidates(&leader.timelines(), at_ms).iter().map(|timeline| timeline.id()).collect()
+}
+
+/// The original continues after the copy, and ends. Then the copy starts.
+fn rolled_back(prepare: fn(&mut Leader)) -> (Leader, Leader) {
+    let mut original = Leader::new();
+    original.back_up("a=before");
+    let mut copy = original.copy();
+    original.back_up("a=lost");
+    original.fail_over(&original.snapshot(), 5);
+    original.back_up("b=lost");
+
+    copy.now = original.now + 1_000;
+    prepare(&mut copy);
+    copy.start();
+    (original, copy)
+}
+
+#[test]
+fn a_restart_and_an_election_keep_the_timeline() {
+    let mut leader = Leader::new();
+    leader.back_up("a=1");
+    leader.write("a=2");
+    leader.put();
+
+    let mut restarted = leader.copy();
+    restarted.start();
+    restarted.back_up("a=3");
+    assert_eq!((restarted.cluster.timeline, leader.timelines().len()), (TimelineId::FIRST, 1));
+    assert_eq!(restarted.restore(&Choice::default()).unwrap(), "0:a=1 1:a=2 2:a=3");
+    assert_eq!(leader.timelines()[0].heads.len(), 2, "the heads of the earlier process are deleted");
+}
+
+#[test]
+fn a_cluster_that_goes_back_in_time_leaves_the_lost_history_alone() {
+    let signs: [fn(&mut Leader); 3] =
+        [|_| (), |it| it.checkpoint.is_copy = true, |it| it.cluster.is_recovered = true];
+    for sign in signs {
+        let (original, mut copy) = rolled_back(sign);
+        let before = first_files(&original);
+        (0..6).for_each(|_| copy.back_up("a=new"));
+        (0..3).for_each(|_| copy.sweep());
+
+        assert_eq!(first_files(&original), before);
+        assert_eq!(original.restore(&Choice::default()).unwrap(), "0:a=before 1:a=lost 2:b=lost");
+        assert_eq!(copy.restore(&Choice::default()).unwrap(), copy.text());
+        assert_eq!(candidates(&copy, None), [copy.cluster.timeline]);
+        assert_eq!(candidates(&copy, Some(original.now)), [TimelineId::FIRST]);
+    }
+}
+
+#[test]
+fn a_new_timeline_refers_to_the_objects_from_before_its_branch_and_to_no_later_ones() {
+    let (_, mut copy) = rolled_back(|_| ());
+    copy.back_up("");
+    assert_eq!((copy.restore(&Choice::default()).unwrap().as_str(), copy.objects()), ("0:a=before", 0));
+
+    copy.back_up("a=new");
+    copy.command(Command::LocalStartAt(Offset::new(2)));
+    copy.fail_over(&copy.snapshot(), 1);
+    assert_eq!([0, 1].map(|row| copy.row(row).timeline), [TimelineId::FIRST, copy.cluster.timeline]);
+    assert_eq!(copy.text(), "0:a=before 1:a=new");
+}
+
+#[test]
+fn an_object_reveals_a_rollback_by_less_than_a_round() {
+    let mut original = Leader::new();
+    original.back_up("a=before");
+    let mut copy = original.copy();
+    original.write("a=lost");
+    original.put();
+
+    copy.start();
+    assert_eq!(copy.cluster.timeline, TimelineId::FIRST);
+    copy.write("a=new");
+    (0..3).for_each(|_| copy.back_up(""));
+    assert_ne!(copy.cluster.timeline, TimelineId::FIRST);
+    assert!(copy.bucket_has("lost"));
+    assert_eq!(copy.restore(&Choice::default()).unwrap(), "0:a=before 1:a=new");
+}
+
+#[test]
+fn the_object_of_a_later_leader_is_no_sign_of_another_history() {
+    let mut deposed = Leader::new();
+    deposed.back_up("a=1");
+    let later = format!("{}0000000002-000000000001-1-2", deposed.folder.partition(GROUP));
+    deposed.store.objects().insert(later, "records".into());
+
+    deposed.now += 10_000;
+    deposed.intercepted = Some(None);
+    deposed.run_next();
+    assert!(deposed.intercepted.flatten().is_some(), "it asks its followers");
+    assert!(!deposed.uploader.unwrap().session().has_met_other_history());
+}
+
+#[test]
+fn a_clone_never_deletes_what_its_original_needs_and_a_restore_must_choose() {
+    for is_copy in [true, false] {
+        let mut original = Leader::new();
+        original.policy.local_retention = EMPTY_DISKS;
+        original.back_up("a=tiered");
+        let mut clone = original.copy();
+        clone.checkpoint.is_copy = is_copy;
+        clone.start();
+        clone.command(Command::StartAt(Offset::new(1)));
+
+        for _ in 0..4 {
+            original.sweep();
+            clone.sweep();
+        }
+        original.back_up("a=original");
+        clone.back_up("a=clone");
+
+        assert_eq!(original.text(), "0:a=tiered 1:a=original");
+        assert_eq!(original.restore(&Choice::default()).unwrap(), "0:a=tiered 1:a=original");
+        assert_eq!(clone.restore(&Choice::default()).unwrap(), "1:a=clone");
+        let candidates = candidates(&original, None);
+        assert!(
+            [&original, &clone].iter().all(|it| candidates.contains(&it.cluster.timeline)),
+            "{candidates:?}"
+        );
+        assert_ne!(original.cluster.timeline, clone.cluster.timeline);
+    }
+}
+
+#[test]
+fn a_child_uploads_again_or_reports_what_its_parent_has_deleted() {
+    let mut original = Leader::new();
+    ["a=1", "a=2"].into_iter().for_each(|it| original.back_up(it));
+    original.command(Command::LocalStartAt(Offset::new(1)));
+    let mut clone = original.copy();
+    clone.checkpoint.is_copy = true;
+    clone.start();
+
+    original.command(Command::StartAt(Offset::new(2)));
+    (0..2).for_each(|_| original.sweep());
+    clone.sweep();
+    assert_eq!((clone.status().lost, clone.row(1).timeline), (Some(clone.row(0)), clone.cluster.timeline));
+}
+
+#[test]
+fn below_level_11_a_rolled_back_cluster_writes_nothing_and_says_why() {
+    let (original, mut copy) = rolled_back(|copy| copy.cluster.has_timelines = false);
+    let before = original.store.objects().clone();
+    copy.back_up("a=new");
+    assert_eq!(*original.store.objects(), before);
+    assert!(copy.report().failure.unwrap().contains("upgrade all nodes"));
+
+    copy.cluster.has_timelines = true;
+    (0..3).for_each(|_| copy.back_up(""));
+    assert_eq!(copy.restore(&Choice::default()).unwrap(), "0:a=before 1:a=new");
+}
+
+#[test]
+fn below_level_11_state_files_have_the_names_that_older_brokers_read() {
+    let mut leader = Leader::stopped(Arc::default(), TUNING);
+    leader.cluster.has_timelines = false;
+    leader.start();
+    leader.back_up("a=1");
+    assert!(leader.timelines()[0].files.iter().all(|file| file.stamp.tick.is_none()));
+
+    leader.cluster.has_timelines = true;
+    leader.back_up("a=2");
+    assert_eq!(leader.restore(&Choice::default()).unwrap(), "0:a=1 1:a=2");
+    assert!(leader.backup(TimelineId::FIRST, &Choice::default()).unwrap().gaps.is_empty());
+}
+
+#[test]
+fn a_prune_refuses_a_living_timeline_and_spares_what_another_one_needs() {
+    let (original, mut copy) = rolled_back(|_| ());
+    copy.back_up("a=new");
+    let own = copy.folder.of(copy.cluster.timeline);
+    let mut others = Others::default();
+    assert_eq!(at_once(others.check(&own)), Ok(at_once(Sizes::of(&original.folder)).unwrap().total));
+
+    for timeline in [None, Some(copy.cluster.timeline)] {
+        let prune = at_once(Prune::plan(&own, timeline)).unwrap();
+        copy.round();
+        assert!(
+            matches!(at_once(prune.check_unused()), Err(PruneError::InUse(id)) if id == copy.cluster.timeline)
+        );
+    }
+
+    let prune = at_once(Prune::plan(&own, Some(TimelineId::FIRST))).unwrap();
+    copy.round();
+    at_once(prune.check_unused()).and_then(|()| at_once(prune.run())).unwrap();
+    assert!(!copy.bucket_has("lost"));
+    assert_eq!(Vec::from_iter(first_files(&copy).into_keys()), [copy.folder.object(GROUP, copy.row(0))]);
+    assert_eq!(at_once(others.check(&own)), Ok(prune.spared_bytes));
+    assert_eq!(copy.restore(&Choice::default()).unwrap(), "0:a=before 1:a=new");
+
+    at_once(at_once(Prune::plan(&own, None)).unwrap().run()).unwrap();
+    assert!(copy.store.objects().is_empty());
+}

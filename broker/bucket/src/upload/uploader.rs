@@ -1,0 +1,323 @@
+//! Runs the jobs of one partition: it reads, PUTs, lists, deletes and proposes.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use broker_core::partition::{Command, ForgetUploads, ObjectId, ObjectName, PartitionState, Tiers, Uploaded};
+use broker_core::record::{LeaderEpoch, Offset};
+use broker_core::service::PartitionError;
+use bytes::Bytes;
+use raft_core::GroupId;
+
+use super::builder::{NewObject, Upload, UploadError};
+use super::garbage::{Manifest, Manifests};
+use super::host::UploadHost;
+use super::schedule::{Job, Schedule};
+use super::sweep::{Sweep, Swept};
+use super::tuning::{Policy, Tuning};
+use crate::lock;
+use crate::moment::Moment;
+use crate::publish::Session;
+use crate::state::PartitionEntry;
+use crate::store::StoreError;
+
+/// The backup of a partition by one leader, within one epoch and one session.
+pub struct Uploader {
+    group: GroupId,
+    epoch: LeaderEpoch,
+    state: Arc<PartitionState>,
+    session: Arc<Session>,
+    progress: Mutex<Progress>,
+}
+
+struct Progress {
+    schedule: Schedule,
+    manifests: Manifests,
+    status: UploadStatus,
+}
+
+/// What the operator should see of a partition. Times are in milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UploadStatus {
+    /// The recovery point in the last state file.
+    pub published_ms: Option<i64>,
+    /// Whether the leader vouches for a recovery point, also one that no state file contains yet.
+    pub is_vouching: bool,
+    /// Why the last job has failed.
+    pub failure: Option<String>,
+    /// Why the last sweep could not delete the garbage.
+    pub delete_failure: Option<String>,
+    /// An object that the bucket has lost, and whose records the log no longer has.
+    pub lost: Option<ObjectName>,
+    /// An object that exists and cannot be read, with the reason.
+    pub unreadable: Option<(ObjectName, String)>,
+}
+
+/// Why a job is not done.
+enum Failure {
+    /// An election, retention or the cleaner has made the job obsolete.
+    Overtaken,
+    Failed(String),
+}
+
+impl From<StoreError> for Failure {
+    fn from(error: StoreError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl From<UploadError> for Failure {
+    fn from(error: UploadError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl Uploader {
+    /// Begins the backup of a partition that serves in this epoch.
+    pub fn new(
+        (group, epoch): (GroupId, LeaderEpoch),
+        state: Arc<PartitionState>,
+        session: Arc<Session>,
+        tuning: Tuning,
+        policy: Policy,
+        now: Moment,
+    ) -> Self {
+        let schedule = state.tiers(|tiers| Schedule::new(tuning, tiers, policy, now));
+        let progress =
+            Progress { schedule, manifests: Manifests::default(), status: UploadStatus::default() };
+        Self { group, epoch, state, session, progress: Mutex::new(progress) }
+    }
+
+    /// The Raft group of the partition.
+    pub fn group(&self) -> GroupId {
+        self.group
+    }
+
+    /// The epoch of the leader.
+    pub fn epoch(&self) -> LeaderEpoch {
+        self.epoch
+    }
+
+    /// The session in which it writes.
+    pub fn session(&self) -> &Arc<Session> {
+        &self.session
+    }
+
+    /// The state of the partition.
+    pub fn state(&self) -> &PartitionState {
+        &self.state
+    }
+
+    /// Looks at the partition, which must have served in the epoch after `now`. Call it many times within the margin. Returns
+    /// whether a job is due.
+    pub fn observe(&self, policy: Policy, now: Moment) -> bool {
+        // The tick comes first, so the high watermark is later than the content of all files up to that tick.
+        let tick = self.session.tick();
+        self.scheduled(|schedule, tiers| {
+            schedule.observe(tiers, tick, now);
+            schedule.due(tiers, policy, now).is_some()
+        })
+    }
+
+    /// The command with which the logs drop old records, if one is due.
+    pub fn drop_due(&self, policy: Policy, now: Moment) -> Option<Bytes> {
+        let start = self.scheduled(|schedule, tiers| schedule.local_start(tiers, policy, now))?;
+        self.session.is_shared().then(|| Command::LocalStartAt(start).to_bytes())
+    }
+
+    /// What the operator should see.
+    pub fn status(&self) -> UploadStatus {
+        let Progress { schedule, status, .. } = &*lock(&self.progress);
+        let flaws = schedule.flaws().cloned().unwrap_or_default();
+        let is_vouching = schedule.vouched().is_some();
+        UploadStatus {
+            published_ms: status.published_ms.filter(|_| is_vouching && flaws.is_complete()),
+            is_vouching,
+            lost: flaws.lost,
+            unreadable: flaws.unreadable,
+            ..status.clone()
+        }
+    }
+
+    /// The partition for a state file, without its share groups.
+    pub(crate) fn entry(&self, now: Moment) -> PartitionEntry {
+        self.scheduled(|schedule, tiers| {
+            let mut inherited = BTreeMap::new();
+            for name in tiers.objects().map(|row| row.name) {
+                if name.timeline != self.session.folder().timeline {
+                    let last = inherited.entry(name.timeline).or_insert(name.id);
+                    *last = name.id.max(*last);
+                }
+            }
+
+            PartitionEntry {
+                epoch: self.epoch,
+                start: tiers.log_start(),
+                end: tiers.uploaded_end(),
+                complete_ms: schedule.vouched().map(|sample| sample.at.label(now)),
+                complete_tick: schedule.vouched().map(|sample| sample.tick),
+                high_watermark: Some(tiers.high_watermark()),
+                version: Some(tiers.version()),
+                last_object: tiers.last_id(),
+                inherited,
+                share_starts: BTreeMap::new(),
+            }
+        })
+    }
+
+    /// Notes that a state file contains the partition as it was at `read`.
+    pub(crate) fn published(&self, read: Moment, entry: Option<&PartitionEntry>) {
+        let mut progress = lock(&self.progress);
+        progress.manifests.published(read);
+        progress.status.published_ms = entry.and_then(|entry| entry.complete_ms);
+    }
+
+    /// Runs the job that is due. Returns the bytes that the job has uploaded, or `None` if no job is due. Never run two jobs of a
+    /// partition at the same time.
+    pub async fn run_next(&self, host: &impl UploadHost) -> Option<u64> {
+        let policy = || host.policy().filter(|_| self.session.is_open());
+        let before = policy()?;
+        let bytes = self.scheduled(|schedule, tiers| schedule.due(tiers, before, host.now()))?;
+        let _permit = host.permit(bytes).await;
+
+        let policy = policy()?;
+        let done = match self.scheduled(|schedule, tiers| schedule.next(tiers, policy, host.now()))? {
+            Job::Upload(upload) => self.upload(host, upload).await,
+            Job::Sweep(sweep) => self.sweep(host, sweep, policy).await.map(|()| 0),
+            Job::Confirm(rows) => self.confirm(host, &rows).await.map(|()| 0),
+            Job::Forget(from) => {
+                tracing::warn!(group = %self.group, "backup: objects are missing or unwanted, so the partition forgets them");
+                self.forget(host, from).await.map(|()| 0)
+            }
+        };
+
+        self.scheduled(|schedule, tiers| schedule.ended(done.is_ok(), tiers, host.now()));
+        lock(&self.progress).status.failure = match &done {
+            Err(Failure::Failed(why)) => Some(why.clone()),
+            _ => None,
+        };
+        Some(done.unwrap_or(0))
+    }
+
+    fn scheduled<T>(&self, work: impl FnOnce(&mut Schedule, Tiers<'_>) -> T) -> T {
+        let schedule = &mut lock(&self.progress).schedule;
+        self.state.tiers(|tiers| work(schedule, tiers))
+    }
+
+    async fn upload(&self, host: &impl UploadHost, mut upload: Box<Upload>) -> Result<u64, Failure> {
+        while let Some(at) = upload.wanted() {
+            let read = match host.read(at).await {
+                Err(PartitionError::Storage) => return Err(UploadError::Missing { at }.into()),
+                read => read.map_err(|_| Failure::Overtaken)?,
+            };
+            upload = host.feed(upload, read).await.ok_or(Failure::Overtaken)??;
+        }
+        // An object with records of a later epoch would look like one of another history.
+        self.check_leading(host)?;
+
+        let folder = self.session.folder();
+        let id = ObjectId { epoch: self.epoch, counter: host.next_counter() };
+        let object = upload.finish(&self.state, (self.group, folder.timeline), id, host.now().wall_ms);
+        let NewObject { name, parts, command } = object.ok_or(Failure::Overtaken)?;
+        let bytes = parts.iter().map(|part| part.len() as u64).sum();
+
+        folder.store.put(&folder.object(self.group, name), parts).await?;
+        self.session.check().await?;
+        self.submit(host, command).await?;
+        Ok(bytes)
+    }
+
+    async fn confirm(&self, host: &impl UploadHost, rows: &[Uploaded]) -> Result<(), Failure> {
+        let begun = host.now();
+        let mut end = rows.last().map(|row| row.name.to);
+        for row in rows {
+            if !self.session.folder().has_object(self.group, row).await? {
+                end = None;
+                break;
+            }
+        }
+
+        self.session.check().await?;
+        lock(&self.progress).schedule.confirmed(end, begun);
+        Ok(())
+    }
+
+    async fn sweep(&self, host: &impl UploadHost, sweep: Sweep, policy: Policy) -> Result<(), Failure> {
+        let mut swept = sweep.run(self.session.folder(), self.group).await?;
+        // An empty mount point lists no objects either.
+        self.session.check().await?;
+        self.rule_out_other_history(host, &swept.newer).await?;
+
+        // While an object is missing, the garbage may have the only copy of its records.
+        let undo_ms = policy.keep.undo_ms;
+        let is_complete = swept.flaws.is_complete();
+        let collected = if is_complete { self.collect(host, &mut swept, undo_ms).await } else { Ok(()) };
+
+        let now = host.now();
+        let Progress { schedule, manifests, status } = &mut *lock(&self.progress);
+        let due_ms = manifests.next_due_ms(undo_ms, now).filter(|_| is_complete && collected.is_ok());
+        schedule.swept(swept.flaws, due_ms, now);
+        if let (None, Err(why)) = (&status.delete_failure, &collected) {
+            tracing::error!(group = %self.group, %why, "backup: cannot delete from the bucket");
+        }
+        status.delete_failure = collected.err().map(|why| why.to_string());
+        Ok(())
+    }
+
+    /// Closes the session if the folder contains an object that this history cannot have written. A disk that was rolled back by
+    /// less than one round shows only in this way.
+    async fn rule_out_other_history(
+        &self,
+        host: &impl UploadHost,
+        newer: &[ObjectName],
+    ) -> Result<(), Failure> {
+        let unused = ObjectId { epoch: self.epoch, counter: host.next_counter() };
+        let is_foreign =
+            |name: &ObjectName| name.id >= unused || self.state.tiers(|tiers| tiers.is_beyond_log(*name));
+        let Some(name) = newer.iter().find(|name| is_foreign(name)) else { return Ok(()) };
+
+        // A later leader writes such objects too. A command that changes nothing proves that there is no later leader.
+        self.forget(host, Offset::new(i64::MAX)).await?;
+        tracing::warn!(group = %self.group, %name, "backup: the bucket contains an object of another history");
+        self.session.meet_other_history();
+        Err(Failure::Overtaken)
+    }
+
+    /// Deletes the garbage whose undo window has passed, and lists the new garbage in a manifest.
+    async fn collect(
+        &self,
+        host: &impl UploadHost,
+        swept: &mut Swept,
+        undo_ms: u64,
+    ) -> Result<(), StoreError> {
+        let folder = self.session.folder();
+        let now = host.now();
+        let due = lock(&self.progress).manifests.note(&swept.garbage, &swept.manifests, undo_ms, now);
+        for manifest in due {
+            folder.delete_listed(self.group, manifest, &mut swept.garbage).await?;
+            lock(&self.progress).manifests.deleted(manifest);
+        }
+
+        let unlisted = lock(&self.progress).manifests.unlisted(&swept.garbage);
+        if !unlisted.is_empty() {
+            let manifest = Manifest::new(ObjectId { epoch: self.epoch, counter: host.next_counter() }, now);
+            folder.write_manifest(self.group, manifest, &unlisted).await?;
+            lock(&self.progress).manifests.written(manifest, unlisted, now);
+        }
+        Ok(())
+    }
+
+    async fn forget(&self, host: &impl UploadHost, from: Offset) -> Result<(), Failure> {
+        self.submit(host, Command::ForgetUploads(ForgetUploads { epoch: self.epoch, from }).to_bytes()).await
+    }
+
+    /// The commands of a deposed leader change nothing, so it must not continue.
+    async fn submit(&self, host: &impl UploadHost, command: Bytes) -> Result<(), Failure> {
+        if host.submit(command).await { self.check_leading(host) } else { Err(Failure::Overtaken) }
+    }
+
+    fn check_leading(&self, host: &impl UploadHost) -> Result<(), Failure> {
+        let is_leading = host.serving() == Some(self.epoch) && self.session.is_open();
+        if is_leading { Ok(()) } else { Err(Failure::Overtaken) }
+    }
+}
