@@ -46,6 +46,7 @@ macro_rules! apis {
 
 apis! {
     is_read: true;
+    ApiVersionsRequest 3..=3,
     ConsumerGroupDescribeRequest 0..=0,
     DescribeAclsRequest 1..=3,
     DescribeClientQuotasRequest 0..=1,

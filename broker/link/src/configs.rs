@@ -25,9 +25,10 @@ const EFFECTIVE: [&str; 14] = [
     "segment.ms",
 ];
 
-/// These describe the replicas of one cluster, or its own link. They are neither copied nor deleted.
-pub(crate) const LOCAL: [&str; 4] = [
+/// These describe the replicas of one cluster, or where its topic came from. They are neither copied nor deleted.
+pub(crate) const LOCAL: [&str; 5] = [
     table::LINK_SOURCE.name,
+    table::ORIGIN.name,
     table::FOLLOWER_THROTTLED_REPLICAS.name,
     table::LEADER_THROTTLED_REPLICAS.name,
     table::MIN_INSYNC_REPLICAS.name,

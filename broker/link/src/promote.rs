@@ -239,11 +239,17 @@ pub async fn force_promote(here: &Client, topics: &Filter) -> Result<Promotion, 
     unlink(here, &promotion.topics).await.map(|()| promotion).map_err(Error::Here)
 }
 
-/// Deletes the config, and waits until the brokers know that. Producers give up at the first refusal.
-pub(crate) async fn unlink(here: &Client, topics: &[String]) -> Result<(), broker_client::Error> {
+/// Deletes the config, and waits until the brokers know that.
+async fn unlink(here: &Client, topics: &[String]) -> Result<(), broker_client::Error> {
     for topic in topics {
         RETRY.run_idempotent(|| alter_configs(here, (TOPIC, topic), &[(LINK_SOURCE.name, None)])).await?;
     }
+    await_unlinked(here, topics).await;
+    Ok(())
+}
+
+/// Waits until every broker knows that these topics are writable. Producers give up at the first refusal.
+pub(crate) async fn await_unlinked(here: &Client, topics: &[String]) {
     // A broker applies the changes in their order.
     let last = describe_request(topics.iter().rev().take(TOPICS_AT_ONCE).map(String::as_str));
     let deadline = Instant::now() + WAIT;
@@ -259,5 +265,4 @@ pub(crate) async fn unlink(here: &Client, topics: &[String]) -> Result<(), broke
             sleep(POLL).await;
         }
     }
-    Ok(())
 }

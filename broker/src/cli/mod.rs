@@ -6,6 +6,7 @@
 mod acl;
 mod acl_names;
 mod args;
+mod backup;
 mod bench;
 mod compaction;
 mod connect;
@@ -48,11 +49,11 @@ use flotilla_ops::flags::data_dir::{self, BROKER};
 use flotilla_ops::task::ServerRuntime;
 
 pub use args::{
-    AclCommand, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, BucketArgs, ClusterArgs, Command,
-    ConsumeArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand, LinkArgs, LinkCommand, LogCommand,
-    ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs, ResetArgs, RestoreArgs, RightArgs, SaslMechanism,
-    SchemaArgs, ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns, TransactionCommand, TrimArgs,
-    UserCommand, VerifyArgs, WhoseArgs,
+    AclCommand, BackupCommand, BackupLocation, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, BucketArgs,
+    ClusterArgs, Command, ConsumeArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand, LinkArgs, LinkCommand,
+    LogCommand, ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs, ResetArgs, RestoreArgs, RightArgs,
+    SaslMechanism, SchemaArgs, ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns,
+    TransactionCommand, TrimArgs, UserCommand, VerifyArgs, WhoseArgs,
 };
 pub use failure::Failure;
 pub use flotilla_ops::password::{Password, PasswordError};
@@ -86,6 +87,7 @@ impl QueueCommand {
             Self::Transaction(command) => transaction::run(command, &mut out()),
             Self::Link(command) => on_runtime(link::run(*command)),
             Self::Restore(args) => on_runtime(restore::run(*args)),
+            Self::Backup(command) => on_runtime(backup::run(*command)),
             Self::User(command) => user::run(command, &mut out()),
             Self::Acl(command) => acl::run(command, &mut out()),
             Self::Quota(command) => quota::run(command, &mut out()),

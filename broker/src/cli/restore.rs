@@ -1,18 +1,21 @@
-//! `flotilla restore`: chooses the backup, and shows what [`broker_link::restore`] does with it.
+//! `flotilla restore`: finds the backup, and shows what [`broker_link::restore`] does with it.
 
 use std::io::{IsTerminal, Write, stderr, stdout};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use broker_bucket::ClusterFolder;
-use broker_bucket::restore::{Backup, Choice, clusters};
-use broker_client::Client;
+use broker_bucket::restore::{Backup, Choice};
+use broker_bucket::state::{Configs, Timeline};
 use broker_client::retry::RetryPolicy;
-use broker_link::restore::{Progress, Restore, Restored, check};
+use broker_core::record::now_ms;
+use broker_link::restore::{ChoiceError, Chosen, Progress, Report, Restore, Selection, Target, check};
 use flotilla_ops::input::{time, trim, units};
 use flotilla_ops::table::{count, printable};
 use flotilla_ops::{note, progress};
+use manager_metadata::TopicSettings;
+use manager_metadata::configs::ConfigChange;
+use manager_metadata::configs::table::PROVENANCE;
 use serde_json::json;
 
 use super::args::RestoreArgs;
@@ -29,99 +32,208 @@ const LOGGED: Duration = Duration::from_secs(10);
 const NAMED: usize = 20;
 
 pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
-    let here = (!args.check).then(|| client(&args.at).with_timeout(TIMEOUT).with_retry(RETRY));
-    let backup = find(&args, here.as_ref()).await?;
-    let (cluster, point_ms, progress) =
-        (backup.folder.cluster.clone(), backup.point_ms, Arc::new(Progress::default()));
-    let point = time::show(point_ms - point_ms % 1_000);
-    note!(
-        "The backup of cluster {cluster} has {}, up to {point}.",
-        count(backup.catalog.topics.len(), "topic")
-    );
-    let working = async {
-        let Some(here) = here else { return Ok(check(&backup, &progress).await) };
-        let (is_whole, new_name) =
-            (args.topic.is_none(), args.new_name.as_deref().map(|name| trim(name).to_owned()));
-        Restore { backup, here, is_whole, new_name, progress: progress.clone() }.run().await
+    let overrides = overrides(&args)?;
+    let is_whole = args.topic.is_none();
+    let target = match (!args.check).then(|| client(&args.at).with_timeout(TIMEOUT).with_retry(RETRY)) {
+        Some(client) => Some((Target::read(&client).await?, client)),
+        None => None,
     };
-    let done = tokio::select! {
-        done = working => done,
+
+    let (backup, others) =
+        find(&args, target.as_ref().map(|(target, _)| target).filter(|_| is_whole)).await?;
+    let shown = json!({
+        "cluster": backup.folder.cluster,
+        "timeline": backup.folder.timeline.to_string(),
+        "other-timelines": others.iter().map(|other| other.id().to_string()).collect::<Vec<_>>(),
+        "recovery-point-ms": backup.point_ms,
+    });
+    introduce(&backup, &others);
+
+    let progress = Arc::new(Progress::default());
+    let working = async {
+        let Some((target, client)) = target else {
+            let report = check(&backup, is_whole, args.allow_gaps, &progress).await;
+            report.warnings.iter().for_each(|warning| warn(warning));
+            return Ok(report);
+        };
+        let restore = Restore {
+            backup,
+            client,
+            target,
+            is_whole,
+            is_named: args.cluster.is_some(),
+            repeats_settings: args.with_settings,
+            allows_gaps: args.allow_gaps,
+            new_name: args.new_name.as_deref().map(|name| trim(name).to_owned()),
+            overrides,
+            progress: progress.clone(),
+            warn,
+        };
+        restore.run().await
+    };
+    let report = tokio::select! {
+        report = working => report,
         never = show(&progress) => never,
     };
     progress::clear();
-    let (Restored { topics, skipped, groups, warnings, mut failures }, bytes) =
-        (done?, progress.bytes.load(Ordering::Relaxed));
-    if args.at.json {
-        let shown = json!({
-            "cluster": cluster, "recovery-point-ms": point_ms, "topics": topics, "skipped": skipped, "groups": groups,
-            "bytes": bytes, "warnings": warnings, "failures": failures,
-        });
-        writeln!(stdout(), "{shown}")?;
-    } else {
-        warnings.iter().for_each(|warning| note!("Warning: {}", printable(warning)));
-        let (verb, size) = (if args.check { "Verified" } else { "Restored" }, units::show_size(bytes));
-        writeln!(
-            stdout(),
-            "{verb} {} ({size}), and the offsets of {}.",
-            count(topics.len(), "topic"),
-            count(groups, "group")
-        )?;
-        if !skipped.is_empty() {
-            writeln!(
-                stdout(),
-                "Left {} alone that had been restored or linked before.",
-                count(skipped.len(), "topic")
-            )?;
-        }
-    }
-    if failures.is_empty() {
-        return Ok(());
-    }
-    if let more @ 2.. = failures.len().saturating_sub(NAMED) {
-        failures.splice(NAMED.., [format!("and {more} more")]);
-    }
-    let failures: Vec<_> = failures.iter().map(|failure| printable(failure)).collect();
-    Err(match args.check {
-        true => Failure::new(format!("the backup is not sound:\n  {}", failures.join("\n  "))),
-        false => Failure::new(format!("the restore is not complete:\n  {}", failures.join("\n  "))).hint(
-            "remove the cause and run it again. Unfinished topics are read-only; `flotilla link promote --force` takes them as they are",
-        ),
-    })
+
+    let report = report?;
+    let bytes = progress.bytes.load(Ordering::Relaxed);
+    let printed = if args.at.json { print_json(shown, &report, bytes) } else { print(&args, &report, bytes) };
+    // A closed pipe must not hide a failure.
+    if report.failures.is_empty() { Ok(printed?) } else { Err(failure(&args, report)) }
 }
 
-async fn find(args: &RestoreArgs, here: Option<&Client>) -> Result<Backup, Failure> {
-    let (store, url) = (args.open().map_err(Failure::new)?, &args.bucket);
-    let mut found =
-        clusters(&store).await.map_err(|why| Failure::new(format!("cannot read {url}: {why}")))?;
-    if let Some(wanted) = &args.cluster {
-        found.retain(|cluster, _| cluster.eq_ignore_ascii_case(trim(wanted)));
-    } else if let Some(here) = here.filter(|_| args.topic.is_none() && found.len() > 1) {
-        // A new cluster often has the bucket of the old one.
-        found.remove(here.metadata(Some(&[])).await?.cluster_id.as_deref().unwrap_or_default());
+/// The values of `--config`, checked and in the form in which brokers describe them.
+fn overrides(args: &RestoreArgs) -> Result<Configs, Failure> {
+    let changes: Vec<_> = args.config.iter().map(|(name, value)| ConfigChange::set(name, value)).collect();
+    let configs = TopicSettings::default().altered(&changes).map_err(|why| Failure::new(why.to_string()))?;
+    if let Some(config) = PROVENANCE.iter().find(|config| configs.own(config).is_some()) {
+        return Err(Failure::new(format!(
+            "--config cannot set {}, because the restore sets it",
+            config.name
+        )));
     }
-    if found.len() > 1 {
-        let listed: Vec<_> = found
-            .iter()
-            .map(|(cluster, ms)| format!("{cluster}, last written {}", time::show(*ms)))
-            .collect();
-        let text = format!("{url} has the backups of several clusters:\n  {}", listed.join("\n  "));
-        return Err(Failure::new(text).hint("choose one with --cluster"));
-    }
-    let Some((cluster, _)) = found.pop_first() else {
-        let whose = if args.cluster.is_some() { " of that cluster" } else { "" };
-        return Err(Failure::new(format!("{url} has no backup{whose}"))
-            .hint("use the URL that the brokers had, with its prefix"));
+    Ok(configs.values().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+}
+
+/// The backup, and the other timelines of its cluster.
+async fn find(args: &RestoreArgs, target: Option<&Target>) -> Result<(Backup, Vec<Timeline>), Failure> {
+    let store = args.location.open().map_err(Failure::new)?;
+    let choice = Choice {
+        topic: args.topic.as_deref().map(|name| trim(name).to_owned()),
+        at_ms: args.at_ms,
+        until_ms: args.until_ms,
+        now_ms: Some(now_ms()),
     };
-    let choice = Choice { topic: args.topic.as_deref().map(|name| trim(name).to_owned()), at_ms: args.at_ms };
-    let backup = Backup::open(ClusterFolder { store, cluster }, &choice)
-        .await
-        .map_err(|why| Failure::new(why.to_string()))?;
-    backup.ok_or_else(|| {
+    let selection = Selection {
+        cluster: args.cluster.as_deref().map(|id| trim(id).to_owned()),
+        timeline: args.timeline,
+        past_ms: choice.past_ms(),
+    };
+
+    let url = &args.location.bucket;
+    let Chosen { timeline, others } = selection.choose(&store, target).await.map_err(|why| {
+        let hint = match why {
+            ChoiceError::Store(_) | ChoiceError::Read(_) => return Failure::new(format!("cannot read {url}: {why}")),
+            ChoiceError::NoBackup | ChoiceError::NoSuchCluster => "use the URL that the brokers had, with its prefix",
+            ChoiceError::SeveralClusters(_) => "choose one with --cluster. `flotilla backup list` shows their topics",
+            ChoiceError::NoSuchTimeline(_) | ChoiceError::SeveralTimelines(_) => {
+                "choose one with --timeline. `flotilla cluster status` shows the timeline of a running cluster"
+            }
+        };
+        Failure::new(format!("{url} {why}")).hint(hint)
+    })?;
+
+    let backup = Backup::open(&timeline, &choice).await.map_err(|why| Failure::new(why.to_string()))?;
+    let Some(backup) = backup else {
         let what =
             choice.topic.map_or("list of topics".to_owned(), |name| format!("topic '{}'", printable(&name)));
         let when = choice.at_ms.map(|ms| format!(" from before {}", time::show(ms))).unwrap_or_default();
-        Failure::new(format!("the backup has no {what}{when}")).hint("it knows the topics of the last 7 days")
-    })
+        let hint = match others.is_empty() {
+            true => "the backup knows the topics of the last 7 days. `flotilla backup list` shows the current topics".to_owned(),
+            false => format!("try --timeline with another timeline:{}", lines(&others)),
+        };
+        return Err(Failure::new(format!("the backup has no {what}{when}")).hint(hint));
+    };
+    Ok((backup, others))
+}
+
+fn lines(timelines: &[Timeline]) -> String {
+    timelines.iter().map(|timeline| format!("\n  {timeline}")).collect()
+}
+
+fn introduce(backup: &Backup, others: &[Timeline]) {
+    let point = time::show(backup.point_ms - backup.point_ms % 1_000);
+    note!(
+        "The backup of cluster {} has {}, up to {point}.",
+        backup.folder.cluster,
+        count(backup.catalog.topics.len(), "topic")
+    );
+    if !others.is_empty() {
+        note!(
+            "That is timeline {}. The cluster also has these, which --timeline chooses:{}",
+            backup.folder.timeline,
+            lines(others)
+        );
+    }
+}
+
+fn warn(warning: &str) {
+    progress::clear();
+    note!("Warning: {}", printable(warning));
+}
+
+fn print_json(mut shown: serde_json::Value, report: &Report, bytes: u64) -> std::io::Result<()> {
+    let partitions = report.partitions.iter();
+    let partitions = partitions
+        .map(|it| json!({"topic": it.topic, "partition": it.partition, "start": it.start, "end": it.end}));
+
+    shown["topics"] = json!(report.topics);
+    shown["partitions"] = partitions.collect();
+    shown["skipped"] = json!(report.skipped);
+    shown["groups"] = json!(report.groups);
+    shown["bytes"] = json!(bytes);
+    shown["gaps"] = json!(report.gaps);
+    shown["due"] = json!(report.due);
+    shown["left-behind"] = json!(report.left_behind);
+    shown["warnings"] = json!(report.warnings);
+    shown["failures"] = json!(report.failures);
+    writeln!(stdout(), "{shown}")
+}
+
+fn print(args: &RestoreArgs, report: &Report, bytes: u64) -> std::io::Result<()> {
+    let mut out = stdout().lock();
+    if report.is_refused {
+        return Ok(());
+    }
+
+    let verb = if args.check { "Verified" } else { "Restored" };
+    let topics = count(report.topics.len(), "topic");
+    writeln!(
+        out,
+        "{verb} {topics} ({}), and the offsets of {}.",
+        units::show_size(bytes),
+        count(report.groups, "group")
+    )?;
+    if !report.skipped.is_empty() {
+        writeln!(
+            out,
+            "Left {} alone that had been restored from this backup before.",
+            count(report.skipped.len(), "topic")
+        )?;
+    }
+
+    for gap in report.gaps.iter().filter(|_| args.allow_gaps) {
+        writeln!(out, "Gap: {}", printable(gap))?;
+    }
+    for (topic, due) in &report.due {
+        writeln!(out, "Due under retention: up to {} of topic '{}'", count(due, "record"), printable(topic))?;
+    }
+    report.left_behind.iter().try_for_each(|what| writeln!(out, "Not restored: {}", printable(what)))
+}
+
+fn failure(args: &RestoreArgs, report: Report) -> Failure {
+    let mut failures: Vec<String> = report.failures.iter().map(|failure| printable(failure)).collect();
+    if let more @ 2.. = failures.len().saturating_sub(NAMED) {
+        failures.splice(NAMED.., [format!("and {more} more")]);
+    }
+    let what = match (args.check, report.is_refused) {
+        (true, _) => "the backup is not sound",
+        (false, true) => "the restore has changed nothing",
+        (false, false) => "the restore is not complete",
+    };
+    let failure = Failure::new(format!("{what}:\n  {}", failures.join("\n  ")));
+
+    match !report.gaps.is_empty() && !args.allow_gaps {
+        true => failure.hint(
+            "put the missing files back if you can, and run it again. --allow-gaps restores everything else",
+        ),
+        false if args.check || report.is_refused => failure,
+        false => {
+            failure.hint("remove the cause and run it again. Unfinished topics are read-only until then")
+        }
+    }
 }
 
 async fn show<T>(done: &Progress) -> T {

@@ -3,142 +3,298 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker_bucket::restore::{Backup, ReplayError};
-use broker_client::Client;
+use broker_bucket::restore::Backup;
+use broker_bucket::state::{CatalogTopic, Configs};
+use broker_client::{Client, Error};
+use flotilla_ops::table::count;
+use manager_metadata::configs::table::{LINK_SOURCE, ORIGIN};
 
-use super::records::{self, Failure, Progress};
+use super::origin::Origin;
+use super::records::{self, Outcomes, Progress};
+use super::report::{Report, named};
 use super::settings;
-use super::topics::{self, Copies};
-use crate::promote::unlink;
+use super::target::{RETRY, Target, inventory};
+use super::topics::{self, Copies, Creator, Existing, Wanted};
+use super::verify::{self, Ranges};
+use crate::promote::await_unlinked;
+use crate::survey::TOPIC;
+use crate::topics::alter_configs;
 
 /// How often a compacted topic may begin again.
 const ROUNDS: usize = 3;
 
 /// What to restore, and where.
 pub struct Restore {
-    /// What the bucket has.
+    /// What the bucket contains.
     pub backup: Backup,
-    /// The cluster that gets it.
-    pub here: Client,
-    /// Whether to restore the ACLs, the quotas, and the configs of the cluster and of groups.
+    /// A client of the target cluster.
+    pub client: Client,
+    /// What that cluster contains.
+    pub target: Target,
+    /// Whether the user wants the whole cluster, and not one topic.
     pub is_whole: bool,
+    /// Whether the user has named the cluster of the backup.
+    pub is_named: bool,
+    /// Whether to apply the ACLs, quotas and configs even if the target has had them before.
+    pub repeats_settings: bool,
+    /// Whether to continue past gaps.
+    pub allows_gaps: bool,
     /// Another name for the only topic. It then gets no offsets of groups.
     pub new_name: Option<String>,
+    /// Topic configs that replace those in the backup.
+    pub overrides: Configs,
     /// How far it has come.
     pub progress: Arc<Progress>,
+    /// Shows a warning at once, because the user may want to stop the restore.
+    pub warn: fn(&str),
 }
 
-/// What a restore or a check has done.
-#[derive(Debug, Default)]
-pub struct Restored {
-    /// The topics that are complete now.
-    pub topics: Vec<String>,
-    /// Those that an earlier run has completed.
-    pub skipped: Vec<String>,
-    /// How many groups have got offsets.
-    pub groups: usize,
-    /// What may be missing.
-    pub warnings: Vec<String>,
-    /// What is missing.
-    pub failures: Vec<String>,
+/// The topics whose records are complete.
+#[derive(Default)]
+struct Copied<'a> {
+    copies: Copies<'a>,
+    outcomes: BTreeMap<String, Outcomes>,
+    /// Whether a topic could not be created.
+    lacks_topics: bool,
 }
 
 impl Restore {
-    /// Restores all topics that it can. One that fails stays linked, so that no producer writes behind its gap.
+    /// Restores all topics that it can. A topic that fails stays linked, so that no producer writes behind its gap.
     ///
     /// # Errors
     /// If the cluster does not answer.
-    pub async fn run(&self) -> Result<Restored, broker_client::Error> {
-        let (backup, here) = (&self.backup, &self.here);
-        let mut done = Restored::default();
-        let mut wanted = topics::named(backup, self.new_name.as_deref());
-        (done.skipped, done.failures) = topics::sort_out(here, backup, &mut wanted).await?;
-        // This may be a cluster in use, whose configs and ACLs must stay.
-        if !done.failures.is_empty() {
-            return Ok(done);
+    pub async fn run(&self) -> Result<Report, Error> {
+        let mut report = Report::default();
+        report.add_backup(&self.backup, self.allows_gaps);
+        report.warnings.iter().for_each(|warning| (self.warn)(warning));
+        let (wanted, unusable) = self.sort_out(&mut report).await?;
+        if !report.failures.is_empty() {
+            return Ok(Report { is_refused: true, ..report });
         }
-        let is_whole = self.is_whole && (!wanted.is_empty() || done.skipped.is_empty());
-        if is_whole {
-            done.failures.extend(settings::restore_configs(here, &backup.catalog).await);
+
+        report.add_left_behind(&self.backup, self.is_whole);
+        let has_settings = self.applies_settings(&wanted, &mut report);
+        if has_settings {
+            report.failures.extend(settings::restore_configs(&self.client, &self.backup.catalog).await);
         }
-        let (mut complete, mut ends) = (Copies::new(), BTreeMap::new());
+        let is_configured = report.failures.is_empty();
+        for name in &unusable {
+            topics::delete(&self.client, name).await?;
+        }
+        let copied = self.copy(wanted, &mut report).await?;
+
+        let ranges = ranges_of(&copied);
+        let mut failures = verify::differences(&self.client, &ranges).await?;
+        if self.new_name.is_none() && failures.is_empty() {
+            (report.groups, failures) =
+                settings::restore_positions(&self.client, &self.backup, &copied.copies, &ranges).await;
+        }
+        if has_settings {
+            failures.extend(settings::restore_access(&self.client, &self.backup.catalog).await);
+        }
+
+        // Once a topic is writable, the cluster counts as in use, and no later run adds what this run has missed.
+        if failures.is_empty() && is_configured && !copied.lacks_topics {
+            self.warn_of_retention(&copied, &ranges, &mut report).await?;
+            if has_settings && self.target.has_origins {
+                settings::note_source(&self.client, &self.target, &self.backup.folder.cluster).await?;
+            }
+            self.promote(&copied, &mut report).await?;
+        }
+        report.failures.extend(failures);
+        Ok(report)
+    }
+
+    /// Returns the topics to copy, and the unusable copies that are in their way. Changes nothing.
+    async fn sort_out(&self, report: &mut Report) -> Result<(Wanted<'_>, Vec<String>), Error> {
+        let mut wanted = Wanted::new();
+        let mut unusable = Vec::new();
+        let mut absent = Vec::new();
+
+        for topic in &self.backup.catalog.topics {
+            let name = self.new_name.as_ref().unwrap_or(&topic.name);
+            let existing = match self.target.topics.get(name) {
+                Some(present) => Some(
+                    Existing::of(&self.client, &self.backup, (name, topic), present, &self.overrides).await?,
+                ),
+                None => None,
+            };
+            match existing {
+                None => absent.push(name.clone()),
+                Some(Existing::Unfinished) => {}
+                Some(Existing::Unusable) => unusable.push(name.clone()),
+                Some(Existing::Restored { has_gaps }) => {
+                    if has_gaps {
+                        report.add_gap(
+                            format!("topic '{name}' was restored earlier, with gaps"),
+                            self.allows_gaps,
+                        );
+                    }
+                    report.skipped.push(name.clone());
+                    continue;
+                }
+                Some(Existing::Conflict(why)) => {
+                    report.failures.push(format!(
+                        "topic '{name}' {why}: restore it with --topic and --as, or delete it"
+                    ));
+                }
+            }
+            wanted.insert(name.clone(), topic);
+        }
+
+        if self.is_whole && report.failures.is_empty() {
+            report.failures.extend(self.refusal_of_cluster_in_use(&absent, report));
+        }
+        Ok((wanted, unusable))
+    }
+
+    fn refusal_of_cluster_in_use(&self, absent: &[String], report: &Report) -> Option<String> {
+        let source = &self.backup.folder.cluster;
+        if self.target.restored_from.contains(source) && !report.skipped.is_empty() && !absent.is_empty() {
+            return Some(format!(
+                "this cluster was restored from cluster {source} before, and is in use. It lacks {}: restore each with --topic, \
+                 and choose the backup with --cluster",
+                named(absent, "topic")
+            ));
+        }
+
+        let has_other_topics = self.target.origins().iter().any(|origin| origin.as_ref() != Some(source));
+        (has_other_topics && !self.is_named && *source != self.target.cluster).then(|| {
+            format!(
+                "this cluster is in use, and a whole restore also applies the ACLs, quotas and configs of the backup. Restore \
+                 single topics with --topic, or confirm with --cluster {source}"
+            )
+        })
+    }
+
+    /// The settings are applied once. A second time could bring back an ACL that was revoked since.
+    fn applies_settings(&self, wanted: &Wanted<'_>, report: &mut Report) -> bool {
+        let source = &self.backup.folder.cluster;
+        let has_had_them = *source == self.target.cluster || self.target.restored_from.contains(source);
+        if self.is_whole && has_had_them && !self.repeats_settings && !wanted.is_empty() {
+            let text = "the ACLs, quotas and configs of the backup, because this cluster has had them before. --with-settings applies them";
+            report.left_behind.push(text.to_owned());
+        }
+        self.is_whole && (self.repeats_settings || !has_had_them)
+    }
+
+    async fn copy<'a>(&'a self, mut wanted: Wanted<'a>, report: &mut Report) -> Result<Copied<'a>, Error> {
+        let creator = Creator {
+            client: &self.client,
+            backup: &self.backup,
+            overrides: &self.overrides,
+            has_origins: self.target.has_origins,
+            allows_gaps: self.allows_gaps,
+        };
+        let mut copied = Copied::default();
+
         for round in 1..=ROUNDS {
             if wanted.is_empty() {
                 break;
             }
-            let copies =
-                topics::create(here, backup, &wanted, &mut done.warnings, &mut done.failures).await?;
-            let mut copied = records::copy(here, backup, &copies, &self.progress).await;
+            let mut warnings = Vec::new();
+            let copies = creator.create(&wanted, &mut warnings, &mut report.failures).await?;
+            warnings.into_iter().for_each(|warning| self.add_warning(report, warning));
+            copied.lacks_topics |= copies.len() < wanted.len();
+
+            let mut all =
+                records::copy(&self.client, &self.backup, &copies, self.allows_gaps, &self.progress).await;
             wanted.clear();
             for (name, copy) in copies {
-                let outcomes = copied.remove(&name).unwrap_or_default();
+                let outcomes = all.remove(&name).unwrap_or_default();
                 let is_overtaken =
-                    |it: &Result<_, _>| matches!(it, Err(Failure::Bucket(ReplayError::Overtaken)));
-                if round < ROUNDS && outcomes.values().any(is_overtaken) {
-                    topics::delete(here, &name).await?;
+                    outcomes.values().any(|it| it.as_ref().is_err_and(records::Failure::is_overtaken));
+                if round < ROUNDS && is_overtaken {
+                    topics::delete(&self.client, &name).await?;
                     wanted.insert(name, copy.topic);
-                } else if done.note(&name, &outcomes) {
-                    ends.extend(
-                        outcomes
-                            .into_iter()
-                            .filter_map(|(number, end)| Some(((name.clone(), number), end.ok()?))),
-                    );
-                    complete.insert(name, copy);
+                } else if report.add_topic(
+                    &name,
+                    has_point(&self.backup, copy.topic),
+                    &outcomes,
+                    self.allows_gaps,
+                ) {
+                    copied.outcomes.insert(name.clone(), outcomes);
+                    copied.copies.insert(name, copy);
                 }
             }
         }
-        let mut failures = Vec::new();
-        if self.new_name.is_none() {
-            (done.groups, failures) = settings::restore_positions(here, backup, &complete, &ends).await;
+        Ok(copied)
+    }
+
+    fn add_warning(&self, report: &mut Report, warning: String) {
+        (self.warn)(&warning);
+        report.warnings.push(warning);
+    }
+
+    async fn warn_of_retention(
+        &self,
+        copied: &Copied<'_>,
+        ranges: &Ranges,
+        report: &mut Report,
+    ) -> Result<(), Error> {
+        for (name, topic) in inventory(&self.client, |_| true).await?.topics {
+            if copied.copies.contains_key(&name)
+                && let due @ 1.. = verify::due(&self.client, &name, &topic, ranges).await?
+            {
+                let warning = format!(
+                    "the retention of topic '{name}' deletes up to {} as soon as the restore ends. To keep them, restore the \
+                     topic with --config retention.ms=-1 --config retention.bytes=-1",
+                    count(due, "record")
+                );
+                self.add_warning(report, warning);
+                report.due.insert(name, due);
+            }
         }
-        if is_whole {
-            failures.extend(settings::restore_access(here, &backup.catalog).await);
+        Ok(())
+    }
+
+    /// One change makes a topic writable, and marks its origin as complete.
+    async fn promote(&self, copied: &Copied<'_>, report: &mut Report) -> Result<(), Error> {
+        for (name, copy) in &copied.copies {
+            let outcomes = &copied.outcomes[name];
+            let mut origin = Origin::new(&self.backup, copy.topic);
+            origin.is_complete = true;
+            origin.has_gaps = !has_point(&self.backup, copy.topic)
+                || outcomes.values().flatten().any(|it| !it.gaps.is_empty());
+
+            let origin = origin.to_string();
+            let mut changes = vec![(LINK_SOURCE.name, None)];
+            changes.extend(self.target.has_origins.then_some((ORIGIN.name, Some(origin.as_str()))));
+            RETRY.run_idempotent(|| alter_configs(&self.client, (TOPIC, name), &changes)).await?;
+            report.add_complete(name, outcomes);
         }
-        // The next run skips a topic that is promoted.
-        if failures.is_empty() && !complete.is_empty() {
-            done.topics = complete.into_keys().collect();
-            unlink(here, &done.topics).await?;
-        }
-        done.failures.extend(failures);
-        done.warnings.extend(gaps(backup));
-        Ok(done)
+
+        await_unlinked(&self.client, &report.topics).await;
+        Ok(())
     }
 }
 
-impl Restored {
-    /// Returns whether all partitions of a topic are complete.
-    fn note<T>(&mut self, topic: &str, outcomes: &BTreeMap<i32, Result<T, Failure>>) -> bool {
-        let failed = outcomes
-            .iter()
-            .filter_map(|(number, it)| Some(format!("{topic}/{number}: {}", it.as_ref().err()?)));
-        self.failures.extend(failed);
-        outcomes.values().all(Result::is_ok)
+fn has_point(backup: &Backup, topic: &CatalogTopic) -> bool {
+    backup.point_of(topic).is_some()
+}
+
+fn ranges_of(copied: &Copied<'_>) -> Ranges {
+    let mut ranges = Ranges::new();
+    for (name, outcomes) in &copied.outcomes {
+        for (number, outcome) in outcomes {
+            ranges.extend(outcome.iter().map(|it| ((name.clone(), *number), it.offsets.clone())));
+        }
     }
+    ranges
 }
 
 /// Reads every record that a restore would copy, and checks it.
-pub async fn check(backup: &Backup, progress: &Progress) -> Restored {
-    let mut done =
-        Restored { warnings: gaps(backup), groups: backup.positions.committed.len(), ..Restored::default() };
-    for (name, outcomes) in records::check(backup, progress).await {
-        if done.note(&name, &outcomes) {
-            done.topics.push(name);
+pub async fn check(backup: &Backup, is_whole: bool, allows_gaps: bool, progress: &Progress) -> Report {
+    let mut report = Report { groups: backup.positions.committed.len(), ..Report::default() };
+    report.add_backup(backup, allows_gaps);
+    report.add_left_behind(backup, is_whole);
+
+    let mut all = records::check(backup, allows_gaps, progress).await;
+    for topic in &backup.catalog.topics {
+        let outcomes = all.remove(&topic.name).unwrap_or_default();
+        if report.add_topic(&topic.name, has_point(backup, topic), &outcomes, allows_gaps) {
+            report.add_complete(&topic.name, &outcomes);
         }
     }
-    done
-}
-
-/// What the recovery point does not hold for.
-fn gaps(backup: &Backup) -> Vec<String> {
-    let topics = backup.catalog.topics.iter();
-    let incomplete =
-        topics.filter(|topic| topic.partitions.iter().any(|group| backup.incomplete.contains(group)));
-    let of_topics = incomplete.map(|topic| {
-        format!("the first backup of topic '{}' is not complete: it may lack records", topic.name)
-    });
-    let of_groups = backup
-        .positions
-        .has_gaps
-        .then(|| "the backup began after its recovery point, so groups may lack offsets".to_owned());
-    of_topics.chain(of_groups).collect()
+    report
 }

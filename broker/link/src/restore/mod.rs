@@ -1,12 +1,21 @@
 //! `flotilla restore`: a link whose source is a bucket.
 //!
-//! It creates linked `topics`, copies their `records`, adds the `settings` and the offsets of groups, and promotes them. Like a
-//! link it keeps no state, so it can be repeated after an interruption.
+//! It chooses the backup (`choose`), creates linked `topics`, copies their `records`, adds the `settings` and the offsets of groups,
+//! checks the result (`verify`), and promotes the topics. Each topic records its `origin`. The command itself keeps no state, so it
+//! can be repeated after an interruption.
 
+mod choose;
 mod command;
+mod origin;
 mod records;
+mod report;
 mod settings;
+mod target;
 mod topics;
+mod verify;
 
-pub use command::{Restore, Restored, check};
+pub use choose::{ChoiceError, Chosen, Selection};
+pub use command::{Restore, check};
 pub use records::Progress;
+pub use report::{Report, RestoredPartition};
+pub use target::Target;

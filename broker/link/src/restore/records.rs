@@ -1,14 +1,14 @@
 //! Copies the records of a backup, or only reads them, in several partitions at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_bucket::ReadError;
-use broker_bucket::restore::{Backup, Replay, ReplayError};
-use broker_bucket::store::StoreError;
+use broker_bucket::restore::{Backup, Extent, Gap, Replay, ReplayError};
+use broker_bucket::state::CatalogTopic;
 use broker_client::Client;
 use broker_client::retry::{Retriable, Retry};
 use broker_core::link::{CheckedCopy, CopyStep, LinkState};
@@ -22,8 +22,8 @@ use super::topics::Copies;
 use crate::requests::{self, Followed, Partition};
 
 const AT_ONCE: usize = 16;
-/// How long a partition may make no progress while the store or the cluster is away, and the pause between its attempts.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// How long a partition may make no progress while the cluster is unavailable, and the pause between its attempts.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// How far a restore has come.
@@ -43,53 +43,88 @@ pub(super) enum Failure {
     #[error(transparent)]
     Bucket(#[from] ReplayError),
     #[error(transparent)]
-    Here(#[from] broker_client::Error),
+    Target(#[from] broker_client::Error),
     #[error("the records from offset {0} on are invalid: {1}")]
     Invalid(Offset, BatchError),
 }
 
 impl Failure {
+    pub(super) fn is_gap(&self) -> bool {
+        matches!(self, Self::Bucket(ReplayError::Gap(_) | ReplayError::Read(ReadError::Damaged { .. })))
+    }
+
+    pub(super) fn is_overtaken(&self) -> bool {
+        matches!(self, Self::Bucket(ReplayError::Overtaken))
+    }
+
+    /// The store repeats its own requests. After `OffsetOutOfRange`, the step was already applied.
     fn may_pass(&self) -> bool {
-        match self {
-            Self::Bucket(ReplayError::Read(ReadError::Store { why, .. })) => {
-                matches!(why, StoreError::Unavailable(_))
-            }
-            // The step was applied already.
-            Self::Here(error) => {
-                error.retry() != Retry::Useless || error.code() == Some(ResponseError::OffsetOutOfRange)
-            }
-            Self::Bucket(_) | Self::Invalid(..) => false,
-        }
+        matches!(self, Self::Target(error) if error.retry() != Retry::Useless || error.code() == Some(ResponseError::OffsetOutOfRange))
     }
 }
 
-/// The offsets of each partition, by topic.
-type Outcomes = BTreeMap<String, BTreeMap<i32, Result<Range<i64>, Failure>>>;
+/// A partition that is complete, apart from the gaps that the user has allowed.
+#[derive(Debug)]
+pub(super) struct Copied {
+    pub(super) offsets: Range<i64>,
+    pub(super) gaps: BTreeSet<Gap>,
+}
+
+/// The partitions of one topic.
+pub(super) type Outcomes = BTreeMap<i32, Result<Copied, Failure>>;
 
 /// One partition.
 struct Job<'a> {
     backup: &'a Backup,
     group: GroupId,
+    extent: Extent,
+    allows_gaps: bool,
     progress: &'a Progress,
     /// The copy, as far as it is known and counted.
     copy: LinkState,
+    gaps: BTreeSet<Gap>,
     moved_at: Instant,
 }
 
 impl<'a> Job<'a> {
-    fn new(backup: &'a Backup, group: GroupId, progress: &'a Progress) -> Self {
-        let entry = backup.entry(group);
-        progress.total.fetch_add(entry.end.since(entry.start), Ordering::Relaxed);
-        Self { backup, group, progress, copy: LinkState::default(), moved_at: Instant::now() }
+    fn new(
+        backup: &'a Backup,
+        topic: &CatalogTopic,
+        group: GroupId,
+        allows_gaps: bool,
+        progress: &'a Progress,
+    ) -> Self {
+        let extent = backup.extent(topic, group);
+        progress.total.fetch_add(extent.end().since(extent.start()), Ordering::Relaxed);
+        Self {
+            backup,
+            group,
+            extent,
+            allows_gaps,
+            progress,
+            copy: LinkState::default(),
+            gaps: BTreeSet::new(),
+            moved_at: Instant::now(),
+        }
     }
 
     fn replay(&self) -> Replay {
-        Replay::new(self.backup.folder.clone(), self.group, self.backup.entry(self.group), self.copy)
+        Replay::new(self.backup.folder.clone(), self.group, self.extent.clone(), self.copy)
+            .allowing_gaps(self.allows_gaps)
+    }
+
+    /// Notes each gap before the step that skips it can be applied.
+    async fn next(
+        replay: &mut Replay,
+        gaps: &mut BTreeSet<Gap>,
+    ) -> Result<Option<(CopyStep, bytes::Bytes)>, ReplayError> {
+        let next = replay.next().await;
+        gaps.extend(replay.gaps().cloned());
+        next
     }
 
     fn note(&mut self, copy: LinkState, bytes: usize) {
-        let entry = self.backup.entry(self.group);
-        let gained = copy.end.min(entry.end).since(self.copy.end.max(entry.start));
+        let gained = copy.end.min(self.extent.end()).since(self.copy.end.max(self.extent.start()));
         self.progress.offsets.fetch_add(gained, Ordering::Relaxed);
         self.progress.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         if copy.end > self.copy.end {
@@ -98,87 +133,93 @@ impl<'a> Job<'a> {
         self.copy = copy;
     }
 
-    fn stepped(&mut self, step: &CopyStep, bytes: usize) {
-        self.note(self.copy.after(step), bytes);
-    }
-
     /// Copies into a partition, or without one only checks.
-    async fn run(mut self, target: Option<(&Client, &Partition)>) -> Result<Range<i64>, Failure> {
+    async fn run(mut self, target: Option<(&Client, &Partition)>) -> Result<Copied, Failure> {
         self.moved_at = Instant::now();
         loop {
             let attempt = match target {
-                Some((here, partition)) => self.copy(here, partition).await,
+                Some((client, partition)) => self.copy(client, partition).await,
                 None => self.check().await,
             };
             match attempt {
-                Err(failure) if failure.may_pass() && self.moved_at.elapsed() < PATIENCE => {
+                Err(failure) if failure.may_pass() && self.moved_at.elapsed() < STALL_TIMEOUT => {
                     sleep(PAUSE).await
                 }
-                done => return done.map(|()| self.copy.start.as_i64()..self.copy.end.as_i64()),
+                Err(failure) => return Err(failure),
+                Ok(()) => {
+                    return Ok(Copied {
+                        offsets: self.copy.start.as_i64()..self.copy.end.as_i64(),
+                        gaps: self.gaps,
+                    });
+                }
             }
         }
     }
 
-    async fn copy(&mut self, here: &Client, partition: &Partition) -> Result<(), Failure> {
-        here.metadata(Some(&[&partition.topic.name])).await?;
-        let state = here.link_states(&[partition.key()]).await.complete()?.into_values().flatten().next();
+    async fn copy(&mut self, client: &Client, partition: &Partition) -> Result<(), Failure> {
+        client.metadata(Some(&[&partition.topic.name])).await?;
+        let state = client.link_states(&[partition.key()]).await.complete()?.into_values().flatten().next();
         self.note(state.unwrap_or_default(), 0);
+
         let mut replay = self.replay();
-        let mut next = replay.next().await;
+        let mut next = Self::next(&mut replay, &mut self.gaps).await;
         while let Some((step, bytes)) = next? {
-            let (size, sent) = (bytes.len(), requests::produce(here, vec![(partition, bytes)]));
+            let size = bytes.len();
+            let sent = requests::produce(client, vec![(partition, bytes)]);
             let answers;
-            (answers, next) = tokio::join!(sent, replay.next());
+            (answers, next) = tokio::join!(sent, Self::next(&mut replay, &mut self.gaps));
             answers.into_iter().collect::<Result<(), _>>()?;
-            self.stepped(&step, size);
+            self.note(self.copy.after(&step), size);
         }
         Ok(())
     }
 
     async fn check(&mut self) -> Result<(), Failure> {
         let mut replay = self.replay();
-        while let Some((step, bytes)) = replay.next().await? {
+        while let Some((step, bytes)) = Self::next(&mut replay, &mut self.gaps).await? {
             let size = bytes.len();
             let checked = tokio::task::spawn_blocking(move || CheckedCopy::parse(bytes)).await;
             checked.expect("a check does not panic").map_err(|why| Failure::Invalid(step.from, why))?;
-            self.stepped(&step, size);
+            self.note(self.copy.after(&step), size);
         }
         Ok(())
     }
 }
 
 pub(super) async fn copy(
-    here: &Client,
+    client: &Client,
     backup: &Backup,
     copies: &Copies<'_>,
+    allows_gaps: bool,
     progress: &Progress,
-) -> Outcomes {
+) -> BTreeMap<String, Outcomes> {
     let mut jobs = Vec::new();
     for (name, copy) in copies {
-        let (id, partitions) = (copy.id, copy.topic.partitions.len() as i32);
         let topic = Arc::new(Followed {
             name: name.clone(),
-            source_id: id,
-            id,
-            partitions,
+            source_id: copy.id,
+            id: copy.id,
+            partitions: copy.topic.partitions.len() as i32,
             delete_retention_ms: None,
         });
         for (number, group) in (0..).zip(&copy.topic.partitions) {
-            let (job, partition) = (
-                Job::new(backup, *group, progress),
-                Partition { topic: topic.clone(), number, leader_epoch: -1 },
-            );
-            jobs.push(async move { (name.as_str(), number, job.run(Some((here, &partition))).await) });
+            let job = Job::new(backup, copy.topic, *group, allows_gaps, progress);
+            let partition = Partition { topic: topic.clone(), number, leader_epoch: -1 };
+            jobs.push(async move { (name.as_str(), number, job.run(Some((client, &partition))).await) });
         }
     }
     gather(jobs).await
 }
 
-pub(super) async fn check(backup: &Backup, progress: &Progress) -> Outcomes {
+pub(super) async fn check(
+    backup: &Backup,
+    allows_gaps: bool,
+    progress: &Progress,
+) -> BTreeMap<String, Outcomes> {
     let mut jobs = Vec::new();
     for topic in &backup.catalog.topics {
         for (number, group) in (0..).zip(&topic.partitions) {
-            let job = Job::new(backup, *group, progress);
+            let job = Job::new(backup, topic, *group, allows_gaps, progress);
             jobs.push(async move { (topic.name.as_str(), number, job.run(None).await) });
         }
     }
@@ -186,9 +227,10 @@ pub(super) async fn check(backup: &Backup, progress: &Progress) -> Outcomes {
 }
 
 async fn gather<'a>(
-    jobs: Vec<impl Future<Output = (&'a str, i32, Result<Range<i64>, Failure>)>>,
-) -> Outcomes {
-    let (mut running, mut outcomes) = (stream::iter(jobs).buffer_unordered(AT_ONCE), Outcomes::new());
+    jobs: Vec<impl Future<Output = (&'a str, i32, Result<Copied, Failure>)>>,
+) -> BTreeMap<String, Outcomes> {
+    let mut running = stream::iter(jobs).buffer_unordered(AT_ONCE);
+    let mut outcomes = BTreeMap::<String, Outcomes>::new();
     while let Some((topic, number, outcome)) = running.next().await {
         outcomes.entry(topic.to_owned()).or_default().insert(number, outcome);
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 use broker_bucket::restore::Backup;
 use broker_bucket::state::{Catalog, Configs, Quota};
@@ -9,20 +10,32 @@ use broker_client::{Client, Error, TopicPartition, text};
 use broker_core::service::group::GroupType;
 use kafka_protocol::messages::AlterClientQuotasRequest;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use manager_metadata::configs::cluster::bucket::RESTORED_FROM;
+use tokio::time::{Instant, sleep};
 
-use super::topics::{Copies, RETRY};
+use super::target::{BROKER, RETRY, Target};
+use super::topics::Copies;
 use crate::acls;
 use crate::groups::{Ends, Offsets, commit, has_moved};
 use crate::topics::alter_configs;
 
-/// Kafka's resource types.
-const BROKER: i8 = 4;
+/// Kafka's resource type of a group.
 const GROUP: i8 = 32;
+/// How long new positions may take to show, and how often they are read.
+const READ_BACK: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(50);
 
 /// They come before the topics, because they have the limits of the cluster.
 pub(super) async fn restore_configs(here: &Client, catalog: &Catalog) -> Vec<String> {
     let failure = set(here, (BROKER, ""), &catalog.cluster_configs).await.err();
     failure.map(|error| format!("cannot set the cluster configs: {error}")).into_iter().collect()
+}
+
+/// Records that the cluster has received the settings of `source`.
+pub(super) async fn note_source(here: &Client, target: &Target, source: &str) -> Result<(), Error> {
+    let others = target.restored_from.iter().map(String::as_str).filter(|other| *other != source);
+    let sources: Vec<&str> = others.chain([source]).collect();
+    set(here, (BROKER, ""), &[(RESTORED_FROM.name.to_owned(), sources.join(","))].into()).await
 }
 
 async fn set(here: &Client, resource: (i8, &str), configs: &Configs) -> Result<(), Error> {
@@ -76,7 +89,13 @@ pub(super) async fn restore_positions(
         });
         let offsets: Offsets = offsets.collect();
         if !offsets.is_empty() {
-            outcomes.push((group, RETRY.run_idempotent(|| commit(here, group, &offsets)).await));
+            let positions =
+                offsets.iter().map(|(partition, (offset, _))| (partition.clone(), *offset)).collect();
+            let commit = async || {
+                commit(here, group, &offsets).await?;
+                has_positions(here, group, GroupType::Consumer, &positions).await
+            };
+            outcomes.push((group, RETRY.run_idempotent(commit).await));
         }
     }
     let mut shares: BTreeMap<&String, Ends> = BTreeMap::new();
@@ -95,14 +114,40 @@ pub(super) async fn restore_positions(
         }
     }
     for (group, starts) in shares {
-        outcomes
-            .push((group, RETRY.run_idempotent(|| here.set_offsets(group, GroupType::Share, &starts)).await));
+        let set = async || {
+            here.set_offsets(group, GroupType::Share, &starts).await?;
+            has_positions(here, group, GroupType::Share, &starts).await
+        };
+        outcomes.push((group, RETRY.run_idempotent(set).await));
     }
     let failures = outcomes.iter().filter_map(|(group, outcome)| {
-        let error = outcome.as_ref().err()?;
-        let why =
-            if has_moved(error) { "it has members here. Stop them".to_owned() } else { error.to_string() };
+        let why = match outcome {
+            Ok(true) => return None,
+            Ok(false) => "the group has other offsets afterwards. Stop whatever commits them".to_owned(),
+            Err(error) if has_moved(error) => "it has members here. Stop them".to_owned(),
+            Err(error) => error.to_string(),
+        };
         Some(format!("cannot set the offsets of group '{group}': {why}"))
     });
     (outcomes.len(), failures.collect())
+}
+
+/// Reads the positions of a group back. The leader of a partition learns of a share group's new start offset with a delay.
+async fn has_positions(
+    here: &Client,
+    group: &str,
+    group_type: GroupType,
+    wanted: &Ends,
+) -> Result<bool, Error> {
+    let deadline = Instant::now() + READ_BACK;
+    loop {
+        let found = here.group_offsets(group, group_type).await?.positions();
+        let is_equal = wanted
+            .iter()
+            .all(|(partition, offset)| *offset < 0 || found.get(partition) == Some(&Some(*offset)));
+        if is_equal || Instant::now() >= deadline {
+            return Ok(is_equal);
+        }
+        sleep(POLL).await;
+    }
 }

@@ -1,143 +1,274 @@
 //! Creates the topics of a restore, or finds those of an earlier run.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use broker_bucket::restore::Backup;
-use broker_bucket::state::CatalogTopic;
-use broker_client::retry::RetryPolicy;
+use broker_bucket::restore::{Backup, Replay, ReplayError};
+use broker_bucket::state::{CatalogTopic, Configs};
+use broker_client::offsets::OffsetSpec;
 use broker_client::{Client, Error, text};
+use broker_core::partition::TimelineId;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
-use manager_metadata::configs::table::REMOTE_STORAGE_ENABLE;
+use manager_metadata::configs::table::{ORIGIN, REMOTE_STORAGE_ENABLE};
 use uuid::Uuid;
 
+use super::origin::Origin;
+use super::target::{RETRY, inventory};
 use crate::configs::LOCAL;
-use crate::filter::Filter;
-use crate::survey::Inventory;
-use crate::topics::{TIMEOUT_MS, linked};
+use crate::survey::{TOPIC, Topic};
+use crate::topics::{TIMEOUT_MS, alter_configs, linked};
 
-/// How long a change may wait for the managers, and the brokers may take to learn of it.
-pub(super) const RETRY: RetryPolicy = RetryPolicy::within(Duration::from_secs(30));
-
-/// The topics of the backup, by the names that they get here.
+/// The topics of the backup, by the names that they get in the target cluster.
 pub(super) type Wanted<'a> = BTreeMap<String, &'a CatalogTopic>;
 pub(super) type Copies<'a> = BTreeMap<String, Copy<'a>>;
 
-/// A linked topic here.
+/// A linked topic in the target cluster.
 pub(super) struct Copy<'a> {
     pub(super) topic: &'a CatalogTopic,
     pub(super) id: Uuid,
 }
 
-pub(super) fn named<'a>(backup: &'a Backup, new_name: Option<&str>) -> Wanted<'a> {
-    backup.catalog.topics.iter().map(|topic| (new_name.unwrap_or(&topic.name).to_owned(), topic)).collect()
+/// What a topic in the target cluster is to a restore that wants its name.
+pub(super) enum Existing {
+    /// A copy of the same records, which the restore continues.
+    Unfinished,
+    /// A read-only copy that an earlier restore has left. It may have other records, or gaps that no run would name again.
+    Unusable,
+    /// A writable topic with everything that the backup contains.
+    Restored { has_gaps: bool },
+    /// Anything else. The text continues "topic 'T' ".
+    Conflict(String),
 }
 
-async fn inventory(here: &Client) -> Result<Inventory, Error> {
-    let all = Filter::default();
-    RETRY.run_idempotent(|| Inventory::read(here, &all)).await
-}
+impl Existing {
+    pub(super) async fn of(
+        client: &Client,
+        backup: &Backup,
+        (name, wanted): (&str, &CatalogTopic),
+        present: &Topic,
+        overrides: &Configs,
+    ) -> Result<Self, Error> {
+        let conflict = |why: &str| Ok(Self::Conflict(why.to_owned()));
+        let has_partitions = present.partitions as usize == wanted.partitions.len();
+        let is_same = |origin: &Origin| origin.has_source_of(&Origin::new(backup, wanted)) && has_partitions;
+        let is_linked_to_it = present.source() == Some((&backup.folder.cluster, &wanted.id.to_string()));
+        // Without an origin, only the latest state of the first timeline can have been copied.
+        let is_plain =
+            backup.folder.timeline == TimelineId::FIRST && backup.past_ms.or(backup.until_ms).is_none();
 
-/// Takes out the topics that were restored and promoted, whose partitions remember that. Returns their names, and why other
-/// topics here are in the way.
-pub(super) async fn sort_out(
-    here: &Client,
-    backup: &Backup,
-    wanted: &mut Wanted<'_>,
-) -> Result<(Vec<String>, Vec<String>), Error> {
-    let mut present = inventory(here).await?.topics;
-    present.retain(|name, _| wanted.contains_key(name));
-    let unlinked: Vec<_> =
-        present.iter().filter(|(_, it)| it.source().is_none()).map(|(name, _)| (name.clone(), 0)).collect();
-    let states = here.link_states(&unlinked).await.complete()?.into_iter();
-    let restored: Vec<_> = states.filter(|(_, state)| state.is_some()).map(|((name, _), _)| name).collect();
-    wanted.retain(|name, _| !restored.contains(name));
-    let conflicts = wanted.iter().filter_map(|(name, topic)| {
-        let copy = present.get(name)?;
-        let is_ours = copy.source() == Some((&backup.folder.cluster, &topic.id.to_string()))
-            && copy.partitions as usize == topic.partitions.len();
-        (!is_ours)
-            .then(|| format!("topic '{name}' exists here: delete it, or restore it with --topic and --as"))
-    });
-    Ok((restored, conflicts.collect()))
-}
-
-/// Creates those of the topics that are not there. Returns those that are there now.
-pub(super) async fn create<'a>(
-    here: &Client,
-    backup: &Backup,
-    wanted: &Wanted<'a>,
-    warnings: &mut Vec<String>,
-    failures: &mut Vec<String>,
-) -> Result<Copies<'a>, Error> {
-    let (present, mut copies) = (inventory(here).await?.topics, Copies::new());
-    for (name, topic) in wanted {
-        let created = match present.get(name) {
-            Some(copy) => Ok(copy.id),
-            None => create_one(here, name, topic, &backup.folder.cluster, warnings).await,
-        };
-        match created {
-            Ok(id) => drop(copies.insert(name.clone(), Copy { topic, id })),
-            Err(why) => failures.push(format!("cannot create topic '{name}': {why}")),
+        match Origin::of(present) {
+            None if is_linked_to_it && is_plain && has_partitions => Ok(Self::Unfinished),
+            None => conflict("exists here"),
+            Some(origin) if is_linked_to_it && is_same(&origin) && !origin.has_gaps => Ok(Self::Unfinished),
+            Some(_) if is_linked_to_it => Ok(Self::Unusable),
+            Some(origin) if !origin.has_source_of(&Origin::new(backup, wanted)) => {
+                conflict("exists here, and was restored from another topic, timeline or time")
+            }
+            Some(origin) if !origin.is_complete => {
+                conflict("exists here, and was promoted before its restore was complete")
+            }
+            Some(_) if !has_configs(present, overrides) => {
+                conflict("was restored with other configs than --config sets")
+            }
+            Some(origin) => match staleness(client, backup, name, wanted).await? {
+                Some(why) => Ok(Self::Conflict(why)),
+                None => Ok(Self::Restored { has_gaps: origin.has_gaps }),
+            },
         }
     }
-    Ok(copies)
 }
 
-async fn create_one(
-    here: &Client,
+fn has_configs(topic: &Topic, configs: &Configs) -> bool {
+    configs.iter().all(|(name, value)| topic.configs.get(name).is_some_and(|config| config.value == *value))
+}
+
+/// Why a restored topic lacks records of the backup. Its partitions remember where their copy began and ended.
+async fn staleness(
+    client: &Client,
+    backup: &Backup,
     name: &str,
-    topic: &CatalogTopic,
-    cluster: &str,
-    warnings: &mut Vec<String>,
-) -> Result<Uuid, Error> {
-    let mut configs = topic.configs.clone();
-    configs.retain(|name, _| !LOCAL.contains(&name.as_str()));
-    let replicas = topic.replicas.min(here.brokers().len() as u16);
-    if replicas < topic.replicas {
-        warnings.push(format!(
-            "topic '{name}' had {} replicas, but this cluster has too few brokers",
-            topic.replicas
-        ));
+    wanted: &CatalogTopic,
+) -> Result<Option<String>, Error> {
+    let partitions: Vec<_> =
+        (0..wanted.partitions.len() as i32).map(|number| (name.to_owned(), number)).collect();
+    let states = client.link_states(&partitions).await;
+    let starts = client.offsets(&partitions, OffsetSpec::Start).await;
+    let grown = || Some("was restored earlier, and the backup has received more records since".to_owned());
+    if states
+        .failure
+        .as_ref()
+        .is_some_and(|error| error.code() == Some(ResponseError::UnknownTopicOrPartition))
+    {
+        return Ok(grown());
     }
-    loop {
-        let wanted = linked(name, topic.partitions.len() as i32, configs.clone(), (cluster, topic.id));
+    let (states, starts) = (states.complete()?, starts.complete()?);
+
+    for (partition, group) in partitions.iter().zip(&wanted.partitions) {
+        let Some(copy) = states.get(partition).copied().flatten() else { return Ok(grown()) };
+        let mut replay = Replay::new(backup.folder.clone(), *group, backup.extent(wanted, *group), copy)
+            .allowing_gaps(true);
+        loop {
+            match replay.next().await {
+                Ok(None) => break,
+                Ok(Some((step, _))) if step.to > copy.end => return Ok(grown()),
+                Ok(Some((step, _))) if starts.get(partition) > Some(&step.start.max(copy.start).as_i64()) => {
+                    return Ok(Some(
+                        "was restored earlier, and has deleted some of those records since".to_owned(),
+                    ));
+                }
+                Ok(Some(_)) => {}
+                Err(ReplayError::Overtaken) => return Ok(grown()),
+                Err(why) => {
+                    return Ok(Some(format!(
+                        "was restored earlier, and cannot be compared with the backup: {why}"
+                    )));
+                }
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Creates the linked topics of a restore.
+pub(super) struct Creator<'a> {
+    pub(super) client: &'a Client,
+    pub(super) backup: &'a Backup,
+    /// The configs that the user has chosen.
+    pub(super) overrides: &'a Configs,
+    pub(super) has_origins: bool,
+    pub(super) allows_gaps: bool,
+}
+
+impl<'a> Creator<'a> {
+    /// Creates the topics that do not exist, and gives all of them their configs. Returns those that are ready for records.
+    pub(super) async fn create(
+        &self,
+        wanted: &Wanted<'a>,
+        warnings: &mut Vec<String>,
+        failures: &mut Vec<String>,
+    ) -> Result<Copies<'a>, Error> {
+        let present = inventory(self.client, |_| true).await?.topics;
+        let mut copies = Copies::new();
+        for (name, topic) in wanted {
+            let created = match present.get(name) {
+                Some(copy) => Ok(copy.id),
+                None => self.create_one(name, topic, warnings).await,
+            };
+            match created {
+                Ok(id) => drop(copies.insert(name.clone(), Copy { topic, id })),
+                Err(why) => failures.push(format!("cannot create topic '{name}': {why}")),
+            }
+        }
+
+        let is_known = |found: &crate::survey::Inventory| {
+            copies.iter().all(|(name, copy)| found.topics.get(name).is_some_and(|topic| topic.id == copy.id))
+        };
+        for (name, present) in inventory(self.client, is_known).await?.topics {
+            if let Some(copy) = copies.get(&name)
+                && let Err(why) = self.align(&name, copy.topic, &present).await
+            {
+                failures.push(format!("cannot set the configs of topic '{name}': {why}"));
+                copies.remove(&name);
+            }
+        }
+        Ok(copies)
+    }
+
+    /// The configs that the copy must have, whether it sets or inherits them.
+    fn configs(&self, topic: &CatalogTopic) -> Configs {
+        let mut configs = topic.configs.clone();
+        configs.retain(|name, _| !LOCAL.contains(&name.as_str()));
+        configs.extend(self.overrides.clone());
+
+        if self.has_origins {
+            let mut origin = Origin::new(self.backup, topic);
+            origin.has_gaps = self.allows_gaps;
+            configs.insert(ORIGIN.name.to_owned(), origin.to_string());
+        }
+        configs
+    }
+
+    async fn create_one(
+        &self,
+        name: &str,
+        topic: &CatalogTopic,
+        warnings: &mut Vec<String>,
+    ) -> Result<Uuid, Error> {
+        let mut configs = self.configs(topic);
+        configs
+            .retain(|name, _| !topic.inherited_configs.contains(name) || self.overrides.contains_key(name));
+        let replicas = topic.replicas.min(self.client.brokers().len() as u16);
+        if replicas < topic.replicas {
+            warnings.push(format!(
+                "topic '{name}' had {} replicas, but this cluster has too few brokers",
+                topic.replicas
+            ));
+        }
+
+        let is_tiered =
+            |configs: &Configs| configs.get(REMOTE_STORAGE_ENABLE.name).is_some_and(|value| value == "true");
+        let created = self.send(name, topic, replicas, configs.clone()).await;
+        if !(is_tiered(&configs)
+            && created.as_ref().is_err_and(|why| why.code() == Some(ResponseError::InvalidConfig)))
+        {
+            return created;
+        }
+
+        configs.remove(REMOTE_STORAGE_ENABLE.name);
+        let id = self.send(name, topic, replicas, configs).await?;
+        warnings.push(format!(
+            "topic '{name}' keeps all records on the disks, because this cluster has no bucket"
+        ));
+        Ok(id)
+    }
+
+    async fn send(
+        &self,
+        name: &str,
+        topic: &CatalogTopic,
+        replicas: u16,
+        configs: Configs,
+    ) -> Result<Uuid, Error> {
+        let wanted =
+            linked(name, topic.partitions.len() as i32, configs, (&self.backup.folder.cluster, topic.id));
         let wanted = wanted.with_replication_factor(replicas as i16);
         let request = CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS);
+
         let create = async || {
-            let result = here.call_any(&request).await?.topics.pop().unwrap_or_default();
+            let result = self
+                .client
+                .call_any(&request)
+                .await?
+                .topics
+                .pop()
+                .ok_or(ResponseError::UnknownServerError)?;
             Error::check(result.error_code, result.error_message.as_deref()).map(|()| result.topic_id)
         };
-        match RETRY.run(create).await {
-            Err(error)
-                if error.code() == Some(ResponseError::InvalidConfig)
-                    && configs.remove(REMOTE_STORAGE_ENABLE.name).is_some_and(|value| value == "true") =>
-            {
-                warnings.push(format!(
-                    "topic '{name}' keeps all records on the disks, because this cluster has no bucket"
-                ));
-            }
-            created => return created,
-        }
+        RETRY.run(create).await
+    }
+
+    /// An inherited config becomes the topic's own only where the target cluster has another default.
+    async fn align(&self, name: &str, topic: &CatalogTopic, present: &Topic) -> Result<(), Error> {
+        let configs = self.configs(topic);
+        let differs = |(name, value): &(&String, &String)| {
+            *name != REMOTE_STORAGE_ENABLE.name
+                && present.configs.get(*name).is_none_or(|config| config.value != **value)
+        };
+        let changes: Vec<_> = configs
+            .iter()
+            .filter(differs)
+            .map(|(name, value)| (name.as_str(), Some(value.as_str())))
+            .collect();
+        RETRY.run_idempotent(|| alter_configs(self.client, (TOPIC, name), &changes)).await
     }
 }
 
 /// Deletes a copy, and waits until the brokers know that.
-pub(super) async fn delete(here: &Client, name: &str) -> Result<(), Error> {
+pub(super) async fn delete(client: &Client, name: &str) -> Result<(), Error> {
     let request =
         DeleteTopicsRequest::default().with_topic_names(vec![text(name).into()]).with_timeout_ms(TIMEOUT_MS);
-    for result in here.call_any(&request).await?.responses {
+    for result in client.call_any(&request).await?.responses {
         Error::check(result.error_code, result.error_message.as_deref())?;
     }
-    let is_gone = async || {
-        let is_there = here
-            .metadata(None)
-            .await?
-            .topics
-            .iter()
-            .any(|it| it.name.as_ref().is_some_and(|it| it.as_str() == name));
-        if is_there { Err(Error::from(ResponseError::LeaderNotAvailable)) } else { Ok(()) }
-    };
-    RETRY.run_idempotent(is_gone).await
+    inventory(client, |found| !found.topics.contains_key(name)).await.map(drop)
 }

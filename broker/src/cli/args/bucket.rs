@@ -1,4 +1,4 @@
-//! The flags that name a bucket, and those of `flotilla restore`.
+//! The flags that give a broker its bucket.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -9,9 +9,7 @@ use broker_bucket::store::{BucketUrl, Store};
 use broker_client::security::Tls;
 use broker_server::{BackupConfig, DEFAULT_BACKUP_INTERVAL};
 use clap::Args;
-use flotilla_ops::input::{time, units};
-
-use super::bootstrap::Bootstrap;
+use flotilla_ops::input::units;
 
 /// Where brokers keep their backups.
 #[derive(Clone, Debug, Args)]
@@ -29,36 +27,6 @@ pub struct BucketArgs {
     #[arg(long, value_name = "SECONDS", value_parser = interval,
           default_value = DEFAULT_BACKUP_INTERVAL.as_secs().to_string())]
     pub backup_interval: Duration,
-}
-
-/// The flags of `flotilla restore`.
-#[derive(Debug, Args)]
-pub struct RestoreArgs {
-    /// The bucket or the directory, as the brokers had it.
-    #[arg(long, value_name = "URL")]
-    pub bucket: BucketUrl,
-    /// The file with its keys, in the format of ~/.aws/credentials. Default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
-    #[arg(long, value_name = "FILE")]
-    pub bucket_keys: Option<PathBuf>,
-    /// The id of the cluster whose backup to read, if the bucket has several.
-    #[arg(long, value_name = "ID")]
-    pub cluster: Option<String>,
-    /// Restore only this topic, even if it was deleted, and the offsets of groups in it.
-    #[arg(long, value_name = "NAME")]
-    pub topic: Option<String>,
-    /// Give that topic another name, and no offsets of groups.
-    #[arg(long = "as", value_name = "NAME", requires = "topic")]
-    pub new_name: Option<String>,
-    /// Take the topics, configs and offsets of groups as they were at this time, such as 2026-03-01T14:30 (UTC) or 1h for an hour
-    /// ago. Later records are restored too.
-    #[arg(long = "at", value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
-    pub at_ms: Option<i64>,
-    /// Only read the backup and verify it. This needs no cluster.
-    #[arg(long, conflicts_with = "new_name")]
-    pub check: bool,
-    /// The cluster to fill.
-    #[command(flatten)]
-    pub at: Bootstrap,
 }
 
 impl BucketArgs {
@@ -80,13 +48,7 @@ impl BucketArgs {
     }
 }
 
-impl RestoreArgs {
-    pub(crate) fn open(&self) -> Result<Arc<dyn Store>, String> {
-        open(&self.bucket, self.bucket_keys.as_deref())
-    }
-}
-
-fn open(url: &BucketUrl, keys: Option<&Path>) -> Result<Arc<dyn Store>, String> {
+pub(super) fn open(url: &BucketUrl, keys: Option<&Path>) -> Result<Arc<dyn Store>, String> {
     let tls = |authorities: Option<String>| {
         Tls { authorities: authorities.map(PathBuf::from), identity: None }.load()
     };

@@ -6,6 +6,7 @@ use clap::{Parser, Subcommand};
 use flotilla_ops::flags::recover::RecoverArgs;
 
 mod acl;
+mod backups;
 mod bootstrap;
 mod bucket;
 mod checks;
@@ -23,8 +24,9 @@ mod users;
 
 pub(super) use acl::pattern;
 pub use acl::{AclCommand, RightArgs};
+pub use backups::{BackupCommand, BackupLocation, RestoreArgs};
 pub use bootstrap::Bootstrap;
-pub use bucket::{BucketArgs, RestoreArgs};
+pub use bucket::BucketArgs;
 pub use checks::{BenchArgs, VerifyArgs};
 pub(crate) use dev::DEFAULT_HTTP;
 pub use dev::{ClusterArgs, DevArgs, DevCommand, DevNodeArgs};
@@ -90,6 +92,9 @@ pub enum QueueCommand {
     Link(Box<LinkCommand>),
     /// Fill a cluster from the backup in a bucket, at the original offsets. It only reads the bucket, and can be repeated.
     Restore(Box<RestoreArgs>),
+    /// List the backups in a bucket, and prune old ones. This needs no cluster.
+    #[command(subcommand)]
+    Backup(Box<BackupCommand>),
     /// Create, list and delete users that can log in, through any broker.
     #[command(subcommand)]
     User(UserCommand),

@@ -1,0 +1,68 @@
+//! The topic config `flotilla.origin`: the backup from which a topic was restored, and how far that has come.
+
+use std::fmt;
+
+use broker_bucket::restore::Backup;
+use broker_bucket::state::CatalogTopic;
+use manager_metadata::configs::table::ORIGIN;
+
+use crate::survey::Topic;
+
+/// As text, such as `cluster=ID,topic=ID,timeline=first,at=1767225600000,gaps=allowed,state=complete`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Origin {
+    /// The items that identify the records: the cluster, the topic, the timeline and the chosen times.
+    source: Vec<String>,
+    /// Whether a run may have skipped a gap.
+    pub(super) has_gaps: bool,
+    /// Whether the restore has promoted the topic. `link promote --force` does not set this.
+    pub(super) is_complete: bool,
+}
+
+const GAPS: &str = "gaps=allowed";
+const COMPLETE: &str = "state=complete";
+
+impl Origin {
+    /// The origin of a new copy.
+    pub(super) fn new(backup: &Backup, topic: &CatalogTopic) -> Self {
+        let mut source = vec![
+            format!("cluster={}", backup.folder.cluster),
+            format!("topic={}", topic.id),
+            format!("timeline={}", backup.folder.timeline),
+        ];
+        source.extend(backup.past_ms.map(|ms| format!("at={ms}")));
+        source.extend(backup.until_ms.map(|ms| format!("until={ms}")));
+        Self { source, has_gaps: false, is_complete: false }
+    }
+
+    /// `None` unless the topic was restored at feature level 11 or later.
+    pub(super) fn of(topic: &Topic) -> Option<Self> {
+        let items = || topic.configs.get(ORIGIN.name).into_iter().flat_map(|config| config.value.split(','));
+        let source: Vec<String> =
+            items().filter(|item| ![GAPS, COMPLETE].contains(item)).map(str::to_owned).collect();
+        let origin = Self {
+            source,
+            has_gaps: items().any(|it| it == GAPS),
+            is_complete: items().any(|it| it == COMPLETE),
+        };
+        origin.cluster().is_some().then_some(origin)
+    }
+
+    pub(super) fn cluster(&self) -> Option<&str> {
+        self.source.first()?.strip_prefix("cluster=")
+    }
+
+    /// Whether both select the same records.
+    pub(super) fn has_source_of(&self, other: &Self) -> bool {
+        self.source == other.source
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let flags = [self.has_gaps.then_some(GAPS), self.is_complete.then_some(COMPLETE)];
+        let items: Vec<&str> =
+            self.source.iter().map(String::as_str).chain(flags.into_iter().flatten()).collect();
+        f.write_str(&items.join(","))
+    }
+}
