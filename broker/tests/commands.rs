@@ -4,7 +4,7 @@ use std::io::{Seek, Write};
 use std::process::{Command, Output};
 
 use crate::support;
-use crate::support::{Cluster, client, delete_records, until};
+use crate::support::{Cluster, Shell, client, delete_records, text, until};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -13,66 +13,7 @@ use kafka_protocol::messages::{CreateAclsRequest, OffsetCommitRequest};
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
-/// A cluster of one broker.
-struct Shell(Cluster);
-
 impl Shell {
-    fn start() -> Self {
-        let shell = Self(Cluster::start_with_one_broker());
-        until("the cluster can have users and quotas", || {
-            shell.run("quota set --client-id ready --read 1G").status.success().then_some(())
-        });
-        shell.ok("quota remove --client-id ready");
-        shell
-    }
-
-    /// `~` stands for a space within an argument.
-    fn command(&self, line: &str, input: &[u8]) -> Command {
-        let mut stdin = tempfile::tempfile().expect("a temporary file");
-        stdin.write_all(input).and_then(|()| stdin.rewind()).expect("written");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_broker"));
-        command.args(line.split(' ').map(|word| word.replace('~', " ")));
-        command.args(["--bootstrap", &self.0.kafka(1)]).stdin(stdin);
-        command
-    }
-
-    fn run(&self, line: &str) -> Output {
-        support::output(&mut self.command(line, b""))
-    }
-
-    /// Returns standard output and standard error of a command that must succeed.
-    fn ok_with(&self, line: &str, input: &[u8]) -> (String, String) {
-        let output = support::output(&mut self.command(line, input));
-        assert!(output.status.success(), "{line}: {}", text(&output.stderr));
-        (text(&output.stdout), text(&output.stderr))
-    }
-
-    fn ok(&self, line: &str) -> String {
-        self.ok_with(line, b"").0
-    }
-
-    fn json(&self, line: &str) -> Value {
-        serde_json::from_str(&self.ok(&format!("{line} --json"))).expect("JSON")
-    }
-
-    #[track_caller]
-    fn warns(&self, line: &str, expected: &str) {
-        let (_, stderr) = self.ok_with(line, b"");
-        assert!(stderr.contains(expected), "{line}: {stderr}");
-    }
-
-    #[track_caller]
-    fn fails_with(&self, line: &str, input: &[u8], expected: &str) {
-        let output = support::output(&mut self.command(line, input));
-        assert_eq!(output.status.code(), Some(1), "{line}: {output:?}");
-        assert!(text(&output.stderr).contains(expected), "{line}: {}", text(&output.stderr));
-    }
-
-    #[track_caller]
-    fn fails(&self, line: &str, expected: &str) {
-        self.fails_with(line, b"", expected);
-    }
-
     /// Each ACL as `user/operation/name`.
     fn acls(&self) -> Vec<String> {
         let line =
@@ -93,10 +34,6 @@ impl Shell {
         let request = CreateAclsRequest::default().with_creations(vec![acl]);
         assert_eq!(client(&self.0.kafka(1)).call(&request, 3).expect("a response").results[0].error_code, 0);
     }
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 #[test]

@@ -3,12 +3,14 @@
 mod support;
 
 mod administration;
+mod bucket;
 mod clients;
 mod cluster;
 mod commands;
 mod compaction;
 mod configs;
 mod groups;
+mod link;
 mod records;
 mod transactions;
 mod users;

@@ -4,6 +4,8 @@
 
 #![allow(unreachable_pub)]
 
+mod shell;
+
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
@@ -34,6 +36,8 @@ use kafka_protocol::records::{
     Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
 use raft_core::NodeId;
+
+pub use self::shell::{Shell, text};
 
 /// The longest time that a test waits for a condition.
 pub const DEADLINE: Duration = Duration::from_secs(30);
@@ -136,6 +140,15 @@ impl Cluster {
         self.restart_with(brokers).expect("a cluster");
     }
 
+    /// Stops all nodes, lets `change` work on the folder with their data, and starts them again.
+    pub fn restart_after(&mut self, change: impl FnOnce(&Path)) {
+        if let Some(running) = self.running.take() {
+            self.runtime.block_on(running.stop());
+        }
+        change(self.dir.path());
+        self.restart();
+    }
+
     /// Stops all nodes, and starts them again with their data and this number of brokers.
     pub fn restart_with(&mut self, brokers: u16) -> Result<(), DevError> {
         let _starting = starting();
@@ -185,7 +198,8 @@ impl Cluster {
         });
     }
 
-    fn start_with_config(&self, config: BrokerConfig) -> Broker {
+    /// Runs a broker that the cluster does not stop. Drop it before the cluster.
+    pub fn start_with_config(&self, config: BrokerConfig) -> Broker {
         let _starting = starting();
         self.runtime.block_on(Broker::start(config)).expect("the broker starts")
     }
