@@ -223,6 +223,13 @@ groups:
         annotations:
           summary: "The backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind, and compaction waits for it. `flotilla cluster status` says why."
 
+      - alert: FlotillaBackupProblem
+        expr: flotilla_backup_problems > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has a problem with the bucket, such as refused requests or a lost or archived object. `flotilla cluster status` names the problem."
+
       - alert: FlotillaLinkStopped
         expr: flotilla_link_stopped_partitions > 0
         for: 1m

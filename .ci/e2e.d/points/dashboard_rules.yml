@@ -66,6 +66,8 @@ tests:
     input_series:
       - { series: 'flotilla_backup_age_seconds{instance="a"}', values: 370x40 }
       - { series: 'flotilla_backup_age_seconds{instance="b"}', values: 0+60x40 }
+      - { series: 'flotilla_backup_problems{instance="a"}', values: 1x40 }
+      - { series: 'flotilla_backup_problems{instance="b"}', values: 0x35 1x4 }
       - { series: 'flotilla_link_lag_seconds{instance="a"}', values: 0+60x40 }
       - { series: 'flotilla_link_lag_seconds{instance="b"}', values: 0+60x40 }
       - { series: 'flotilla_link_stopped_partitions{instance="a"}', values: 0x40 }
@@ -75,5 +77,6 @@ tests:
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="FlotillaBackupBehind", instance="b"}', value: 1 }
+          - { labels: '{alertname="FlotillaBackupProblem", instance="a"}', value: 1 }
           - { labels: '{alertname="FlotillaLinkBehind", instance="a"}', value: 1 }
           - { labels: '{alertname="FlotillaLinkStopped", instance="b"}', value: 1 }
