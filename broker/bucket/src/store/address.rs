@@ -4,10 +4,25 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use percent_encoding::percent_decode_str;
+use hyper::{HeaderMap, Uri};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use url::Url;
 
-const FORMS: &str = "use https://HOST/NAME/PREFIX, or file:///PATH for a directory";
+use super::options::{NO_KEYS, Options, Role, Style};
+
+const FORMS: &str = "use https://HOST/NAME/PREFIX for S3 or Azure, gs://NAME/PREFIX for Google, \
+                     or file:///PATH for a directory";
+const URL_BYTES_MAX: usize = 4096;
+const GOOGLE_ENDPOINT: &str = "https://storage.googleapis.com";
+/// The ends of the hosts of Azure Blob Storage, in the public cloud and in the sovereign clouds.
+const AZURE_HOSTS: [&str; 4] = [
+    ".blob.core.windows.net",
+    ".blob.storage.azure.net",
+    ".blob.core.usgovcloudapi.net",
+    ".blob.core.chinacloudapi.cn",
+];
+/// The characters that a signature of S3 expects to be escaped.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Names a bucket and a prefix in it, or a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,21 +34,35 @@ pub struct BucketUrl {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     Directory(PathBuf),
-    Server(Server),
+    Bucket(Box<Bucket>),
 }
 
-/// A bucket of an S3-compatible server.
+/// The API of a store. Google's S3-compatible API counts as S3.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cloud {
+    S3,
+    Google,
+    Azure,
+}
+
+/// A bucket, or a container of Azure.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Server {
-    /// Without the bucket's name.
-    pub(super) endpoint: Url,
-    /// Whether that name stands before the host, and not in the path.
-    pub(super) is_virtual_hosted: bool,
+pub(super) struct Bucket {
+    pub(super) cloud: Cloud,
+    /// For S3, the bucket itself. For the other clouds, the service: the name of the bucket must be appended.
+    pub(super) url: Url,
     pub(super) name: String,
     /// Empty, or ends with `/`.
     pub(super) prefix: String,
-    /// `None` unless the URL tells.
+    /// The region of an S3 bucket, if the URL contains it.
     pub(super) region: Option<String>,
+    /// The storage account of Azure. Empty for the other clouds.
+    pub(super) account: String,
+    pub(super) role: Option<Role>,
+    /// The headers of each PUT that ask for server-side encryption.
+    pub(super) encryption: HeaderMap,
+    /// Whether the name was taken from the path, although the first label of the host could be the name too.
+    pub(super) may_be_virtual: bool,
 }
 
 impl FromStr for BucketUrl {
@@ -42,11 +71,12 @@ impl FromStr for BucketUrl {
     fn from_str(text: &str) -> Result<Self, String> {
         let text = flotilla_ops::input::trim(text);
         let (scheme, rest) = text.split_once("://").ok_or(FORMS)?;
+
         let place = match scheme.to_ascii_lowercase().as_str() {
             "file" if !rest.is_empty() => {
                 Place::Directory(std::path::absolute(decoded(rest)?).map_err(|why| why.to_string())?)
             }
-            "http" | "https" => Place::Server(Server::parse(text)?),
+            "http" | "https" | "gs" | "az" => Place::Bucket(Box::new(Bucket::parse(text)?)),
             "s3" => {
                 return Err(
                     "name the server too, as in https://s3.eu-west-1.amazonaws.com/NAME/PREFIX".to_owned()
@@ -54,6 +84,7 @@ impl FromStr for BucketUrl {
             }
             _ => return Err(FORMS.to_owned()),
         };
+
         Ok(Self { text: text.to_owned(), place })
     }
 }
@@ -64,39 +95,123 @@ impl fmt::Display for BucketUrl {
     }
 }
 
-impl Server {
+impl Bucket {
     fn parse(text: &str) -> Result<Self, String> {
-        let mut url = Url::parse(text).map_err(|why| format!("{why}: {FORMS}"))?;
+        if text.len() > URL_BYTES_MAX {
+            return Err(format!("the URL is longer than {URL_BYTES_MAX} bytes"));
+        }
+        let url = Url::parse(text).map_err(|why| format!("{why}: {FORMS}"))?;
         if !url.username().is_empty() || url.password().is_some() {
-            return Err("the URL must have no keys: put them into the file of bucket-keys".to_owned());
+            return Err(NO_KEYS.to_owned());
         }
-        let host = url.host_str().ok_or(FORMS)?.to_owned();
-        let (mut name, mut region) = of_amazon(&host);
-        for (key, value) in url.query_pairs() {
-            match (key.to_ascii_lowercase().as_str(), value.to_ascii_lowercase().as_str()) {
-                ("region", value) if !value.is_empty() => region = Some(value.to_owned()),
-                ("style", "path") => name = None,
-                ("style", "virtual") => {
-                    let first = url.domain().and(host.split_once('.')).map(|(first, _)| first);
-                    name = Some(name.or(first).ok_or("style=virtual needs a host such as NAME.example.com")?);
-                }
-                _ => return Err(format!("unknown option '{key}={value}': use region=NAME or style=virtual")),
-            }
-        }
+
+        let host = url.host_str().ok_or(FORMS)?;
         let path = decoded(url.path())?;
-        let mut folders = path.split('/').filter(|folder| !folder.is_empty());
-        let is_virtual_hosted = name.is_some();
-        let name = name
-            .or_else(|| folders.next())
-            .ok_or("the URL lacks the bucket: use https://HOST/NAME/PREFIX")?;
-        if is_virtual_hosted {
-            url.set_host(host.get(name.len() + 1..)).map_err(|why| format!("{why}: {FORMS}"))?;
+        let folders: Vec<&str> = path.split('/').filter(|folder| !folder.is_empty()).collect();
+        if path.contains(|c: char| c.is_ascii_control()) || folders.iter().any(|it| matches!(*it, "." | ".."))
+        {
+            return Err(
+                "the path must contain no control characters, and no folder named '.' or '..'".to_owned()
+            );
         }
-        url.set_path("");
-        url.set_query(None);
-        url.set_fragment(None);
-        let prefix = folders.map(|folder| format!("{folder}/")).collect();
-        Ok(Self { endpoint: url, is_virtual_hosted, name: name.to_owned(), prefix, region })
+
+        let bucket = match url.scheme() {
+            "gs" => Self::google(&url, host, &folders)?,
+            "az" => Self::azure(&url, host, &folders)?,
+            _ if AZURE_HOSTS.iter().any(|end| host.ends_with(end)) => {
+                Self::azure_by_host(&url, host, &folders)?
+            }
+            _ => Self::s3(&url, host, &folders)?,
+        };
+
+        // `object_store` panics on a URL that hyper rejects.
+        bucket.url.as_str().parse::<Uri>().map_err(|why| format!("the host is invalid: {why}"))?;
+        Ok(bucket)
+    }
+
+    fn new(cloud: Cloud, url: Url, name: &str, folders: &[&str], options: Options) -> Self {
+        Self {
+            cloud,
+            url,
+            name: name.to_owned(),
+            prefix: folders.iter().map(|folder| format!("{folder}/")).collect(),
+            region: options.region,
+            account: options.account.unwrap_or_default(),
+            role: options.role,
+            encryption: HeaderMap::new(),
+            may_be_virtual: false,
+        }
+    }
+
+    fn s3(url: &Url, host: &str, folders: &[&str]) -> Result<Self, String> {
+        let mut options = Options::parse(url, &["region", "style", "role", "encryption", "encryption-key"])?;
+        let encryption = options.s3_encryption()?;
+        let (amazon_name, amazon_region) = of_amazon(host);
+        options.region = options.region.or(amazon_region);
+
+        let first_label = url.domain().and(host.split_once('.')).map(|(first, _)| first);
+        let name_in_host = match options.style {
+            None => amazon_name,
+            Some(Style::Path) => None,
+            Some(Style::Virtual) => Some(
+                amazon_name.or(first_label).ok_or("style=virtual needs a host such as NAME.example.com")?,
+            ),
+        };
+
+        let mut root = root_of(url);
+        if let Some(name) = name_in_host {
+            return Ok(Self { encryption, ..Self::new(Cloud::S3, root, name, folders, options) });
+        }
+
+        let (name, folders) = folders.split_first().ok_or(
+            "the URL lacks the bucket: use https://HOST/NAME/PREFIX. If the host begins with the name of the \
+             bucket, add ?style=virtual",
+        )?;
+        root.set_path(&utf8_percent_encode(name, RESERVED).to_string());
+        let may_be_virtual = first_label.is_some() && !host.contains(".amazonaws.com");
+        Ok(Self { encryption, may_be_virtual, ..Self::new(Cloud::S3, root, name, folders, options) })
+    }
+
+    /// `gs://NAME/PREFIX`.
+    fn google(url: &Url, name: &str, folders: &[&str]) -> Result<Self, String> {
+        let options = Options::parse(url, &["role", "encryption-key", "endpoint"])?;
+        check_name(url, name)?;
+
+        let service = endpoint(options.endpoint.as_deref().unwrap_or(GOOGLE_ENDPOINT))?;
+        let encryption = options.encryption_key_as("x-goog-encryption-kms-key-name");
+        Ok(Self { encryption, ..Self::new(Cloud::Google, service, name, folders, options) })
+    }
+
+    /// `az://CONTAINER/PREFIX?account=ACCOUNT`.
+    fn azure(url: &Url, name: &str, folders: &[&str]) -> Result<Self, String> {
+        let options = Options::parse(url, &["account", "role", "encryption-scope", "endpoint"])?;
+        check_name(url, name)?;
+
+        let account = options.account.as_deref();
+        let account =
+            account.ok_or("the URL lacks the storage account: use az://CONTAINER/PREFIX?account=NAME")?;
+        if !account.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+            return Err("the name of a storage account contains only letters and digits".to_owned());
+        }
+
+        let public = format!("https://{account}{}", AZURE_HOSTS[0]);
+        let service = endpoint(options.endpoint.as_deref().unwrap_or(&public))?;
+        let encryption = options.encryption_key_as("x-ms-encryption-scope");
+        Ok(Self { encryption, ..Self::new(Cloud::Azure, service, name, folders, options) })
+    }
+
+    /// `https://ACCOUNT.blob.core.windows.net/CONTAINER/PREFIX`.
+    fn azure_by_host(url: &Url, host: &str, folders: &[&str]) -> Result<Self, String> {
+        let mut options = Options::parse(url, &["role", "encryption-scope"])?;
+        let first_label = host.split('.').next().unwrap_or_default();
+        // The read-only replica in another region is signed for with the name of the account itself.
+        options.account = Some(first_label.trim_end_matches("-secondary").to_owned());
+
+        let (name, folders) = folders.split_first().ok_or(
+            "the URL lacks the container: use https://ACCOUNT.blob.core.windows.net/CONTAINER/PREFIX",
+        )?;
+        let encryption = options.encryption_key_as("x-ms-encryption-scope");
+        Ok(Self { encryption, ..Self::new(Cloud::Azure, root_of(url), name, folders, options) })
     }
 }
 
@@ -105,71 +220,56 @@ fn of_amazon(host: &str) -> (Option<&str>, Option<String>) {
     let Some(host) = host.strip_suffix(".amazonaws.com").or(host.strip_suffix(".amazonaws.com.cn")) else {
         return (None, None);
     };
+    let private_link = host.strip_suffix(".vpce");
+    let host = private_link.unwrap_or(host);
+
     let service = host.rfind(".s3").map_or(0, |dot| dot + 1);
     let last = host[service..].rsplit('.').next().unwrap_or_default();
     let region = Some(last.trim_start_matches("s3-")).filter(|region| region.contains('-'));
-    (host.get(..service.wrapping_sub(1)), region.map(str::to_owned))
+
+    // In a host of PrivateLink, two labels such as `bucket.vpce-ID` come between the name and the service.
+    let mut name = host.get(..service.wrapping_sub(1));
+    if private_link.is_some() {
+        name = name.and_then(|labels| labels.rsplitn(3, '.').nth(2));
+    }
+
+    (name, region.map(str::to_owned))
+}
+
+/// Rejects a server's address in the place of the bucket's name.
+fn check_name(url: &Url, name: &str) -> Result<(), String> {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    if is_plain && url.port().is_none() && name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
+        return Ok(());
+    }
+    Err(format!(
+        "the name of the bucket must follow {}://. For another server, add ?endpoint=URL",
+        url.scheme()
+    ))
+}
+
+fn endpoint(text: &str) -> Result<Url, String> {
+    let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let mut url = url.ok_or("the endpoint must be a URL such as https://HOST")?;
+    if !url.username().is_empty() || url.password().is_some() || url.query().is_some() {
+        return Err(NO_KEYS.to_owned());
+    }
+
+    let path = url.path().trim_end_matches('/').to_owned();
+    url.set_path(&path);
+    url.set_fragment(None);
+    Ok(url)
+}
+
+fn root_of(url: &Url) -> Url {
+    let mut root = url.clone();
+    root.set_path("");
+    root.set_query(None);
+    root.set_fragment(None);
+    root
 }
 
 fn decoded(text: &str) -> Result<String, String> {
     let decoded = percent_decode_str(text).decode_utf8();
     decoded.map(Into::into).map_err(|_| "the path is not UTF-8".to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn parts(text: &str) -> String {
-        match text.parse::<BucketUrl>().map(|url| url.place) {
-            Ok(Place::Server(Server { endpoint, is_virtual_hosted, name, prefix, region })) => {
-                format!("{endpoint} {is_virtual_hosted} {name} {prefix} {}", region.unwrap_or_default())
-            }
-            Ok(Place::Directory(path)) => path.display().to_string(),
-            Err(why) => why,
-        }
-    }
-
-    #[test]
-    fn both_styles_of_address_name_the_bucket_the_prefix_and_the_region() {
-        for (text, expected) in [
-            (
-                "https://s3.us-west-2.amazonaws.com/logs/a/b",
-                "https://s3.us-west-2.amazonaws.com/ false logs a/b/ us-west-2",
-            ),
-            (
-                "https://my.logs.s3.us-west-2.amazonaws.com/a/",
-                "https://s3.us-west-2.amazonaws.com/ true my.logs a/ us-west-2",
-            ),
-            (
-                "https://s3logs.s3-eu-west-1.amazonaws.com",
-                "https://s3-eu-west-1.amazonaws.com/ true s3logs  eu-west-1",
-            ),
-            (
-                "https://logs.s3.dualstack.eu-west-1.amazonaws.com",
-                "https://s3.dualstack.eu-west-1.amazonaws.com/ true logs  eu-west-1",
-            ),
-            ("https://logs.s3.amazonaws.com", "https://s3.amazonaws.com/ true logs  "),
-            (" HTTP://Store:9000/logs//a%20b?Region=auto\r", "http://store:9000/ false logs a b/ auto"),
-            ("https://logs.example.com/a?style=virtual", "https://example.com/ true logs a/ "),
-            ("FILE:///mnt/my%20backup", "/mnt/my backup"),
-        ] {
-            assert_eq!(parts(text), expected);
-        }
-    }
-
-    #[test]
-    fn a_wrong_url_says_what_to_write() {
-        for (text, expected) in [
-            ("/mnt/backup", "file:///PATH"),
-            ("file://", "file:///PATH"),
-            ("s3://logs", "name the server"),
-            ("https://store", "lacks the bucket"),
-            ("https://key:secret@store/logs", "must have no keys"),
-            ("https://store/logs?regoin=a", "unknown option 'regoin=a'"),
-            ("http://127.0.0.1/logs?style=virtual", "needs a host"),
-        ] {
-            assert!(parts(text).contains(expected), "{text}: {}", parts(text));
-        }
-    }
 }

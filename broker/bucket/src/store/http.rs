@@ -1,121 +1,118 @@
-//! Connections to one server, which are kept for the next request.
+//! Sends one request over a pooled connection, with limits on its time and on the size of the response. It follows no redirect.
 
-use std::convert::Infallible;
 use std::error::Error;
-use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use hyper::body::{Body, Frame, SizeHint};
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper::{Request, Response};
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::pki_types::ServerName;
-use url::Url;
+use hyper::body::Body;
+use hyper::header::PROXY_AUTHORIZATION;
+use hyper::{Response, StatusCode, Uri};
+use hyper_util::client::legacy::{self, Client};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use object_store::client::{HttpRequest, HttpRequestBody};
 
+use super::connector::{Connector, Tls, is_https};
+use super::error::{StoreError, causes};
+use super::proxy::Proxies;
+
+/// A request may take this long, and one second more for each `SLOWEST_RATE` bytes.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+const SLOWEST_RATE: usize = 256 << 10;
+/// This much of a body is always read, so that an error response is complete.
+const ERROR_BYTES: usize = 16 << 10;
+/// The most memory that a `Content-Length` can reserve before the bytes arrive.
+const RESERVED_MAX: usize = 64 << 20;
 const IDLE_MAX: usize = 32;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-type Failure = Box<dyn Error + Send + Sync>;
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
-
-/// The body of a request.
-#[derive(Debug)]
-pub(super) struct Parts(pub(super) std::vec::IntoIter<Bytes>);
-
-impl Body for Parts {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        Poll::Ready(self.0.next().map(|part| Ok(Frame::data(part))))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.0.len() == 0
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.0.as_slice().iter().map(|part| part.len() as u64).sum())
-    }
+#[derive(Clone, Debug)]
+pub(super) struct Http {
+    client: Client<Connector, HttpRequestBody>,
+    proxies: Arc<Proxies>,
 }
 
-#[derive(Debug)]
-pub(super) struct Connections {
-    host: String,
-    port: u16,
-    tls: Option<Arc<ClientConfig>>,
-    idle: Mutex<Vec<SendRequest<Parts>>>,
-}
-
-impl Connections {
-    pub(super) fn new(server: &Url, tls: Option<Arc<ClientConfig>>) -> Self {
-        let host = server.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        Self { host, port: server.port_or_known_default().unwrap_or_default(), tls, idle: Mutex::default() }
+impl Http {
+    pub(super) fn new(tls: Tls, proxies: Proxies) -> Self {
+        let proxies = Arc::new(proxies);
+        let client = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(IDLE_MAX)
+            .build(Connector { tls, proxies: proxies.clone() });
+        Self { client, proxies }
     }
 
-    /// Reads the body of the response until it has more than `most` bytes.
-    ///
-    /// # Errors
-    /// The causes of the failure, in one line.
-    pub(super) async fn send(&self, request: Request<Parts>, most: usize) -> Result<Response<Bytes>, String> {
-        self.exchange(request, most).await.map_err(|failure| {
-            let causes = std::iter::successors(Some(&*failure as &dyn Error), |cause| (*cause).source());
-            causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
-        })
-    }
+    /// Stops reading the body of the response once it is longer than `expected`. The caller must check for that.
+    pub(super) async fn send(
+        &self,
+        mut request: HttpRequest,
+        expected: usize,
+    ) -> Result<Response<Bytes>, StoreError> {
+        let server = self.describe(request.uri());
+        let proxy = self.proxies.of(request.uri());
 
-    async fn exchange(&self, request: Request<Parts>, most: usize) -> Result<Response<Bytes>, Failure> {
-        let mut sender = loop {
-            let Some(mut kept) = self.idle().pop() else { break self.connect().await? };
-            if kept.ready().await.is_ok() {
-                break kept;
+        // In a tunnel, this header would reach the store.
+        if let Some(password) = proxy.as_ref().and_then(|proxy| proxy.basic_auth())
+            && !is_https(request.uri())
+        {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, password.clone());
+        }
+
+        let bytes = request.body().content_length().saturating_add(expected);
+        let limit = TIMEOUT + Duration::from_secs((bytes / SLOWEST_RATE) as u64);
+        let exchange = self.exchange(request, expected.max(ERROR_BYTES));
+
+        let failure = match tokio::time::timeout(limit, exchange).await {
+            Ok(Ok(response)) if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
+                let remedy = "Put the user and the password of the proxy into HTTP_PROXY";
+                return Err(StoreError::Refused(format!("{server} answers 407. {remedy}")));
             }
+            Ok(Ok(response)) => return Ok(response),
+            Ok(Err(failure)) => format!("cannot reach {server}: {}", one_line(&*failure)),
+            Err(_) => format!("{server} has not answered within {} s", limit.as_secs()),
         };
-        let (head, mut body) = sender.send_request(request).await?.into_parts();
-        let mut bytes = Vec::with_capacity(body.size_hint().lower().min(most as u64) as usize);
-        while let Some(frame) = body.frame().await {
+
+        let remedy = if proxy.is_some() { ". To connect directly, add the host to NO_PROXY" } else { "" };
+        Err(StoreError::Unavailable(format!("{failure}{remedy}")))
+    }
+
+    /// Names the server of a URL in a message, together with its proxy.
+    pub(super) fn describe(&self, server: &Uri) -> String {
+        match self.proxies.of(server) {
+            None => address_of(server),
+            Some(proxy) => format!("{} (through the proxy {})", address_of(server), address_of(proxy.uri())),
+        }
+    }
+
+    async fn exchange(
+        &self,
+        request: HttpRequest,
+        most: usize,
+    ) -> Result<Response<Bytes>, Box<dyn Error + Send + Sync>> {
+        let (head, mut body) = self.client.request(request).await?.into_parts();
+
+        let announced = body.size_hint().lower().min(most.min(RESERVED_MAX) as u64);
+        let mut bytes = Vec::with_capacity(announced as usize);
+        while bytes.len() <= most
+            && let Some(frame) = body.frame().await
+        {
             bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
-            if bytes.len() > most {
-                return Ok(Response::from_parts(head, bytes.into()));
-            }
         }
-        let mut idle = self.idle();
-        if head.status.is_success() && idle.len() < IDLE_MAX {
-            idle.push(sender);
-        }
+
         Ok(Response::from_parts(head, bytes.into()))
     }
+}
 
-    async fn connect(&self) -> Result<SendRequest<Parts>, Failure> {
-        // By RFC 6761, which not every resolver follows.
-        let host = if self.host.ends_with(".localhost") { "localhost" } else { &self.host };
-        let stream = TcpStream::connect((host, self.port)).await?;
-        stream.set_nodelay(true)?;
-        let stream: Box<dyn Stream> = match &self.tls {
-            None => Box::new(stream),
-            Some(config) => {
-                let name = ServerName::try_from(self.host.clone())?;
-                Box::new(TlsConnector::from(config.clone()).connect(name, stream).await?)
-            }
-        };
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        // It ends with its sender, or with a request that is given up.
-        tokio::spawn(connection);
-        Ok(sender)
-    }
+/// The host and the port, without a user or a password.
+fn address_of(uri: &Uri) -> String {
+    let host = uri.host().unwrap_or_default();
+    uri.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
+}
 
-    fn idle(&self) -> MutexGuard<'_, Vec<SendRequest<Parts>>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+/// The causes of a failure. The pool's own error says only in which phase it happened.
+fn one_line(failure: &(dyn Error + 'static)) -> String {
+    let telling = causes(failure).filter(|cause| !cause.is::<legacy::Error>() || cause.source().is_none());
+    telling.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }

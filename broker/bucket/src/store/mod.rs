@@ -1,10 +1,30 @@
-//! Where objects are kept: an S3-compatible server, or a directory.
+//! Where objects are kept: in a bucket of S3, Google Cloud Storage or Azure Blob Storage, or in a directory.
+//!
+//! A request to a bucket passes these modules in order:
+//!
+//! | module | job |
+//! |---|---|
+//! | `remote` | calls the `object_store` crate, which builds the request and retries it |
+//! | `adapter` | adds the headers that the crate cannot send, and accepts responses that it would reject |
+//! | `credentials` | signs the request with keys or a role |
+//! | `http`, `connector`, `proxy` | send the request, with limits on its time and on the size of the response |
+//! | `rejection`, `page` | interpret an error response, or a page of a list |
 
+mod adapter;
 mod address;
+mod connector;
+mod credentials;
 mod directory;
+mod error;
 mod http;
-mod keys;
-mod s3;
+mod options;
+mod page;
+mod proxy;
+mod rejection;
+mod remote;
+#[cfg(test)]
+mod tests;
+mod variables;
 
 use std::fmt::Debug;
 use std::ops::Range;
@@ -16,10 +36,15 @@ use bytes::Bytes;
 use tokio_rustls::rustls::ClientConfig;
 
 pub use self::address::BucketUrl;
-use self::address::Place;
+use self::address::{Cloud, Place};
+use self::credentials::{Credentials, Source};
 use self::directory::Directory;
-use self::keys::KeySource;
-use self::s3::S3;
+pub use self::error::StoreError;
+use self::http::Http;
+use self::proxy::Proxies;
+use self::remote::Remote;
+use self::variables::Environment;
+pub use self::variables::Variables;
 
 /// Objects by key. A key has `/` between its folders, and a folder's name ends with one. The root is the empty name.
 #[async_trait]
@@ -44,46 +69,49 @@ pub struct Listed {
     pub name: String,
     /// The size of an object.
     pub bytes: u64,
-    /// Whether the list says that the object cannot be read without a restore.
+    /// Whether the list says that the object must be restored from an archive before it can be read.
     pub is_archived: bool,
 }
 
-/// Why an operation has failed. No text has a secret or a signed URL.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum StoreError {
-    /// There is no such object.
-    #[error("it is missing")]
-    Absent,
-    /// An operator must change something.
-    #[error("{0}")]
-    Refused(String),
-    /// The store is away, slow or busy.
-    #[error("{0}")]
-    Unavailable(String),
-}
-
-/// Reads a variable of the environment.
-pub type Variables = fn(&str) -> Option<String>;
-
 impl BucketUrl {
-    /// Prepares requests to the bucket, and sends none. `keys` is a file like `~/.aws/credentials`. `tls` is called for an
-    /// `https` URL, with the file of authorities that `AWS_CA_BUNDLE` names.
+    /// Prepares requests to the bucket, and sends none. `keys` is a file in the format of the bucket's cloud, such as
+    /// `~/.aws/credentials`. `tls` is called if a connection may need TLS. For S3, it gets the file of certificate authorities
+    /// in `AWS_CA_BUNDLE`.
     ///
     /// # Errors
-    /// If there are no keys, or `tls` fails.
+    /// If the keys or the settings of the role are missing or invalid, or if `tls` fails for an `https` URL.
     pub fn open(
         &self,
         keys: Option<&Path>,
         variables: Variables,
         tls: impl FnOnce(Option<String>) -> Result<Arc<ClientConfig>, String>,
     ) -> Result<Arc<dyn Store>, String> {
-        Ok(match &self.place {
-            Place::Directory(root) => Arc::new(Directory::new(root.clone())),
-            Place::Server(server) => {
-                let is_encrypted = server.endpoint.scheme() == "https";
-                let tls = is_encrypted.then(|| tls(variables("AWS_CA_BUNDLE"))).transpose()?;
-                Arc::new(S3::new(server, KeySource { file: keys.map(Path::to_owned), variables }, tls)?)
-            }
-        })
+        let bucket = match &self.place {
+            Place::Directory(root) => return Ok(Arc::new(Directory::new(root.clone()))),
+            Place::Bucket(bucket) => bucket,
+        };
+        let environment = Environment(variables);
+        let proxies = Proxies::read(environment);
+
+        // Even with an `http` URL, a proxy or the endpoint that issues tokens can need TLS.
+        let authorities = environment.get("AWS_CA_BUNDLE").filter(|_| bucket.cloud == Cloud::S3);
+        let tls = if bucket.url.scheme() == "https" {
+            Ok(tls(authorities)?)
+        } else if proxies.need_tls() || bucket.role.is_some() || bucket.cloud == Cloud::Azure {
+            tls(authorities)
+        } else {
+            Err("TLS is not configured".to_owned())
+        };
+
+        let http = Http::new(tls.clone(), proxies);
+        let credentials = Credentials::load(Source {
+            bucket: bucket.as_ref().clone(),
+            file: keys.map(Path::to_owned),
+            environment,
+            http: http.clone(),
+            metadata_http: Http::new(tls, Proxies::none()),
+        })?;
+
+        Ok(Arc::new(Remote::new(bucket, credentials, http)?))
     }
 }

@@ -14,12 +14,13 @@ use flotilla_ops::input::units;
 /// Where brokers keep their backups.
 #[derive(Clone, Debug, Args)]
 pub struct BucketArgs {
-    /// Back up all topics in this S3-compatible bucket, as in https://HOST/NAME/PREFIX, or in a directory that all brokers share,
-    /// as in file:///mnt/backup. Give every broker the same.
+    /// Back up all topics in this bucket: https://HOST/NAME/PREFIX for S3 or Azure, gs://NAME/PREFIX for Google, or
+    /// file:///PATH for a directory that all brokers share. Give every broker the same URL. For cloud roles and encryption, see
+    /// docs/reference/object-stores.md.
     #[arg(long, value_name = "URL")]
     pub bucket: Option<BucketUrl>,
-    /// The file with the keys of the bucket, in the format of ~/.aws/credentials. Default: AWS_ACCESS_KEY_ID and
-    /// AWS_SECRET_ACCESS_KEY.
+    /// The file with the keys of the bucket: a file like ~/.aws/credentials, the JSON key of a Google service account, or an
+    /// Azure connection string. Default: the cloud's variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
     #[arg(long, value_name = "FILE", requires = "bucket")]
     pub bucket_keys: Option<PathBuf>,
     /// How long a record waits for its backup, in seconds or as in 5m. A shorter time loses less in a disaster, and makes more
@@ -33,7 +34,7 @@ impl BucketArgs {
     /// Reads the keys, if there is a bucket. Blocks on the disk.
     ///
     /// # Errors
-    /// If there are none.
+    /// If the keys or the settings of the role are missing or invalid.
     pub fn load(&self) -> Result<Option<BackupConfig>, String> {
         let store = self.bucket.as_ref().map(|url| open(url, self.bucket_keys.as_deref())).transpose()?;
         Ok(store.map(|store| BackupConfig { store, interval: self.backup_interval }))

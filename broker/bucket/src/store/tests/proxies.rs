@@ -1,0 +1,79 @@
+//! Proxies. The host `store.invalid` does not exist, so only the proxy can answer for it.
+
+use super::mock::{AWS_KEYS, Mock, assert_contains, open, refused, unavailable};
+use crate::store::proxy::Proxies;
+use crate::store::variables::{Environment, Variables};
+
+fn is_proxied(variables: Variables, url: &str) -> bool {
+    Proxies::read(Environment(variables)).of(&url.parse().unwrap()).is_some()
+}
+
+#[test]
+fn the_variables_decide_which_hosts_use_a_proxy() {
+    let with_exceptions: Variables = |name| match name {
+        "https_proxy" => Some("proxy.invalid:3128".into()),
+        "NO_PROXY" => Some("a.invalid:443, *.b.invalid,192.0.2.0/24".into()),
+        _ => None,
+    };
+    for url in ["https://store.invalid", "https://aa.invalid", "https://198.51.100.1"] {
+        assert!(is_proxied(with_exceptions, url), "{url}");
+    }
+    for url in
+        ["http://store.invalid", "https://s3.a.invalid", "https://s3.b.invalid", "https://192.0.2.7:9000"]
+    {
+        assert!(!is_proxied(with_exceptions, url), "{url}");
+    }
+    for loopback in ["https://localhost", "https://b.localhost", "https://127.0.0.2", "https://[::1]:9000"] {
+        assert!(!is_proxied(with_exceptions, loopback), "{loopback}");
+    }
+
+    let except_all: Variables = |name| Some(if name == "NO_PROXY" { "*" } else { "proxy.invalid" }.into());
+    assert!(!is_proxied(except_all, "https://192.0.2.7"));
+
+    let socks: Variables = |name| (name == "HTTPS_PROXY").then(|| "socks5://proxy.invalid".into());
+    assert!(!is_proxied(socks, "https://store.invalid"));
+}
+
+#[tokio::test]
+async fn a_plain_request_is_forwarded_with_the_password_of_the_proxy() {
+    let proxy = Mock::always(200, "x").await;
+    let address = format!("http://ann:p@ss@127.0.0.1:{}", proxy.port);
+    let store =
+        open("http://store.invalid/b", None, &[AWS_KEYS[0], AWS_KEYS[1], ("HTTP_PROXY", &address)]).unwrap();
+
+    assert_eq!(store.get("k", 0..1).await.unwrap(), "x");
+
+    assert_eq!(proxy.lines(), ["GET http://store.invalid/b/k"]);
+    assert_eq!(proxy.seen()[0].header("proxy-authorization"), "Basic YW5uOnBAc3M=");
+    assert!(!format!("{store:?}").contains("YW5u"));
+}
+
+#[tokio::test]
+async fn a_refusing_proxy_is_named_without_its_password() {
+    let proxy = Mock::always(407, "").await;
+    let address = format!("http://ann:hidden@127.0.0.1:{}", proxy.port);
+    let variables = [AWS_KEYS[0], AWS_KEYS[1], ("HTTP_PROXY", &address), ("HTTPS_PROXY", &address)];
+
+    let tunnelled = unavailable(open("https://store.invalid/b", None, &variables).unwrap().delete("k").await);
+    let forwarded = refused(open("http://store.invalid/b", None, &variables).unwrap().delete("k").await);
+
+    assert_eq!(proxy.lines()[0], "CONNECT store.invalid:443");
+    assert_eq!(proxy.seen()[0].header("proxy-authorization"), "Basic YW5uOmhpZGRlbg==");
+    assert_contains(&tunnelled, "proxy authorization required");
+    for why in [tunnelled, forwarded] {
+        assert_contains(&why, &format!("store.invalid (through the proxy 127.0.0.1:{})", proxy.port));
+        assert!(!why.contains("hidden"), "{why}");
+    }
+}
+
+#[tokio::test]
+async fn a_store_on_loopback_ignores_the_proxy() {
+    let proxy = Mock::always(502, "").await;
+    let mock = Mock::always(204, "").await;
+    let variables = [AWS_KEYS[0], AWS_KEYS[1], ("http_proxy", &proxy.url)];
+
+    open(&format!("{}/b", mock.url), None, &variables).unwrap().delete("k").await.unwrap();
+
+    assert_eq!(mock.lines(), ["DELETE /b/k"]);
+    assert_eq!(proxy.seen().len(), 0);
+}
