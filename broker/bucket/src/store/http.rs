@@ -66,8 +66,11 @@ impl Http {
 
         let failure = match tokio::time::timeout(limit, exchange).await {
             Ok(Ok(response)) if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
-                let remedy = "Put the user and the password of the proxy into HTTP_PROXY";
-                return Err(StoreError::Refused(format!("{server} answers 407. {remedy}")));
+                return Err(needs_login(&server, "HTTP_PROXY"));
+            }
+            // hyper does not export the type of this error.
+            Ok(Err(failure)) if one_line(&*failure).contains("proxy authorization required") => {
+                return Err(needs_login(&server, "HTTPS_PROXY"));
             }
             Ok(Ok(response)) => return Ok(response),
             Ok(Err(failure)) => format!("cannot reach {server}: {}", one_line(&*failure)),
@@ -103,6 +106,11 @@ impl Http {
 
         Ok(Response::from_parts(head, bytes.into()))
     }
+}
+
+fn needs_login(server: &str, variable: &str) -> StoreError {
+    let remedy = format!("Check the user and the password of the proxy in {variable}");
+    StoreError::Refused(format!("cannot reach {server}: the proxy answers 407. {remedy}"))
 }
 
 /// The host and the port, without a user or a password.

@@ -101,10 +101,10 @@ impl Rejection {
             (_, code) if code.starts_with("KMS") => {
                 "Check the encryption key, and the permission to use it".to_owned()
             }
-            (401 | 403, _) | (_, "InvalidToken") if bucket.role.is_some() => {
+            (401 | 403, _) | (_, "InvalidToken" | "InvalidAuthenticationInfo") if bucket.role.is_some() => {
                 format!("Check the permissions of the role for the {noun} '{name}'")
             }
-            (401 | 403, _) | (_, "InvalidToken") => {
+            (401 | 403, _) | (_, "InvalidToken" | "InvalidAuthenticationInfo") => {
                 format!("Check the keys, and their permissions for the {noun} '{name}'{}", style_hint(bucket))
             }
             _ => format!("Check the URL of the {noun}{}", style_hint(bucket)),

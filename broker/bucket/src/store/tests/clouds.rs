@@ -82,6 +82,7 @@ async fn the_errors_of_azure_are_told_apart() {
         (404, "ContainerNotFound", "Create the container 'c'"),
         (409, "BlobArchived", "The object is archived"),
         (409, "BlobImmutableDueToPolicy", "remove the immutability policy"),
+        (400, "InvalidAuthenticationInfo", "Check the keys"),
         (403, "AuthenticationFailed", "Check the keys"),
     ] {
         assert_contains(&refused(get(Mock::always(status, error(code)).await).await), remedy);

@@ -54,16 +54,26 @@ async fn a_refusing_proxy_is_named_without_its_password() {
     let address = format!("http://ann:hidden@127.0.0.1:{}", proxy.port);
     let variables = [AWS_KEYS[0], AWS_KEYS[1], ("HTTP_PROXY", &address), ("HTTPS_PROXY", &address)];
 
-    let tunnelled = unavailable(open("https://store.invalid/b", None, &variables).unwrap().delete("k").await);
+    let tunnelled = refused(open("https://store.invalid/b", None, &variables).unwrap().delete("k").await);
     let forwarded = refused(open("http://store.invalid/b", None, &variables).unwrap().delete("k").await);
 
     assert_eq!(proxy.lines()[0], "CONNECT store.invalid:443");
     assert_eq!(proxy.seen()[0].header("proxy-authorization"), "Basic YW5uOmhpZGRlbg==");
-    assert_contains(&tunnelled, "proxy authorization required");
+    assert_contains(&tunnelled, "password of the proxy in HTTPS_PROXY");
+    assert_contains(&forwarded, "password of the proxy in HTTP_PROXY");
     for why in [tunnelled, forwarded] {
         assert_contains(&why, &format!("store.invalid (through the proxy 127.0.0.1:{})", proxy.port));
         assert!(!why.contains("hidden"), "{why}");
     }
+}
+
+#[tokio::test]
+async fn a_proxy_that_cannot_reach_the_store_suggests_an_exception() {
+    let proxy = Mock::always(502, "").await;
+    let variables = [AWS_KEYS[0], AWS_KEYS[1], ("HTTPS_PROXY", &proxy.url)];
+    let store = open("https://store.invalid/b", None, &variables).unwrap();
+
+    assert_contains(&unavailable(store.delete("k").await), "add the host to NO_PROXY");
 }
 
 #[tokio::test]
