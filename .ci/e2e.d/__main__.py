@@ -70,6 +70,7 @@ POINTS = {
     "move-in": "move_in",
     "standby": "standby",
     "s3": "s3",
+    "clouds": "clouds",
     "backup": "backup",
     "tiered": "tiered",
     "backup-faults": "backup_faults",
@@ -97,7 +98,7 @@ POINTS = {
 # Points that take much time. .ci/long runs them.
 ONLY_BY_NAME = ["frameworks", "restored", "exactly-once", "flink", "connect-source", "scarce-cpu", "mirror", "upgrade"]
 ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-faults", "follower-fetch"]
-ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry", "own-client", "move-in", "standby"]
+ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry", "own-client", "move-in", "standby", "clouds"]
 ONLY_BY_NAME += ["aging", "large", "power-cuts", "lasting-cuts", "s3", "backup", "tiered", "backup-faults"]
 
 

@@ -1,6 +1,8 @@
 """S3-compatible servers on loopback, and the commands that use a bucket."""
 
+import base64
 import json
+import os
 import shutil
 import socket
 import subprocess
@@ -18,11 +20,19 @@ PROGRAMS = target_directory() / "e2e/stores/bin"
 
 
 def install() -> bool:
-    """Gets rclone and SeaweedFS from conda-forge, unless that was done before. Returns whether they are there."""
-    if not (PROGRAMS / "weed").exists() and shutil.which("micromamba"):
-        wanted = ["--override-channels", "-c", "conda-forge", "rclone", "seaweedfs"]
-        run(["micromamba", "create", "-q", "-y", "-p", PROGRAMS.parent, *wanted], within=900, check=True)
-    return bool((PROGRAMS / "weed").exists())
+    """Gets rclone, SeaweedFS and MinIO from conda-forge, unless that was done before. Returns whether they exist."""
+    if not (PROGRAMS / "minio").exists() and shutil.which("micromamba"):
+        action = "install" if PROGRAMS.exists() else "create"
+        wanted = ["--override-channels", "-c", "conda-forge", "rclone", "seaweedfs", "minio-server"]
+        run(["micromamba", action, "-q", "-y", "-p", PROGRAMS.parent, *wanted], within=900, check=True)
+    return bool((PROGRAMS / "minio").exists())
+
+
+def forget_variables() -> None:
+    """Keeps the credentials of the user's shell away from the programs that a test starts."""
+    for name in list(os.environ):
+        if name.startswith(("AWS_", "AZURE_", "GOOGLE_", "GCE_", "IDENTITY_")):
+            del os.environ[name]
 
 
 class Bucket:
@@ -69,7 +79,7 @@ class Rclone(Bucket):
             argv += ["--cert", certs / "node-1.pem", "--key", certs / "node-1.key"]
             self.env = {"AWS_CA_BUNDLE": str(certs / "ca.pem")}
         self.port, self.process = port, stage.process(root.name, argv).start()
-        _wait_listening(port)
+        wait_listening(port)
 
     def replace(self, file: Path, content: bytes | None) -> None:
         """Changes or deletes an object while the server is down, because that remembers its files."""
@@ -79,7 +89,7 @@ class Rclone(Bucket):
         else:
             file.write_bytes(content)
         self.process.start()
-        _wait_listening(self.port)
+        wait_listening(self.port)
 
 
 class Seaweed(Bucket):
@@ -95,12 +105,37 @@ class Seaweed(Bucket):
         flags += ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3.port.iceberg=0", "-master.telemetry=false"]
         flags += ["-master.volumeSizeLimitMB=64", "-volume.max=20", "-volume.minFreeSpace=0", f"-s3.config={users}"]
         stage.process("seaweed", [PROGRAMS / "weed", "server", "-s3", f"-dir={root}", *flags], cwd=root).start()
-        _wait_listening(ports["s3.port"])
+        wait_listening(ports["s3.port"])
         login = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}"]
         run(["curl", "-fsS", "-X", "PUT", *login, f"http://127.0.0.1:{ports['s3.port']}/backups"], check=True)
 
 
-def _wait_listening(port: int) -> None:
+class Minio(Bucket):
+    """The URL asks for encryption with the key of MinIO's built-in KMS. The objects are the folders in `files`."""
+
+    def __init__(self, stage: Stage) -> None:
+        self.port = stage.port()
+        server = f"http://127.0.0.1:{self.port}"
+        super().__init__(stage, f"{server}/backups/a+b c?encryption=aws:kms&encryption-key=Backup")
+        self.files = stage.dir / "minio/backups"
+
+        env = {"MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_DOMAIN": "localhost"}
+        env |= {"MINIO_KMS_SECRET_KEY": f"Backup:{base64.b64encode(os.urandom(32)).decode()}"}
+        env |= {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CALLHOME_ENABLE": "off", "HOME": str(stage.dir)}
+        argv = [PROGRAMS / "minio", "server", self.files.parent, "--address", f"127.0.0.1:{self.port}"]
+        stage.process("minio", argv, env=env).start()
+
+        until("MinIO creates the bucket", lambda: self.put("backups"), WITHIN, every=0.3)
+
+    def put(self, path: str) -> bool:
+        """Creates a bucket or empty objects. `path` is escaped, and may contain a range such as [1-9]."""
+        login = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}"]
+        headers = ["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-H", "Content-Length: 0"]
+        argv = ["curl", "-fsS", "--fail-early", "-X", "PUT", *login, *headers, f"http://127.0.0.1:{self.port}/{path}"]
+        return bool(run(argv, within=WITHIN).returncode == 0)
+
+
+def wait_listening(port: int) -> None:
     def connects() -> bool:
         socket.create_connection(("127.0.0.1", port), 1).close()
         return True

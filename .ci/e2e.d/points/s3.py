@@ -1,13 +1,12 @@
 """A single node and `flotilla restore` against a mock of S3, and against real servers."""
 
 import json
-import os
 
 import linked
 import stores
 from report import Report
+from round_trip import round_trip
 from s3_mock import REGION, MockS3
-from single_node import SingleNode
 from stage import Stage, binary, run
 from stores import SECRET, WITHIN, Bucket
 from until import until
@@ -17,35 +16,40 @@ SECONDS = 600
 
 
 def play(stage: Stage, report: Report) -> None:
-    for name in [name for name in os.environ if name.startswith("AWS_")]:
-        del os.environ[name]
+    stores.forget_variables()
     _mock(stage, report)
     if not stores.install():
-        report.note("skipped", "rclone and SeaweedFS, because micromamba is missing")
+        report.note("skipped", "rclone, SeaweedFS and MinIO, because micromamba is missing")
         return
     with Stage("tls") as own:
         bucket = stores.Rclone(own, tls=True)
-        _round_trip(own, bucket, "rclone over TLS", report)
+        round_trip(own, bucket, "rclone over TLS", report)
         refused = run(bucket.argv("--check")).stderr
         report.check("its certificate is checked", "invalid peer certificate" in refused, refused)
     with Stage("seaweed") as own:
-        _round_trip(own, stores.Seaweed(own), "SeaweedFS", report)
+        round_trip(own, stores.Seaweed(own), "SeaweedFS", report)
+    with Stage("minio") as own:
+        _minio(own, report)
 
 
-def _round_trip(stage: Stage, bucket: Bucket, name: str, report: Report) -> SingleNode:
-    node = SingleNode(stage, "true")
-    bucket.give(node.process)
-    node.start()
-    tiered = ("remote.storage.enable=true", "local.retention.bytes=0")
-    linked.create(node.bootstrap, "orders", 2, *tiered)
-    linked.write(node.bootstrap, "orders", 3_000, size=2_000)
-    before = linked.read(node.bootstrap, "orders")
-    until("the disk drops the records", lambda: node.metric("flotilla_log_bytes") == 0, WITHIN, every=0.3)
-    report.check(f"{name} serves old records", linked.read(node.bootstrap, "orders") == before)
-    done = bucket.restore("--topic", "orders", "--as", "again", "--bootstrap", node.bootstrap)
-    report.require("and a restore", done.returncode == 0, done.stderr)
-    report.check("which has them all", linked.read(node.bootstrap, "again") == before)
-    return node
+def _minio(stage: Stage, report: Report) -> None:
+    bucket = stores.Minio(stage)
+    round_trip(stage, bucket, "MinIO", report)
+
+    objects = [path.read_bytes() for path in bucket.files.rglob("xl.meta")]
+    is_encrypted = bool(objects) and all(b"Server-Side-Encryption-Kms-Sealed-Key" in it for it in objects)
+    report.check("MinIO has encrypted each object with the key in the URL", is_encrypted)
+
+    # These names sort before the folder of the cluster.
+    report.require("other objects fill the first page of a list", bucket.put("backups/a%2Bb%20c/-[1-1010]"))
+    checked = bucket.restore("--check")
+    report.check("the backup is found on the second page", checked.returncode == 0, checked.stderr)
+
+    virtual = f"http://backups.localhost:{bucket.port}/a+b c"
+    checked = Bucket(stage, f"{virtual}?style=virtual").restore("--check")
+    report.check("the name of the bucket can be in the host", checked.returncode == 0, checked.stderr)
+    refused = Bucket(stage, virtual).restore("--check").stderr
+    report.check("without style=virtual, the error names that option", "add ?style=virtual" in refused, refused)
 
 
 def _mock(stage: Stage, report: Report) -> None:
@@ -53,7 +57,7 @@ def _mock(stage: Stage, report: Report) -> None:
     mock, url = MockS3(port), f"http://127.0.0.1:{port}/backups/a+b &c?region={REGION}"
     mock.garbles_puts = 1
     bucket = Bucket(stage, url)
-    node = _round_trip(stage, bucket, "the mock", report)
+    node = round_trip(stage, bucket, "the mock", report)
     report.check("a PUT that arrives garbled is refused and repeated", mock.garbles_puts == 0)
     mock.errors += [500, 503]
     virtual = Bucket(stage, f"http://backups.localhost:{port}/a+b &c?region={REGION}&style=virtual")
@@ -73,7 +77,7 @@ def _mock(stage: Stage, report: Report) -> None:
         ("port", Bucket(stage, f"http://127.0.0.1:{stage.port()}/backups"), "Connection refused"),
     ):
         refused = wrong.restore("--check")
-        is_clear = refused.returncode == 1 and expected in refused.stderr and "X-Amz" not in refused.stderr
+        is_clear = refused.returncode == 1 and expected in refused.stderr and "x-amz" not in refused.stderr.lower()
         report.check(f"a wrong {what} is named", is_clear, refused.stderr.strip())
     mock.clock_ahead = 3_630
     until(
@@ -84,7 +88,7 @@ def _mock(stage: Stage, report: Report) -> None:
     bucket.keys.write_text(bucket.keys.read_text().replace(SECRET, "rotated"))
     until("new keys need no restart", lambda: node.status("problems") == "[]", WITHIN, every=0.3)
     log = node.process.log_since()
-    report.check("the log has no secret and no signed URL", SECRET not in log and "X-Amz" not in log)
+    report.check("the log has no secret and no signed URL", SECRET not in log and "x-amz" not in log.lower())
 
     linked.create(node.bootstrap, "idle", 1_000)
     until("all have a recovery point", lambda: node.metric("flotilla_backup_waiting_partitions") == 0, WITHIN, every=1)

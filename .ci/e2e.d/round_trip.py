@@ -1,0 +1,28 @@
+"""The check that every kind of bucket must pass."""
+
+import linked
+from report import Report
+from single_node import SingleNode
+from stage import Stage
+from stores import WITHIN, Bucket
+from until import until
+
+
+def round_trip(stage: Stage, bucket: Bucket, name: str, report: Report) -> SingleNode:
+    """Starts a node that moves its records into the bucket, and reads them back as a consumer and by a restore."""
+    node = SingleNode(stage, "true")
+    bucket.give(node.process)
+    node.start()
+
+    tiered = ("remote.storage.enable=true", "local.retention.bytes=0")
+    linked.create(node.bootstrap, "orders", 2, *tiered)
+    linked.write(node.bootstrap, "orders", 3_000, size=2_000)
+    before = linked.read(node.bootstrap, "orders")
+
+    until("the disk drops the records", lambda: node.metric("flotilla_log_bytes") == 0, WITHIN, every=0.3)
+    report.check(f"{name} serves old records", linked.read(node.bootstrap, "orders") == before)
+
+    done = bucket.restore("--topic", "orders", "--as", "again", "--bootstrap", node.bootstrap)
+    report.require("and a restore", done.returncode == 0, done.stderr)
+    report.check("which has them all", linked.read(node.bootstrap, "again") == before)
+    return node
