@@ -34,6 +34,7 @@ pub mod json;
 mod marks;
 mod mutated;
 mod real;
+mod restored;
 pub mod rng;
 
 pub use ending::{Ending, Failure};

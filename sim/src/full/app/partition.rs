@@ -155,7 +155,12 @@ impl LogMachine for Forgetful {
 fn is_of_bucket(command: &[u8]) -> bool {
     matches!(
         Command::from_bytes(command),
-        Some(Command::Uploaded(_) | Command::ForgetUploads(_) | Command::LocalStartAt(_))
+        Some(
+            Command::Uploaded(_)
+                | Command::UploadedTo(..)
+                | Command::ForgetUploads(_)
+                | Command::LocalStartAt(_)
+        )
     )
 }
 

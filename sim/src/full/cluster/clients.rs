@@ -157,7 +157,6 @@ impl Cluster {
         self.oracle.answered(node, ticket, outcome)?;
         self.take_outcome(ticket, outcome);
         self.cleaners.ended(ticket, outcome);
-        self.uploaders.ended(ticket, outcome);
         self.wake_task(ticket, outcome);
         Ok(())
     }

@@ -67,7 +67,7 @@ pub(super) enum Event {
         life: u64,
         group: GroupId,
     },
-    /// The task of an uploader runs.
+    /// A broker checks whether an uploader has a job.
     Upload {
         host: usize,
         life: u64,

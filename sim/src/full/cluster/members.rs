@@ -143,7 +143,7 @@ impl Cluster {
         }
         let is_backed_up = self.uploaders.usage.is_some() && self.oracle.model(group).records().is_some();
         if let Some(partition) = readers.partition.clone().filter(|_| is_backed_up) {
-            self.start_uploader(host, group, partition, log.clone());
+            self.start_uploader(host, group, partition, log.clone())?;
         }
         if let Some(partition) =
             readers.partition.filter(|_| !is_tiered && self.oracle.model(group).ledger().is_some())

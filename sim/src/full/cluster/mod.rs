@@ -4,6 +4,7 @@
 //! the process become new events. The oracle checks every step. First there are faults; then everything is healed, and the
 //! cluster must recover. Only the seed and the options decide what happens.
 
+mod bucket_store;
 mod cleaners;
 mod clients;
 mod connections;
@@ -21,6 +22,7 @@ mod managers;
 mod members;
 mod processes;
 mod producers;
+mod publishers;
 mod restores;
 mod runtimes;
 mod share_delays;
@@ -36,6 +38,7 @@ mod transactions;
 mod txn_host;
 mod txn_requests;
 mod txn_steps;
+mod upload_host;
 mod uploaders;
 
 use std::collections::VecDeque;

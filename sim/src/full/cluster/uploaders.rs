@@ -1,23 +1,27 @@
-//! Runs the real uploader on the leaders of partitions, against a store that fails, and whose PUTs can land late.
+//! Gives the leader of each partition a real [`Uploader`], as the broker does, and polls its jobs.
 //!
-//! The product has tasks for that. Here the task is an event, which does one step of a job. `restores` checks the result.
+//! `upload_host` is what such a job sees of its replica, and `bucket_store` what it sees of the bucket. `publishers` writes the
+//! state files, and `restores` checks the result.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
-use broker_bucket::testing::{MemoryStore, at_once};
-use broker_bucket::upload::{Job, NewObject, Policy, Schedule, Sweep, Tuning, Upload};
-use broker_core::partition::{BatchRead, ObjectId, ObjectName, PartitionState, Retention, WantedEntries};
-use broker_core::record::{Batches, LeaderEpoch, Offset};
-use broker_core::service::{CommittedRead, PartitionView, ReadLimit};
+use broker_bucket::Moment;
+use broker_bucket::state::Keep;
+use broker_bucket::testing::MemoryStore;
+use broker_bucket::upload::{Policy, Tuning, Uploader};
+use broker_core::partition::{ObjectName, PartitionState, Retention};
+use broker_core::record::{LeaderEpoch, Offset};
+use broker_core::service::{PartitionView, ReadLimit};
 use bytes::Bytes;
 use raft_core::GroupId;
-use raft_net::Outcome;
-use raft_net::sans_io::Ticket;
 use raft_wal::LogReader;
 
-use super::cleaners::unwrapped;
+use super::bucket_store::LATE;
+use super::publishers::{Broker, Publishers};
 use super::restores::Restores;
+use super::upload_host::{Job, Replica};
 use super::{Cluster, Event, What};
 use crate::full::app::partition::Shared;
 use crate::full::marks::Mark;
@@ -26,13 +30,8 @@ use crate::full::plan::{Micros, Plan};
 use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream};
 
-/// The longest pause between two steps of a job, and between two looks at a replica.
-const BUSY: Micros = 4_000;
+/// The longest pause between two checks of a replica.
 const IDLE: Micros = 30_000;
-/// How long a read can stall.
-const STALL: Micros = 300_000;
-/// How late a PUT can land.
-const LATE: Micros = 1_000_000;
 
 /// What a history does with its bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,96 +49,94 @@ pub(super) struct Uploaders {
     pub(super) usage: Option<BucketUse>,
     pub(super) rng: Rng,
     pub(super) store: Arc<MemoryStore>,
-    tuning: Tuning,
+    /// How many of 1,000 requests to the store fail.
+    pub(super) failures: u64,
+    pub(super) tuning: Tuning,
     policy: Policy,
     /// The backup is switched off during this time.
-    pub(super) pause: std::ops::Range<Micros>,
-    tasks: BTreeMap<(usize, GroupId), Task>,
-    /// The commands that uploaders wait for, and whether they are applied.
-    outcomes: BTreeMap<Ticket, Option<bool>>,
+    pub(super) pause: Range<Micros>,
+    pub(super) tasks: BTreeMap<(usize, GroupId), Task>,
     /// The commands so far, which the network may repeat.
-    commands: BTreeMap<GroupId, Vec<Bytes>>,
-    late: Vec<(Micros, String, Vec<Bytes>)>,
+    pub(super) commands: BTreeMap<GroupId, Vec<Bytes>>,
+    /// The latest epoch in which a leader has served.
+    pub(super) epochs: BTreeMap<GroupId, LeaderEpoch>,
+    pub(super) publishers: Publishers,
     pub(super) restores: Restores,
 }
 
-/// The uploader of one replica.
+/// One replica of a partition that is backed up.
 pub(super) struct Task {
     life: u64,
-    pub(super) shared: Shared,
-    log: LogReader,
+    pub(super) replica: Arc<Replica>,
     /// Its last epoch as the leader, and until when it believes in that. It notices late that it is deposed.
     leads: Option<(LeaderEpoch, Micros)>,
-    /// `None` unless it does.
-    pub(super) schedule: Option<Schedule>,
-    step: Step,
-    attempts: u64,
+    is_busy: bool,
     /// The objects that its table did not name at the last sweep, for a mutant.
-    unnamed: Vec<ObjectName>,
-}
-
-/// What a job does next.
-enum Step {
-    Idle,
-    Read(Box<Upload>),
-    Put(NewObject),
-    Submit(Bytes),
-    Wait(Ticket),
-    List(Sweep),
+    pub(super) unnamed: Vec<ObjectName>,
 }
 
 impl Uploaders {
     pub(super) fn new(seed: u64, plan: &Plan, usage: Option<BucketUse>, mutant: Option<Mutant>) -> Self {
         let mut rng = Rng::new(seed, Stream::Uploaders);
+        let margin_ms = 3 * plan.raft.election_timeout.as_millis() as u64;
         let tuning = Tuning {
             interval_ms: rng.between(20, 300),
+            period_ms: rng.between(50, 300),
             sweep_ms: rng.between(50, 500),
-            margin_ms: if mutant == Some(Mutant::M204) {
-                0
-            } else {
-                3 * plan.raft.election_timeout.as_millis() as u64
-            },
+            margin_ms: if mutant == Some(Mutant::M204) { 0 } else { margin_ms },
             retry_ms: 20,
             object_bytes: rng.tailed(100, 4_000),
             chunk_bytes: rng.between(1, 500) as usize,
             merge_rows: rng.between(2, 6) as usize,
         };
+
         let local = Retention { bytes: Some(rng.below(2_000)), ms: None };
         let policy = Policy {
             is_backed_up: true,
             local_retention: (usage == Some(BucketUse::Tiered)).then_some(local),
+            retention_ms: None,
+            segment_ms: u64::MAX,
+            keep: Keep { undo_ms: rng.below(300), erasure_ms: rng.tailed(100, 3_000) },
         };
+
         let off_at = rng.below(plan.faults_until);
         let pause = if rng.chance(300) { off_at..off_at + rng.below(LATE) } else { 0..0 };
-        let (store, tasks, outcomes, commands, late, restores) = Default::default();
-        Self { usage, rng, store, tuning, policy, pause, tasks, outcomes, commands, late, restores }
-    }
-
-    /// A node has answered a request. An uploader may wait for it.
-    pub(super) fn ended(&mut self, ticket: Ticket, outcome: &Outcome) {
-        if let Some(waiting) = self.outcomes.get_mut(&ticket) {
-            *waiting = Some(matches!(outcome, Outcome::Done(_)));
+        Self {
+            usage,
+            failures: rng.between(10, 80),
+            rng,
+            store: Arc::default(),
+            tuning,
+            policy,
+            pause,
+            tasks: BTreeMap::new(),
+            commands: BTreeMap::new(),
+            epochs: BTreeMap::new(),
+            publishers: Publishers::new(plan),
+            restores: Restores::default(),
         }
     }
 }
 
 impl Cluster {
     /// A process has opened a replica of a partition.
-    pub(super) fn start_uploader(&mut self, host: usize, group: GroupId, shared: Shared, log: LogReader) {
+    pub(super) fn start_uploader(
+        &mut self,
+        host: usize,
+        group: GroupId,
+        shared: Shared,
+        log: LogReader,
+    ) -> Checked {
         let life = self.hosts[host].life;
-        let task = Task {
-            life,
-            shared,
-            log,
-            leads: None,
-            schedule: None,
-            step: Step::Idle,
-            attempts: 0,
-            unnamed: Vec::new(),
-        };
+        let broker = self.broker_on(host)?;
+        broker.set_uploader(group, None);
+
+        let replica = Arc::new(Replica { broker, group, shared, log, mutant: self.mutant });
+        let task = Task { life, replica, leads: None, is_busy: false, unnamed: Vec::new() };
         if self.uploaders.tasks.insert((host, group), task).is_none_or(|before| before.life != life) {
             self.schedule(self.now + IDLE, Event::Upload { host, life, group });
         }
+        Ok(())
     }
 
     /// How far the backup lets a new pass of the cleaner go.
@@ -153,219 +150,119 @@ impl Cluster {
         self.healing.is_none() && self.uploaders.pause.contains(&self.now)
     }
 
-    /// Whether a request to the store fails.
-    pub(super) fn store_fails(&mut self) -> bool {
-        self.healing.is_none() && self.uploaders.rng.chance(80)
-    }
-
-    /// The task of an uploader runs.
+    /// A broker checks one of its replicas.
     pub(super) fn upload(&mut self, host: usize, life: u64, group: GroupId) -> Checked {
         if self.hosts[host].process.is_none() || self.hosts[host].life != life {
             return Ok(());
         }
-        let Uploaders { store, late, tasks, .. } = &mut self.uploaders;
-        let Some(mut task) = tasks.remove(&(host, group)) else { return Ok(()) };
-        for (_, key, parts) in late.extract_if(.., |(at, ..)| *at <= self.now) {
-            store.objects().insert(key, parts.concat().into());
-        }
-        self.observe_uploads(group, &mut task);
-        let checked = (self.check_tiered_read(host, group, &task))
-            .and_then(|()| self.advance_upload(host, group, &mut task))
-            .and_then(|()| self.keep_backup(host, group, &mut task));
-        let may_stall = self.uploaders.usage == Some(BucketUse::Compacted) && self.healing.is_none();
-        let longest = match task.step {
-            Step::Idle => IDLE,
-            // Long enough for a pass of the cleaner to overtake it.
-            Step::Read(_) if may_stall && self.uploaders.rng.chance(100) => STALL,
-            _ => BUSY,
-        };
-        let pause = self.uploaders.rng.between(1, longest);
+        let pause = self.uploaders.rng.between(1, IDLE);
         self.schedule(self.now + pause, Event::Upload { host, life, group });
-        self.uploaders.tasks.insert((host, group), task);
-        checked
+
+        let Some(task) = self.uploaders.tasks.get(&(host, group)) else { return Ok(()) };
+        let replica = task.replica.clone();
+        self.check_tiered_read(host, &replica)?;
+
+        let epoch = self.believed_epoch(host, group);
+        if let Some(uploader) = self.renew_uploader(&replica, epoch) {
+            self.run_uploader(host, replica, uploader)?;
+        }
+        self.sometimes_restore(group)
     }
 
-    fn observe_uploads(&mut self, group: GroupId, task: &mut Task) {
-        let (now_ms, view) = (self.now_ms(), *task.shared.view.borrow());
+    /// The epoch in which a replica believes that it leads.
+    fn believed_epoch(&mut self, host: usize, group: GroupId) -> Option<LeaderEpoch> {
+        let now_ms = self.moment().wall_ms;
+        let Uploaders { tasks, epochs, restores, publishers, .. } = &mut self.uploaders;
+        let task = tasks.get_mut(&(host, group))?;
+
+        let view = *task.replica.shared.view.borrow();
         if let Ok(epoch) = view.serving() {
             task.leads = Some((epoch, self.now + self.plan.raft.election_timeout.as_micros() as Micros));
-            self.uploaders.restores.note_acknowledged(group, now_ms, view.high_watermark);
+            epochs.entry(group).and_modify(|latest| *latest = epoch.max(*latest)).or_insert(epoch);
+            restores.note_acknowledged(group, now_ms, view.high_watermark);
+            publishers.commit_offset(group, view.high_watermark);
         }
-        let epoch = task.leads.filter(|(_, until)| self.now < *until).map(|(epoch, _)| epoch);
-        // A job goes on after its leader is deposed.
-        let is_idle = matches!(task.step, Step::Idle);
-        if is_idle && task.schedule.as_ref().map(Schedule::epoch) != epoch.filter(|_| !self.is_backup_off()) {
-            task.schedule = epoch
-                .filter(|_| !self.is_backup_off())
-                .map(|it| Schedule::new(it, self.uploaders.tuning, now_ms));
-        }
-        if let Some(schedule) = task.schedule.as_mut().filter(|schedule| Some(schedule.epoch()) == epoch) {
-            task.shared.state.tiers(|tiers| schedule.observe(tiers, now_ms));
-        }
+        task.leads.filter(|(_, until)| self.now < *until).map(|(epoch, _)| epoch)
     }
 
-    pub(super) fn now_ms(&self) -> i64 {
-        (self.now / 1_000) as i64
+    /// Each epoch and each session gets a new uploader.
+    fn renew_uploader(&self, replica: &Replica, epoch: Option<LeaderEpoch>) -> Option<Arc<Uploader>> {
+        let Replica { broker, group, shared, .. } = replica;
+        let Uploaders { tuning, policy, .. } = self.uploaders;
+        let wanted = epoch.zip(broker.session()).filter(|_| !self.is_backup_off());
+
+        let uploader = wanted.map(|(epoch, session)| {
+            let is_current = |it: &Arc<Uploader>| it.epoch() == epoch && Arc::ptr_eq(it.session(), &session);
+            broker.uploader(*group).filter(is_current).unwrap_or_else(|| {
+                let state = shared.state.clone();
+                Arc::new(Uploader::new((*group, epoch), state, session, tuning, policy, self.moment()))
+            })
+        });
+        broker.set_uploader(*group, uploader.clone());
+        uploader
     }
 
-    /// Reads as the broker does. `None` if that fails.
-    fn read_tiers(
-        &mut self,
-        group: GroupId,
-        task: &Task,
-        from: Offset,
-        until: Offset,
-    ) -> Option<CommittedRead> {
-        let (state, limit) =
-            (&*task.shared.state, ReadLimit::AtLeastOneBatch(self.uploaders.rng.below(600) as usize));
-        if let Some(read) = state.locate_remote(from).filter(|_| self.mutant != Some(Mutant::M194)) {
-            let chunk = at_once(self.uploaders.store.folder().chunk(group, read))
-                .ok()
-                .filter(|_| !self.store_fails());
-            if chunk.is_none() && self.mutant == Some(Mutant::M195) {
-                return self.read_tiers(group, task, read.object.to, until);
-            }
-            self.summary.marks.hit_if(chunk.is_some(), Mark::ReadFromBucket);
-            return Some(CommittedRead { batches: read.take(chunk?, limit)?, aborted: Vec::new() });
+    fn run_uploader(&mut self, host: usize, replica: Arc<Replica>, uploader: Arc<Uploader>) -> Checked {
+        let policy = self.uploaders.policy;
+        let group = replica.group;
+        let is_due = uploader.observe(policy, self.moment());
+        if let Some(command) = uploader.drop_due(policy, self.moment()) {
+            self.request(host, group, What::Submit, &command, 0, self.plan.load.timeout)?;
         }
-        let mut read = BatchRead::new(state, from, until, limit);
-        while let Some(WantedEntries { first, last, bytes }) = read.wanted() {
-            let entries = task.log.read_from(first, last, bytes).ok()?;
-            read.take(&entries.into_iter().map(unwrapped).collect::<Vec<_>>()).ok()?;
-        }
-        read.finish_committed()
+
+        let Some(task) = self.uploaders.tasks.get_mut(&(host, group)).filter(|it| is_due && !it.is_busy)
+        else {
+            return Ok(());
+        };
+        task.is_busy = true;
+        self.spawn(host, Job::run_all(replica, uploader, policy), move |it, overtaken| {
+            it.summary.marks.hit_if(overtaken, Mark::UploadOvertaken);
+            it.uploaders.tasks.entry((host, group)).and_modify(|task| task.is_busy = false);
+            Ok(())
+        })
+    }
+
+    pub(super) fn moment(&self) -> Moment {
+        Moment::at((self.now / 1_000) as i64)
     }
 
     /// Reads from a random offset of a tiered partition, and holds the result against the ledger.
-    fn check_tiered_read(&mut self, host: usize, group: GroupId, task: &Task) -> Checked {
-        let PartitionView { log_start, high_watermark, .. } = *task.shared.view.borrow();
-        if self.uploaders.usage != Some(BucketUse::Tiered)
-            || log_start == high_watermark
-            || !self.uploaders.rng.chance(200)
-        {
+    fn check_tiered_read(&mut self, host: usize, replica: &Arc<Replica>) -> Checked {
+        let PartitionView { log_start, high_watermark, .. } = *replica.shared.view.borrow();
+        let Uploaders { usage, rng, .. } = &mut self.uploaders;
+        if *usage != Some(BucketUse::Tiered) || log_start == high_watermark || !rng.chance(400) {
             return Ok(());
         }
-        let from = log_start.plus(self.uploaders.rng.below(high_watermark.since(log_start)) as u32);
-        let Some(read) = self.read_tiers(group, task, from, high_watermark) else { return Ok(()) };
-        let verdict = self
-            .oracle
-            .model(group)
-            .records()
-            .map_or(Ok(()), |it| it.read(0, from.as_i64() as usize, &read.batches));
-        verdict.map_err(|seen| Violation::by(self.hosts[host].id(), Invariant::X29, seen).within(group))
+
+        let from = log_start.plus(rng.below(high_watermark.since(log_start)) as u32);
+        let limit = ReadLimit::AtLeastOneBatch(rng.below(600) as usize);
+        let group = replica.group;
+        let replica = replica.clone();
+        let read = async move { replica.read(from, high_watermark, limit).await };
+
+        self.spawn(host, read, move |it, read| {
+            let (Ok(read), Some(ledger)) = (read, it.oracle.model(group).records()) else { return Ok(()) };
+            let verdict = ledger.read(0, from.as_i64() as usize, &read.batches);
+            verdict.map_err(|seen| Violation::by(it.hosts[host].id(), Invariant::X29, seen).within(group))
+        })
     }
 
-    fn advance_upload(&mut self, host: usize, group: GroupId, task: &mut Task) -> Checked {
-        let (now_ms, state, policy) = (self.now_ms(), task.shared.state.clone(), self.uploaders.policy);
-        let Some(schedule) = &mut task.schedule else { return Ok(()) };
-        // `Err` ends the job, and says whether it is done.
-        let next = match std::mem::replace(&mut task.step, Step::Idle) {
-            Step::Idle => Ok(state.tiers(|tiers| match schedule.next(tiers, policy, now_ms) {
-                Some(Job::Upload(upload)) => Step::Read(upload),
-                Some(Job::Sweep(sweep)) => Step::List(sweep),
-                Some(Job::Submit(command)) => Step::Submit(command),
-                None => schedule.drop_due(tiers, policy, now_ms).map_or(Step::Idle, Step::Submit),
-            })),
-            Step::Read(upload) => self.read_for_upload(group, task, upload).ok_or(false),
-            Step::Put(object) => self.put(group, task, object).ok_or(false),
-            Step::Submit(command) => Ok(Step::Wait(self.submit_upload(host, group, command)?)),
-            Step::Wait(ticket) => self.uploaders.outcomes[&ticket].map_or(Ok(Step::Wait(ticket)), Err),
-            Step::List(sweep) => Err(self.sweep(group, task, sweep).is_some()),
-        };
-        match (next, &mut task.schedule) {
-            (Ok(step), _) => task.step = step,
-            (Err(is_done), Some(schedule)) => state.tiers(|tiers| schedule.ended(is_done, tiers, now_ms)),
-            (Err(_), None) => {}
-        }
-        Ok(())
-    }
-
-    fn read_for_upload(&mut self, group: GroupId, task: &mut Task, mut upload: Box<Upload>) -> Option<Step> {
-        let view = *task.shared.view.borrow();
-        let Some(from) = upload.wanted() else {
-            task.attempts += 1;
-            let id = ObjectId { epoch: task.schedule.as_ref()?.epoch(), counter: task.attempts };
-            let unchecked = (self.mutant == Some(Mutant::M200)).then(|| upload.clone());
-            let object = upload.finish(&task.shared.state, group, id, self.now_ms());
-            self.summary.marks.hit_if(object.is_none(), Mark::UploadOvertaken);
-            let anyway = || unchecked?.finish(&PartitionState::default(), group, id, self.now_ms());
-            return object.or_else(anyway).map(Step::Put);
-        };
-        let until = if self.mutant == Some(Mutant::M198) { view.high_watermark } else { view.last_stable };
-        let mut read = self.read_tiers(group, task, from, until).filter(|_| from >= view.log_start)?;
-        // One read in a hundred meets a damaged entry.
-        if self.healing.is_none() && self.uploaders.rng.chance(10) {
-            let lost = Batches::new(read.batches.first()?.clone())
-                .next()?
-                .ok()
-                .filter(|_| self.mutant == Some(Mutant::M199))?;
-            read = self.read_tiers(group, task, lost.end_offset(), until)?;
-        }
-        upload.feed(read).ok().map(|()| Step::Read(upload))
-    }
-
-    fn put(
-        &mut self,
-        group: GroupId,
-        task: &mut Task,
-        NewObject { name, parts, command }: NewObject,
-    ) -> Option<Step> {
-        let key = self.uploaders.store.folder().object(group, name);
-        if !self.store_fails() {
-            self.uploaders.store.objects().insert(key, parts.concat().into());
-            return Some(Step::Submit(command));
-        }
-        if self.uploaders.rng.chance(500) {
-            let at = self.now + self.uploaders.rng.below(LATE);
-            self.uploaders.late.push((at, key, parts));
-        }
-        task.attempts -= u64::from(self.mutant == Some(Mutant::M205));
-        (self.mutant == Some(Mutant::M196)).then_some(Step::Submit(command))
-    }
-
-    /// Sometimes an earlier command, also of another leader, gets into the log just before this one.
-    fn submit_upload(&mut self, host: usize, group: GroupId, command: Bytes) -> Checked<Ticket> {
-        let Uploaders { rng, commands, .. } = &mut self.uploaders;
-        let commands = commands.entry(group).or_default();
-        let old = rng.pick(commands).filter(|_| self.healing.is_none() && rng.chance(100)).cloned();
-        commands.push(command.clone());
-        if let Some(old) = old {
-            self.request(host, group, What::Submit, &old, 0, self.plan.load.timeout)?;
-        }
-        let ticket = Ticket(self.next_ticket + 1);
-        self.uploaders.outcomes.insert(ticket, None);
-        self.request(host, group, What::Submit, &command, 0, self.plan.load.timeout).map(|_| ticket)
-    }
-
-    fn sweep(&mut self, group: GroupId, task: &mut Task, sweep: Sweep) -> Option<()> {
-        let folder = self.uploaders.store.folder();
-        let listed = at_once(folder.objects(group)).ok().filter(|_| !self.store_fails())?;
-        let mut garbage = task.schedule.as_mut()?.swept(sweep.classify(listed.clone()), self.now_ms());
-        if self.mutant == Some(Mutant::M197) {
-            let is_new = |name: &ObjectName| task.shared.state.tiers(|tiers| Some(name.id) > tiers.last_id());
-            let before =
-                std::mem::replace(&mut task.unnamed, listed.iter().map(|it| it.0).filter(is_new).collect());
-            garbage.extend(before.into_iter().filter(|name| task.unnamed.contains(name)));
-        }
-        self.summary.marks.hit_if(!garbage.is_empty(), Mark::ObjectSwept);
-        garbage
-            .into_iter()
-            .try_for_each(|name| at_once(folder.store.delete(&folder.object(group, name))))
-            .ok()
+    /// The replicas of running processes that serve as leaders.
+    pub(super) fn backed_up_leaders(&self) -> impl Iterator<Item = (&Replica, LeaderEpoch)> {
+        let is_running = |broker: &Broker| self.is_alive(broker.place);
+        let running = self.uploaders.tasks.values().filter(move |task| is_running(&task.replica.broker));
+        running.filter_map(|task| Some((&*task.replica, task.replica.shared.view.borrow().serving().ok()?)))
     }
 
     /// In a healed cluster, the bucket gets every stable record, unless a disk has lost it.
     pub(super) fn check_uploaders(&self) -> Checked {
-        let lags = |task: &Task| task.shared.state.tiers(|tiers| tiers.uploaded_end() < tiers.stable());
-        let is_running = |host: usize, task: &Task| {
-            self.hosts[host].process.is_some() && self.hosts[host].life == task.life
+        let lags = |replica: &Replica| {
+            replica.shared.state.tiers(|tiers| tiers.uploaded_end() < tiers.last_stable())
         };
-        let behind = self.uploaders.tasks.iter().find(|((host, _), task)| {
-            is_running(*host, task) && task.shared.view.borrow().serving().is_ok() && lags(task)
-        });
-        match behind.filter(|_| !self.cleaners.has_damage) {
-            Some(((_, group), _)) => {
-                Err(Violation::new(Invariant::X29, "has records that are never uploaded").within(*group))
+        match self.backed_up_leaders().find(|(replica, _)| lags(replica) && !self.cleaners.has_damage) {
+            Some((replica, _)) => {
+                Err(Violation::new(Invariant::X29, "has records that are never uploaded")
+                    .within(replica.group))
             }
             None => Ok(()),
         }
