@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use sim::core::{any_mutant_named, mutant_named};
-use sim::{Ending, Failure, Mutant};
+use sim::{Ending, Failure, Mutant, bucket};
 
 /// Runs the real node over a simulated disk and network, and checks the laws of Raft at every step
 ///
@@ -17,6 +17,7 @@ use sim::{Ending, Failure, Mutant};
 ///   sim swarm --seeds 0..1000
 ///   sim swarm --seeds 0..1000 --mutant m06
 ///   sim swarm --tier core --seeds 0..2000 --mutant m13
+///   sim swarm --tier bucket --seeds 0..1000
 ///   sim check --scope conflict
 #[derive(Parser)]
 #[command(name = "sim", version, verbatim_doc_comment, after_help = Ending::HELP)]
@@ -49,7 +50,7 @@ pub(crate) enum Command {
         /// The first seed, and the one after the last: 0..1000
         #[arg(long, value_parser = parse_seeds)]
         seeds: Range<u64>,
-        /// Core tier: continues after a breach, and prints a line for each
+        /// Core and bucket tiers: continues after a breach, and prints each one
         #[arg(long)]
         all: bool,
         /// Counts how often seeds reach each rare path, and fails if one was never reached
@@ -132,14 +133,17 @@ pub(crate) enum Tier {
     /// The core, the log and the node; files, connections and clocks are simulated
     #[default]
     Full,
+    /// Partitions, their backups and restores, without Raft; clusters are rolled back and cloned
+    Bucket,
 }
 
 #[derive(Args)]
 pub(crate) struct TierArgs {
-    /// Full tier: the number of hosts [default: 3]. In the core tier the seed decides
+    /// Full tier: the number of hosts [default: 3]. In the other tiers the seed decides
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=7))]
     nodes: Option<u8>,
-    /// Adds a known bug from `sim mutants --list`. Full tier: m03, m06, m33 to m38 and from m81 on. Core tier: any other
+    /// Adds a known bug from `sim mutants --list`. Full tier: m03, m06, m33 to m38 and m81 to m205. Bucket tier: m206
+    /// to m214. Core tier: any other
     #[arg(long, value_parser = any_mutant_named)]
     pub(crate) mutant: Option<u8>,
     /// Prints JSON instead of text, one object a line
@@ -158,10 +162,27 @@ impl TierArgs {
         let Some(number) = self.mutant else { return Ok(None) };
         let name = format!("m{number:02}");
         let mutant: Result<Mutant, _> = name.parse();
+        let tier = if bucket::Mutant::numbered(number).is_some() { "bucket" } else { "core" };
         mutant.map(Some).map_err(|_| {
             Failure::usage(format!(
-                "--mutant {name}: the full tier has only m03, m06, m33 to m38 and those from m81 on; use one of these, or \
-                 add --tier core"
+                "--mutant {name}: the full tier has only m03, m06, m33 to m38 and m81 to m205; use one of these, or \
+                 add --tier {tier}"
+            ))
+        })
+    }
+
+    /// The bug for the bucket tier. Returns an error for options that this tier does not take.
+    pub(crate) fn bucket_tier_mutant(&self) -> Result<Option<bucket::Mutant>, Failure> {
+        if let Some(nodes) = self.nodes {
+            return Err(Failure::usage(format!(
+                "--nodes {nodes}: in the bucket tier, the seed decides about the number of brokers; remove the option"
+            )));
+        }
+
+        let Some(number) = self.mutant else { return Ok(None) };
+        bucket::Mutant::numbered(number).map(Some).ok_or_else(|| {
+            Failure::usage(format!(
+                "--mutant m{number:02}: the bucket tier has only m206 to m214; use one of these, or remove --tier bucket"
             ))
         })
     }

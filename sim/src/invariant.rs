@@ -142,6 +142,14 @@ invariants! {
     X28 = "a linked partition has the committed records of its source at their offsets, and no others",
     /// It revives no key, and no group skips input. A read from the bucket returns what the log had.
     X29 = "a restore has the committed records from before the recovery point at their offsets",
+    /// Nor does it delete or replace what another history has added, and a prune spares whatever a living table refers to.
+    X30 = "a history changes no state file and no object of another timeline",
+    /// It revives no key, and no group skips work. With a healthy bucket, it reports no problem.
+    X31 = "a restore reports a problem, or has exactly the records of one history up to its recovery point",
+    /// A read of such a record returns the original, or fails.
+    X32 = "a disk drops a record only if the bucket of all running brokers has it",
+    /// Unless a broker reports that the bucket refuses to delete.
+    X33 = "an object stays for the undo window, and a deleted record leaves the bucket in the end",
 }
 
 impl fmt::Display for Invariant {

@@ -20,11 +20,13 @@
 //! |---|---|---|
 //! | [`run`], the full tier | core, log, node and state machines | bugs between the crates, and in the bytes on disk |
 //! | [`core`](mod@crate::core), the core tier | `raft-core` | bugs that need many faults; it shrinks them to short scripts |
+//! | [`bucket`], the bucket tier | partitions, uploaders, publishers and restores | rollbacks, clones, wrong clocks and wrong buckets |
 //! | [`check`], the model checker | `raft-core` | every state of a small group |
 //!
 //! Threads, sockets, TLS and the Kafka protocol are not simulated. The end-to-end tests cover them.
 #![forbid(unsafe_code)]
 #![allow(clippy::duplicate_mod, reason = "what runs on a core is built once for each build of the core")]
+pub mod bucket;
 pub mod check;
 pub mod core;
 mod ending;

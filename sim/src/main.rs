@@ -8,7 +8,7 @@ use std::time::Instant;
 use clap::Parser as _;
 use serde::Serialize;
 use sim::core::commands::{self, Form};
-use sim::{Ending, Failure, FullMark, FullMarks, LEGEND, MIN_STEPS, RunOptions, Summary, json};
+use sim::{Ending, Failure, FullMark, FullMarks, LEGEND, MIN_STEPS, RunOptions, Summary, bucket, json};
 
 use crate::cli::{Cli, Command, Tier, TierArgs};
 
@@ -30,6 +30,21 @@ fn run_command(command: Command) -> Result<Ending, Failure> {
             commands::run(seed, args.mutant, trace, form(&args), &mut print_line)
         }
         Command::Run { tier: Tier::Full, seed, trace, args } => run(&options(seed, &args)?, trace, &args),
+        Command::Run { tier: Tier::Bucket, seed, trace, args } => {
+            let summary = bucket::run(seed, args.bucket_tier_mutant()?, sink(trace));
+            print_line(&bucket::commands::show(&summary, form(&args)));
+            Ending::of_violation(summary.violation.is_some())
+        }
+        Command::Swarm { tier: Tier::Bucket, seeds, all, require_marks, args } => {
+            let swarm = bucket::commands::Swarm {
+                seeds,
+                mutant: args.bucket_tier_mutant()?,
+                goes_on: all,
+                needs_marks: require_marks,
+                form: form(&args),
+            };
+            bucket::commands::swarm(&swarm, &mut print_verdict)
+        }
         Command::Swarm { tier: Tier::Core, seeds, all, require_marks, args } => {
             args.fits_core()?;
             let form = form(&args);
@@ -74,6 +89,11 @@ fn form(args: &TierArgs) -> Form {
     if args.json { Form::Json } else { Form::Text }
 }
 
+/// Prints each event, if a trace is wanted.
+fn sink(trace: bool) -> Option<Box<dyn FnMut(String)>> {
+    if trace { Some(Box::new(|line: String| print_line(&line))) } else { None }
+}
+
 fn check(args: &sim::check::CheckArgs) -> Ending {
     match sim::check::check(args, &mut io::stdout().lock()) {
         Ok(is_clean) => Ending::of_violation(!is_clean),
@@ -85,9 +105,7 @@ fn run(options: &RunOptions, trace: bool, args: &TierArgs) -> Ending {
     if trace {
         print_line(LEGEND);
     }
-    let sink: Option<Box<dyn FnMut(String)>> =
-        if trace { Some(Box::new(|line: String| print_line(&line))) } else { None };
-    let summary = sim::run(options, sink);
+    let summary = sim::run(options, sink(trace));
     if args.json {
         print_line(&summary.to_json());
     } else {

@@ -10,6 +10,7 @@ use std::fmt;
 use raft_core_mutated::mutant::{self, MutantInfo};
 
 use super::{Recorder, Setup};
+use crate::bucket;
 use crate::full::{
     self, FULL_TIER_MUTANTS, Mutant, RunOptions, SHARES_FROM, SUBSCRIBERS_FROM, Summary, TRANSACTIONS_FROM,
 };
@@ -27,9 +28,9 @@ impl fmt::Display for NoMutant {
 
 impl std::error::Error for NoMutant {}
 
-/// All mutants: those of the core, and those that only the full tier has.
+/// All mutants: those of the core, those that only the full tier has, and those of the bucket tier.
 pub fn all_mutants() -> impl Iterator<Item = &'static MutantInfo> {
-    mutant::ALL.iter().chain(FULL_TIER_MUTANTS)
+    mutant::ALL.iter().chain(FULL_TIER_MUTANTS).chain(bucket::MUTANTS)
 }
 
 /// The number of the core's mutant with a name such as `m06`.
@@ -37,13 +38,12 @@ pub fn all_mutants() -> impl Iterator<Item = &'static MutantInfo> {
 /// # Errors
 /// If the core has no such mutant. Its runs would look correct.
 pub fn mutant_named(name: &str) -> Result<u8, NoMutant> {
-    any_mutant_named(name).and_then(|number| match Mutant::of_full_tier(number) {
-        Some(_) => Err(NoMutant(format!("{name} of the core"))),
-        None => Ok(number),
-    })
+    let number = any_mutant_named(name)?;
+    let is_of_core = mutant::ALL.iter().any(|info| info.number == number);
+    if is_of_core { Ok(number) } else { Err(NoMutant(format!("{name} of the core"))) }
 }
 
-/// Like [`mutant_named`], and also takes the mutants of the full tier.
+/// Like [`mutant_named`], and also takes the mutants of the other tiers.
 ///
 /// # Errors
 /// If the mutant does not exist.
@@ -99,6 +99,9 @@ pub(crate) fn base(restart: u64) -> u64 {
 
 /// The invariant that a seed breaks in the tier of mutant `of`, with that mutant or without it.
 fn broken_invariant(mutant: Option<u8>, of: u8, seed: u64) -> Option<Invariant> {
+    if bucket::Mutant::numbered(of).is_some() {
+        return Some(bucket::run(seed, mutant.and_then(bucket::Mutant::numbered), None).violation?.invariant);
+    }
     if Mutant::of_full_tier(of).is_none() {
         return Some(super::run_mutant(mutant, &Setup::draw(seed), Recorder::off()).violation?.invariant);
     }

@@ -25,6 +25,7 @@ mod report;
 mod trace;
 mod worker;
 
+pub(crate) use app::{Verdict, demand};
 pub use cluster::{MIN_STEPS, RunOptions};
 pub(crate) use cluster::{SHARES_FROM, SUBSCRIBERS_FROM, TRANSACTIONS_FROM};
 pub use marks::{FullMarks, Mark as FullMark};
