@@ -11,7 +11,7 @@ use broker_server::{BackupConfig, Broker};
 use manager_metadata::alerts::Alerts;
 use serde_json::{Value, json};
 
-use crate::support::{self, Cluster, Shell, fetch, until};
+use crate::support::{self, Cluster, Shell, copy_folder, fetch, until};
 
 /// Kafka's error number for a record that cannot be read.
 const STORAGE_ERROR: i16 = 56;
@@ -145,24 +145,30 @@ fn a_restore_continues_after_a_failure_and_skips_only_what_came_from_the_same_ba
     node.upload_each("orders", &["a", "b", "c"]);
     node.wait_backed_up();
 
-    let object = node.objects("orders").remove(1);
+    // The broker would upload a lost object again, so these restores read a copy of the bucket. Its heads may be too new.
+    let copy = node.bucket.with_file_name("copy");
+    copy_folder(&node.bucket, &copy);
+    fs::remove_dir_all(copy.join(format!("{}/heads", node.broker.handle().cluster().unwrap()))).unwrap();
+    let restore = |flags: &str| format!("restore --bucket file://{} {flags}", copy.display());
+
+    let object = copy.join(node.objects("orders")[1].strip_prefix(&node.bucket).unwrap());
     let hidden = node.bucket.with_file_name("hidden");
     fs::rename(&object, &hidden).unwrap();
     for name in ["resumed", "forced", "gappy"] {
-        shell.fails(&node.restore(&format!("--topic orders --as {name}")), "has the offsets 1 to 1");
+        shell.fails(&restore(&format!("--topic orders --as {name}")), "has the offsets 1 to 1");
     }
     shell.fails("produce resumed x", "link");
-    let report = shell.json(&node.restore("--topic orders --as gappy --allow-gaps"));
+    let report = shell.json(&restore("--topic orders --as gappy --allow-gaps"));
     assert_eq!((report["gaps"].as_array().unwrap().len(), node.records("gappy").as_str()), (1, "a c"));
-    shell.fails(&node.restore("--topic orders --as gappy"), "was restored earlier");
+    shell.fails(&restore("--topic orders --as gappy"), "was restored earlier");
 
     fs::rename(&hidden, &object).unwrap();
     shell.ok("link promote --force --topics forced");
-    shell.fails(&node.restore("--topic orders --as forced"), "promoted before its restore was complete");
-    let report = shell.json(&node.restore("--topic orders --as resumed"));
+    shell.fails(&restore("--topic orders --as forced"), "promoted before its restore was complete");
+    let report = shell.json(&restore("--topic orders --as resumed"));
     assert_eq!(report["partitions"], json!([{"topic": "resumed", "partition": 0, "start": 0, "end": 3}]));
     assert_eq!(node.records("resumed"), "a b c");
-    assert_eq!(shell.json(&node.restore("--topic orders --as resumed"))["skipped"], json!(["resumed"]));
+    assert_eq!(shell.json(&restore("--topic orders --as resumed"))["skipped"], json!(["resumed"]));
 
     node.upload_each("orders", &["d"]);
     shell.fails(&node.restore("--topic orders --as resumed"), "has received more records since");

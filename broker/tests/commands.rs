@@ -1,10 +1,7 @@
 //! The commands of `broker` against a cluster in this process, typed as users of Kafka type them.
 
-use std::io::{Seek, Write};
-use std::process::{Command, Output};
-
 use crate::support;
-use crate::support::{Cluster, Shell, client, delete_records, text, until};
+use crate::support::{Cluster, Shell, client, delete_records, text};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

@@ -1,10 +1,9 @@
 //! The link that ships, between two clusters in this process.
 
 use std::fs;
-use std::path::Path;
 use std::process::{Child, Stdio};
 
-use crate::support::{self, Shell, until};
+use crate::support::{self, Shell, copy_folder, until};
 
 /// `link run`, until it is dropped.
 struct Link(Child);
@@ -32,18 +31,6 @@ fn copy(source: &Shell, destination: &Shell, records: &str) {
 
 fn promote(source: &Shell) -> String {
     format!("link promote --from {}", source.0.kafka(1))
-}
-
-fn copy_folder(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let target = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy_folder(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).unwrap();
-        }
-    }
 }
 
 #[test]

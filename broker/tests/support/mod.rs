@@ -256,6 +256,19 @@ impl Drop for Cluster {
     }
 }
 
+/// Copies a folder with all that it contains. Skips a file that is deleted meanwhile.
+pub fn copy_folder(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).expect("a new folder");
+    for entry in std::fs::read_dir(from).expect("a folder").flatten() {
+        let target = to.join(entry.file_name());
+        if entry.path().is_dir() {
+            copy_folder(&entry.path(), &target);
+        } else if let Err(why) = std::fs::copy(entry.path(), target) {
+            assert_eq!(why.kind(), std::io::ErrorKind::NotFound);
+        }
+    }
+}
+
 /// Repeats `attempt` until it returns a value.
 pub fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + DEADLINE;

@@ -211,7 +211,11 @@ impl Publisher {
         if self.checkpoint.timeline.is_some_and(|left| left != cluster.timeline) {
             self.checkpoint.is_copy = false;
         }
-        if cluster.is_recovered || self.checkpoint.is_copy || heads.iter().any(|head| self.is_foreign(head)) {
+        let is_shared = cluster.is_recovered
+            || self.checkpoint.is_copy
+            || heads.iter().any(|head| self.is_foreign(head))
+            || self.has_later_file(&folder).await?;
+        if is_shared {
             return self.branch(host, cluster).await;
         }
 
@@ -261,6 +265,13 @@ impl Publisher {
         let is_this_broker =
             head.broker == self.me.broker && (head.disk == self.me.disk || self.first_tick > 0);
         is_this_broker && head.run != self.me.run && head.tick > self.first_tick
+    }
+
+    /// The same test on the state files. A process that has left the timeline has withdrawn its heads.
+    async fn has_later_file(&self, folder: &ClusterFolder) -> Result<bool, String> {
+        let files = folder.state_files().await.map_err(failed("list"))?;
+        let last = files.iter().find(|file| file.writer == Writer::Broker(self.me.broker));
+        Ok(self.first_tick > 0 && last.is_some_and(|file| file.stamp.tick > Some(self.checkpoint.tick)))
     }
 
     fn note_other_history(&mut self, timeline: TimelineId) {

@@ -44,8 +44,8 @@ impl Extent {
 
     /// The offset that the objects must reach.
     pub fn end(&self) -> Offset {
-        let latest = self.until.and_then(|until| until.latest);
-        latest.map_or(self.entry.end, |latest| latest.min(self.entry.end))
+        let end = self.past.iter().map(|past| past.end).fold(self.entry.end, Offset::max);
+        self.until.and_then(|until| until.latest).map_or(end, |latest| latest.min(end))
     }
 }
 

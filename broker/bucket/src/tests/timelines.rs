@@ -99,6 +99,32 @@ fn an_object_reveals_a_rollback_by_less_than_a_round() {
 }
 
 #[test]
+fn a_rollback_is_noticed_although_the_lost_history_has_left_no_head() {
+    let (_, copy) = rolled_back(|copy| copy.store.objects().retain(|key, _| !key.contains("/heads/")));
+    assert_ne!(copy.cluster.timeline, TimelineId::FIRST);
+}
+
+#[test]
+fn a_partition_that_log_recover_has_set_back_begins_a_timeline_even_if_it_is_empty() {
+    for kept in ["", "a=kept"] {
+        let mut leader = Leader::new();
+        leader.back_up(kept);
+        let snapshot = leader.snapshot();
+        let log = leader.log.clone();
+        leader.back_up("a=lost");
+        let whole = leader.text();
+
+        leader.log = log;
+        leader.fail_over(&snapshot, raft_net::Recovery::TERMS);
+        (0..3).for_each(|_| leader.back_up(""));
+        assert_eq!(leader.restore(&Choice::default()).unwrap(), leader.text());
+
+        leader.cluster.timeline = TimelineId::FIRST;
+        assert_eq!(leader.restore(&Choice::default()).unwrap(), whole);
+    }
+}
+
+#[test]
 fn the_object_of_a_later_leader_is_no_sign_of_another_history() {
     let mut deposed = Leader::new();
     deposed.back_up("a=1");

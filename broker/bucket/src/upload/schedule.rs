@@ -1,7 +1,8 @@
 //! Decides which job the leader of a partition runs next. Nothing here is replicated.
 
 use broker_core::partition::{ObjectName, Tiers, Uploaded};
-use broker_core::record::Offset;
+use broker_core::record::{LeaderEpoch, Offset};
+use raft_net::Recovery;
 
 use super::builder::Upload;
 use super::sweep::{Flaws, Sweep};
@@ -38,6 +39,8 @@ enum Choice {
 #[derive(Debug)]
 pub(super) struct Schedule {
     tuning: Tuning,
+    /// Whether `log recover` has ever continued the partition. The bucket may then contain objects although the table is empty.
+    is_recovered: bool,
     samples: Samples,
     /// When the objects last had all stable records.
     fresh_at: Option<Moment>,
@@ -58,11 +61,18 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    pub(super) fn new(tuning: Tuning, tiers: Tiers<'_>, policy: Policy, now: Moment) -> Self {
+    pub(super) fn new(
+        epoch: LeaderEpoch,
+        tuning: Tuning,
+        tiers: Tiers<'_>,
+        policy: Policy,
+        now: Moment,
+    ) -> Self {
         // An earlier leader may have waited in vain, and no record was deleted before its upload.
         let may_be_overdue = |row: &&Uploaded| now.wall_ms.abs_diff(row.time_ms) >= policy.keep.erasure_ms;
         Self {
             tuning,
+            is_recovered: u64::from(epoch.as_i32().unsigned_abs()) >= Recovery::TERMS / 2,
             samples: Samples::new(tuning.margin_ms, now),
             fresh_at: None,
             pending_upload: None,
@@ -83,7 +93,7 @@ impl Schedule {
             self.fresh_at = Some(now);
         }
 
-        if tiers.last_id().is_none() {
+        if tiers.last_id().is_none() && !self.is_recovered {
             self.flaws.get_or_insert_default();
         }
         if let Some(flaws) = &mut self.flaws {
@@ -151,7 +161,7 @@ impl Schedule {
             return None;
         }
         let is_sweep_due = self.swept.is_none_or(|(at, wait_ms)| now.since(at) >= wait_ms);
-        if tiers.last_id().is_some() && is_sweep_due {
+        if is_sweep_due && (tiers.last_id().is_some() || self.flaws.is_none() && self.is_recovered) {
             return Some(Choice::Sweep);
         }
 
@@ -261,9 +271,11 @@ impl Schedule {
     }
 }
 
-/// The first row whose object still contains records from before the log start.
+/// The first row whose object may contain deleted records before the row begins. Either the log start has moved into the object,
+/// or a rewrite of cleaned records has ended within it.
 fn first_trimmed(tiers: Tiers<'_>) -> Option<&Uploaded> {
-    tiers.objects().find(|row| row.name.from < tiers.log_start())
+    let deleted_end = tiers.log_start().max(tiers.cleaned_end());
+    tiers.objects().find(|row| row.name.from < row.from.min(deleted_end))
 }
 
 /// Cleaned records must not follow a stale row. The erasure deadline rewrites all rows of such a partition instead.

@@ -82,7 +82,7 @@ impl Uploader {
         policy: Policy,
         now: Moment,
     ) -> Self {
-        let schedule = state.tiers(|tiers| Schedule::new(tuning, tiers, policy, now));
+        let schedule = state.tiers(|tiers| Schedule::new(epoch, tuning, tiers, policy, now));
         let progress =
             Progress { schedule, manifests: Manifests::default(), status: UploadStatus::default() };
         Self { group, epoch, state, session, progress: Mutex::new(progress) }

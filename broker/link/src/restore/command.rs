@@ -159,7 +159,8 @@ impl Restore {
         }
 
         let has_other_topics = self.target.origins().iter().any(|origin| origin.as_ref() != Some(source));
-        (has_other_topics && !self.is_named && *source != self.target.cluster).then(|| {
+        let has_single_restores = !report.skipped.is_empty() && !self.target.restored_from.contains(source);
+        ((has_other_topics || has_single_restores) && !self.is_named && *source != self.target.cluster).then(|| {
             format!(
                 "this cluster is in use, and a whole restore also applies the ACLs, quotas and configs of the backup. Restore \
                  single topics with --topic, or confirm with --cluster {source}"

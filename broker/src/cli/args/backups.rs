@@ -19,7 +19,8 @@ pub struct BackupLocation {
     /// The bucket or the directory, as the brokers had it.
     #[arg(long, value_name = "URL")]
     pub bucket: BucketUrl,
-    /// The file with its keys, in the format of ~/.aws/credentials. Default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    /// The file with the keys of the bucket, as for the brokers. Default: the cloud's variables, such as AWS_ACCESS_KEY_ID and
+    /// AWS_SECRET_ACCESS_KEY.
     #[arg(long, value_name = "FILE")]
     pub bucket_keys: Option<PathBuf>,
 }
