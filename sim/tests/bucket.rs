@@ -37,15 +37,15 @@ fn options_of_other_tiers_are_wrong_usage() {
 #[test]
 fn each_mutant_is_found() {
     for (mutant, first, invariant) in [
-        (Mutant::OriginIgnored, 0, Invariant::X31),
-        (Mutant::CheckpointIgnored, 0, Invariant::X30),
-        (Mutant::OrderedByTime, 0, Invariant::X31),
-        (Mutant::AbsentMeansNew, 0, Invariant::X31),
-        (Mutant::GapNotReported, 0, Invariant::X31),
-        (Mutant::IncompleteNotReported, 0, Invariant::X31),
-        (Mutant::OldEvidence, 0, Invariant::X32),
-        (Mutant::UndoByWallClock, 0, Invariant::X33),
-        (Mutant::RefusedDeleteIgnored, 0, Invariant::X33),
+        (Mutant::OriginIgnored, 12, Invariant::X31),
+        (Mutant::CheckpointIgnored, 12, Invariant::X30),
+        (Mutant::OrderedByTime, 35, Invariant::X31),
+        (Mutant::AbsentMeansNew, 8, Invariant::X31),
+        (Mutant::GapNotReported, 15, Invariant::X31),
+        (Mutant::IncompleteNotReported, 12, Invariant::X31),
+        (Mutant::OldEvidence, 12, Invariant::X32),
+        (Mutant::UndoByWallClock, 12, Invariant::X33),
+        (Mutant::RefusedDeleteIgnored, 23, Invariant::X33),
     ] {
         let breaks = |seed: &u64| {
             bucket::run(*seed, Some(mutant), None).violation.is_some_and(|it| it.invariant == invariant)

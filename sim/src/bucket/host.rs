@@ -55,7 +55,7 @@ impl Host {
         let policy = Policy {
             is_backed_up: partition.backed_up_ms.is_some(),
             local_retention: (partition.kind == Kind::Tiered)
-                .then_some(Retention { bytes: Some(300), ms: None }),
+                .then_some(Retention { bytes: Some(0), ms: None }),
             retention_ms: (partition.kind != Kind::Compacted).then_some(200_000),
             segment_ms: 60_000,
             keep: state.plan.keep,

@@ -53,6 +53,10 @@ pub(super) struct Restores {
 
 impl Restores {
     pub(super) fn sometimes_restore(&mut self, state: &mut State) {
+        // A copy without a sign can start in a pruned timeline, and nothing there distinguishes it from the original.
+        if let Some(pruned) = state.pruned.take() {
+            self.unfinished.retain(|_, (origin, _)| *origin != pruned);
+        }
         if !state.rng.chance(if state.has_faults() { 80 } else { 5 }) {
             return;
         }
@@ -153,7 +157,10 @@ impl Restores {
         let hides_gaps = state.has(Mutant::GapNotReported);
         let replay = Replay::new(backup.folder.clone(), group, backup.extent(topic, group), restored.state);
         let mut replay = replay.allowing_gaps(request.allows_gaps || hides_gaps);
-        let steps = if is_resumable && state.rng.chance(300) { state.rng.between(2, 30) } else { u64::MAX };
+
+        // Most interruptions come after the last step, where the copy has the most records that another history lacks.
+        let interruption = (is_resumable && state.rng.chance(300)).then(|| state.rng.between(2, 30));
+        let steps = interruption.filter(|steps| *steps < 10).unwrap_or(u64::MAX);
 
         for _ in 0..steps {
             match at_once(replay.next()) {
@@ -162,6 +169,7 @@ impl Restores {
                         return state.violate(Invariant::X31, format!("{group} {seen}"));
                     }
                 }
+                Ok(None) if interruption.is_some() => break,
                 Ok(None) => {
                     let gaps: Vec<Gap> = replay.gaps().filter(|_| !hides_gaps).cloned().collect();
                     state.marks.hit_if(!gaps.is_empty(), Mark::GapPassed);

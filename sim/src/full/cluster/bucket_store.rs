@@ -128,7 +128,9 @@ impl Cluster {
                 Err(Violation::new(Invariant::X29, format!("a PUT overwrites the object {name}"))
                     .within(group))
             }
-            _ => Ok(()),
+            // The objects are now ahead of the state files, and a rewrite may be half done.
+            Some((group, _)) => self.sometimes_restore(group, 700),
+            None => Ok(()),
         }
     }
 

@@ -40,8 +40,8 @@ impl Restores {
 }
 
 impl Cluster {
-    pub(super) fn sometimes_restore(&mut self, group: GroupId) -> Checked {
-        if !self.uploaders.rng.chance(30) {
+    pub(super) fn sometimes_restore(&mut self, group: GroupId, permille: u64) -> Checked {
+        if !self.uploaders.rng.chance(permille) {
             return Ok(());
         }
         self.restore(group).map_err(|seen| Violation::new(Invariant::X29, seen).within(group))

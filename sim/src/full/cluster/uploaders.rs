@@ -166,7 +166,7 @@ impl Cluster {
         if let Some(uploader) = self.renew_uploader(&replica, epoch) {
             self.run_uploader(host, replica, uploader)?;
         }
-        self.sometimes_restore(group)
+        self.sometimes_restore(group, 20)
     }
 
     /// The epoch in which a replica believes that it leads.
