@@ -9,8 +9,8 @@ DAY = 86_400
 
 
 class Clock:
-    def __init__(self, stage: Stage) -> None:
-        self._file = stage.dir / "clock"
+    def __init__(self, stage: Stage, name: str = "clock") -> None:
+        self._file = stage.dir / name
         self._ahead = 0
         self.move(0)
 

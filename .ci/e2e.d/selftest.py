@@ -28,6 +28,7 @@ from interface.tests import Interface  # noqa: E402, F401
 from jobs.tests import JobEvidence  # noqa: E402, F401
 from paired.tests import PairedBenchmarks  # noqa: E402, F401
 from points.faults import lost_commits  # noqa: E402
+from recovery.tests import DrillChecker, TimelineCustody  # noqa: E402, F401
 from report import Report  # noqa: E402
 from soak.tests import WriteCache  # noqa: E402, F401
 from soak.usage import is_flat  # noqa: E402
