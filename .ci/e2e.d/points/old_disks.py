@@ -2,7 +2,7 @@
 
 `fixtures` has an archive for each release. Its processes were killed, so their journals hold records. Never change an
 archive. For a new release, `E2E_WRITE_FIXTURE=0.2.0 .ci/e2e old-disks` adds one of each kind. stored_state.py describes
-the kind `nodes`.
+the kind `nodes`. The point `old-bucket` writes and reads the kind `bucket`.
 """
 
 import json
@@ -61,10 +61,10 @@ def _pack(stage, path):
     names = sorted((file.relative_to(stage.dir) for file in stage.dir.glob("data-*/**/*")), key=lambda it: it.parts[1:])
     with tarfile.open(path, "x:xz", preset=9) as archive:
         for name in names:
-            archive.add(stage.dir / name, name, recursive=False, filter=_essential)
+            archive.add(stage.dir / name, name, recursive=False, filter=essential)
 
 
-def _essential(file):
+def essential(file):
     return None if Path(file.name).name in ("ballast", "admin-token") else file
 
 

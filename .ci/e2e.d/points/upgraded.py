@@ -4,7 +4,8 @@
 On the way, each version must read the disk of the other, and get whole copies from it, with their snapshots. If the
 earlier version cannot compact, its topics with that policy must be held afterwards. If it has no transactions, they
 must be refused until the last node is upgraded. So must cluster configs. If it has share groups, each step also has a
-day of the point `aging`, with transactions, groups of each kind and compaction.
+day of the point `aging`, with transactions, groups of each kind and compaction. If it can use a bucket, the backup must
+advance in each step, and a restore at the end must have everything.
 """
 
 import itertools
@@ -21,6 +22,7 @@ from cluster import NOT_YET, Cluster
 from compacted import feature_level
 from held import COMPACTION_LEVEL, HeldTopics
 from raw_client import BROKER_RESOURCE, Client, Refused
+from recovery.upgrade import UpgradedBackup
 from reserved import TRANSACTION_LEVEL, ReservedName
 from stage import binary
 from steady import STREAMS, TRIMMED, SteadyLoad
@@ -35,6 +37,7 @@ def play(stage, report):
     old, new = Path(os.environ["E2E_OLD_BIN"]), Path(binary("broker")).parent
     report.require("the versions differ", (old / "broker").read_bytes() != (new / "broker").read_bytes())
     cluster = Cluster(stage)
+    backup = UpgradedBackup(cluster) if UpgradedBackup.is_possible(old) else None
     for node in cluster.nodes:
         cluster.install(node, old)
     cluster.start().wait_ready()
@@ -66,6 +69,8 @@ def play(stage, report):
             report.check_none(f"{when}: no error, and each record is there once", load.check())
             for topic in ("__consumer_offsets", *(stream.topic for stream in STREAMS)):
                 replicas.wait_equal(cluster, topic)
+        if backup:
+            backup.check_advances(report, when)
 
     def check_mixed(when):
         check(when)
@@ -109,6 +114,9 @@ def play(stage, report):
         if reserved:
             reserved.check_upgraded(report)
             check("after the transactions")
+        if backup:
+            with load.sending:
+                backup.check_restore(report, load)
         report.note("acknowledged", f"{load.acknowledged} records")
 
 
