@@ -38,6 +38,7 @@ POINTS = {
     "broker-lost": "broker_lost",
     "maintained": "maintained",
     "old-disks": "old_disks",
+    "old-bucket": "old_bucket",
     "upgrade": "upgraded",
     "managers": "managers_killed",
     "behind": "managers_behind",
@@ -74,6 +75,11 @@ POINTS = {
     "backup": "backup",
     "tiered": "tiered",
     "backup-faults": "backup_faults",
+    "backup-drill": "backup_drill",
+    "backup-timelines": "backup_timelines",
+    "backup-restores": "backup_restores",
+    "backup-undo": "backup_undo",
+    "backup-status": "backup_status",
     "cold-copy": "cold_copy",
     "own-client": "own_client",
     "verify": "checked",
@@ -100,6 +106,7 @@ ONLY_BY_NAME = ["frameworks", "restored", "exactly-once", "flink", "connect-sour
 ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-faults", "follower-fetch"]
 ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry", "own-client", "move-in", "standby", "clouds"]
 ONLY_BY_NAME += ["aging", "large", "power-cuts", "lasting-cuts", "s3", "backup", "tiered", "backup-faults"]
+ONLY_BY_NAME += ["backup-drill", "backup-timelines", "backup-restores", "backup-undo", "backup-status"]
 
 
 class OutOfTime(Exception):
