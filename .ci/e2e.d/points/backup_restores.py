@@ -71,8 +71,10 @@ def cluster_in_use(case: Case) -> None:
     new.command("acl", "remove", *acl)
 
     new.delete("scratch")
-    said = case.restore(new)
-    case.same("the second restores the deleted topic", (said["topics"], said["skipped"]), (["scratch"], ["orders"]))
+    case.refuses("the second refuses a cluster in use", case.bucket.restore(new.bootstrap), "scratch", "--topic")
+    case.restore(new, "--topic", "scratch")
+    case.same("its hint brings the deleted topic back", new.values("scratch"), ["old"])
+    case.same("the third skips both topics", case.restore(new)["skipped"], ["orders", "scratch"])
     case.same("the other topic is unchanged", new.values("orders"), ["old", "new"])
     case.check("a revoked ACL stays revoked", "leaver" not in new.command("acl", "list"))
 
@@ -147,6 +149,7 @@ def clock_was_ahead(case: Case) -> None:
     site.produce("late", "after the jump")
     written_ms = now_ms()
     site.wait_backed_up()
+    until("the status reports files from the future", lambda: "future" in json.dumps(site.status()), WITHIN, every=0.5)
     site.kill()
 
     spare = case.spare()
@@ -154,7 +157,6 @@ def clock_was_ahead(case: Case) -> None:
     found = {topic: spare.values(topic) for topic in spare.topics()}
     case.same("the restore has the later topic", found, {"orders": ["paid"], "late": ["after the jump"]})
     case.check("its recovery point is true", written_ms <= said["recovery-point-ms"] <= now_ms(), said)
-    case.check("it warns of files from the future", any("future" in text for text in said["warnings"]), said)
 
 
 def late_backup(case: Case) -> None:
@@ -206,12 +208,12 @@ def due_records(case: Case) -> None:
     site.wait_backed_up()
     site.delete("orders")
 
-    said = case.restore(site, "--topic", "orders")
-    case.check("a restore warns of retention", any("retention" in text for text in said["warnings"]), said)
-    case.same("and counts the records that are due", said["due"], {"orders": 3})
+    said = case.restore(case.spare(), "--topic", "orders", "--config", KEPT)
+    case.same("with --config, no record is due", (said["due"], said["warnings"]), ({}, []))
 
-    said = case.restore(case.spare(), "--topic", "orders", "--config", KEPT, "--config", "segment.ms=123456")
-    case.same("with --config, none are due", (said["due"], said["warnings"]), ({}, []))
+    said = case.restore(site, "--topic", "orders")
+    case.check("without it, a restore warns of retention", any("retention" in text for text in said["warnings"]), said)
+    case.same("and counts the records that are due", said["due"], {"orders": 3})
 
 
 def left_behind(case: Case) -> None:

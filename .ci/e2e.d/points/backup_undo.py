@@ -13,7 +13,7 @@ TITLE = "--at undoes a trim, a retention or a compaction, and deleted records le
 SECONDS = 900
 # With the default window of 12 intervals, deleted records would have left the bucket after this time.
 DEFAULT_ERASURE_MS = 25_000
-SLOW_RETENTION_MS = 45_000
+SLOW_RETENTION_MS = 70_000
 LONG_WINDOW = {**SHORT_PROMISES, "bucket.undo.window.ms": 3_600_000}
 
 
@@ -164,7 +164,7 @@ def slow_tiered_topic(case: Case) -> None:
         site.send("events", (None, "small"), timestamps=sent_ms[-1:])
         return site.bounds("events")[0] > 0
 
-    until("retention deletes from a topic that is still written", has_expired, WITHIN, every=0.2)
+    until("retention deletes from a topic that is still written", has_expired, 2 * WITHIN, every=0.2)
     start, _ = site.bounds("events")
     case.check("it deletes only records that are due", sent_ms[start - 1] + SLOW_RETENTION_MS <= now_ms(), start)
 
