@@ -65,7 +65,9 @@ def pruned_timeline(case: Case) -> None:
     case.refuses("the timeline in use is not pruned", in_use)
     case.bucket.prune_when_idle("--cluster", cluster, "--timeline", FIRST_TIMELINE)
     case.same("the lost records are deleted", case.bucket.holders("lost-"), [])
-    case.same("the list has one timeline", list(case.bucket.timelines(cluster)), [timeline])
+    restorable = [name for name, entry in case.bucket.timelines(cluster).items() if entry["topics"]]
+    case.same("the list has topics only for the other timeline", restorable, [timeline])
+    case.refuses("the pruned timeline cannot be restored", case.bucket.check("--timeline", FIRST_TIMELINE))
 
     # The restart empties the cache of tiered records.
     site.restart()
@@ -193,10 +195,13 @@ def _start_and_copy(case: Case, size: int = 1) -> tuple[Site, ColdCopy]:
     site = case.start(size=size, configs=SHORT_PROMISES)
     for topic, configs in TOPICS.items():
         site.create(topic, *configs)
+    # The first consumer creates the topic of the groups' offsets, which must not coincide with the copy.
+    site.position("readers", "orders")
     _write(site, "before")
     site.wait_backed_up()
     site.wait_tiered("events")
 
+    site.wait_caught_up()
     site.stop(1)
     return site, ColdCopy(site, case.dir / "copy", [1])
 
