@@ -14,6 +14,7 @@ SECONDS = 900
 # With the default window of 12 intervals, deleted records would have left the bucket after this time.
 DEFAULT_ERASURE_MS = 25_000
 SLOW_RETENTION_MS = 70_000
+HOUR_MS = 3_600_000
 LONG_WINDOW = {**SHORT_PROMISES, "bucket.undo.window.ms": 3_600_000}
 
 
@@ -79,11 +80,16 @@ def garbage_after_time(case: Case) -> None:
     site.produce("orders", "a")
     site.wait_backed_up()
 
-    # The last good record and the first bad one are in one batch.
+    site.produce("orders", "b")
     until_ms = now_ms()
-    site.send("orders", (None, "b"), (None, "garbage"), timestamps=[until_ms - 1, until_ms + 1])
-    site.produce("orders", "more garbage")
-    site.create("later", KEPT)
+    site.produce("orders", "garbage")
+    site.wait_backed_up()
+
+    # The state files show that this record came later, whatever its timestamp says.
+    site.send("orders", (None, "backdated"), timestamps=[until_ms - HOUR_MS])
+    # For a time before a topic existed, only the timestamps can decide. These two records share a batch.
+    site.create("imported", KEPT)
+    site.send("imported", (None, "early"), (None, "late"), timestamps=[until_ms - 3 * HOUR_MS, until_ms - HOUR_MS])
     site.wait_backed_up()
 
     spare = case.spare()
@@ -92,7 +98,10 @@ def garbage_after_time(case: Case) -> None:
     case.same("and later topics", said["partitions"], [{"topic": "orders", "partition": 0, "start": 0, "end": 2}])
 
     case.restore(site, "--topic", "orders", "--as", "all", "--at", until_ms)
-    case.same("--at alone keeps later records", site.values("all"), ["a", "b", "garbage", "more garbage"])
+    case.same("--at alone keeps later records", site.values("all"), ["a", "b", "garbage", "backdated"])
+
+    case.restore(spare, "--topic", "imported", "--until", until_ms - 2 * HOUR_MS)
+    case.same("--until can end inside a batch", spare.values("imported"), ["early"])
 
 
 def trimmed_records(case: Case) -> None:
