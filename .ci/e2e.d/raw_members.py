@@ -147,8 +147,8 @@ class TransactionalProducer:
         records = batch(pairs, time_ms, (self.id, self.epoch, 0), transactional=True)
         return self.client.produce(topic, partition, records, self.name)
 
-    def commit_offset(self, group: str, topic: str, offset: int) -> None:
-        topics = [{"Name": topic, "Partitions": [{"CommittedOffset": offset}]}]
+    def commit_offset(self, group: str, topic: str, offset: int, metadata: str = "") -> None:
+        topics = [{"Name": topic, "Partitions": [{"CommittedOffset": offset, "CommittedMetadata": metadata}]}]
         self.client.ask_group("TxnOffsetCommit", 5, GroupId=group, Topics=topics, **self._identity())
 
     def end(self, committed: bool) -> None:

@@ -24,6 +24,7 @@ from until import until
 TITLE = "a restore brings back records, configs, ACLs and offsets, also of one deleted topic"
 SECONDS = 900
 TOPICS = ("orders", "ledger", "table", "empty", "large")
+ORIGIN = "flotilla.origin"
 CLEANED = ("cleanup.policy=compact", "segment.ms=100", "min.cleanable.dirty.ratio=0", "delete.retention.ms=0")
 
 
@@ -59,6 +60,8 @@ def play(stage: Stage, report: Report) -> None:
         report.check(f"{topic} has the same records at the same offsets", linked.read(here, topic) == records[topic])
     report.check("the table has the same keys", _table(linked.read(here, "table")) == _table(records["table"]))
     report.check("configs, ACLs and quotas are the same", _settings(here) == settings, str(_settings(here)))
+    origins = [_configs(here, topic).get(ORIGIN, "") for topic in TOPICS]
+    report.check("each topic records its origin", all(folder.name in origin for origin in origins), str(origins))
     report.check("a group has its offset", linked.position(here, "billing", "orders") == (30, "note", None))
     job = json.loads(flotilla(here, "consume", "empty-handed", "--share", "crew", "--count", 1, "--json"))
     report.check("a share group goes on where it was", job["offset"] == 2, str(job))
@@ -96,8 +99,15 @@ def _fill(bootstrap: str) -> None:
     until("the table is cleaned", lambda: len(linked.read(bootstrap, "table")) < 30, WITHIN, every=0.5)
 
 
+def _configs(bootstrap: str, topic: str) -> dict[str, str]:
+    return json.loads(flotilla(bootstrap, "topic", "describe", topic, "--json"))["settings"]
+
+
 def _settings(bootstrap: str) -> list[object]:
-    described = [json.loads(flotilla(bootstrap, "topic", "describe", topic, "--json"))["settings"] for topic in TOPICS]
+    described = [_configs(bootstrap, topic) for topic in TOPICS]
+    for configs in described:
+        configs.pop(ORIGIN, None)
+
     others = (("acl", "list"), ("quota", "list"), ("group", "configs", "crew"))
     return [*described, *(flotilla(bootstrap, *words) for words in others)]
 

@@ -4,13 +4,15 @@ import itertools
 import random
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from confluent_kafka import KafkaError, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
-from clients import EAGER, consumer
+from clients import EAGER
 from cluster import NOT_YET
+from raw_client import Refused
+from raw_members import TransactionalProducer
 from until import until
 
 from .bucket import WITHIN, now_ms
@@ -25,8 +27,6 @@ GROUP = "billing"
 PARTITIONS = 2
 KEYS = 30
 TICK = 0.2  # seconds
-# librdkafka can stall while it looks for a group's coordinator. After so many seconds, a new producer takes over.
-OFFSETS_WITHIN = 5
 KEPT = ("retention.ms=-1", "segment.ms=1000")
 CONFIGS = {
     EVENTS: (*KEPT, "remote.storage.enable=true", "local.retention.bytes=0"),
@@ -71,12 +71,11 @@ class Load:
         self._working = threading.Lock()
         self._enough = threading.Event()
 
-        self._settings = {"bootstrap.servers": site.bootstrap, **PRODUCER}
-        self._plain = Producer({**self._settings, "message.timeout.ms": 0})
-        self._teller: Producer | None = None
+        self._plain = Producer({"bootstrap.servers": site.bootstrap, "message.timeout.ms": 0, **PRODUCER})
+        # The transactions use raw requests, because librdkafka can hang when it sends offsets to a new coordinator.
+        self._client = site.raw_client()
+        self._teller: TransactionalProducer | None = None
         self._open: _OpenTransaction | None = None
-        with closing(consumer(site.bootstrap, {"group.id": GROUP})) as member:
-            self._group = member.consumer_group_metadata()
 
         self._threads = [self._repeat(self._round), self._repeat(self._note_promise)]
 
@@ -101,6 +100,7 @@ class Load:
 
         if ends_transaction:
             self._end_transaction()
+        self._client.close()
 
     def abandon(self) -> None:
         self._enough.set()
@@ -134,7 +134,7 @@ class Load:
             events_end = self._write_plain()
             try:
                 self._begin_transaction(events_end)
-            except KafkaException as error:
+            except Refused as error:
                 self._replace_teller(error)
             self._rounds += 1
 
@@ -152,14 +152,14 @@ class Load:
 
     def _begin_transaction(self, events_end: int) -> None:
         if self._teller is None:
-            self._teller = Producer({**self._settings, "transactional.id": "teller", "transaction.timeout.ms": 300_000})
-            self._teller.init_transactions(WITHIN)
+            self._teller = TransactionalProducer(self._client, "teller", timeout_ms=300_000)
 
         name = f"booking {next(_serials)}"
-        self._teller.begin_transaction()
-        delivered = _send(self._teller, [((LEDGER, number), (None, name)) for number in range(PARTITIONS)])
-        offsets = [TopicPartition(EVENTS, 0, events_end, name)]
-        self._teller.send_offsets_to_transaction(offsets, self._group, OFFSETS_WITHIN)
+        delivered: Delivered = []
+        for number in range(PARTITIONS):
+            offset = self._teller.write(LEDGER, number, [(None, name.encode())], now_ms())
+            delivered.append(((LEDGER, number), offset, (None, name)))
+        self._teller.commit_offset(GROUP, EVENTS, events_end, name)
 
         ends = {place: offset + 1 for place, offset, _ in delivered} | {(EVENTS, 0): events_end}
         self._open = _OpenTransaction(name, delivered, Commit(events_end, ends, now_ms()))
@@ -172,20 +172,20 @@ class Load:
 
         try:
             if self._luck.random() < 0.25:
-                self._teller.abort_transaction(WITHIN)
+                self._teller.end(committed=False)
                 return
 
             # If the commit fails, its outcome is unknown.
             self._record(transaction.records, None)
             self._history.commits[transaction.name] = transaction.commit
-            self._teller.commit_transaction(WITHIN)
+            self._teller.end(committed=True)
             self._record(transaction.records, now_ms())
-        except KafkaException as error:
+        except Refused as error:
             self._replace_teller(error)
 
-    def _replace_teller(self, error: KafkaException) -> None:
+    def _replace_teller(self, error: Refused) -> None:
         """A clock that jumps, for example, makes the coordinator abort the transaction and fence its producer."""
-        print(f"          the transactional producer is replaced: {error}", flush=True)
+        print(f"          the transactional producer is replaced after the errors {error.codes}", flush=True)
         self._teller = None
 
     def _record(self, delivered: Delivered, acknowledged_ms: int | None) -> None:

@@ -82,6 +82,8 @@ class Running:
         follows its advice, and deletes the records that are lost.
         """
         begun_ms = now_ms()
+        if self.load:
+            self.load.wait_rounds(1)
 
         def backup() -> dict[str, Any]:
             if may_lack_objects and any("has lost" in problem for problem in self.site.status()["problems"]):

@@ -64,6 +64,10 @@ class Site:
     def bootstrap(self) -> str:
         return ",".join(self.address(node, "kafka") for node in self.nodes)
 
+    def raw_client(self) -> Client:
+        ports = {node: listeners["kafka"] for node, listeners in self.ports.items()}
+        return Client(SimpleNamespace(kafka_port=ports, brokers=self.nodes))
+
     def data(self, node: int) -> Path:
         return self.dir / f"data-{node}"
 
@@ -177,8 +181,7 @@ class Site:
     def local_start(self, topic: str) -> int:
         """The first offset of partition 0 that the disks have."""
         asked = [{"Name": topic, "Partitions": [{"CurrentLeaderEpoch": -1, "Timestamp": EARLIEST_LOCAL}]}]
-        ports = {node: listeners["kafka"] for node, listeners in self.ports.items()}
-        with closing(Client(SimpleNamespace(kafka_port=ports, brokers=self.nodes))) as client:
+        with closing(self.raw_client()) as client:
             answer = client.ask_leader(topic, 0, "ListOffsets", 8, ReplicaId=-1, Topics=asked)
         return answer["Topics"][0]["Partitions"][0]["Offset"]
 
