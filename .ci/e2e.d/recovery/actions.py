@@ -209,7 +209,7 @@ def prune(drill: Drill) -> None:
     live = drill.live.history
     bucket = drill.bucket
     refused = bucket.prune("--cluster", live.cluster, "--timeline", live.timelines[-1], "--yes")
-    drill.report.require("the timeline in use cannot be pruned", refused.code == 1, refused.errors.strip())
+    drill.report.require("the timeline in use cannot be pruned", refused.code == 1, refused.complaint)
 
     victim = drill.luck.choice(drill.ended)
     is_whole = victim.cluster != live.cluster

@@ -33,11 +33,12 @@ class Outcome:
     errors: str
 
     @property
-    def text(self) -> str:
-        return f"{json.dumps(self.said)} {self.errors.strip()}"
+    def complaint(self) -> str:
+        """The error message on one line, without the notes before it."""
+        return " ".join(self.errors.split("Error: ")[-1].split())[:600]
 
     def __str__(self) -> str:
-        return f"exit code {self.code}: {self.text[:1500]}"
+        return f"exit code {self.code}: {self.complaint} {json.dumps(self.said)[:1000]}"
 
 
 class Bucket:

@@ -104,7 +104,7 @@ class Drill:
         outcome = self._follow_hints(target, request)
         if outcome.code != 0:
             law = "the restore reports its problem" if request.may_fail else "a restore of a sound backup succeeds"
-            self.report.require(law, request.may_fail and outcome.code == 1 and outcome.errors, outcome.errors[:400])
+            self.report.require(law, request.may_fail and outcome.code == 1 and outcome.errors, outcome.complaint)
             return None
 
         claim = _claim(request, outcome)

@@ -30,7 +30,7 @@ class UpgradedBackup:
     def check_advances(self, report: Report, when: str) -> None:
         stores.wait_backed_up(self._cluster, 0)
         checked = self._bucket.check()
-        report.check(f"{when}: the recovery point advances, and the backup is sound", checked.code == 0, checked.errors)
+        report.check(f"{when}: the backup advances, and is sound", checked.code == 0, checked.complaint)
 
     def check_restore(self, report: Report, load: SteadyLoad) -> None:
         """The load must be paused."""
@@ -39,7 +39,7 @@ class UpgradedBackup:
 
         spare = Site(self._cluster.stage, "spare").start()
         outcome = self._bucket.restore(spare.bootstrap)
-        report.require("a restore succeeds", outcome.code == 0, outcome.errors)
+        report.require("a restore succeeds", outcome.code == 0, outcome.complaint)
         for stream in STREAMS:
             report.check_none(f"it has all records of {stream.topic}", stream.check(spare.bootstrap, load.sent[stream]))
 
