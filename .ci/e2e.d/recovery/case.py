@@ -56,7 +56,8 @@ class Case:
 
     def restore(self, target: Site, *words: object) -> dict[str, Any]:
         """Runs a restore that must succeed, and returns its JSON."""
-        return self.succeeds(f"`{' '.join(map(str, ('restore', *words)))}`", self.bucket.restore(target.bootstrap, *words))
+        command = " ".join(map(str, ("restore", *words)))
+        return self.succeeds(f"`{command}`", self.bucket.restore(target.bootstrap, *words))
 
     def check(self, law: str, holds: object, detail: object = "") -> bool:
         self._has_failed |= not holds
