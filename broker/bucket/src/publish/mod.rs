@@ -3,8 +3,8 @@
 //! In each round, a broker reads its state, lists the heads of all brokers, writes a state file, and replaces its own head. The
 //! heads do three jobs:
 //!
-//! - **They order the files without a clock.** A round takes a *tick* that is greater than that of every listed head. So whoever
-//!   has seen a head with tick 7 knows that the content of every file up to tick 7 was read earlier, by whichever broker.
+//! - **They order the files without a clock.** A round takes a *tick* that is greater than that of every listed head. So a broker
+//!   that has seen a head with tick 7 knows that the content of every file up to tick 7 was read earlier, by whichever broker.
 //! - **They reveal another history.** A broker stores its tick on its disk before it uses that tick. If the bucket contains a
 //!   later head of this broker from another process, the disk was rolled back or cloned, and the cluster begins a new timeline.
 //! - **They prove that the brokers share one bucket**, because each broker sees the heads of the others advance.

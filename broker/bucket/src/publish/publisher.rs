@@ -383,6 +383,8 @@ impl Publisher {
         let head = Head { time_ms: host.now().wall_ms, ..head };
         folder.write_head(&head).await.map_err(failed("PUT"))?;
 
+        // If the bucket was swapped since the list, the new head would make an older copy pass for the right bucket.
+        session.check().await.map_err(failed("GET"))?;
         let previous = session.head();
         session.advance(head);
         self.checkpoint.written_ms = Some(head.time_ms);

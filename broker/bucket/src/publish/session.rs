@@ -58,7 +58,7 @@ impl Session {
         now: Moment,
     ) -> Result<usize, StoreError> {
         self.check().await?;
-        self.folder.expire(is_deleted, keep, now).await
+        self.folder.expire(is_deleted, keep, self.tick(), now).await
     }
 
     /// Checks that the URL still leads to the bucket in which the session began. An empty mount point or an older copy of the

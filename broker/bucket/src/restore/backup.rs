@@ -145,8 +145,10 @@ impl Backup {
         };
         let point = backup.find_point(&mut reader, &files, file).await?;
         backup.point_ms = point.time_ms.min(choice.until_ms.unwrap_or(i64::MAX));
-        backup.positions =
-            backup.read_positions(&mut reader, files.iter().filter(|it| precedes(it, point))).await?;
+        // If no catalog is as old as `--until`, every position may be ahead of the records that remain.
+        let has_positions = is_past || choice.until_ms.is_none();
+        let earlier = files.iter().filter(|it| has_positions && precedes(it, point));
+        backup.positions = backup.read_positions(&mut reader, earlier).await?;
         if is_past {
             backup.find_past(&mut reader, &files, file).await?;
         }

@@ -56,17 +56,19 @@ fn with_ages(files: Vec<StateFile>) -> Vec<(StateFile, u64)> {
 }
 
 impl ClusterFolder {
-    /// Deletes what has expired in this timeline. `is_deleted` must be certain. Returns the number of files from the future.
+    /// Deletes what has expired in this timeline. `is_deleted` must be certain, and `tick` is that of the broker's last head.
+    /// Returns the number of files from the future.
     pub(crate) async fn expire(
         &self,
         is_deleted: &(dyn Fn(GroupId) -> bool + Sync),
         keep: Keep,
+        tick: u64,
         now: Moment,
     ) -> Result<usize, StoreError> {
         let files = with_ages(self.state_files().await?);
         for group in self.groups().await? {
             if is_deleted(group) {
-                self.expire_partition(group, &files, keep, now).await?;
+                self.expire_partition(group, &files, keep, tick, now).await?;
             }
         }
 
@@ -90,12 +92,14 @@ impl ClusterFolder {
         group: GroupId,
         files: &[(StateFile, u64)],
         keep: Keep,
+        own_tick: u64,
         now: Moment,
     ) -> Result<(), StoreError> {
         let folder = self.partition(group);
         let mut listed = self.files(&folder).await?;
         let Some(since) = listed.iter().filter_map(|file| deleted_at(&file.name)).min() else {
-            let tick = files.first().and_then(|(file, _)| file.stamp.tick);
+            // A list that lacks the newest files must not backdate the deletion.
+            let tick = files.first().and_then(|(file, _)| file.stamp.tick).map(|tick| tick.max(own_tick));
             let tick = tick.map(|tick| format!("-{tick}")).unwrap_or_default();
             let key = format!("{folder}{DELETED}{}{tick}", now.latest_ms());
             return if listed.is_empty() { Ok(()) } else { self.store.put(&key, vec!["\n".into()]).await };

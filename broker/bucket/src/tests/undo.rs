@@ -101,6 +101,17 @@ fn until_cuts_inside_a_batch_and_believes_timestamps_only_between_two_state_file
 }
 
 #[test]
+fn until_a_time_before_the_first_catalog_restores_no_offsets_of_groups() {
+    let mut leader = Leader::new();
+    leader.committed = Some(1);
+    leader.back_up("a=1");
+
+    let positions = leader.backup(TimelineId::FIRST, &until(5)).unwrap().positions;
+    assert!(positions.committed.is_empty() && positions.has_gaps);
+    assert_eq!(leader.restore(&until(5)).unwrap(), "");
+}
+
+#[test]
 fn a_trimmed_record_leaves_an_object_that_other_records_keep() {
     for local_retention in [None, EMPTY_DISKS] {
         let mut leader = Leader::new();

@@ -1,7 +1,7 @@
 //! Keeps the objects that no row needs for the undo window, and then deletes them.
 //!
 //! The window can outlast many leaders. So a sweep lists new garbage in a small file beside the objects, a *manifest*, whose name
-//! contains the time. Whoever leads once the window has passed deletes the listed objects, and then the manifest.
+//! contains the time. Once the window has passed, the leader deletes the listed objects, and then the manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
