@@ -65,7 +65,7 @@ fn any_command() -> impl Strategy<Value = Command> {
 pub(super) fn is_refusal(response: &Response) -> bool {
     match response {
         Response::TooNew { .. } => true,
-        Response::ConfirmRecovery => false,
+        Response::ConfirmRecovery | Response::BeginTimeline => false,
         Response::RegisterManager(answer) => answer.is_err(),
         Response::RegisterBroker(answer) => answer.is_err(),
         Response::ReplaceDisk(answer) => answer.is_err(),
