@@ -198,6 +198,24 @@ fn a_restore_undoes_a_trim_and_says_what_retention_will_delete() {
 }
 
 #[test]
+fn a_repeated_restore_skips_its_own_result_after_the_cluster_has_backed_that_up() {
+    let node = BackedUp::start();
+    let shell = &node.shell;
+    shell.ok("topic create orders -p 1");
+    node.upload_each("orders", &["a"]);
+    node.wait_backed_up();
+    shell.fails(&node.restore("--topic orders"), "exists here");
+
+    shell.ok("topic delete orders --yes");
+    shell.ok(&node.restore("--topic orders"));
+    node.wait_backed_up();
+
+    assert_eq!(shell.json(&node.restore("--topic orders"))["skipped"], json!(["orders"]));
+    shell.fails(&node.restore("--topic orders --timeline first"), "exists here");
+    assert_eq!(node.records("orders"), "a");
+}
+
+#[test]
 fn a_prune_refuses_the_backup_of_a_running_cluster() {
     let node = BackedUp::start();
     node.shell.ok("topic create orders -p 1");

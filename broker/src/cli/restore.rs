@@ -62,6 +62,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
             target,
             is_whole,
             is_named: args.cluster.is_some(),
+            is_default_timeline: args.timeline.is_none(),
             repeats_settings: args.with_settings,
             allows_gaps: args.allow_gaps,
             new_name: args.new_name.as_deref().map(|name| trim(name).to_owned()),

@@ -17,7 +17,7 @@ use super::target::{RETRY, Target, inventory};
 use super::topics::{self, Copies, Creator, Existing, Wanted};
 use super::verify::{self, Ranges};
 use crate::promote::await_unlinked;
-use crate::survey::TOPIC;
+use crate::survey::{TOPIC, Topic};
 use crate::topics::alter_configs;
 
 /// How often a compacted topic may begin again.
@@ -35,6 +35,8 @@ pub struct Restore {
     pub is_whole: bool,
     /// Whether the user has named the cluster of the backup.
     pub is_named: bool,
+    /// Whether the user has left the choice of the timeline to the command.
+    pub is_default_timeline: bool,
     /// Whether to apply the ACLs, quotas and configs even if the target has had them before.
     pub repeats_settings: bool,
     /// Whether to continue past gaps.
@@ -114,6 +116,9 @@ impl Restore {
         for topic in &self.backup.catalog.topics {
             let name = self.new_name.as_ref().unwrap_or(&topic.name);
             let existing = match self.target.topics.get(name) {
+                Some(present) if self.is_own_result(topic, present) => {
+                    Origin::of(present).map(|origin| Existing::Restored { has_gaps: origin.has_gaps })
+                }
                 Some(present) => Some(
                     Existing::of(&self.client, &self.backup, (name, topic), present, &self.overrides).await?,
                 ),
@@ -146,6 +151,14 @@ impl Restore {
             report.failures.extend(self.refusal_of_cluster_in_use(&absent, report));
         }
         Ok((wanted, unusable))
+    }
+
+    /// A cluster backs up a topic that was restored into it. A repeated command then finds that very topic in the backup.
+    fn is_own_result(&self, wanted: &CatalogTopic, present: &Topic) -> bool {
+        let is_latest = self.is_default_timeline && self.backup.past_ms.or(self.backup.until_ms).is_none();
+        let is_itself = self.backup.folder.cluster == self.target.cluster && present.id == wanted.id;
+        let is_restored = Origin::of(present).is_some_and(|origin| origin.is_complete);
+        is_latest && is_itself && is_restored && topics::has_configs(present, &self.overrides)
     }
 
     fn refusal_of_cluster_in_use(&self, absent: &[String], report: &Report) -> Option<String> {

@@ -78,7 +78,7 @@ impl Existing {
     }
 }
 
-fn has_configs(topic: &Topic, configs: &Configs) -> bool {
+pub(super) fn has_configs(topic: &Topic, configs: &Configs) -> bool {
     configs.iter().all(|(name, value)| topic.configs.get(name).is_some_and(|config| config.value == *value))
 }
 
