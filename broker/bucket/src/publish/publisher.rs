@@ -383,8 +383,12 @@ impl Publisher {
         let head = Head { time_ms: host.now().wall_ms, ..head };
         folder.write_head(&head).await.map_err(failed("PUT"))?;
 
-        // If the bucket was swapped since the list, the new head would make an older copy pass for the right bucket.
-        session.check().await.map_err(failed("GET"))?;
+        // If the bucket was swapped since the list, the new head would make an older copy pass for the right bucket, also
+        // to the other brokers.
+        if let Err(why) = session.check().await {
+            let _ = folder.store.delete(&folder.head_key(&head)).await;
+            return Err(failed("GET")(why));
+        }
         let previous = session.head();
         session.advance(head);
         self.checkpoint.written_ms = Some(head.time_ms);
