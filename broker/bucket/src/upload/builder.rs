@@ -33,6 +33,8 @@ pub struct Upload {
     bytes: u64,
     /// The largest timestamp, and the first batch that has it.
     latest: (i64, Offset),
+    /// The log start and the cleaner's position for an object that the cleaner has overtaken. Only a mutant sets them.
+    if_overtaken: Option<(Offset, Offset)>,
 }
 
 /// An object to PUT.
@@ -70,6 +72,7 @@ impl Upload {
             chunks: Vec::new(),
             bytes: 0,
             latest: (-1, from),
+            if_overtaken: None,
         }
     }
 
@@ -153,12 +156,22 @@ impl Upload {
     ) -> Option<NewObject> {
         let name = ObjectName { id, from: self.from, to: self.end(), timeline };
         let time_ms = self.time_ms.unwrap_or(now_ms);
-        let Self { from, version, mut parts, chunks, bytes, latest: (max_timestamp, newest), .. } = self;
-        let (log_start, cleaned_end) = state.tiers(|tiers| {
+        let Self {
+            from,
+            version,
+            mut parts,
+            chunks,
+            bytes,
+            latest: (max_timestamp, newest),
+            if_overtaken,
+            ..
+        } = self;
+        let bounds = state.tiers(|tiers| {
             let is_current =
                 || tiers.version() == version && tiers.first_stale().is_none_or(|stale| stale >= from);
             (from >= tiers.cleaned_end() || is_current()).then(|| (tiers.log_start(), tiers.cleaned_end()))
-        })?;
+        });
+        let (log_start, cleaned_end) = bounds.or(if_overtaken)?;
 
         let head = Index { group, name, version, log_start, cleaned_end, chunks, head_bytes: 0 }.encode();
         let bytes = bytes + head.len() as u64;
@@ -176,8 +189,8 @@ impl Upload {
         self.until = offset;
     }
 
-    /// Claims that all records so far were read in this version of the partition.
-    pub fn pretend_version(&mut self, version: u64) {
-        self.version = version;
+    /// Ends the object even if the cleaner has overtaken it, with the head of a partition that was never cleaned.
+    pub fn pretend_uncleaned(&mut self) {
+        self.if_overtaken = Some((Offset::ZERO, Offset::ZERO));
     }
 }

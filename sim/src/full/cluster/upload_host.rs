@@ -161,7 +161,7 @@ impl UploadHost for Job<'_> {
         self.has_read.store(true, Ordering::Relaxed);
         self.replica.shared.state.tiers(|tiers| match self.replica.mutant {
             Some(Mutant::M198) => upload.pretend_stable(tiers.high_watermark()),
-            Some(Mutant::M200) => upload.pretend_version(tiers.version()),
+            Some(Mutant::M200) => upload.pretend_uncleaned(),
             _ => {}
         });
         Some(upload.feed(read).map(|()| upload))
