@@ -54,3 +54,9 @@ fn each_mutant_is_found() {
         assert_eq!(bucket::run(seed, None, None).violation, None, "seed {seed} fails without {mutant:?}");
     }
 }
+
+/// In this seed a list omits the last head of a broker that has restarted with another bucket, and the next list has it.
+#[test]
+fn a_head_that_returns_to_the_list_is_no_sign_of_a_shared_bucket() {
+    assert_eq!(bucket::run(141, None, None).violation, None);
+}
