@@ -48,10 +48,16 @@ async fn a_read_in_memory_that_has_met_a_command_holds_no_place_and_keeps_its_ti
     let (cluster, gate) = (Cluster::new(1), Arc::<Gate>::default());
     let group = in_memory(&cluster, 1, Gated(0, gate.clone())).await;
     group.submit(false).await.unwrap();
-    // The read gets its barrier first, and then meets the command.
-    let (mut kept, brief) = (pin!(group.read(|state| state.0)), group.with_timeout(BRIEFLY));
-    let mut timed = pin!(brief.read(|state| state.0));
-    assert!(poll_immediate(&mut kept).await.is_none() && poll_immediate(&mut timed).await.is_none());
+    // The read gets its barrier first, and then meets the command. If another thread answers the barrier during the first
+    // poll, the read is already over, so the test begins another.
+    let brief = group.with_timeout(BRIEFLY);
+    let (mut kept, timed) = loop {
+        let mut kept = Box::pin(group.read(|state| state.0));
+        let mut timed = Box::pin(brief.read(|state| state.0));
+        if poll_immediate(&mut kept).await.is_none() && poll_immediate(&mut timed).await.is_none() {
+            break (kept, timed);
+        }
+    };
     group.read_barrier().await.unwrap();
     gate.set_closed(true);
     let slow = tokio::spawn(group.submit(false));
