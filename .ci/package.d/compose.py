@@ -8,7 +8,7 @@ import os
 import sys
 
 from network import fake_sysctls, isolate, overlay, sh
-from stage import CommandFailed, http_get, repository
+from stage import CommandFailed, Stage, http_get, repository
 from story import DEPLOY, INSTALL, blocks, play, report
 from until import until
 
@@ -77,6 +77,31 @@ def schemas(stage):
     report.check("the topic of the schema registry is compacted", "compact" in described, described)
 
 
+def link(stage: Stage) -> None:
+    """The source is a single node in the network of the Compose file."""
+    services = compose("ps --all --services").split()
+    report.check("the link does not start by default", "link" not in services, services)
+    nodes = compose("ps --quiet flotilla-{1,2,3}")
+
+    sh("docker run --detach --name old --network flotilla_default flotilla flotilla serve --host old --insecure-listen")
+    producing = "docker exec old flotilla produce moved copied -b old; echo"
+    until("the source serves", lambda: sh(producing), 180, every=0.5, ignoring=CommandFailed)
+    sh("""install -d /run/link; echo a-long-password | install -m 400 -o 900 /dev/stdin /run/link/password
+        docker exec --interactive old flotilla user create link -b old < /run/link/password""")
+
+    flags = "--from old:9092 --from-user link --from-password-file /source/password"
+    sh(f"LINK_FILES=/run/link LINK_FLAGS='{flags}' docker compose -f '{FILE}' up --detach link")
+    reading = "flotilla consume moved --from-beginning"
+    until("the link copies", lambda: sh(reading) == "copied\n", 180, every=0.5, ignoring=CommandFailed)
+    report.check("the link replaces no node", compose("ps --quiet flotilla-{1,2,3}") == nodes)
+
+    compose("stop link")
+    code = sh("docker inspect --format '{{.State.ExitCode}}' flotilla-link-1").strip()
+    report.check("the link stops cleanly", code == "0", code)
+
+    sh("docker rm --force old flotilla-link-1")
+
+
 def restarts(stage):
     compose("kill flotilla-1")
     sh("flotilla produce spread 3 --bootstrap 127.0.0.1:9093")
@@ -105,7 +130,7 @@ def docker_run(stage):
 def all_stories(stage):
     engine(stage)
     try:
-        for story in up, clients, schemas, restarts, docker_run:
+        for story in up, clients, schemas, link, restarts, docker_run:
             report.point = story.__name__
             story(stage)
     except Exception:

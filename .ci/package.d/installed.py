@@ -49,6 +49,8 @@ def install(stage):
     sh(*blocks(INSTALL, "Install the package" if sys.argv[1] == "debian" else "Install the archive"), HOME)
     program = Path(shutil.which("flotilla"))
     report.check("the service is not enabled", not ENABLED.is_symlink())
+    unit = sh("cat /{usr/local/,}lib/systemd/system/flotilla-link@.service || true")
+    report.check("the unit for links runs the installed program", f"\nExecStart={program} link run " in unit)
     report.check("man finds a command's page", "flotilla-topic-create.1" in sh("man -w flotilla-topic-create"))
     script = program.parents[1] / "share/bash-completion/completions/flotilla"
     report.check("bash has the completions", "flotilla" in sh(f"source {script}; complete -p flotilla"))

@@ -80,6 +80,31 @@ def start():
     report.check("the console reaches the brokers", status == 200, status)
 
 
+def link() -> None:
+    """The source is a single node beside Kubernetes, with an authority of its own."""
+    address = one_node.ADDRESS
+    sh(f"""flotilla certs init --dir old-certs
+        flotilla certs node 1 101 --dir old-certs --host {address}
+        openssl rand -hex 16 > password""")
+    serving = f"flotilla serve --data old --host {address} --certs old-certs"
+    source = subprocess.Popen(serving.split(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+    client = f"--bootstrap {address} --certs old-certs"
+    one_node.wait_for(f"flotilla produce moved copied {client}; echo")
+    sh(f"""flotilla user create link --new-password-file password {client}
+        {KUBECTL} create secret generic link-source --from-literal=bootstrap={address}:9092 \\
+            --from-literal=user=link --from-file=password --from-file=old-certs/ca.pem
+        {KUBECTL} apply -f docs/deploy/kubernetes/link.yaml""")
+
+    until("the link copies", lambda: broker("consume moved --from-beginning"), 300, every=2, ignoring=CommandFailed)
+    report.check("the link logs in with the secret, and copies", broker("consume moved --from-beginning") == "copied\n")
+
+    broker("link promote --force")
+    sh(f"{KUBECTL} delete -f docs/deploy/kubernetes/link.yaml --cascade=foreground")
+    source.kill()
+    source.wait()
+
+
 def update():
     load, replace, result = commands("A rolling update")
     play(load)
@@ -167,7 +192,7 @@ def main():
     Path("docs").symlink_to(DOCS)
     sh("ctr -n k8s.io images tag localhost/flotilla:0.1.0 localhost/flotilla:next")
     try:
-        for story in start, update, cut_off, bad_image, all_at_once, switch:
+        for story in start, link, update, cut_off, bad_image, all_at_once, switch:
             report.point = story.__name__
             story()
     except Exception:
@@ -175,7 +200,7 @@ def main():
         raise
     finally:
         # The cgroups of containers would outlive the namespaces.
-        sh(f"{KUBECTL} delete statefulsets,pods --all")
+        sh(f"{KUBECTL} delete deployments,statefulsets,pods --all")
     report.summary()
     return bool(report.failed)
 

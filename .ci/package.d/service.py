@@ -1,4 +1,4 @@
-"""Boots a minimal Debian with its systemd in a container, and runs the Debian package's service there.
+"""Boots a minimal Debian with its systemd in a container, and runs the Debian package's services there.
 
 The arguments are the root directory of that Debian, which stays unchanged, and the directory that docs/deploy/release
 has filled. The container has no network but its loopback address.
@@ -11,12 +11,13 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import network
-from stage import CommandFailed, repository
+from stage import CommandFailed, Stage, repository
 from story import DEPLOY, INSTALL, READY, blocks, play, report
 from until import until
 
 RELEASE = "0d83df4"
 CONFIG = "/etc/flotilla/flotilla.toml"
+LINK = "flotilla-link@old"
 (INSTALLING,) = blocks(INSTALL, "Install the package")
 
 
@@ -49,8 +50,8 @@ def holds(script):
     return sh(f"if {script}; then echo yes; fi").endswith("yes\n")
 
 
-def state(name):
-    return sh(f"systemctl show flotilla --value --property={name}").strip()
+def state(name, unit="flotilla"):
+    return sh(f"systemctl show {unit} --value --property={name}").strip()
 
 
 def wait_until_ready():
@@ -62,6 +63,12 @@ def wait_until_ready():
 
 def records():
     return sh("flotilla consume orders --from-beginning").split()
+
+
+def check_confined(unit: str) -> None:
+    status = sh(f"cat /proc/{state('MainPID', unit)}/status")
+    confined = ["Seccomp:\t2", "NoNewPrivs:\t1", "CapBnd:\t0000000000000000", f"Uid:\t{sh('id -u flotilla').strip()}\t"]
+    report.check_none("the process is confined", [line for line in confined if line not in status])
 
 
 def boot(stage):
@@ -79,9 +86,7 @@ def first_start(stage):
     report.check("dpkg starts nothing", [state("ActiveState"), state("UnitFileState")] == ["inactive", "disabled"])
     sh(*blocks(DEPLOY, "systemd"))
     wait_until_ready()
-    status = sh(f"cat /proc/{state('MainPID')}/status")
-    confined = ["Seccomp:\t2", "NoNewPrivs:\t1", "CapBnd:\t0000000000000000", f"Uid:\t{sh('id -u flotilla').strip()}\t"]
-    report.check_none("the process is confined", [line for line in confined if line not in status])
+    check_confined("flotilla")
     sh("flotilla produce orders first")
     report.check("the record comes back", records() == ["first"])
 
@@ -103,16 +108,43 @@ def restarts(stage):
     wait_until_ready()
 
 
+def link(stage: Stage) -> None:
+    """The link is left running, so that the removal of the package has to stop it."""
+    sh(f"echo 'FLAGS=--from old' > /etc/flotilla/link-old.env; systemctl enable --now {LINK}")
+    until("the link fails", lambda: state("SubState", LINK) != "running", 60)
+    ended = [state("SubState", LINK), state("ExecMainStatus", LINK)]
+    report.check("a profile that does not exist stops the link for good", ended == ["failed", "2"], ended)
+
+    sh(f"""printf '[old]\\nbootstrap = "127.0.1.9:9092"\\n' > /etc/flotilla/profiles.toml
+        echo 'FLAGS=--from old --topics old[.].*' > /etc/flotilla/link-old.env
+        systemctl start {LINK}""")
+    until("the link names its source", lambda: "127.0.1.9:9092" in sh(f"journalctl -u {LINK}"), 180, every=0.5)
+
+    sh("systemd-run --unit=source flotilla serve --data /srv/source --id 9 --host 127.0.1.9")
+    until("the source serves", lambda: holds("flotilla produce old.orders copied -b 127.0.1.9"), 180, every=0.5)
+    until("the link copies", lambda: holds("flotilla consume old.orders --from-beginning | grep copied"), 180, 0.5)
+    report.check("the link has waited for its source", state("NRestarts", LINK) == "0", state("NRestarts", LINK))
+    check_confined(LINK)
+
+    sh(f"systemctl kill --signal=KILL {LINK}; flotilla produce old.orders later -b 127.0.1.9")
+    until("the link returns", lambda: holds("flotilla consume old.orders --from-beginning | grep later"), 180, 0.5)
+    sh(f"systemctl stop {LINK} source")
+    report.check("the link stops cleanly", state("Result", LINK) == "success", state("Result", LINK))
+    sh(f"systemctl start {LINK}")
+
+
 def upgrade_and_purge(stage):
     report.check("dpkg finds only the config file changed", sh("dpkg --verify flotilla").split()[2:] == [CONFIG])
     edited, process = sh(f"cat {CONFIG}"), state("MainPID")
     sh(INSTALLING)
     report.check("an upgrade keeps the config file", sh(f"cat {CONFIG}") == edited)
     report.check("it restarts nothing", [state("MainPID"), state("UnitFileState")] == [process, "enabled"])
+    link_process = state("MainPID", LINK)
     sh("dpkg --remove flotilla")
+    report.check("a removal stops the link", link_process != "0" and not holds(f"[ -e /proc/{link_process} ]"))
     report.check("a removal stops the service", not holds(f"[ -e /proc/{process} ]"))
     left = sh("find /usr/bin /etc/systemd /lib/systemd/ -name 'flotilla*'")
-    report.check("it takes the program and the unit", not left, left)
+    report.check("it takes the program and the units", not left, left)
     report.check("it keeps the config file", sh(f"cat {CONFIG}") == edited)
     sh("dpkg --purge flotilla")
     report.check("a purge takes the config file", not holds(f"[ -e {CONFIG} ]"))
@@ -159,4 +191,4 @@ def switch(stage):
 if __name__ == "__main__":
     network.isolate()
     with own_cgroups() as cgroups:
-        play(boot, first_start, restarts, upgrade_and_purge, switch)
+        play(boot, first_start, restarts, link, upgrade_and_purge, switch)

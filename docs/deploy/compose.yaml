@@ -6,6 +6,9 @@
 # http://127.0.0.1:8101. There is no TLS and no login, so the ports are published only on the loopback address.
 #
 # With COMPOSE_PROFILES=schemas, Karapace runs as a schema registry at http://127.0.0.1:8081.
+#
+# The service `link` copies another cluster into this cluster, and starts only if you name it:
+#   LINK_FLAGS='--from kafka.example:9092' docker compose -f docs/deploy/compose.yaml up --detach link
 name: flotilla
 
 x-settings: &settings
@@ -71,7 +74,19 @@ services:
     depends_on:
       schemas-topic: { condition: service_completed_successfully }
 
+  # LINK_FILES is the absolute path of a directory with the source's password or certificates, which user 900 can read.
+  # The flags find it at /source, for example: --from-certs /source --from-user link --from-password-file /source/password
+  link:
+    profiles: [link]
+    image: flotilla
+    command: flotilla link run --bootstrap flotilla-1,flotilla-2,flotilla-3 ${LINK_FLAGS:-}
+    restart: unless-stopped
+    read_only: true
+    cap_drop: [ALL]
+    volumes: ["${LINK_FILES:-no-link-files}:/source:ro"]
+
 volumes:
   data-1:
   data-2:
   data-3:
+  no-link-files:

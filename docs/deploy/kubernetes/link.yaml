@@ -1,0 +1,57 @@
+# A link that copies another cluster into the cluster of flotilla.yaml. docs/operate/move-in.md explains the flags.
+# The secret `link-source` contains the source's address, the login and the authority of the source's certificates:
+#   kubectl -n flotilla create secret generic link-source --from-literal=bootstrap=kafka.example:9093 \
+#       --from-literal=user=link --from-file=password --from-file=ca.pem
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: link
+spec:
+  # A second link would do no harm, but would fetch every record again.
+  replicas: 1
+  selector:
+    matchLabels: { app: flotilla-link }
+  template:
+    metadata:
+      labels: { app: flotilla-link }
+    spec:
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile: { type: RuntimeDefault }
+      containers:
+        # The link has no port to probe. The brokers report its lag and its problems in their metrics.
+        - name: link
+          image: localhost/flotilla:0.1.0
+          command: [flotilla, link, run]
+          args:
+            - --from=$(SOURCE_BOOTSTRAP)
+            - --from-user=$(SOURCE_USER)
+            - --from-password-file=/source/password
+            # The image contains no authorities, so a source with a public certificate needs ca.pem too.
+            - --from-certs=/source
+            - --bootstrap=broker:9092
+            - --certs=/certs
+          env:
+            - name: SOURCE_BOOTSTRAP
+              valueFrom:
+                secretKeyRef: { name: link-source, key: bootstrap }
+            - name: SOURCE_USER
+              valueFrom:
+                secretKeyRef: { name: link-source, key: user }
+          resources:
+            requests: { cpu: 250m, memory: 256Mi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: source, mountPath: /source, readOnly: true }
+            - { name: authority, mountPath: /certs, readOnly: true }
+      volumes:
+        - name: source
+          secret: { secretName: link-source }
+        - name: authority
+          secret:
+            secretName: certs
+            items: [{ key: ca.pem, path: ca.pem }]
