@@ -70,6 +70,8 @@ POINTS = {
     "mirror": "mirrored",
     "move-in": "move_in",
     "standby": "standby",
+    "link-drill": "link_drill",
+    "link-drill-short": "link_drill_short",
     "s3": "s3",
     "clouds": "clouds",
     "backup": "backup",
@@ -107,6 +109,7 @@ ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-
 ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry", "own-client", "move-in", "standby", "clouds"]
 ONLY_BY_NAME += ["aging", "large", "power-cuts", "lasting-cuts", "s3", "backup", "tiered", "backup-faults"]
 ONLY_BY_NAME += ["backup-drill", "backup-timelines", "backup-restores", "backup-undo", "backup-status"]
+ONLY_BY_NAME += ["link-drill"]
 
 
 class OutOfTime(Exception):
