@@ -61,7 +61,6 @@ apis! {
     ListGroupsRequest 4..=5,
     ListTransactionsRequest 0..=0,
     MetadataRequest 9..=12,
-    OffsetFetchRequest 8..=8,
     OffsetForLeaderEpochRequest 3..=4,
     ShareGroupDescribeRequest 1..=1,
 }
@@ -125,6 +124,15 @@ impl Api for ListOffsetsRequest {
     fn versions(&self) -> RangeInclusive<i16> {
         let mut partitions = self.topics.iter().flat_map(|topic| &topic.partitions);
         if partitions.any(|partition| !partition.unknown_tagged_fields.is_empty()) { 6..=6 } else { 2..=3 }
+    }
+}
+
+impl Api for OffsetFetchRequest {
+    const IS_READ: bool = true;
+
+    /// Version 8 has a list of groups instead of one group.
+    fn versions(&self) -> RangeInclusive<i16> {
+        if self.groups.is_empty() { 7..=7 } else { 8..=8 }
     }
 }
 

@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, CoordinatorType, IfAbsent, Leaders};
 use crate::error::Error;
 use crate::pool::Call;
 use crate::retry::{Retriable, Retry, RetryPolicy};
-use crate::security::Security;
+use crate::security::{CLIENT_ID, Security};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -25,13 +25,19 @@ pub struct Client {
     pub(crate) retry: RetryPolicy,
     timeout: Duration,
     pub(crate) allows_stale_offsets: bool,
+    controller: Option<BrokerId>,
 }
 
 impl Client {
     /// A client of the cluster that has brokers at these addresses, each as `HOST:PORT`. It connects when it must, and knows
     /// brokers and leaders after [`Client::metadata`].
     pub fn new(bootstrap: impl IntoIterator<Item = String>, security: Security) -> Self {
-        Self::of(Arc::new(Bootstrapped::new(bootstrap.into_iter().collect(), security)))
+        Self::named(CLIENT_ID, bootstrap, security)
+    }
+
+    /// Like [`Client::new`], with another client id. Quotas and the brokers' logs refer to that id.
+    pub fn named(id: &'static str, bootstrap: impl IntoIterator<Item = String>, security: Security) -> Self {
+        Self::of(Arc::new(Bootstrapped::new(id, bootstrap.into_iter().collect(), security)))
     }
 
     /// A client of the cluster to which this process belongs. It always knows what that broker knows.
@@ -41,7 +47,7 @@ impl Client {
 
     fn of(cluster: Arc<dyn Cluster>) -> Self {
         let retry = RetryPolicy::within(DEFAULT_TIMEOUT);
-        Self { cluster, retry, timeout: DEFAULT_TIMEOUT, allows_stale_offsets: false }
+        Self { cluster, retry, timeout: DEFAULT_TIMEOUT, allows_stale_offsets: false, controller: None }
     }
 
     /// A clone that looks for leaders and coordinators as `retry` says. The default is for 30 seconds.
@@ -62,6 +68,12 @@ impl Client {
         Self { allows_stale_offsets: true, ..self.clone() }
     }
 
+    /// A clone that sends changes of topics to this broker, and not to any broker.
+    #[must_use]
+    pub fn with_controller(&self, controller: BrokerId) -> Self {
+        Self { controller: Some(controller), ..self.clone() }
+    }
+
     /// Sends a request to a broker, once.
     ///
     /// # Errors
@@ -78,6 +90,27 @@ impl Client {
     pub async fn call_any<R: Api>(&self, request: &R) -> Result<R::Response, Error> {
         let (pool, reply) = self.cluster.send_to_any(&self.call_of(request)).await?;
         pool.response::<R>(reply)
+    }
+
+    /// Sends a request that changes topics. Apache Kafka with ZooKeeper accepts these only at its controller.
+    pub(crate) async fn call_controller<R: Api>(&self, request: &R) -> Result<R::Response, Error> {
+        match self.controller {
+            Some(controller) => self.call(controller, request).await,
+            None => self.call_any(request).await,
+        }
+    }
+
+    /// How long a broker may take for a change. The rest of the client's timeout is for the response to arrive.
+    pub(crate) fn broker_timeout_ms(&self) -> i32 {
+        i32::try_from(self.timeout.as_millis() * 6 / 7).unwrap_or(i32::MAX)
+    }
+
+    /// Asks any broker which one coordinates a group or a transactional id.
+    ///
+    /// # Errors
+    /// Also if there is no coordinator at the moment.
+    pub async fn find_coordinator(&self, of: CoordinatorType, key: &str) -> Result<BrokerId, Error> {
+        self.cluster.coordinator(of, key, self.timeout).await
     }
 
     /// Sends a request that waits at a broker. It does not wait for a connection, so the caller limits the number of these.
@@ -110,7 +143,7 @@ impl Client {
         let mut attempts = self.retry.begin();
         loop {
             let attempt = async {
-                let coordinator = self.cluster.coordinator(of, key, self.timeout).await?;
+                let coordinator = self.find_coordinator(of, key).await?;
                 let response = self.call(coordinator, request).await?;
                 Error::check(code(&response), None).map(|()| response)
             };

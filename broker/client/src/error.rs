@@ -46,6 +46,8 @@ pub enum ErrorKind {
     Login { endpoint: Endpoint, why: LoginError },
     #[error("{} does not serve {} in a version that this client knows", .endpoint.as_broker(), api_name(*.key))]
     Unsupported { endpoint: Endpoint, key: i16 },
+    #[error("the broker's response does not mention '{name}'")]
+    Omitted { name: String },
     #[error("{0}")]
     InvalidRequest(String),
     /// A response has an error code.
@@ -142,6 +144,7 @@ impl From<ErrorKind> for Error {
             | ErrorKind::LeaderUnreachable { .. } => Retry::Safe,
             ErrorKind::Broken { .. }
             | ErrorKind::InvalidResponse { .. }
+            | ErrorKind::Omitted { .. }
             | ErrorKind::Response { error: ResponseError::RequestTimedOut, .. } => Retry::OutcomeUnknown,
             ErrorKind::Response { error, .. } | ErrorKind::TopicRefused { error, .. }
                 if error.is_retriable() =>

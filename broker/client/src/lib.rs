@@ -14,7 +14,7 @@
 //!
 //! A request goes down through these modules:
 //!
-//! - [`producer`], [`consumer`], [`share_consumer`], [`offsets`], [`groups`] and [`transactions`] know what to ask. [`retry`]
+//! - [`admin`], [`producer`], [`consumer`], [`share_consumer`], [`offsets`], [`groups`] and [`transactions`] know what to ask. [`retry`]
 //!   repeats it. [`redrive`] combines several of them.
 //! - [`Client`] sends it to one broker, to any broker, or to a coordinator.
 //! - `cluster` knows the brokers and the leaders: from Metadata requests, or from the broker in which the client runs.
@@ -22,6 +22,7 @@
 //! - [`Connection`] negotiates the version, within the range in [`api`]. [`security`] encrypts and logs in.
 #![forbid(unsafe_code)]
 
+pub mod admin;
 pub mod api;
 mod client;
 mod cluster;

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_core::link::{LINK_TAG, LinkState};
+use broker_core::link::LinkState;
+use broker_core::protocol::tags::{KEEP_BYTES_TAG, LINK_TAG};
 use broker_core::record::Isolation;
-use broker_core::service::KEEP_BYTES_TAG;
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use kafka_protocol::ResponseError;

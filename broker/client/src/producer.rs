@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_core::record::Repacked;
 use broker_core::record::builder::{NewRecord, Sequence, encode};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -86,14 +87,28 @@ impl Producer {
     /// Sends at most one batch to each partition, and returns when the outcome of each is known or it is time to give
     /// up. A batch must fit the topic's `max.message.bytes`: see [`broker_core::record::builder::MAX_BATCH_SIZE`] for the default.
     pub async fn send(&mut self, batches: BTreeMap<i32, Vec<NewRecord>>) -> Vec<Delivery> {
+        self.send_batches(batches, Vec::len, |records, sequence| encode(sequence, records)).await
+    }
+
+    /// The same for records that were read from another cluster.
+    pub async fn send_repacked(&mut self, batches: BTreeMap<i32, Repacked>) -> Vec<Delivery> {
+        self.send_batches(batches, Repacked::records, Repacked::encode).await
+    }
+
+    async fn send_batches<B>(
+        &mut self,
+        batches: BTreeMap<i32, B>,
+        count: fn(&B) -> usize,
+        encode: fn(&B, Sequence) -> Bytes,
+    ) -> Vec<Delivery> {
         let mut deliveries = Vec::new();
         self.refusal = None;
         let identity = match self.identity().await {
             Ok(identity) => identity,
             Err(why) => {
-                let refused = |(partition, records): (i32, Vec<NewRecord>)| Delivery {
+                let refused = |(partition, batch): (i32, B)| Delivery {
                     partition,
-                    records: records.len(),
+                    records: count(&batch),
                     outcome: Outcome::Refused(why),
                 };
                 return batches.into_iter().map(refused).collect();
@@ -101,9 +116,9 @@ impl Producer {
         };
         let mut waiting: BTreeMap<i32, InFlight> = batches
             .into_iter()
-            .map(|(partition, records)| {
-                let sequence = identity.take(partition, records.len());
-                (partition, InFlight { records: records.len(), bytes: encode(sequence, &records) })
+            .map(|(partition, batch)| {
+                let sequence = identity.take(partition, count(&batch));
+                (partition, InFlight { records: count(&batch), bytes: encode(&batch, sequence) })
             })
             .collect();
         let mut attempts = self.topic.client.retry.begin();

@@ -2,6 +2,7 @@
 //!
 //! Each module uses only those before it:
 //!
+//! - [`protocol`]: the numbers that the broker and the client share.
 //! - [`record`]: record batches as bytes.
 //! - [`link`]: how a partition follows one of another cluster.
 //! - [`service`]: the traits through which the protocol reaches a broker. Start here.
@@ -15,6 +16,7 @@ pub mod clock;
 pub mod link;
 pub mod participant;
 pub mod partition;
+pub mod protocol;
 pub mod record;
 pub mod search;
 pub mod service;

@@ -82,8 +82,9 @@ pub(crate) fn of_source(mut args: Vec<OsString>, environment: &Environment) -> R
         read(Some(name), environment).map_err(|why| format!("--from takes HOST:PORT or a profile: {why}"))?;
     let addresses =
         values.get("bootstrap").ok_or_else(|| format!("the profile '{name}' has no key 'bootstrap'"))?;
-    let others =
-        ["certs", "user", "password-file", "client-cert", "client-key"].into_iter().filter_map(|key| {
+    let others = ["certs", "user", "password-file", "oauth-token-file", "client-cert", "client-key"]
+        .into_iter()
+        .filter_map(|key| {
             let flag = format!("--from-{}", key.trim_start_matches("client-"));
             Some(format!("{flag}={}", values.get(key).filter(|_| place(&flag).is_none())?))
         });

@@ -14,7 +14,6 @@
 //! the reason.
 #![forbid(unsafe_code)]
 
-pub mod acl;
 mod apis;
 mod authenticate;
 mod authorizer;
@@ -50,6 +49,7 @@ pub mod wire;
 
 pub use apis::alter_user_scram_credentials::set_password;
 pub use apis::configs::{check_promise, of_new_topic};
+pub use broker_core::protocol::acl;
 pub use limits::Limits;
 pub use outside::{Listeners, OutsideAddresses, OutsideAddressesError};
 pub use principal::Principal;

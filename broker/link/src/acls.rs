@@ -1,93 +1,93 @@
-//! Adds the ACLs of the source. It removes none, because it cannot tell them from those that were made here.
+//! Adds the ACLs of the source. It removes none, because it cannot tell them from those that were made in the destination.
 
 use std::collections::BTreeSet;
 
-use broker_bucket::state::Acl;
-use broker_client::{Client, text};
-use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::{CreateAclsRequest, DescribeAclsRequest};
+use broker_client::{Client, Error};
+use broker_core::protocol::acl::Acl;
+use manager_metadata::access::AclBinding;
 
-use crate::link::{Error, Link};
+use crate::link::Link;
+use crate::report::{Difference, Kind};
 
-/// The value of a filter that matches everything.
-const ANY: i8 = 1;
 /// Kafka's resource types from topics to transactional ids. Flotilla has none for delegation tokens and users.
 const RESOURCE_TYPES: std::ops::RangeInclusive<i8> = 2..=5;
 /// How many ACLs one request adds.
 const ACLS_AT_ONCE: usize = 1_000;
+/// The name of a difference that concerns all ACLs.
+const ALL: &str = "*";
 
-pub(crate) fn is_supported(acl: &Acl) -> bool {
+/// Whether the ACL is for a type of resource that Flotilla has. The others protect nothing in the destination.
+pub(crate) fn is_relevant(acl: &Acl) -> bool {
     RESOURCE_TYPES.contains(&acl.resource_type)
 }
 
-fn creation(acl: &Acl) -> AclCreation {
-    AclCreation::default()
-        .with_resource_type(acl.resource_type)
-        .with_resource_name(text(&acl.resource_name))
-        .with_resource_pattern_type(acl.pattern_type)
-        .with_principal(text(&acl.principal))
-        .with_host(text(&acl.host))
-        .with_operation(acl.operation)
-        .with_permission_type(acl.permission_type)
+/// Why Flotilla cannot store an ACL, such as one for a group of users or for a host name.
+pub(crate) fn refusal(acl: &Acl) -> Option<Difference> {
+    Some(failure(acl, &AclBinding::try_from(acl).err()?))
 }
 
-pub(crate) async fn read(client: &Client) -> Result<BTreeSet<Acl>, broker_client::Error> {
-    let all = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    let (response, mut acls) = (client.call_any(&all).await?, BTreeSet::new());
-    broker_client::Error::check(response.error_code, response.error_message.as_deref())?;
-    for resource in &response.resources {
-        acls.extend(resource.acls.iter().map(|acl| Acl {
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.to_string(),
-            pattern_type: resource.pattern_type,
-            principal: acl.principal.to_string(),
-            host: acl.host.to_string(),
-            operation: acl.operation,
-            permission_type: acl.permission_type,
-        }));
-    }
-    Ok(acls)
+fn failure(acl: &Acl, why: &dyn std::fmt::Display) -> Difference {
+    let text = format!("the ACL of {} for '{}' is not copied: {why}", acl.principal, acl.resource_name);
+    Difference::new(Kind::Acl, &acl.principal, text)
 }
 
 impl Link {
     /// Returns what has failed. It does nothing unless the link copies ACLs.
-    pub(crate) async fn copy_acls(&self) -> Vec<String> {
+    pub(crate) async fn copy_acls(&self) -> Vec<Difference> {
+        let copy = async |wanted| add(&self.destination, &wanted).await;
+        self.with_source_acls(copy).await
+    }
+
+    /// The ACLs that the destination lacks, if the link copies ACLs.
+    pub(crate) async fn compare_acls(&self) -> Vec<Difference> {
+        let compare = async |wanted| {
+            let absent =
+                |acl: &Acl| refusal(acl).unwrap_or_else(|| failure(acl, &"start `flotilla link run --acls`"));
+            Ok(missing(&self.destination, &wanted).await?.iter().map(absent).collect())
+        };
+        self.with_source_acls(compare).await
+    }
+
+    async fn with_source_acls(
+        &self,
+        work: impl AsyncFnOnce(BTreeSet<Acl>) -> Result<Vec<Difference>, Error>,
+    ) -> Vec<Difference> {
         if !self.copies_acls {
             return Vec::new();
         }
-        self.add_acls().await.unwrap_or_else(|error| vec![format!("cannot copy the ACLs: {error}")])
-    }
+        let unknown = |cluster: &str, error: Error| {
+            vec![Difference::new(
+                Kind::Acl,
+                ALL,
+                format!("cannot copy the ACLs: in the {cluster} cluster: {error}"),
+            )]
+        };
 
-    async fn add_acls(&self) -> Result<Vec<String>, Error> {
-        let source = read(&self.source).await.map_err(Error::Source)?;
-        add(&self.here, &source).await.map_err(Error::Here)
+        match self.source.describe_acls(None).await {
+            Ok(acls) => {
+                work(acls.into_iter().collect()).await.unwrap_or_else(|error| unknown("destination", error))
+            }
+            Err(error) => unknown("source", error),
+        }
     }
 }
 
-/// Adds those of these ACLs that a cluster lacks. Returns what has failed.
-pub(crate) async fn add(here: &Client, wanted: &BTreeSet<Acl>) -> Result<Vec<String>, broker_client::Error> {
-    let (present, mut failures) = (read(here).await?, Vec::new());
-    let missing: Vec<&Acl> = wanted.difference(&present).filter(|acl| is_supported(acl)).collect();
-    for part in missing.chunks(ACLS_AT_ONCE) {
-        let request =
-            CreateAclsRequest::default().with_creations(part.iter().copied().map(creation).collect());
-        for (acl, result) in part.iter().zip(here.call_any(&request).await?.results) {
-            if let Err(error) =
-                broker_client::Error::check(result.error_code, result.error_message.as_deref())
-            {
-                failures.push(format!(
-                    "cannot add an ACL of {} for '{}': {error}",
-                    acl.principal, acl.resource_name
-                ));
-            }
+/// Adds the ACLs that a cluster lacks. Returns what has failed.
+pub(crate) async fn add(client: &Client, wanted: &BTreeSet<Acl>) -> Result<Vec<Difference>, Error> {
+    let mut failures = Vec::new();
+    for part in missing(client, wanted).await?.chunks(ACLS_AT_ONCE) {
+        for (acl, outcome) in part.iter().zip(client.create_acls(part).await?) {
+            failures.extend(outcome.err().map(|error| failure(acl, &error)));
         }
     }
     Ok(failures)
+}
+
+async fn missing(client: &Client, wanted: &BTreeSet<Acl>) -> Result<Vec<Acl>, Error> {
+    let present: BTreeSet<Acl> = client.describe_acls(None).await?.into_iter().collect();
+
+    // The cluster may spell an ACL differently, for example its IPv6 address.
+    let stored =
+        |acl: &Acl| AclBinding::try_from(acl).map_or_else(|_| acl.clone(), |binding| Acl::from(&binding));
+    Ok(wanted.iter().filter(|acl| is_relevant(acl) && !present.contains(&stored(acl))).cloned().collect())
 }

@@ -10,8 +10,10 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::configs::delete_retention_ms;
+use crate::diff::{Pair, TopicDiff};
 use crate::link::Link;
-use crate::requests::{Followed, Partition};
+use crate::requests::{LinkedTopic, Partition};
 use crate::worker::{Assignment, Worker};
 
 /// The workers for each leader. One fetches while another waits for a commit.
@@ -23,7 +25,20 @@ const WORKER_BYTES: (usize, usize) = (1 << 20, 8 << 20);
 const REFRESH: Duration = Duration::from_millis(200);
 
 /// The topics to copy, by name.
-pub(crate) type Plan = BTreeMap<String, Arc<Followed>>;
+pub(crate) type Plan = BTreeMap<String, Arc<LinkedTopic>>;
+
+impl TopicDiff {
+    pub(crate) fn plan(&self) -> Plan {
+        let topics = self.linked.iter().map(|(name, Pair { source, copy })| LinkedTopic {
+            name: name.clone(),
+            source_id: source.id,
+            id: copy.id,
+            partitions: copy.partitions,
+            delete_retention_ms: delete_retention_ms(source),
+        });
+        topics.map(|topic| (topic.name.clone(), Arc::new(topic))).collect()
+    }
+}
 
 /// The partitions of each leader.
 pub(crate) fn by_leader(plan: &Plan, source: &MetadataResponse) -> BTreeMap<BrokerId, Vec<Partition>> {
@@ -47,21 +62,21 @@ pub(crate) fn by_leader(plan: &Plan, source: &MetadataResponse) -> BTreeMap<Brok
 }
 
 impl Link {
-    /// Copies the records of the planned topics, until there are no more plans.
-    pub(crate) async fn dispatch(&self, mut plans: watch::Receiver<Plan>) {
+    /// Copies the records of the linked topics, until there are no more diffs.
+    pub(crate) async fn dispatch(&self, mut diffs: watch::Receiver<Arc<TopicDiff>>) {
         // A worker goes on with its other partitions instead of waiting for one.
         let once = RetryPolicy::ONCE;
         let link = Self {
             source: self.source.with_retry(once.clone()),
-            here: self.here.with_retry(once),
+            destination: self.destination.with_retry(once),
             ..self.clone()
         };
         let (is_stale, mut tasks) = (Arc::new(Notify::new()), JoinSet::new());
         let mut workers: BTreeMap<(BrokerId, usize), watch::Sender<Assignment>> = BTreeMap::new();
         loop {
-            let plan = plans.borrow_and_update().clone();
-            // `follow_topics` reports a cluster that is away.
-            let (source, _) = tokio::join!(self.source.metadata(None), self.here.metadata(None));
+            let plan = diffs.borrow_and_update().plan();
+            // `follow_topics` reports a cluster that is down.
+            let (source, _) = tokio::join!(self.source.metadata(None), self.destination.metadata(None));
             if let Ok(source) = source {
                 let mut lanes: BTreeMap<_, Vec<_>> = BTreeMap::new();
                 for (leader, partitions) in by_leader(&plan, &source) {
@@ -86,7 +101,7 @@ impl Link {
             sleep(REFRESH).await;
             tokio::select! {
                 () = is_stale.notified() => {}
-                changed = plans.changed() => if changed.is_err() { return },
+                changed = diffs.changed() => if changed.is_err() { return },
             }
         }
     }

@@ -1,36 +1,56 @@
-//! A link: a client of two clusters, which copies the *source* into the cluster *here* at the same offsets.
+//! A link: a client of two clusters, which copies the *source* into the *destination* at the same offsets.
 //!
 //! It keeps no state. Each partition remembers how far it has come, and [`broker_core::link`] decides what is copied next. So a
 //! link can be killed at any time, and two may run at once.
 //!
 //! | module | holds |
 //! |---|---|
-//! | `survey` | the topics of both clusters, and how they relate |
-//! | `topics`, `configs` | creates and alters the topics here |
-//! | `dispatch`, `worker`, `requests` | copies the records: a few workers for each leader at the source |
-//! | `groups`, `acls` | copies group offsets and ACLs |
-//! | `run`, `preview`, `status`, `promote` | the commands |
+//! | `inventory`, `origin`, `diff` | the topics of both clusters, and how they relate |
+//! | `topics`, `configs` | creates and alters the copies |
+//! | `dispatch`, `worker`, `start` | copies the records: a few workers for each leader at the source |
+//! | `requests`, `pacer`, `reader` | fetches records within the rate limit and the source's quota |
+//! | `groups`, `acls` | copies the positions of groups, and ACLs |
+//! | `problems` | stores what a running link cannot copy, for the status |
+//! | `verify`, `report` | compares the clusters, and names each difference |
+//! | `run`, `preview`, `status`, `promote`, `force`, `copy_back` | the commands |
 //! | [`restore`] | a link whose source is a bucket |
 #![forbid(unsafe_code)]
 
 mod acls;
 mod configs;
+mod copy_back;
+mod diff;
 mod dispatch;
 mod filter;
+mod force;
 mod groups;
+mod inventory;
 mod link;
+mod origin;
+mod pacer;
 mod preview;
+mod problems;
 mod promote;
+mod reader;
+mod report;
 mod requests;
 pub mod restore;
 mod run;
+mod start;
 mod status;
-mod survey;
 mod topics;
+mod unlink;
+mod verify;
 mod worker;
 
+pub use copy_back::CopiedBack;
 pub use filter::{Filter, Pattern};
-pub use link::{Error, Link, Notes};
-pub use preview::Preview;
-pub use promote::{Promotion, force_promote};
-pub use status::{TopicStatus, in_words, status, time_left, totals};
+pub use force::{ChosenSource, force_promote};
+pub use link::{CLIENT_ID, Error, LOOKUP_RETRY, Link, Notes};
+pub use pacer::Pacer;
+pub use preview::{Blocked, Preview};
+pub use promote::Promotion;
+pub use report::{Accept, Difference, Kind, Report};
+pub use start::Start;
+pub use status::{Status, TopicStatus, in_words, status, time_left, totals};
+pub use verify::{Depth, Verification};

@@ -5,8 +5,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use broker_client::Client;
+use broker_client::retry::RetryPolicy;
 
 use crate::filter::Filter;
+use crate::pacer::Pacer;
+use crate::start::Start;
+
+/// The client id of a link. A quota at the source can name it.
+pub const CLIENT_ID: &str = "flotilla-link";
+/// How long a lookup waits for a leader or a coordinator.
+pub const LOOKUP_RETRY: RetryPolicy = RetryPolicy::within(Duration::from_secs(3));
 
 /// How long a warning is not repeated, and how many different ones are remembered.
 const QUIET: Duration = Duration::from_secs(600);
@@ -17,14 +25,20 @@ const REMEMBERED: usize = 10_000;
 pub struct Link {
     /// The cluster to copy.
     pub source: Client,
+    /// The addresses with which that client was made.
+    pub source_addresses: Vec<String>,
     /// The cluster that gets the copy.
-    pub here: Client,
+    pub destination: Client,
     /// The topics to copy, among those that are not internal.
     pub topics: Filter,
     /// The groups whose offsets to copy.
     pub groups: Filter,
     /// Whether to add the ACLs of the source.
     pub copies_acls: bool,
+    /// Where the copies of some topics begin.
+    pub starts: Vec<Start>,
+    /// Limits the fetches from the source.
+    pub pacer: Pacer,
     /// Where it reports.
     pub notes: Notes,
 }
@@ -37,13 +51,21 @@ pub enum Error {
     Source(broker_client::Error),
     /// A request to the cluster of the copy has failed.
     #[error(transparent)]
-    Here(broker_client::Error),
+    Destination(broker_client::Error),
     /// Both clients reach one cluster.
     #[error("the source is the cluster that should get the copy")]
     SameCluster,
-    /// A promotion would lose these things.
-    #[error("the copy is not complete:\n  {}", .0.join("\n  "))]
-    Incomplete(Vec<String>),
+    /// It is not clear which of these clusters a forced promotion means.
+    #[error("no linked topic is known to come from that source. The linked topics come from: {}", .0.join(", "))]
+    UnknownSource(Vec<String>),
+    /// The source has refused a topic that should go back.
+    #[error("cannot create topic '{topic}' or its new partitions at the source: {error}")]
+    NotCreated {
+        /// The topic.
+        topic: String,
+        /// The refusal.
+        error: broker_client::Error,
+    },
 }
 
 /// Tells the operator what a link does, a line at a time. The lines have text from both clusters.

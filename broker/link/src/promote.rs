@@ -1,268 +1,182 @@
-//! `link promote`: makes linked topics ordinary ones.
+//! `link promote`: makes linked topics ordinary ones, after a comparison of both clusters.
 
 use std::collections::BTreeMap;
-use std::mem::take;
 use std::time::Duration;
 
-use broker_client::offsets::{OffsetSpec, partitions};
-use broker_client::retry::RetryPolicy;
-use broker_client::{Client, TopicPartition};
-use broker_core::link::{LinkState, LinkStop};
-use broker_core::record::{Offset, now_ms};
+use broker_client::TopicPartition;
+use broker_client::offsets::OffsetSpec;
 use broker_core::service::group::GroupType;
-use kafka_protocol::messages::BrokerId;
-use manager_metadata::configs::table::LINK_SOURCE;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
-use crate::dispatch::{Plan, by_leader};
-use crate::filter::Filter;
-use crate::groups::{Ends, Groups, Seen};
+use crate::diff::TopicDiff;
+use crate::groups::{Copier, Groups, is_from_link};
 use crate::link::{Error, Link};
-use crate::requests::{self, Partition};
-use crate::status::status;
-use crate::survey::{TOPIC, TOPICS_AT_ONCE, describe_request};
-use crate::topics::alter_configs;
-use crate::worker::is_out_of_range;
+use crate::origin::{Origin, Stage};
+use crate::report::{Accept, Kind, Report};
+use crate::topics::Changes;
+use crate::unlink::unlink;
+use crate::verify::{Copies, Depth, GroupCheck};
 
-/// How long a running link may take for the last records, and the brokers here to learn of the promotion.
+/// How long a running link may take for the last records, and the leaders to learn of a share group's new start offsets.
 const WAIT: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(100);
 /// How long the source must get no record.
 const STANDSTILL: Duration = Duration::from_secs(2);
-/// The size of a Fetch that asks for the last batch of each partition.
-const LAST_BATCHES_BYTES: usize = 16 << 20;
-/// How long a change may wait for the managers.
-const RETRY: RetryPolicy = RetryPolicy::within(Duration::from_secs(30));
 
 /// What a promotion has done.
 #[derive(Debug, Default)]
 pub struct Promotion {
-    /// The topics that can be written now.
+    /// The topics that have become writable. Empty after a refusal.
     pub topics: Vec<String>,
-    /// What may be lost or repeated.
-    pub warnings: Vec<String>,
+    /// What is missing, skipped or different. The promotion has failed unless all of that is accepted.
+    pub report: Report,
 }
 
 impl Link {
-    /// Promotes the chosen topics if they have everything of the source. It can be repeated after an interruption.
+    /// Promotes the chosen topics, unless the clusters differ in something that the user has not accepted. It can be repeated after
+    /// an interruption.
     ///
     /// # Errors
-    /// [`Error::Incomplete`] if anything is missing. No topic is promoted then.
-    pub async fn promote(&self) -> Result<Promotion, Error> {
-        let survey = self.survey().await?;
-        let (plan, mut missing) = (survey.plan(), survey.problems.clone());
-        missing.extend(
-            survey.absent.keys().map(|name| format!("topic '{name}' has no copy: start `flotilla link run`")),
-        );
-        missing.extend(survey.orphaned.keys().map(|name| format!("{name}: {}", LinkStop::TopicGone)));
-        let too_few = survey.linked.iter().filter(|(_, pair)| pair.source.partitions > pair.here.partitions);
-        missing.extend(too_few.map(|(name, _)| format!("topic '{name}' has more partitions at the source")));
-        complete(missing)?;
+    /// If a cluster does not list its topics, or the destination refuses the change.
+    pub async fn promote(&self, accepted: &[Accept]) -> Result<Promotion, Error> {
+        let mut report = Report::accepting(accepted);
+        let diff = self.diff().await?;
+        self.check_topics(&diff, &mut report).await;
 
-        let all: Vec<_> =
-            plan.values().flat_map(|topic| partitions(&topic.name, 0..topic.partitions)).collect();
-        let (ends, states) = self.await_records(&all).await?;
-        sleep(STANDSTILL).await;
-        let later = self.source_offsets(&all, OffsetSpec::End).await?;
-        let growing = all.iter().filter(|partition| later.get(partition) != ends.get(partition));
-        complete(
-            growing
-                .map(|(name, number)| {
-                    format!("{name}/{number} still grows at the source: stop its producers")
-                })
-                .collect(),
-        )?;
-        complete(self.check_history(&plan, &states).await?)?;
+        let mut copies = self.check_offsets(&diff, Instant::now() + WAIT, &mut report).await;
+        let caught_up_at = Instant::now();
+        self.check_records(&diff, &copies, Depth::Compacted, &mut report).await;
+        sleep_until(caught_up_at + STANDSTILL).await;
 
-        let groups = Groups::read(&self.source, &self.groups, true).await;
-        let mut missing: Vec<_> = groups.gaps.iter().map(|gap| format!("at the source, {gap}")).collect();
-        missing.extend(self.copy_offsets(&groups, &ends, &mut Seen::new()).await);
-        for group in groups.listed.iter().filter(|group| group.group_type == GroupType::Share) {
-            let failure = self.copy_share_group(&group.name, &ends).await.err();
-            missing.extend(failure.map(|error| format!("cannot copy share group '{}': {error}", group.name)));
+        // The positions are read first: they must not be newer than the records.
+        let source = self.source_groups(&diff, true).await;
+        for (name, number) in self.grown(&mut copies, &mut report).await {
+            report.add(
+                Kind::Records,
+                &name,
+                format!("{name}/{number} still grows at the source: stop its producers"),
+            );
         }
-        missing.extend(self.copy_acls().await);
-        missing.extend(self.align_topics(&survey).await.1);
-        complete(missing)?;
+        self.move_groups(&diff, &copies, &source, &mut report).await;
+        self.warn_of_retention(&diff, &copies, &source, &mut report).await;
 
-        let active = groups.listed.iter().filter(|group| group.members != Some(0));
-        let warnings = active.map(|group| {
-            format!(
-                "group '{}' still has members at the source: what they commit from now on is not copied",
-                group.name
-            )
-        });
-        let promotion = Promotion { topics: plan.into_keys().collect(), warnings: warnings.collect() };
-        unlink(&self.here, &promotion.topics).await.map_err(Error::Here)?;
-        Ok(promotion)
+        let mut changes = Changes::default();
+        self.align_copies(&diff, &mut changes).await;
+        report.extend(changes.failures);
+        report.extend(self.copy_acls().await);
+        if !report.is_accepted() {
+            return Ok(Promotion { topics: Vec::new(), report });
+        }
+
+        let topics = self.with_origins(&diff, &report);
+        unlink(&self.destination, &topics).await.map_err(Error::Destination)?;
+        for (name, number) in self.grown(&mut copies, &mut report).await {
+            let text = format!(
+                "{name}/{number} has received records at the source during the promotion, and the copy may lack them"
+            );
+            report.add(Kind::Records, &name, text);
+        }
+        Ok(Promotion { topics: topics.into_iter().map(|(name, _)| name).collect(), report })
     }
 
-    async fn source_offsets(&self, all: &[TopicPartition], spec: OffsetSpec) -> Result<Ends, Error> {
-        self.source.offsets(all, spec).await.complete().map_err(Error::Source)
-    }
+    /// The partitions whose source has received records since the last look.
+    async fn grown(&self, copies: &mut Copies, report: &mut Report) -> Vec<TopicPartition> {
+        let all: Vec<_> = copies.keys().cloned().collect();
+        let ends = self.source.offsets(&all, OffsetSpec::End).await;
+        if let Some(error) = ends.failure {
+            report.add(
+                Kind::Unlisted,
+                "topics",
+                format!("the source cluster does not tell where a partition ends: {error}"),
+            );
+        }
 
-    /// Waits until each partition has come to the high watermark of the source. Returns those, and the states.
-    async fn await_records(
-        &self,
-        all: &[TopicPartition],
-    ) -> Result<(Ends, BTreeMap<TopicPartition, Option<LinkState>>), Error> {
-        let deadline = Instant::now() + WAIT;
-        loop {
-            let stable = self.source_offsets(all, OffsetSpec::LastStable).await?;
-            let ends = self.source_offsets(all, OffsetSpec::End).await?;
-            let states = self.here.link_states(all).await.complete().map_err(Error::Here)?;
-            let lacking = |partition @ (name, number): &TopicPartition| {
-                let why =
-                    lack(states.get(partition)?.as_ref(), *stable.get(partition)?, *ends.get(partition)?)?;
-                Some(format!("{name}/{number}: {why}"))
-            };
-            let missing: Vec<_> = all.iter().filter_map(lacking).collect();
-            if missing.is_empty() || Instant::now() >= deadline {
-                return complete(missing).map(|()| (ends, states));
+        let mut grown = Vec::new();
+        for (partition, end) in ends.known {
+            let copy = copies.get_mut(&partition).expect("it was asked for");
+            if std::mem::replace(&mut copy.source_end, end) != end {
+                grown.push(partition);
             }
-            sleep(POLL).await;
+        }
+        grown
+    }
+
+    /// Copies the positions a last time, and compares them.
+    async fn move_groups(&self, diff: &TopicDiff, copies: &Copies, source: &Groups, report: &mut Report) {
+        let partitions =
+            copies.iter().map(|(partition, copy)| (partition.clone(), copy.destination())).collect();
+        let is_wanted = |partition: &TopicPartition| copies.contains_key(partition);
+
+        // If records are missing, the last positions could make a program skip work after a forced promotion.
+        let lacks_records = report.open().any(|difference| difference.kind.is_about_records());
+        if !lacks_records {
+            let before = Groups::read(&self.destination, &self.groups, false).await;
+            report.extend(
+                Copier::new(diff.has_origins).copy(self, source, &partitions, |_, _| Some(i64::MAX)).await,
+            );
+            self.note_changes(&before, source, copies, report).await;
+        }
+
+        let check = GroupCheck { earlier: source, source, copies, expects_copy: lacks_records };
+        let deadline = Instant::now() + if lacks_records { Duration::ZERO } else { WAIT };
+        self.await_groups(&check, deadline, report).await;
+
+        report.extend(source.unknown("source", is_wanted));
+        for (name, _) in source.all.iter().filter(|(_, group)| group.has_members) {
+            report.warnings.push(format!(
+                "group '{name}' still has members at the source. Keep the link running until the group has stopped, so that its last offsets are copied"
+            ));
         }
     }
 
-    /// A source that has lost records and has grown again can end at the same offset.
-    async fn check_history(
-        &self,
-        plan: &Plan,
-        states: &BTreeMap<TopicPartition, Option<LinkState>>,
-    ) -> Result<Vec<String>, Error> {
-        let led = by_leader(plan, &self.source.metadata(None).await.map_err(Error::Source)?);
-        if led.values().map(Vec::len).sum::<usize>() < states.len() {
-            return Ok(vec!["a partition has no leader at the source".to_owned()]);
-        }
-        let mut missing = Vec::new();
-        for (leader, partitions) in &led {
-            let known = partitions
-                .iter()
-                .filter_map(|partition| Some((partition, (*states.get(&partition.key())?)?)));
-            let stops = self.stops_at(*leader, known).await.map_err(Error::Source)?;
-            missing.extend(stops.iter().map(|(it, stop)| format!("{}/{}: {stop}", it.topic.name, it.number)));
-        }
-        Ok(missing)
-    }
+    /// Deletes the link's own offsets that the source no longer has, and names the offsets of clients that were overwritten.
+    async fn note_changes(&self, before: &Groups, source: &Groups, copies: &Copies, report: &mut Report) {
+        for (name, group) in before.all.iter().filter(|(_, group)| group.group_type != GroupType::Share) {
+            let mut stale: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+            let mut overwritten = None;
 
-    /// Compares the leader epochs of the partitions that one broker of the source leads, and then their last batches.
-    async fn stops_at<'a>(
-        &self,
-        leader: BrokerId,
-        known: impl Iterator<Item = (&'a Partition, LinkState)>,
-    ) -> Result<Vec<(&'a Partition, LinkStop)>, broker_client::Error> {
-        let (states, wanted): (Vec<_>, Vec<_>) =
-            known.filter_map(|(partition, state)| Some((state, (partition, state.source_epoch?)))).unzip();
-        let ends = requests::epoch_ends(&self.source, leader, &wanted).await?;
-        let (mut stops, mut unchecked) = (Vec::new(), Vec::new());
-        for ((state, (partition, _)), end) in states.into_iter().zip(wanted).zip(ends) {
-            match state.check_epoch(end?) {
-                Err(stop) => stops.push((partition, stop)),
-                Ok(()) if state.can_check_last_batch(partition.topic.delete_retention_ms) => {
-                    unchecked.push((partition, state));
+            for (partition @ (topic, number), position) in group.known() {
+                if copies.get(partition).is_none_or(|copy| copy.is_promoted) || group.has_members {
+                    continue;
                 }
-                Ok(()) => {}
+                match source.all.get(name).map(|group| group.position(partition)) {
+                    Some(Ok(None)) if is_from_link(position) => stale.entry(topic).or_default().push(*number),
+                    Some(Ok(Some(wanted)))
+                        if position.leader_epoch >= 0
+                            && !is_from_link(position)
+                            && position.offset < wanted.offset =>
+                    {
+                        overwritten.get_or_insert((partition, position.offset, wanted.offset));
+                    }
+                    _ => {}
+                }
             }
-        }
-        // A response has room for only some, and always for the first.
-        while !unchecked.is_empty() {
-            let last =
-                |(partition, state): &(_, LinkState)| (*partition, Offset::new(state.end.as_i64() - 1));
-            let wanted: Vec<_> = unchecked.iter().map(last).collect();
-            let answers = requests::fetch(&self.source, leader, &wanted, LAST_BATCHES_BYTES).await?;
-            for (at, ((partition, state), answer)) in
-                take(&mut unchecked).into_iter().zip(answers).enumerate()
-            {
-                match answer.map(|fetched| state.check_last_batch(fetched.batches)) {
-                    Ok(Some(checked)) => stops.extend(checked.err().map(|stop| (partition, stop))),
-                    Ok(None) if at == 0 => stops.push((partition, LinkStop::SourceBehind)),
-                    Ok(None) => unchecked.push((partition, state)),
-                    // Retention has deleted it.
-                    Err(error) if is_out_of_range(&error) => {}
-                    Err(error) => return Err(error),
+
+            if let Some(((topic, number), from, to)) = overwritten {
+                report.warnings.push(format!(
+                    "group '{name}' was at offset {from} of {topic}/{number} in the destination cluster, and now has the source's offset {to}"
+                ));
+            }
+            for (topic, numbers) in stale {
+                // The comparison that follows names an offset that is left.
+                if self.destination.delete_offsets(name, group.group_type, topic, &numbers).await.is_ok() {
+                    report.warnings.push(format!(
+                        "group '{name}' no longer has offsets in topic '{topic}' at the source, so the copied offsets were deleted"
+                    ));
                 }
             }
         }
-        Ok(stops)
     }
-}
 
-/// What a partition lacks of a source with this last stable offset and this high watermark.
-fn lack(state: Option<&LinkState>, stable: i64, end: i64) -> Option<String> {
-    let Some(state) = state else { return Some("no link has reached it yet".to_owned()) };
-    let copied = state.end.as_i64();
-    match state.stop {
-        Some(stop) => Some(stop.to_string()),
-        None if copied == end => None,
-        None if copied > end => Some(LinkStop::SourceBehind.to_string()),
-        None if copied >= stable => {
-            Some(format!("a transaction is open at the source, from offset {stable} on"))
-        }
-        None => Some(format!("the offsets {copied} to {} are not copied yet", end - 1)),
-    }
-}
+    /// The topics to promote. A copy whose source is gone is among them, because the user has accepted that.
+    fn with_origins(&self, diff: &TopicDiff, report: &Report) -> Vec<(String, Option<Origin>)> {
+        let linked = diff.linked.iter().map(|(name, pair)| (name, Some(self.origin_of(diff, pair))));
+        let orphaned = diff.orphaned.iter().map(|(name, copy)| (name, Origin::of(copy)));
 
-fn complete(missing: Vec<String>) -> Result<(), Error> {
-    if missing.is_empty() { Ok(()) } else { Err(Error::Incomplete(missing)) }
-}
-
-/// Promotes the chosen linked topics as they are.
-///
-/// # Errors
-/// If this cluster refuses. Some topics may be promoted then.
-pub async fn force_promote(here: &Client, topics: &Filter) -> Result<Promotion, Error> {
-    let mut promotion = Promotion::default();
-    for topic in status(here, topics).await? {
-        let name = &topic.name;
-        let states = || topic.partitions.iter().flatten();
-        let lag_ms = states()
-            .map(|state| state.lag_ms(now_ms()))
-            .reduce(|one, other| one.zip(other).map(|(a, b)| a.max(b)));
-        let known: u64 = states().map(LinkState::lag_records).fold(0, u64::saturating_add);
-        promotion.warnings.push(match lag_ms.flatten() {
-            Some(lag_ms) => format!(
-                "topic '{name}' may lack the records of the last {} s. When the link last asked, it lacked {known}",
-                lag_ms.div_ceil(1_000)
-            ),
-            None => format!("topic '{name}' has partitions of which nothing was copied"),
-        });
-        promotion
-            .warnings
-            .extend(topic.stops().map(|(number, why)| format!("{name}/{number} had stopped: {why}")));
-        promotion.topics.push(topic.name);
-    }
-    if !promotion.topics.is_empty() {
-        let others = "a transaction may be cut between partitions, consumer groups may read records again, and share groups \
-                      start where their configs say";
-        promotion.warnings.push(others.to_owned());
-    }
-    unlink(here, &promotion.topics).await.map(|()| promotion).map_err(Error::Here)
-}
-
-/// Deletes the config, and waits until the brokers know that.
-async fn unlink(here: &Client, topics: &[String]) -> Result<(), broker_client::Error> {
-    for topic in topics {
-        RETRY.run_idempotent(|| alter_configs(here, (TOPIC, topic), &[(LINK_SOURCE.name, None)])).await?;
-    }
-    await_unlinked(here, topics).await;
-    Ok(())
-}
-
-/// Waits until every broker knows that these topics are writable. Producers give up at the first refusal.
-pub(crate) async fn await_unlinked(here: &Client, topics: &[String]) {
-    // A broker applies the changes in their order.
-    let last = describe_request(topics.iter().rev().take(TOPICS_AT_ONCE).map(String::as_str));
-    let deadline = Instant::now() + WAIT;
-    for broker in here.brokers() {
-        while let Ok(described) = here.call(broker, &last).await
-            && described
-                .results
-                .iter()
-                .flat_map(|it| &it.configs)
-                .any(|config| config.name.as_str() == LINK_SOURCE.name)
-            && Instant::now() < deadline
-        {
-            sleep(POLL).await;
-        }
+        let promoted = |(name, origin): (&String, Option<Origin>)| {
+            let differs = report.differences.iter().any(|it| it.kind.is_about_records() && it.name == *name);
+            let stage = if differs { Stage::Forced } else { Stage::Promoted };
+            (name.clone(), origin.filter(|_| diff.has_origins).map(|origin| Origin { stage, ..origin }))
+        };
+        linked.chain(orphaned).map(promoted).collect()
     }
 }

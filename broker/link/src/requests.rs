@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_client::consumer::visibility;
-use broker_client::{Client, Error, TopicPartition, text};
-use broker_core::link::Fetched;
+use broker_client::{Client, Error, ErrorKind, TopicPartition, text};
+use broker_core::link::{EpochEnd, Fetched};
 use broker_core::record::{CHUNK_BYTES, Isolation, LeaderEpoch, Offset, now_ms};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -18,14 +19,14 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{BrokerId, FetchRequest, OffsetForLeaderEpochRequest, ProduceRequest};
 use uuid::Uuid;
 
-/// How long the source waits for new records.
-const FETCH_WAIT_MS: i32 = 500;
+use crate::pacer::Pacer;
+
 /// How long a step may take to commit.
 const PRODUCE_TIMEOUT_MS: i32 = 5_000;
 
 /// A topic that is copied.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Followed {
+pub(crate) struct LinkedTopic {
     pub(crate) name: String,
     pub(crate) source_id: Uuid,
     pub(crate) id: Uuid,
@@ -35,10 +36,17 @@ pub(crate) struct Followed {
     pub(crate) delete_retention_ms: Option<u64>,
 }
 
+impl LinkedTopic {
+    /// For requests that go to a single cluster, in which the topic has this id.
+    pub(crate) fn by_id(name: &str, id: Uuid, partitions: i32) -> Self {
+        Self { name: name.to_owned(), source_id: id, id, partitions, delete_retention_ms: None }
+    }
+}
+
 /// One of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Partition {
-    pub(crate) topic: Arc<Followed>,
+    pub(crate) topic: Arc<LinkedTopic>,
     pub(crate) number: i32,
     /// Its leader epoch at the source. A leader with another one refuses our requests.
     pub(crate) leader_epoch: i32,
@@ -48,10 +56,36 @@ impl Partition {
     pub(crate) fn key(&self) -> TopicPartition {
         (self.topic.name.clone(), self.number)
     }
+
+    /// Its leader, as far as the client knows.
+    pub(crate) fn leader_in(&self, client: &Client) -> Option<BrokerId> {
+        *client.leaders(&self.topic.name)?.get(usize::try_from(self.number).ok()?)?
+    }
+}
+
+/// How much a Fetch asks for, and how long the broker waits for new records.
+#[derive(Clone, Copy)]
+pub(crate) struct FetchLimits {
+    pub(crate) max_bytes: usize,
+    pub(crate) wait: Duration,
 }
 
 /// The answer for each partition, in the order of the request.
 pub(crate) type Answers<T> = Vec<Result<T, Error>>;
+
+/// Gives the failure of a request to each of its partitions.
+pub(crate) fn each<T>(answers: Result<Answers<T>, Error>, count: usize) -> Answers<T> {
+    answers.unwrap_or_else(|error| (0..count).map(|_| Err(error.clone())).collect())
+}
+
+/// Whether a response lacks the partition. Kafka answers a Fetch that exceeds the quota without any partition (KIP-219).
+pub(crate) fn is_omitted(error: &Error) -> bool {
+    matches!(error.kind, ErrorKind::Omitted { .. })
+}
+
+pub(crate) fn is_out_of_range(error: &Error) -> bool {
+    error.code() == Some(ResponseError::OffsetOutOfRange)
+}
 
 /// Puts the answers of a response, each with its error code, in the order of these keys.
 fn in_order<T, K: Eq + std::hash::Hash>(
@@ -59,7 +93,8 @@ fn in_order<T, K: Eq + std::hash::Hash>(
     mut found: HashMap<K, (i16, T)>,
 ) -> Answers<T> {
     let answer = |key| {
-        let (code, answer) = found.remove(&key).ok_or(ResponseError::UnknownTopicOrPartition)?;
+        let (code, answer) =
+            found.remove(&key).ok_or_else(|| ErrorKind::Omitted { name: "the partition".to_owned() })?;
         Error::check(code, None).map(|()| answer)
     };
     keys.map(answer).collect()
@@ -70,7 +105,7 @@ pub(crate) async fn epoch_ends(
     source: &Client,
     leader: BrokerId,
     wanted: &[(&Partition, LeaderEpoch)],
-) -> Result<Answers<Option<Offset>>, Error> {
+) -> Result<Answers<Option<EpochEnd>>, Error> {
     let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for (partition, epoch) in wanted {
         let wanted = OffsetForLeaderPartition::default()
@@ -87,7 +122,8 @@ pub(crate) async fn epoch_ends(
     let (response, mut found) = (source.call(leader, &request).await?, HashMap::new());
     for topic in &response.topics {
         for it in &topic.partitions {
-            let end = (it.end_offset >= 0).then(|| Offset::new(it.end_offset));
+            let epoch = LeaderEpoch::from_wire(it.leader_epoch).filter(|_| it.end_offset >= 0);
+            let end = epoch.map(|epoch| EpochEnd { epoch, end: Offset::new(it.end_offset) });
             found.insert((topic.topic.as_str(), it.partition), (it.error_code, end));
         }
     }
@@ -96,11 +132,13 @@ pub(crate) async fn epoch_ends(
 
 /// Reads each partition from an offset on. Only the first one with records can return a batch above the limits (KIP-74).
 pub(crate) async fn fetch(
-    source: &Client,
+    client: &Client,
+    pacer: &Pacer,
     leader: BrokerId,
     wanted: &[(&Partition, Offset)],
-    max_bytes: usize,
+    limits: FetchLimits,
 ) -> Result<Answers<Fetched>, Error> {
+    let max_bytes = pacer.admit(leader, limits.max_bytes).await;
     let topics = wanted.chunk_by(|one, next| one.0.topic.name == next.0.topic.name).map(|of_topic| {
         let partitions = of_topic.iter().map(|(partition, from)| {
             FetchPartition::default()
@@ -117,15 +155,19 @@ pub(crate) async fn fetch(
     });
     let request = FetchRequest::default()
         .with_replica_id(BrokerId(-1))
-        .with_max_wait_ms(FETCH_WAIT_MS)
+        .with_max_wait_ms(limits.wait.as_millis() as i32)
         .with_min_bytes(1)
         .with_max_bytes(i32::try_from(max_bytes).unwrap_or(i32::MAX))
         .with_isolation_level(Isolation::ReadCommitted as i8)
         .with_session_epoch(-1)
         .with_topics(topics.collect());
     let asked_ms = now_ms();
-    let response = source.call(leader, &request).await?;
+    let response = client.call(leader, &request).await?;
+
+    let received = response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.records);
+    pacer.record(leader, max_bytes, received.map(Bytes::len).sum(), response.throttle_time_ms);
     Error::check(response.error_code, None)?;
+
     // A response has either the names or the ids.
     let has_ids = response.responses.iter().any(|topic| !topic.topic_id.is_nil());
     let mut found = HashMap::new();
@@ -150,13 +192,12 @@ pub(crate) async fn fetch(
     Ok(in_order(keys, found))
 }
 
-/// Sends a step to the leader of each partition here, and waits until they are committed.
-pub(crate) async fn produce(here: &Client, steps: Vec<(&Partition, Bytes)>) -> Answers<()> {
+/// Sends a step to the leader of each copy, and waits until they are committed.
+pub(crate) async fn produce(destination: &Client, steps: Vec<(&Partition, Bytes)>) -> Answers<()> {
     let mut by_leader: BTreeMap<BrokerId, BTreeMap<Uuid, Vec<_>>> = BTreeMap::new();
     let (mut asked, mut found) = (Vec::new(), HashMap::new());
-    for (Partition { topic, number, .. }, step) in steps {
-        let leader =
-            here.leaders(&topic.name).and_then(|leaders| *leaders.get(usize::try_from(*number).ok()?)?);
+    for (partition @ Partition { topic, number, .. }, step) in steps {
+        let leader = partition.leader_in(destination);
         asked.push((leader, (topic.id, *number)));
         if let Some(leader) = leader {
             let data = PartitionProduceData::default().with_index(*number).with_records(Some(step));
@@ -171,7 +212,7 @@ pub(crate) async fn produce(here: &Client, steps: Vec<(&Partition, Bytes)>) -> A
             .with_acks(-1)
             .with_timeout_ms(PRODUCE_TIMEOUT_MS)
             .with_topic_data(topics.collect());
-        (leader, here.call(leader, &request).await)
+        (leader, destination.call(leader, &request).await)
     });
     let mut failures = BTreeMap::new();
     for (leader, response) in join_all(sending).await {

@@ -1,143 +1,188 @@
-//! `link run`: three loops, for topics, records and offsets, none of which waits for another.
+//! `link run`: loops for topics, records, groups, problems and the progress, none of which waits for another.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_client::offsets::partitions;
+use broker_client::ErrorKind;
+use broker_client::offsets::OffsetSpec;
+use broker_client::retry::{Retriable, Retry};
 use broker_core::link::{LinkState, LinkStop, LinkTotals};
 use broker_core::record::now_ms;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::configs::delete_retention_ms;
-use crate::dispatch::Plan;
-use crate::groups::{Ends, Groups, Seen};
+use crate::diff::{Promoted, TopicDiff};
+use crate::inventory::Topic;
 use crate::link::{Error, Link};
-use crate::requests::{self, Followed, Partition};
+use crate::problems::{Board, Reporter};
+use crate::requests::{self, LinkedTopic, Partition};
 use crate::status::{in_words, time_left};
-use crate::survey::{Pair, Survey};
+use crate::topics::Changes;
 
 /// How often topics, configs, offsets and ACLs are copied.
-const INTERVAL: Duration = Duration::from_secs(5);
-/// The same just after a change of the topics, and while the first offsets wait for their records.
+pub(crate) const INTERVAL: Duration = Duration::from_secs(5);
+/// The same just after a change of the topics, and while a cluster is down at the start.
 const SOON: Duration = Duration::from_millis(500);
 
-impl Survey {
-    pub(crate) fn plan(&self) -> Plan {
-        let mut plan = Plan::new();
-        for (name, Pair { source, here }) in &self.linked {
-            let (source_id, delete_retention_ms) = (source.id, delete_retention_ms(&source.configs));
-            let topic = Followed {
-                name: name.clone(),
-                source_id,
-                id: here.id,
-                partitions: here.partitions,
-                delete_retention_ms,
-            };
-            plan.insert(name.clone(), Arc::new(topic));
-        }
-        plan
-    }
-}
-
 impl Link {
-    /// Copies and follows the source, until the future is dropped.
+    /// Copies and follows the source, until `stop` is ready. It waits for a cluster that is down.
     ///
     /// # Errors
-    /// If it cannot list the topics of both clusters at its start. Later it waits for them.
-    pub async fn run(&self) -> Result<(), Error> {
-        let survey = self.survey().await?;
-        let count = survey.absent.len() + survey.linked.len();
-        self.notes.say(&format!("Following cluster {}. Topics to copy: {count}.", survey.cluster));
-        let (sender, plans) = watch::channel(Plan::new());
+    /// If a cluster refuses the link at its start, for example its login.
+    pub async fn run(&self, stop: impl Future<Output = ()>) -> Result<(), Error> {
+        let board = Board::default();
+        tokio::select! {
+            outcome = self.follow(&board) => outcome?,
+            () = stop => {}
+        }
+        self.withdraw_problems(&board).await;
+        Ok(())
+    }
+
+    async fn follow(&self, board: &Board) -> Result<(), Error> {
+        let first = self.first_diff().await?;
+        let count = first.absent.len() + first.linked.len();
+        self.notes.say(&format!("Following cluster {}. Topics to copy: {count}.", first.cluster));
+        self.unknown_starts(&first).for_each(|warning| self.notes.warn(&warning));
+
+        let (sender, diffs) = watch::channel(Arc::new(first));
         tokio::join!(
-            self.follow_topics(survey, sender),
-            self.dispatch(plans.clone()),
-            self.follow_groups(plans)
+            self.follow_topics(sender, board),
+            self.dispatch(diffs.clone()),
+            self.follow_groups(diffs.clone(), board),
+            self.publish_problems(diffs.clone(), board),
+            self.show_progress(diffs),
         );
         Ok(())
     }
 
-    async fn follow_topics(&self, first: Survey, plans: watch::Sender<Plan>) {
-        let mut survey = Ok(first);
+    async fn first_diff(&self) -> Result<TopicDiff, Error> {
+        let may_pass = |error: &broker_client::Error| {
+            error.retry() != Retry::Useless && !matches!(error.kind, ErrorKind::InvalidResponse { .. })
+        };
         loop {
-            let mut pause = INTERVAL;
-            match &survey {
-                Ok(survey) => {
-                    plans.send_replace(survey.plan());
-                    let (has_changed, failures) = self.align_topics(survey).await;
-                    pause = if has_changed { SOON } else { INTERVAL };
-                    let of_acls = self.copy_acls().await;
-                    survey
-                        .problems
-                        .iter()
-                        .chain(&failures)
-                        .chain(&of_acls)
-                        .for_each(|it| self.notes.warn(it));
-                    self.stop_orphans(survey).await;
+            match self.diff().await {
+                Err(Error::Source(error)) if may_pass(&error) => {
+                    self.notes.warn(&format!("waiting for the source cluster: {error}"));
                 }
-                Err(error) => self.notes.warn(&format!("cannot list the topics: {error}")),
+                Err(Error::Destination(error)) if may_pass(&error) => {
+                    self.notes.warn(&format!("waiting for the destination cluster: {error}"));
+                }
+                outcome => return outcome,
             }
+            sleep(SOON).await;
+        }
+    }
+
+    async fn follow_topics(&self, diffs: watch::Sender<Arc<TopicDiff>>, board: &Board) {
+        let mut moved = BTreeMap::new();
+        let mut is_fresh = true;
+        loop {
+            let mut changes = Changes::default();
+            if is_fresh {
+                let diff = diffs.borrow().clone();
+                self.apply(&diff, &mut changes, board).await;
+                moved.extend(diff.promoted.clone());
+            }
+
             self.source.close_idle();
-            self.here.close_idle();
-            sleep(pause).await;
-            survey = self.survey().await;
-        }
-    }
+            self.destination.close_idle();
+            sleep(if changes.has_grown { SOON } else { INTERVAL }).await;
 
-    /// Tells the copies whose topic is gone. The next survey repeats what has failed.
-    async fn stop_orphans(&self, survey: &Survey) {
-        for (name, copy) in &survey.orphaned {
-            self.notes.warn(&format!("topic '{name}' has stopped: {}", LinkStop::TopicGone));
-            let (id, partitions) = (copy.id, copy.partitions);
-            let topic = Arc::new(Followed {
-                name: name.clone(),
-                source_id: id,
-                id,
-                partitions,
-                delete_retention_ms: None,
-            });
-            let mut steps = Vec::new();
-            for ((_, number), state) in
-                self.here.with_stale_offsets().link_states(&copy.partitions(name)).await.known
-            {
-                let state = state.unwrap_or_default();
-                if !state.is_final() && state.stop != Some(LinkStop::TopicGone) {
-                    let partition = Partition { topic: topic.clone(), number, leader_epoch: -1 };
-                    steps.push((partition, state.stopping(LinkStop::TopicGone).encode(&[])));
+            match self.diff().await {
+                Ok(mut diff) => {
+                    self.leave_deleted(&mut diff, &mut moved).await;
+                    diffs.send_replace(Arc::new(diff));
+                    is_fresh = true;
+                }
+                Err(error) => {
+                    self.notes.warn(&format!("cannot list the topics: {error}"));
+                    is_fresh = false;
                 }
             }
-            requests::produce(
-                &self.here,
-                steps.iter().map(|(partition, step)| (partition, step.clone())).collect(),
-            )
-            .await;
         }
     }
 
-    /// Also reports the progress.
-    async fn follow_groups(&self, plans: watch::Receiver<Plan>) {
-        let (mut seen, mut progress) = (Seen::new(), Progress::default());
+    /// Makes the changes that a diff calls for, and reports the topics that cannot be copied.
+    async fn apply(&self, diff: &TopicDiff, changes: &mut Changes, board: &Board) {
+        self.create_copies(diff, changes).await;
+        self.align_copies(diff, changes).await;
+        self.stop_copies(&diff.orphaned, LinkStop::TopicGone).await;
+        self.stop_copies(&diff.denied, LinkStop::Denied).await;
+
+        let mut failures = std::mem::take(&mut changes.failures);
+        failures.extend(self.copy_acls().await);
+        failures.extend(self.hidden_literal_topics(diff).await);
+        let problems: Vec<String> =
+            diff.unknown.values().cloned().chain(failures.into_iter().map(|it| it.text)).collect();
+
+        diff.conflicts.values().chain(&problems).for_each(|problem| self.notes.warn(problem));
+        board.post(Reporter::Topics, problems);
+    }
+
+    /// A topic that has `moved` belongs to the destination. If someone deletes it there, it must not come back with old records.
+    /// New records at the source show that the promotion was a rehearsal.
+    async fn leave_deleted(&self, diff: &mut TopicDiff, moved: &mut BTreeMap<String, Promoted>) {
+        moved.retain(|name, promoted| {
+            let is_same = |topic: &Topic| {
+                (topic.id, topic.partitions) == (promoted.pair.source.id, promoted.pair.source.partitions)
+            };
+            diff.absent.get(name).is_some_and(is_same) || diff.unknown.contains_key(name)
+        });
+        let all: Vec<_> = moved.values().flat_map(|promoted| promoted.ends.keys().cloned()).collect();
+        let ends = self.source.offsets(&all, OffsetSpec::End).await.known;
+        moved.retain(|_, promoted| {
+            promoted.ends.iter().all(|(at, end)| ends.get(at).is_none_or(|now| now == end))
+        });
+
+        for name in moved.keys() {
+            if diff.absent.remove(name).is_some() {
+                diff.deleted.insert(name.clone());
+                self.notes.warn(&format!(
+                    "topic '{name}' was promoted and then deleted, so this link leaves it out. Restart the link to copy it again"
+                ));
+            }
+        }
+    }
+
+    /// Tells copies why the link has stopped. The next round repeats what has failed.
+    async fn stop_copies(&self, copies: &BTreeMap<String, Topic>, stop: LinkStop) {
+        for (name, copy) in copies {
+            self.notes.warn(&format!("topic '{name}' has stopped: {stop}"));
+            let topic = Arc::new(LinkedTopic::by_id(name, copy.id, copy.partitions));
+            let states =
+                self.destination.with_stale_offsets().link_states(&copy.partitions(name)).await.known;
+
+            let mut steps = Vec::new();
+            for ((_, number), state) in states {
+                let state = state.unwrap_or_default();
+                if !state.is_final() && state.stop != Some(stop) {
+                    let partition = Partition { topic: topic.clone(), number, leader_epoch: -1 };
+                    steps.push((partition, state.stopping(stop).encode(&[])));
+                }
+            }
+            let steps = steps.iter().map(|(partition, step)| (partition, step.clone()));
+            requests::produce(&self.destination, steps.collect()).await;
+        }
+    }
+
+    async fn show_progress(&self, diffs: watch::Receiver<Arc<TopicDiff>>) {
+        let mut progress = Progress::default();
         loop {
-            let all: Vec<_> =
-                plans.borrow().values().flat_map(|it| partitions(&it.name, 0..it.partitions)).collect();
-            let states = self.here.with_stale_offsets().link_states(&all).await.known;
-            let mut ends = Ends::new();
-            ends.extend(
-                states
-                    .iter()
-                    .filter_map(|(partition, state)| Some((partition.clone(), (*state)?.end.as_i64()))),
-            );
-            if !ends.is_empty() {
-                let source = Groups::read(&self.source, &self.groups, false).await;
-                let failures = self.copy_offsets(&source, &ends, &mut seen).await;
-                source.gaps.iter().for_each(|gap| self.notes.warn(&format!("at the source, {gap}")));
-                failures.iter().for_each(|failure| self.notes.warn(failure));
-                if let Some(line) = progress.update(states.values().flatten(), ends.len() == all.len()) {
+            let diff = diffs.borrow().clone();
+            let all = diff.linked_partitions();
+            let states = self.destination.with_stale_offsets().link_states(&all).await.known;
+            let reached = states.values().flatten().count();
+
+            if reached > 0 {
+                let left_out = diff.differences().len();
+                if let Some(line) = progress.update(states.values().flatten(), reached == all.len(), left_out)
+                {
                     self.notes.say(&line);
                 }
             }
-            sleep(if ends.is_empty() { SOON } else { INTERVAL }).await;
+            sleep(if reached == 0 { SOON } else { INTERVAL }).await;
         }
     }
 }
@@ -150,10 +195,17 @@ struct Progress {
 }
 
 impl Progress {
-    /// The next line, if there is news. `is_whole` says that these are all partitions.
-    fn update<'a>(&mut self, states: impl Iterator<Item = &'a LinkState>, is_whole: bool) -> Option<String> {
-        let totals = LinkTotals::of(states.filter(|state| state.stop.is_none()), now_ms());
+    /// The next line, if there is news. `is_whole` says that these are all partitions of the linked topics.
+    fn update<'a>(
+        &mut self,
+        states: impl Iterator<Item = &'a LinkState>,
+        is_whole: bool,
+        left_out: usize,
+    ) -> Option<String> {
+        let (running, stopped): (Vec<_>, Vec<_>) = states.partition(|state| state.stop.is_none());
+        let totals = LinkTotals::of(running, now_ms());
         let before = self.last.replace((totals, Instant::now()));
+
         let is_late = totals.lag_ms.is_some_and(|lag| u128::from(lag) > INTERVAL.as_millis());
         let is_near = !is_late && (totals.lag_records == 0 || before.is_some());
         if totals.lag_records > 0 && !is_near && (is_late || !self.is_caught_up) {
@@ -163,8 +215,12 @@ impl Progress {
                 before.and_then(|(before, at)| time_left(&before, &totals, at.elapsed())),
             ));
         }
+
         let has_caught_up = is_whole && is_near && totals.lag_ms.is_some() && !self.is_caught_up;
         self.is_caught_up |= has_caught_up;
-        has_caught_up.then(|| "The copy has caught up.".to_owned())
+        has_caught_up.then(|| match left_out + stopped.len() {
+            0 => "The copy has caught up.".to_owned(),
+            _ => "The other partitions have caught up, but the copy is not complete: see `flotilla link status`.".to_owned(),
+        })
     }
 }

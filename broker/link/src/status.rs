@@ -3,12 +3,25 @@
 use std::time::Duration;
 
 use broker_client::Client;
-use broker_core::link::{LinkState, LinkTotals};
+use broker_core::link::{LinkState, LinkTotals, problems};
 use broker_core::record::now_ms;
+use manager_metadata::configs::table::LINK_PROBLEMS;
 
 use crate::filter::Filter;
+use crate::inventory::Inventory;
 use crate::link::Error;
-use crate::survey::Inventory;
+use crate::origin::Origin;
+
+/// What a cluster knows of its links.
+#[derive(Clone, Debug)]
+pub struct Status {
+    /// The linked topics, sorted by name.
+    pub topics: Vec<TopicStatus>,
+    /// What links have reported that they cannot copy, each with the topic that stores the report.
+    pub problems: Vec<(String, String)>,
+    /// The origins of the promoted topics.
+    pub(crate) promoted: Vec<Origin>,
+}
 
 /// A linked topic.
 #[derive(Clone, Debug)]
@@ -19,13 +32,14 @@ pub struct TopicStatus {
     pub source: String,
     /// The state of each partition. `None` if its leader has not answered.
     pub partitions: Vec<Option<LinkState>>,
+    pub(crate) origin: Option<Origin>,
 }
 
 impl TopicStatus {
     /// Why some partitions do not go on, by their numbers.
     pub fn stops(&self) -> impl Iterator<Item = (usize, String)> {
         self.partitions.iter().enumerate().filter_map(|(number, state)| match state {
-            None => Some((number, "it has no leader here".to_owned())),
+            None => Some((number, "it has no leader in the destination cluster".to_owned())),
             Some(state) => Some((number, state.stop?.to_string())),
         })
     }
@@ -36,19 +50,28 @@ pub fn totals(topics: &[TopicStatus]) -> LinkTotals {
     LinkTotals::of(topics.iter().flat_map(|topic| topic.partitions.iter().flatten()), now_ms())
 }
 
-/// The linked topics among the chosen ones, sorted by name.
+/// The status of the chosen topics.
 ///
 /// # Errors
 /// If the cluster does not describe one of the chosen topics, which may then be linked.
-pub async fn status(here: &Client, topics: &Filter) -> Result<Vec<TopicStatus>, Error> {
-    let mut inventory = Inventory::read(here, topics).await.map_err(Error::Here)?;
+pub async fn status(destination: &Client, topics: &Filter) -> Result<Status, Error> {
+    let mut inventory = Inventory::read(destination, topics).await.map_err(Error::Destination)?;
     if let Some((_, error)) = inventory.unknown.pop_first() {
-        return Err(Error::Here(error));
+        return Err(Error::Destination(error));
     }
+
+    let mut problems = Vec::new();
+    for (name, topic) in &inventory.topics {
+        let reported = topic.config(&LINK_PROBLEMS).into_iter().flat_map(problems::decode);
+        problems.extend(reported.map(|problem| (name.clone(), problem)));
+    }
+    let promoted =
+        inventory.topics.values().filter(|topic| topic.source().is_none()).filter_map(Origin::of).collect();
+
     inventory.topics.retain(|_, topic| topic.source().is_some());
     let partitions: Vec<_> =
         inventory.topics.iter().flat_map(|(name, topic)| topic.partitions(name)).collect();
-    let states = here.with_stale_offsets().link_states(&partitions).await.known;
+    let states = destination.with_stale_offsets().link_states(&partitions).await.known;
     let status = inventory.topics.iter().map(|(name, topic)| TopicStatus {
         name: name.clone(),
         source: topic.source().unwrap_or_default().0.to_owned(),
@@ -57,8 +80,9 @@ pub async fn status(here: &Client, topics: &Filter) -> Result<Vec<TopicStatus>, 
             .iter()
             .map(|at| Some(states.get(at)?.unwrap_or_default()))
             .collect(),
+        origin: Origin::of(topic),
     });
-    Ok(status.collect())
+    Ok(Status { topics: status.collect(), problems, promoted })
 }
 
 /// When the lag will be gone, if it goes on falling as it has within `elapsed`. `None` if it has not fallen.

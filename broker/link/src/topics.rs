@@ -2,83 +2,130 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::{Client, text};
+use broker_client::Error;
+use broker_client::admin::NewTopic;
+use broker_core::protocol::ConfigResource;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, IncrementalAlterConfigsRequest,
-};
-use manager_metadata::configs::table::LINK_SOURCE;
+use manager_metadata::configs::table::{LINK_SOURCE, ORIGIN, REMOTE_STORAGE_ENABLE};
 use uuid::Uuid;
 
-use crate::configs::Wanted;
+use crate::configs::CopyConfigs;
+use crate::diff::{Pair, TopicDiff};
+use crate::inventory::{TOPICS_AT_ONCE, Topic};
 use crate::link::Link;
-use crate::survey::{Pair, Survey, TOPIC, TOPICS_AT_ONCE, Topic};
+use crate::origin::Origin;
+use crate::report::{Difference, Kind};
 
-/// How long the brokers may take for a change.
-pub(crate) const TIMEOUT_MS: i32 = 8_000;
-/// The operations of IncrementalAlterConfigs.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+/// What a round of changes has done.
+#[derive(Default)]
+pub(crate) struct Changes {
+    /// Whether there are new partitions to copy.
+    pub(crate) has_grown: bool,
+    pub(crate) failures: Vec<Difference>,
+}
 
 impl Link {
-    /// Makes the changes that a survey calls for. Returns whether there was any, and those that have failed.
-    pub(crate) async fn align_topics(&self, survey: &Survey) -> (bool, Vec<String>) {
-        let (mut has_changed, mut failures) = (false, Vec::new());
-        let absent: Vec<_> = survey.absent.iter().collect();
-        for part in absent.chunks(TOPICS_AT_ONCE) {
-            let topics = part.iter().map(|(name, topic)| self.creation(name, topic, &survey.cluster));
-            let request =
-                CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS);
-            let response = self.here.call_any(&request).await;
-            failures.extend(response.as_ref().err().map(|error| format!("cannot create topics: {error}")));
-            for result in response.into_iter().flat_map(|response| response.topics) {
-                match broker_client::Error::check(result.error_code, result.error_message.as_deref()) {
-                    // Another link may have been faster. The next survey tells.
-                    Err(error) if error.code() != Some(ResponseError::TopicAlreadyExists) => {
-                        failures.push(format!("cannot create topic '{}': {error}", result.name.as_str()));
+    /// Creates the topics that have no copy.
+    pub(crate) async fn create_copies(&self, diff: &TopicDiff, changes: &mut Changes) {
+        let topics: Vec<_> =
+            diff.absent.iter().map(|(name, topic)| self.new_copy(diff, name, topic)).collect();
+
+        for part in topics.chunks(TOPICS_AT_ONCE) {
+            let outcomes = match self.destination.create_topics(part).await {
+                Ok(outcomes) => outcomes,
+                Err(error) => vec![Err(error); part.len()],
+            };
+            for (topic, outcome) in part.iter().zip(outcomes) {
+                let outcome = match outcome {
+                    Err(error) if error.code() == Some(ResponseError::InvalidConfig) => {
+                        self.create_untiered(topic, error).await
                     }
-                    _ => has_changed = true,
+                    outcome => outcome.map(drop),
+                };
+                match outcome {
+                    // Another link may have been faster. The next round tells.
+                    Err(error) if error.code() != Some(ResponseError::TopicAlreadyExists) => {
+                        let text = format!("cannot create topic '{}': {error}", topic.name);
+                        changes.failures.push(Difference::new(Kind::Missing, &topic.name, text));
+                    }
+                    _ => changes.has_grown = true,
                 }
             }
         }
-        for (name, pair) in &survey.linked {
-            match self.align(name, pair).await {
-                Ok(has_grown) => has_changed |= has_grown,
-                Err(error) => failures.push(format!("cannot alter topic '{name}': {error}")),
+    }
+
+    /// Gives the copies the partitions and the configs of their sources.
+    pub(crate) async fn align_copies(&self, diff: &TopicDiff, changes: &mut Changes) {
+        for (name, pair) in &diff.linked {
+            if let Err(error) = self.align(diff, name, pair, changes).await {
+                let text = format!("cannot alter topic '{name}': {error}");
+                changes.failures.push(Difference::new(Kind::Configs, name, text));
             }
         }
-        (has_changed, failures)
     }
 
-    fn creation(&self, name: &str, topic: &Topic, cluster: &str) -> CreatableTopic {
-        linked(name, topic.partitions, self.wanted(name, topic).values, (cluster, topic.id))
-    }
-
-    fn wanted(&self, name: &str, topic: &Topic) -> Wanted {
-        let wanted = Wanted::of(&topic.configs);
-        wanted.unsupported.iter().for_each(|what| self.notes.warn(&format!("topic '{name}' has {what}")));
-        wanted
-    }
-
-    /// Returns whether it has added partitions.
-    async fn align(&self, name: &str, Pair { source, here }: &Pair) -> Result<bool, broker_client::Error> {
-        let grows = source.partitions > here.partitions;
-        if grows {
-            let topic = CreatePartitionsTopic::default()
-                .with_name(text(name).into())
-                .with_count(source.partitions)
-                .with_assignments(None);
-            let request =
-                CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-            for result in self.here.call_any(&request).await?.results {
-                broker_client::Error::check(result.error_code, result.error_message.as_deref())?;
-            }
+    /// The origin that a linked topic must have. It keeps the addresses and the topic id that are recorded.
+    pub(crate) fn origin_of(&self, diff: &TopicDiff, Pair { source, copy }: &Pair) -> Origin {
+        let mut origin = Origin::new(&diff.cluster, source.id, &self.source_addresses);
+        if let Some(known) = Origin::of(copy) {
+            origin.topic = if known.topic.is_nil() { source.id } else { known.topic };
+            origin.addresses = if known.addresses.is_empty() { origin.addresses } else { known.addresses };
         }
-        alter_configs(&self.here, (TOPIC, name), &self.wanted(name, source).changes(&here.configs)).await?;
-        Ok(grows)
+        origin
+    }
+
+    fn new_copy(&self, diff: &TopicDiff, name: &str, topic: &Topic) -> NewTopic {
+        let mut configs = self.copy_configs(name, topic).initial();
+        if diff.has_origins {
+            let origin = Origin::new(&diff.cluster, topic.id, &self.source_addresses);
+            configs.insert(ORIGIN.name.to_owned(), origin.to_string());
+        }
+        linked(name, topic.partitions, configs, (&diff.cluster, topic.id))
+    }
+
+    /// A cluster without a bucket refuses a tiered topic.
+    async fn create_untiered(&self, refused: &NewTopic, refusal: Error) -> Result<(), Error> {
+        let mut topic = refused.clone();
+        topic.configs.retain(|(name, value)| !(name == REMOTE_STORAGE_ENABLE.name && value == "true"));
+        if topic.configs.len() == refused.configs.len() {
+            return Err(refusal);
+        }
+
+        self.destination.create_topic(topic).await?;
+        self.notes.warn(&format!(
+            "topic '{}' is tiered at the source, but its copy keeps all records on the brokers' disks: {refusal}",
+            refused.name
+        ));
+        Ok(())
+    }
+
+    fn copy_configs(&self, name: &str, topic: &Topic) -> CopyConfigs {
+        let configs = CopyConfigs::of(&topic.configs);
+        configs.unsupported.iter().for_each(|what| self.notes.warn(&format!("topic '{name}' has {what}")));
+        configs
+    }
+
+    async fn align(
+        &self,
+        diff: &TopicDiff,
+        name: &str,
+        pair: &Pair,
+        changes: &mut Changes,
+    ) -> Result<(), Error> {
+        let Pair { source, copy } = pair;
+        if source.partitions > copy.partitions {
+            self.destination.create_partitions(name, source.partitions).await?;
+            changes.has_grown = true;
+        }
+
+        let wanted = self.copy_configs(name, source);
+        let mut altered = wanted.changes(&copy.configs);
+        let origin = self.origin_of(diff, pair);
+        let text = origin.to_string();
+        if diff.has_origins && Origin::recorded(copy).is_none_or(|recorded| recorded.topic != origin.topic) {
+            altered.push((ORIGIN.name, Some(&text)));
+        }
+        self.destination.alter_configs(ConfigResource::Topic, name, &altered).await
     }
 }
 
@@ -88,41 +135,12 @@ pub(crate) fn linked(
     partitions: i32,
     mut configs: BTreeMap<String, String>,
     (cluster, id): (&str, Uuid),
-) -> CreatableTopic {
+) -> NewTopic {
     configs.insert(LINK_SOURCE.name.to_owned(), format!("{cluster},{id}"));
-    let configs = configs.iter().map(|(name, value)| {
-        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
-    });
-    CreatableTopic::default()
-        .with_name(text(name).into())
-        .with_num_partitions(partitions)
-        .with_replication_factor(-1)
-        .with_configs(configs.collect())
-}
-
-/// Sets configs of a resource with this type and name, and deletes those without a value.
-pub(crate) async fn alter_configs(
-    client: &Client,
-    (resource_type, name): (i8, &str),
-    changes: &[(&str, Option<&str>)],
-) -> Result<(), broker_client::Error> {
-    if changes.is_empty() {
-        return Ok(());
+    NewTopic {
+        name: name.to_owned(),
+        partitions: Some(partitions),
+        replicas: None,
+        configs: configs.into_iter().collect(),
     }
-    let configs = changes.iter().map(|(name, value)| {
-        AlterableConfig::default()
-            .with_name(text(name))
-            .with_config_operation(if value.is_some() { SET } else { DELETE })
-            .with_value(value.map(text))
-    });
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(resource_type)
-        .with_resource_name(text(name))
-        .with_configs(configs.collect());
-    let response =
-        client.call_any(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await?;
-    response
-        .responses
-        .iter()
-        .try_for_each(|it| broker_client::Error::check(it.error_code, it.error_message.as_deref()))
 }

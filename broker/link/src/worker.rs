@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_client::offsets::OffsetSpec;
 use broker_client::retry::{Retriable, Retry};
 use broker_client::{Error, TopicPartition};
-use broker_core::link::{CopyStep, LinkState, LinkStop};
+use broker_core::link::{CatchUp, CopyStep, LinkState, LinkStop};
 use broker_core::record::{Offset, now_ms};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -19,15 +19,20 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 
 use crate::link::Link;
-use crate::requests::{self, Answers, Partition};
+use crate::requests::{self, FetchLimits, Partition, each, is_omitted, is_out_of_range};
 
 /// How often an idle partition hears that its copy is complete.
 const HEARTBEAT: Duration = Duration::from_secs(2);
 /// The pauses of a partition after a failure, and after a stop.
 const AFTER_FAILURE: Duration = Duration::from_millis(250);
 const AFTER_STOP: Duration = Duration::from_secs(5);
+/// How long the source waits for new records.
+const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// A round with fewer bytes lasts at least this long, so that a trickle of records makes few steps.
 const SMALL_ROUND: (usize, Duration) = (256 << 10, Duration::from_millis(50));
+
+const SOURCE: &str = "the source cluster";
+const DESTINATION: &str = "the destination cluster";
 
 /// What a worker copies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,18 +47,23 @@ pub(crate) struct Assignment {
 enum Check {
     Epoch,
     LastBatch,
+    /// The source has shown another batch, so only the records can tell.
+    LastRecords,
     Done,
 }
 
 /// One partition of a worker.
 struct Copying {
     partition: Partition,
-    /// `None` until its leader here has told it.
+    /// `None` until the leader of the copy has told it.
     state: Option<LinkState>,
     /// What is left to check until it is certain that the source has the last copied record.
     check: Check,
     /// A stop that the partition must hear of.
     stop: Option<LinkStop>,
+    catch_up: CatchUp,
+    /// Whether `--start` was applied since the copy last had a reason for that.
+    has_started: bool,
     paused_until: Instant,
     heard_at: Option<Instant>,
     /// When it last got records. Those that have waited longest come first in a Fetch.
@@ -96,7 +106,9 @@ impl Worker {
             let begun = Instant::now();
             self.copying.sort_by_key(|it| it.served_at);
             self.load().await;
+            self.apply_starts().await;
             self.check_epochs().await;
+            self.check_last_records().await;
             let steps = self.fetch(max_bytes).await;
             let bytes: usize = steps.iter().map(|(.., bytes)| bytes.len()).sum();
             self.send(steps).await;
@@ -115,6 +127,8 @@ impl Worker {
                 state: None,
                 check: Check::Epoch,
                 stop: None,
+                catch_up: CatchUp::default(),
+                has_started: false,
                 paused_until: now,
                 heard_at: None,
                 served_at: now,
@@ -130,17 +144,54 @@ impl Worker {
         known.filter(move |(_, it, state)| it.paused_until <= now && it.stop.is_none() && !state.is_final())
     }
 
-    /// Asks the partitions here where they end.
+    /// Fetches the state of each partition from the destination cluster.
     async fn load(&mut self) {
         let now = Instant::now();
         let is_unknown =
             |at: &usize| self.copying[*at].state.is_none() && self.copying[*at].paused_until <= now;
         let unknown: Vec<usize> = (0..self.copying.len()).filter(is_unknown).collect();
-        let found = self.link.here.link_states(&self.keys(&unknown)).await;
+        let found = self.link.destination.link_states(&self.keys(&unknown)).await;
         for at in unknown {
             match found.known.get(&self.copying[at].partition.key()) {
                 Some(state) => self.copying[at].state = Some(state.unwrap_or_default()),
-                None => self.fail(at, "this cluster", found.failure.as_ref()),
+                None => self.fail(at, DESTINATION, found.failure.as_ref()),
+            }
+        }
+    }
+
+    /// Moves a copy to the offset of `--start`. That deletes its records, so it must have none, or be stuck at a batch.
+    async fn apply_starts(&mut self) {
+        let is_due = |(_, it, state): &(usize, &Copying, LinkState)| {
+            let may_jump = state.start == state.end || state.stop.is_some_and(LinkStop::is_about_batch);
+            !it.has_started && may_jump && self.link.start_of(&it.partition.key()).is_some()
+        };
+        let due: Vec<_> = self.ready().filter(is_due).map(|(at, _, state)| (at, state)).collect();
+
+        let mut steps = Vec::new();
+        for (at, state) in due {
+            match self.link.resolve_start(&self.copying[at].partition.key()).await {
+                Ok(start) => {
+                    self.copying[at].has_started = true;
+                    let start = start.map(Offset::new).filter(|start| *start > state.end);
+                    steps.extend(
+                        start
+                            .map(|start| state.out_of_range(start, now_ms()))
+                            .map(|step| (at, step, step.encode(&[]))),
+                    );
+                }
+                Err(error) => self.fail_at_source(at, &error),
+            }
+        }
+        self.send(steps).await;
+    }
+
+    async fn check_last_records(&mut self) {
+        let due = self.ready().filter(|(_, it, _)| it.check == Check::LastRecords);
+        for (at, state) in due.map(|(at, _, state)| (at, state)).collect::<Vec<_>>() {
+            match self.link.compare_last_records(&self.copying[at].partition, &state).await {
+                Ok(None) => self.copying[at].check = Check::Done,
+                Ok(stop) => self.copying[at].stop = stop,
+                Err(error) => self.fail(at, "a cluster", Some(&error)),
             }
         }
     }
@@ -171,36 +222,39 @@ impl Worker {
 
     /// The steps for what the source has.
     async fn fetch(&mut self, max_bytes: usize) -> Vec<Outgoing> {
-        let checked = self.ready().filter(|(_, it, _)| it.check != Check::Epoch);
+        let checked = self.ready().filter(|(_, it, _)| matches!(it.check, Check::LastBatch | Check::Done));
         let (places, wanted): (Vec<_>, Vec<_>) =
             checked.map(|(at, it, state)| ((at, state), (&it.partition, it.position(&state)))).unzip();
         if wanted.is_empty() {
             return Vec::new();
         }
+        let limits = FetchLimits { max_bytes, wait: FETCH_WAIT };
         let answers =
-            each(requests::fetch(&self.link.source, self.leader, &wanted, max_bytes).await, places.len());
+            requests::fetch(&self.link.source, &self.link.pacer, self.leader, &wanted, limits).await;
+        let answers = each(answers, places.len());
+
         let (mut steps, mut out_of_range) = (Vec::new(), Vec::new());
         for ((at, state), answer) in places.into_iter().zip(answers) {
             let it = &mut self.copying[at];
             match answer {
-                Ok(fetched) if it.check == Check::LastBatch => {
-                    match state.check_last_batch(fetched.batches) {
-                        Some(Ok(())) => (it.check, it.served_at) = (Check::Done, Instant::now()),
-                        Some(Err(stop)) => it.stop = Some(stop),
-                        None => {}
-                    }
-                }
+                Ok(fetched) if it.check == Check::LastBatch => match state.has_last_batch(fetched.batches) {
+                    Some(true) => (it.check, it.served_at) = (Check::Done, Instant::now()),
+                    Some(false) => it.check = Check::LastRecords,
+                    None => {}
+                },
                 // The source has deleted that batch. The next Fetch tells what else.
                 Err(error) if it.check == Check::LastBatch && is_out_of_range(&error) => {
                     it.check = Check::Done
                 }
                 Ok(fetched) => {
-                    let (step, chunk) = state.copying(fetched, it.partition.topic.delete_retention_ms);
+                    let (step, chunk) =
+                        state.copying(fetched, it.partition.topic.delete_retention_ms, &mut it.catch_up);
                     let is_news = step.to > step.from || step.stop != state.stop || step.start > state.start;
                     if is_news || it.heard_at.is_none_or(|heard| heard.elapsed() >= HEARTBEAT) {
                         steps.push((at, step, step.encode(&chunk)));
                     }
                 }
+                Err(error) if is_omitted(&error) => {}
                 Err(error) if is_out_of_range(&error) => out_of_range.push(at),
                 Err(error) => self.fail_at_source(at, &error),
             }
@@ -213,7 +267,7 @@ impl Worker {
                     let step = state.out_of_range(Offset::new(*start), now_ms());
                     steps.push((at, step, step.encode(&[])));
                 }
-                None => self.fail(at, "the source", starts.failure.as_ref()),
+                None => self.fail(at, SOURCE, starts.failure.as_ref()),
             }
         }
         steps
@@ -229,7 +283,7 @@ impl Worker {
             .into_iter()
             .map(|(at, step, bytes)| ((at, step), (&self.copying[at].partition, bytes)))
             .unzip();
-        let (answers, now) = (requests::produce(&self.link.here, encoded).await, Instant::now());
+        let (answers, now) = (requests::produce(&self.link.destination, encoded).await, Instant::now());
         for ((at, step), answer) in places.into_iter().zip(answers) {
             match answer {
                 Ok(()) => self.committed(at, &step, now),
@@ -237,8 +291,8 @@ impl Worker {
                     self.copying[at].stop = Some(LinkStop::Unreadable { at: step.from });
                 }
                 // Another link was faster, or the topic is promoted.
-                Err(error) if is_late(&error) => self.fail(at, "this cluster", None),
-                Err(error) => self.fail(at, "this cluster", Some(&error)),
+                Err(error) if is_late(&error) => self.fail(at, DESTINATION, None),
+                Err(error) => self.fail(at, DESTINATION, Some(&error)),
             }
         }
     }
@@ -253,12 +307,14 @@ impl Worker {
         }
         if after.missed > before.missed {
             self.link.notes.warn(&format!(
-                "the source has deleted records of {}/{number} before they were copied",
+                "records of {}/{number} were never copied: the source deleted them first, or --start left them out",
                 topic.name
             ));
         }
         if let Some(stop) = step.stop {
-            (it.check, it.paused_until) = (Check::Epoch, now + AFTER_STOP);
+            it.check = Check::Epoch;
+            it.has_started = false;
+            it.paused_until = now + AFTER_STOP;
             self.link.notes.warn(&format!("{}/{number} has stopped: {stop}", topic.name));
         }
     }
@@ -266,7 +322,7 @@ impl Worker {
     fn fail_at_source(&mut self, at: usize, error: &Error) {
         match error.code() {
             Some(ResponseError::TopicAuthorizationFailed) => self.copying[at].stop = Some(LinkStop::Denied),
-            _ => self.fail(at, "the source", Some(error)),
+            _ => self.fail(at, SOURCE, Some(error)),
         }
     }
 
@@ -279,7 +335,10 @@ impl Worker {
                 .warn(&format!("a request to {cluster} has failed: {}", error.at_advertised_address()));
         }
         let it = &mut self.copying[at];
-        (it.state, it.check, it.paused_until) = (None, Check::Epoch, Instant::now() + AFTER_FAILURE);
+        it.state = None;
+        it.check = Check::Epoch;
+        it.has_started = false;
+        it.paused_until = Instant::now() + AFTER_FAILURE;
         self.is_stale.notify_one();
     }
 
@@ -288,21 +347,12 @@ impl Worker {
     }
 }
 
-/// Gives the failure of a request to each of its partitions.
-fn each<T>(answers: Result<Answers<T>, Error>, count: usize) -> Answers<T> {
-    answers.unwrap_or_else(|error| (0..count).map(|_| Err(error.clone())).collect())
-}
-
 fn is_about_records(error: &Error) -> bool {
     use ResponseError::{CorruptMessage, InvalidRecord, MessageTooLarge, UnsupportedCompressionType};
     matches!(
         error.code(),
         Some(CorruptMessage | InvalidRecord | MessageTooLarge | UnsupportedCompressionType)
     )
-}
-
-pub(crate) fn is_out_of_range(error: &Error) -> bool {
-    error.code() == Some(ResponseError::OffsetOutOfRange)
 }
 
 fn is_late(error: &Error) -> bool {

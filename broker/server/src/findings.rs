@@ -45,7 +45,7 @@ impl Findings {
         findings.notices.extend(groups.notice());
         findings.notices.extend(backend.shares.setbacks.notices());
         let linked = Linked::of(&metadata, registry);
-        findings.problems.extend(linked.problem());
+        findings.problems.extend(linked.problems());
         findings.notices.extend(linked.notice());
         findings.problems.extend(registry.backups.problems(&metadata));
         findings.notices.extend(registry.backups.notices());

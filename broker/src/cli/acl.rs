@@ -7,16 +7,15 @@ use broker_client::Client;
 use broker_kafka::acl::{ANY, Acl, AclError, operation_name};
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
-use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::DeleteAclsRequest;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use kafka_protocol::protocol::StrBytes;
 use manager_metadata::access::{AclBinding, Effect, Operation, Pattern, Resource, Who};
 use serde::Serialize;
 use serde_json::json;
 
 use super::args::{AclCommand, Bootstrap, RightArgs};
-use super::connect::{Wait, check, client};
+use super::connect::{Wait, check, client, failed};
 use super::failure::Failure;
 use super::{acl_names, principal};
 
@@ -70,30 +69,11 @@ fn understood(acl: &Acl) -> Result<AclBinding, Failure> {
 
 /// The ACLs of one principal, or all, sorted.
 pub(super) fn describe(who: Option<&Who>, client: &Client) -> Result<Vec<AclBinding>, Failure> {
-    let all = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(who.map(|who| text(who.to_string())))
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    let response = client.call_any(&all).wait()?;
-    check("cannot list the rules", response.error_code, response.error_message.as_deref())?;
-    let mut rules = Vec::new();
-    for resource in &response.resources {
-        for acl in &resource.acls {
-            rules.push(understood(&Acl {
-                resource_type: resource.resource_type,
-                resource_name: resource.resource_name.to_string(),
-                pattern_type: resource.pattern_type,
-                principal: acl.principal.to_string(),
-                host: acl.host.to_string(),
-                operation: acl.operation,
-                permission_type: acl.permission_type,
-            })?);
-        }
-    }
+    let principal = who.map(Who::to_string);
+    let acls = client.describe_acls(principal.as_deref()).wait();
+    let acls = acls.map_err(|error| failed("cannot list the rules", error))?;
+
+    let mut rules = acls.iter().map(understood).collect::<Result<Vec<_>, _>>()?;
     rules.sort();
     Ok(rules)
 }
@@ -125,19 +105,9 @@ fn add(rights: &RightArgs, effect: Effect, at: &Bootstrap, out: &mut impl Write)
     let mut rules = rules(&who, &resources, rights, effect);
     let mut seen = BTreeSet::new();
     rules.retain(|rule| seen.insert(rule.clone()));
-    let creations = rules.iter().map(Acl::from).map(|acl| {
-        AclCreation::default()
-            .with_resource_type(acl.resource_type)
-            .with_resource_name(text(acl.resource_name))
-            .with_resource_pattern_type(acl.pattern_type)
-            .with_principal(text(acl.principal))
-            .with_host(text(acl.host))
-            .with_operation(acl.operation)
-            .with_permission_type(acl.permission_type)
-    });
-    let request = CreateAclsRequest::default().with_creations(creations.collect());
-    for result in client.call_any(&request).wait()?.results {
-        check("cannot add the rules", result.error_code, result.error_message.as_deref())?;
+    let acls: Vec<Acl> = rules.iter().map(Acl::from).collect();
+    for outcome in client.create_acls(&acls).wait()? {
+        outcome.map_err(|error| failed("cannot add the rules", error))?;
     }
     print_changed("added", &rules, at, out)
 }

@@ -1,7 +1,8 @@
 //! What `flotilla topic describe` shows of a compacted topic.
 
+use broker_core::protocol::tags::COMPACTION_TAG;
 use broker_core::record::now_ms;
-use broker_core::service::{COMPACTION_TAG, CompactionStatus};
+use broker_core::service::CompactionStatus;
 use flotilla_ops::table::Table;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use serde::Serialize;

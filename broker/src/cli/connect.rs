@@ -113,6 +113,14 @@ pub(super) fn check(what: &str, code: i16, message: Option<&str>) -> Result<(), 
     ResponseError::try_from_code(code).map_or(Ok(()), |error| Err(refused(what, error, message)))
 }
 
+/// The failure of a request. `what` begins the message if a broker has refused.
+pub(super) fn failed(what: &str, error: Error) -> Failure {
+    match &error.kind {
+        ErrorKind::Response { error, message } => refused(what, *error, message.as_deref()),
+        _ => error.into(),
+    }
+}
+
 /// The failure for an error in a response.
 pub(super) fn refused(what: &str, error: ResponseError, message: Option<&str>) -> Failure {
     let failure = Failure::new(format!("{what}: {}", reason(error, message)));

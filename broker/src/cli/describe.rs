@@ -7,7 +7,8 @@ use std::time::Duration;
 use broker_client::offsets::OffsetSpec;
 use broker_client::retry::RetryPolicy;
 use broker_client::{Client, Error, text};
-use broker_core::service::COMPACTION_TAG;
+use broker_core::protocol::ConfigSource;
+use broker_core::protocol::tags::COMPACTION_TAG;
 use flotilla_ops::input::units::show_size;
 use flotilla_ops::note;
 use flotilla_ops::table::Table;
@@ -24,7 +25,7 @@ use super::compaction::{self, Compaction};
 use super::connect::{Wait, check_topic_name, client, for_offsets};
 use super::failure::Failure;
 use super::held_back::HeldBack;
-use super::topic::{CHOSEN_FOR_TOPIC, configs, refusal};
+use super::topic::{configs, refusal};
 
 /// How long each broker may take to report on its replicas.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -228,8 +229,9 @@ impl Reports {
 
 /// The configs that were chosen for a topic, or `all`.
 fn settings(name: &str, all: bool, client: &Client) -> Result<BTreeMap<String, String>, Error> {
-    let chosen =
-        configs(name, client)?.into_iter().filter(|config| all || config.config_source == CHOSEN_FOR_TOPIC);
+    let chosen = configs(name, client)?
+        .into_iter()
+        .filter(|config| all || config.config_source == ConfigSource::DynamicTopic as i8);
     Ok(chosen.map(|config| (config.name.to_string(), config.value.unwrap_or_default().to_string())).collect())
 }
 

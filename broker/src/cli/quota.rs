@@ -1,22 +1,18 @@
 //! `flotilla quota`: lists and changes quotas, through the same requests as any Kafka client.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 
 use broker_client::Client;
-use broker_kafka::client_quota::{CLIENT, USER, parts, to_wire};
+use broker_kafka::client_quota::{CLIENT, USER, parts};
 use flotilla_ops::input::{check_single, trim};
 use flotilla_ops::note;
 use flotilla_ops::table::Table;
-use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
-use kafka_protocol::protocol::StrBytes;
 use manager_metadata::access::{ByteRate, ClientId, EntityName, QuotaEntity, QuotaKind, UserName, Who};
 use serde::Serialize;
 use serde_json::json;
 
 use super::args::{Bootstrap, QuotaCommand, WhoseArgs};
-use super::connect::{Wait, check, client};
+use super::connect::{Wait, client, failed};
 use super::failure::Failure;
 use super::principal;
 
@@ -114,18 +110,12 @@ fn change(
     at: &Bootstrap,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let change = |(kind, rate): (QuotaKind, Option<ByteRate>)| {
-        let op = OpData::default().with_key(StrBytes::from_static_str(kind.name()));
-        rate.map_or_else(|| op.clone().with_remove(true), |rate| op.clone().with_value(rate.as_u64() as f64))
-    };
-    let changes: Vec<_> = changes.map(change).collect();
-    let parts = parts(entity).into_iter().map(to_wire);
-    let parts = parts.map(|(kind, name)| EntityData::default().with_entity_type(kind).with_entity_name(name));
-    let entry = EntryData::default().with_entity(parts.collect()).with_ops(changes);
-    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    for result in client.call_any(&request).wait()?.entries {
-        check("cannot change the quota", result.error_code, result.error_message.as_deref())?;
-    }
+    let changes: Vec<_> =
+        changes.map(|(kind, rate)| (kind.name(), rate.map(|rate| rate.as_u64() as f64))).collect();
+    let parts = parts(entity).into_iter().map(|(kind, name)| (kind.to_owned(), name.map(str::to_owned)));
+    let altered = client.alter_client_quotas(&parts.collect(), &changes, false).wait();
+    altered.map_err(|error| failed("cannot change the quota", error))?;
+
     let quotas = quotas_of(entity, client)?;
     if quotas.is_empty() && !at.json {
         note!("The quota is removed.");
@@ -138,26 +128,18 @@ fn change(
 ///
 /// Kafka has no request for that. But a broker catches up before it checks a change, and this one changes nothing.
 pub(super) fn catch_up(what: &str, client: &Client) -> Result<(), Failure> {
-    let anyone =
-        EntityData::default().with_entity_type(StrBytes::from_static_str(USER)).with_entity_name(None);
-    let entry = EntryData::default().with_entity(vec![anyone]);
-    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]).with_validate_only(true);
-    let results = client.call_any(&request).wait()?.entries;
-    results.iter().try_for_each(|result| check(what, result.error_code, result.error_message.as_deref()))
+    let anyone = [(USER.to_owned(), None)].into();
+    client.alter_client_quotas(&anyone, &[], true).wait().map_err(|error| failed(what, error))
 }
 
 fn list(client: &Client) -> Result<Vec<Quota>, Failure> {
-    let response = client.call_any(&DescribeClientQuotasRequest::default()).wait()?;
-    check("cannot list the quotas", response.error_code, response.error_message.as_deref())?;
-    let quotas = response.entries.unwrap_or_default().into_iter().map(|entry| {
-        let parts = entry.entity.iter();
-        let parts =
-            parts.map(|it| (it.entity_type.as_str(), it.entity_name.as_ref().map(ToString::to_string)));
-        let mut quota = Quota::of(parts);
-        let rates: BTreeMap<&str, u64> =
-            entry.values.iter().map(|it| (it.key.as_str(), it.value as u64)).collect();
-        quota.write = rates.get(QuotaKind::Produce.name()).copied();
-        quota.read = rates.get(QuotaKind::Fetch.name()).copied();
+    let listed =
+        client.describe_client_quotas().wait().map_err(|error| failed("cannot list the quotas", error))?;
+    let quotas = listed.into_iter().map(|entry| {
+        let mut quota = Quota::of(entry.entity.iter().map(|(kind, name)| (kind.as_str(), name.clone())));
+        let rate = |kind: QuotaKind| entry.values.get(kind.name()).map(|rate| *rate as u64);
+        quota.write = rate(QuotaKind::Produce);
+        quota.read = rate(QuotaKind::Fetch);
         quota
     });
     Ok(quotas.collect())

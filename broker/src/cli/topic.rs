@@ -4,48 +4,33 @@ use std::collections::HashSet;
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
-use broker_client::text;
-use broker_client::{Client, Error};
+use broker_client::admin::{ConfigEntry, CreatedTopic, Detail, NewTopic};
+use broker_client::{Client, Error, ErrorKind};
+use broker_core::protocol::ConfigResource;
 use flotilla_ops::confirm::{confirmed, say_in_words};
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
-};
-use kafka_protocol::protocol::StrBytes;
 use manager_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use serde_json::json;
 
 use super::args::{Bootstrap, TopicCommand};
-use super::connect::{TIMEOUT, Wait, client, reason};
+use super::connect::{Wait, client, reason};
 use super::failure::{Failure, printable};
 use super::topic_configs::Alteration;
 use super::{consume, describe, produce, replication, trim};
-
-/// Kafka's number for settings of a topic, as opposed to those of a broker.
-pub(super) const TOPIC_RESOURCE: i8 = 2;
-/// Kafka's number for a config that was chosen for a topic.
-pub(super) const CHOSEN_FOR_TOPIC: i8 = 1;
 
 /// Runs one of the commands of `flotilla topic`.
 pub(super) fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), Failure> {
     match command {
         TopicCommand::Create { name, if_not_exists, partitions, replicas, config, at } => {
-            let configs = config.iter().cloned().map(|(name, value)| {
-                let (name, value) = (StrBytes::from_string(name), StrBytes::from_string(value));
-                CreatableTopicConfig::default().with_name(name).with_value(Some(value))
-            });
-            let topic = CreatableTopic::default()
-                .with_num_partitions(partitions.map_or(-1, |n| i32::try_from(n).unwrap_or(i32::MAX)))
-                .with_replication_factor(replicas.map_or(-1, |n| i16::try_from(n).unwrap_or(i16::MAX)))
-                .with_configs(configs.collect());
+            let topic = NewTopic {
+                name: String::new(),
+                partitions: partitions.map(|n| i32::try_from(n).unwrap_or(i32::MAX)),
+                replicas: replicas.map(|n| i16::try_from(n).unwrap_or(i16::MAX)),
+                configs: config.clone(),
+            };
             for_each(&name, |name| create(name, topic.clone(), if_not_exists, &at, out))?;
             say_in_words(&config);
             Ok(())
@@ -120,6 +105,15 @@ pub(super) fn refusal(what: &str, code: i16, message: Option<&str>) -> Option<Fa
     })
 }
 
+/// The failure of a request about a topic. `what` begins the message if a broker has refused.
+pub(super) fn failure(what: &str, error: Error) -> Failure {
+    let refused = match &error.kind {
+        ErrorKind::Response { error, message } => refusal(what, error.code(), message.as_deref()),
+        _ => None,
+    };
+    refused.unwrap_or_else(|| error.into())
+}
+
 /// A name for the topic of a test, such as "bench-5f0c2a91".
 pub(super) fn new_name(test: &str) -> String {
     format!("{test}-{:08x}", uuid::Uuid::new_v4().as_fields().0)
@@ -127,7 +121,7 @@ pub(super) fn new_name(test: &str) -> String {
 
 /// Creates a topic for a test, with the broker's default number of replicas.
 pub(super) fn create_new(name: &str, partitions: i32, at: &Bootstrap) -> Result<(), Failure> {
-    let topic = CreatableTopic::default().with_num_partitions(partitions).with_replication_factor(-1);
+    let topic = NewTopic { partitions: Some(partitions), ..NewTopic::default() };
     request_new(name, topic, false, at).map(drop)
 }
 
@@ -141,30 +135,20 @@ pub(super) fn delete_quietly(name: &str, at: &Bootstrap) {
 /// `None` if the topic exists, and may.
 fn request_new(
     name: &str,
-    topic: CreatableTopic,
+    topic: NewTopic,
     may_exist: bool,
     at: &Bootstrap,
-) -> Result<Option<CreatableTopicResult>, Failure> {
-    let topic = topic.with_name(text(name).into());
-    let request =
-        CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT.as_millis() as i32);
-    let response = client(at).call_any(&request).wait()?;
-    let Some(result) = response.topics.into_iter().next() else {
-        return Err(Failure::new("the broker's response does not mention the topic"));
-    };
-    if may_exist && result.error_code == ResponseError::TopicAlreadyExists.code() {
-        return Ok(None);
-    }
-    let message = result.error_message.as_deref();
-    match refusal(&format!("cannot create topic '{name}'"), result.error_code, message) {
-        Some(failure) => Err(failure),
-        None => Ok(Some(result)),
+) -> Result<Option<CreatedTopic>, Failure> {
+    match client(at).create_topic(NewTopic { name: name.to_owned(), ..topic }).wait() {
+        Ok(created) => Ok(Some(created)),
+        Err(error) if may_exist && error.code() == Some(ResponseError::TopicAlreadyExists) => Ok(None),
+        Err(error) => Err(failure(&format!("cannot create topic '{name}'"), error)),
     }
 }
 
 fn create(
     name: &str,
-    topic: CreatableTopic,
+    topic: NewTopic,
     may_exist: bool,
     at: &Bootstrap,
     out: &mut impl Write,
@@ -199,19 +183,8 @@ fn create(
 
 /// Adds partitions, until the topic has this many.
 pub(super) fn request_partitions(name: &str, partitions: u32, at: &Bootstrap) -> Result<(), Failure> {
-    let topic = CreatePartitionsTopic::default()
-        .with_name(text(name).into())
-        .with_count(i32::try_from(partitions).unwrap_or(i32::MAX))
-        .with_assignments(None);
-    let request = CreatePartitionsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(TIMEOUT.as_millis() as i32);
-    let response = client(at).call_any(&request).wait()?;
-    let Some(result) = response.results.first() else {
-        return Err(Failure::new("the broker's response does not mention the topic"));
-    };
-    let message = result.error_message.as_deref();
-    refusal(&format!("cannot alter topic '{name}'"), result.error_code, message).map_or(Ok(()), Err)
+    let created = client(at).create_partitions(name, i32::try_from(partitions).unwrap_or(i32::MAX)).wait();
+    created.map_err(|error| failure(&format!("cannot alter topic '{name}'"), error))
 }
 
 fn grow(name: &str, partitions: u32, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
@@ -225,14 +198,11 @@ fn grow(name: &str, partitions: u32, at: &Bootstrap, out: &mut impl Write) -> Re
 }
 
 /// All configs of a topic. Empty if the user may not see them.
-pub(super) fn configs(name: &str, client: &Client) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
-    let topic = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(StrBytes::from_string(name.to_owned()))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![topic]).with_include_synonyms(true);
-    let response = client.call_any(&request).wait()?;
-    Ok(response.results.into_iter().flat_map(|result| result.configs).collect())
+pub(super) fn configs(name: &str, client: &Client) -> Result<Vec<ConfigEntry>, Error> {
+    match client.configs(ConfigResource::Topic, name, Detail::Synonyms).wait() {
+        Err(error) if error.code().is_some() => Ok(Vec::new()),
+        described => described,
+    }
 }
 
 /// The topic's `max.message.bytes`, if it can be found out.
@@ -315,16 +285,9 @@ fn delete(
 
 /// `false` if there is no such topic, which `may_lack` allows.
 fn request_deletion(name: &str, may_lack: bool, at: &Bootstrap) -> Result<bool, Failure> {
-    let request = DeleteTopicsRequest::default()
-        .with_topic_names(vec![text(name).into()])
-        .with_timeout_ms(TIMEOUT.as_millis() as i32);
-    let response = client(at).call_any(&request).wait()?;
-    let Some(result) = response.responses.first() else {
-        return Err(Failure::new("the broker's response does not mention the topic"));
-    };
-    if may_lack && result.error_code == ResponseError::UnknownTopicOrPartition.code() {
-        return Ok(false);
+    match client(at).delete_topic(name).wait() {
+        Ok(()) => Ok(true),
+        Err(error) if may_lack && error.code() == Some(ResponseError::UnknownTopicOrPartition) => Ok(false),
+        Err(error) => Err(failure(&format!("cannot delete topic '{name}'"), error)),
     }
-    let message = result.error_message.as_deref();
-    refusal(&format!("cannot delete topic '{name}'"), result.error_code, message).map_or(Ok(true), Err)
 }

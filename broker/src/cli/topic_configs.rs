@@ -3,26 +3,19 @@
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 
+use broker_client::admin::ConfigEntry;
 use broker_client::retention::{Deletion, Limits};
 use broker_client::retry::RetryPolicy;
+use broker_core::protocol::{ConfigResource, ConfigSource};
 use flotilla_ops::confirm::{confirmed, say_in_words};
 use flotilla_ops::input::units::config_value;
 use flotilla_ops::note;
-use kafka_protocol::messages::IncrementalAlterConfigsRequest;
-use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::protocol::StrBytes;
 use serde_json::json;
 
 use super::args::Bootstrap;
 use super::connect::{Wait, client, connect, for_offsets};
 use super::failure::Failure;
-use super::topic::{CHOSEN_FOR_TOPIC, TOPIC_RESOURCE, configs, refusal};
-
-/// Kafka's number for a change that chooses a value.
-const SET: i8 = 0;
-/// Kafka's number for a change that goes back to the default.
-const RESET: i8 = 1;
+use super::topic::{configs, failure};
 
 /// Changes of one topic's configs. The cluster makes all of them or, if it refuses one, none.
 pub(super) struct Alteration<'a> {
@@ -37,8 +30,11 @@ pub(super) struct Alteration<'a> {
 impl Alteration<'_> {
     pub(super) fn run(&self, out: &mut impl Write) -> Result<(), Failure> {
         let Self { name, config, reset, dry_run, yes, at } = *self;
-        let request = self.request();
-        self.send(&request.clone().with_validate_only(true))?;
+        let chosen = config.iter().map(|(name, value)| (name.as_str(), Some(value.as_str())));
+        let changes: Vec<_> = chosen.chain(reset.iter().map(|name| (name.as_str(), None))).collect();
+        let refused = |error| failure(&format!("cannot alter topic '{name}'"), error);
+
+        client(at).validate_configs(ConfigResource::Topic, name, &changes).wait().map_err(refused)?;
         say_in_words(config);
         let deletion = self.deletion()?;
         match deletion {
@@ -52,7 +48,7 @@ impl Alteration<'_> {
             None => {}
         }
         if !dry_run {
-            self.send(&request)?;
+            client(at).alter_configs(ConfigResource::Topic, name, &changes).wait().map_err(refused)?;
         }
         if at.json {
             let chosen: BTreeMap<_, _> = config.iter().cloned().collect();
@@ -67,31 +63,6 @@ impl Alteration<'_> {
             if dry_run { "would alter" } else { "altered" },
             all.join(", ")
         )?)
-    }
-
-    fn request(&self) -> IncrementalAlterConfigsRequest {
-        let change = |name: &str, operation, value: Option<&String>| {
-            AlterableConfig::default()
-                .with_name(StrBytes::from_string(name.to_owned()))
-                .with_config_operation(operation)
-                .with_value(value.cloned().map(StrBytes::from_string))
-        };
-        let chosen = self.config.iter().map(|(name, value)| change(name, SET, Some(value)));
-        let changes = chosen.chain(self.reset.iter().map(|name| change(name, RESET, None)));
-        let topic = AlterConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
-            .with_resource_name(StrBytes::from_string(self.name.to_owned()))
-            .with_configs(changes.collect());
-        IncrementalAlterConfigsRequest::default().with_resources(vec![topic])
-    }
-
-    fn send(&self, request: &IncrementalAlterConfigsRequest) -> Result<(), Failure> {
-        let response = client(self.at).call_any(request).wait()?;
-        let Some(result) = response.responses.first() else {
-            return Err(Failure::new("the broker's response does not mention the topic"));
-        };
-        let what = format!("cannot alter topic '{}'", self.name);
-        refusal(&what, result.error_code, result.error_message.as_deref()).map_or(Ok(()), Err)
     }
 
     /// What the changes delete. `None` if they shorten no retention.
@@ -112,8 +83,8 @@ impl Alteration<'_> {
 }
 
 /// The value that a config has after a reset. The cluster may give it in another unit, as in `log.retention.hours`.
-fn default_of(config: &DescribeConfigsResourceResult) -> Option<String> {
-    let default = config.synonyms.iter().find(|it| it.source != CHOSEN_FOR_TOPIC)?;
+fn default_of(config: &ConfigEntry) -> Option<String> {
+    let default = config.synonyms.iter().find(|it| it.source != ConfigSource::DynamicTopic as i8)?;
     let value = default.value.as_deref()?;
     match default.name.rsplit('.').next() {
         Some(unit @ ("minutes" | "hours")) => config_value(&config.name, &format!("{value} {unit}")).ok(),
@@ -136,8 +107,9 @@ mod tests {
                 .with_value(Some(value.into()))
         };
         let synonyms =
-            [(CHOSEN_FOR_TOPIC, "retention.ms", "5"), (3, "log.retention.hours", "2")].map(synonym);
-        let config = DescribeConfigsResourceResult::default().with_name("retention.ms".into());
+            [(ConfigSource::DynamicTopic as i8, "retention.ms", "5"), (3, "log.retention.hours", "2")]
+                .map(synonym);
+        let config = ConfigEntry::default().with_name("retention.ms".into());
         assert_eq!(default_of(&config.with_synonyms(synonyms.into())).as_deref(), Some("7200000"));
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_core::partition::{ObjectId, TimelineId};
+use broker_core::protocol::acl::Acl;
 use broker_core::record::{LeaderEpoch, Offset};
 use raft_core::GroupId;
 use serde::{Deserialize, Serialize};
@@ -142,19 +143,6 @@ pub struct CatalogTopic {
     /// The Raft group of each partition.
     #[serde(with = "groups")]
     pub partitions: Vec<GroupId>,
-}
-
-/// An ACL, with the numbers of Kafka's protocol.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the fields of CreateAcls")]
-pub struct Acl {
-    pub resource_type: i8,
-    pub resource_name: String,
-    pub pattern_type: i8,
-    pub principal: String,
-    pub host: String,
-    pub operation: i8,
-    pub permission_type: i8,
 }
 
 /// A quota, with the names of Kafka's protocol.

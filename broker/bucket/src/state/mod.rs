@@ -9,7 +9,7 @@ mod heads;
 mod timelines;
 
 pub use content::{
-    Acl, BrokerState, Catalog, CatalogTopic, Committed, Configs, CoordinatorEntry, PartitionEntry, Quota,
+    BrokerState, Catalog, CatalogTopic, Committed, Configs, CoordinatorEntry, PartitionEntry, Quota,
 };
 pub(crate) use expiry::CLOCK_SLACK_MS;
 pub use expiry::Keep;

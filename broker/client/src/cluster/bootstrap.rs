@@ -22,6 +22,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_CONNECTIONS: usize = 1024;
 
 pub(crate) struct Bootstrapped {
+    client_id: &'static str,
     bootstrap: Vec<String>,
     security: Security,
     known: Mutex<Known>,
@@ -40,13 +41,17 @@ struct Known {
 }
 
 impl Bootstrapped {
-    pub(crate) fn new(bootstrap: Vec<String>, security: Security) -> Self {
-        Self { bootstrap, security, known: Mutex::default() }
+    pub(crate) fn new(client_id: &'static str, bootstrap: Vec<String>, security: Security) -> Self {
+        Self { client_id, bootstrap, security, known: Mutex::default() }
     }
 
     fn pool_at(&self, address: &str) -> Arc<Pool> {
         let open = || {
-            let connector = Dialer { address: address.to_owned(), security: self.security.clone() };
+            let connector = Dialer {
+                client_id: self.client_id,
+                address: address.to_owned(),
+                security: self.security.clone(),
+            };
             Arc::new(Pool::new(connector, MAX_CONNECTIONS))
         };
         self.known().pools.entry(address.to_owned()).or_insert_with(open).clone()
@@ -166,6 +171,7 @@ fn address(host: &str, port: i32) -> String {
 }
 
 struct Dialer {
+    client_id: &'static str,
     address: String,
     security: Security,
 }
@@ -177,7 +183,7 @@ impl Connector for Dialer {
     }
 
     async fn connect(&self, within: Duration) -> Result<Connection, Error> {
-        Connection::open(&self.address, &self.security, within).await
+        Connection::open_as(self.client_id, &self.address, &self.security, within).await
     }
 
     /// Kafka's protocol has no error for a missing login. But only a broker that wants one answers ApiVersions, and closes the

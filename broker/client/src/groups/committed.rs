@@ -17,6 +17,7 @@ use kafka_protocol::messages::{
     OffsetDeleteRequest, OffsetFetchRequest,
 };
 
+use super::positions::Position;
 use super::share;
 use crate::api::{TopicPartition, text};
 use crate::client::Client;
@@ -114,18 +115,8 @@ impl Client {
             let request = share::reset_request(text(group).into(), offsets);
             return self.call_coordinator(Group, group, &request, share::reset_error).await.map(drop);
         }
-        self.call_coordinator(Group, group, &commit_request(group, offsets), commit_error).await.map(drop)
-    }
-
-    /// Commits offsets from outside of a consumer group, and asks the coordinator to keep them for this long.
-    pub(crate) async fn commit_for(
-        &self,
-        group: &str,
-        offsets: &BTreeMap<TopicPartition, i64>,
-        retention_ms: i64,
-    ) -> Result<(), Error> {
-        let request = commit_request(group, offsets).with_retention_time_ms(retention_ms);
-        self.call_coordinator(Group, group, &request, commit_error).await.map(drop)
+        let positions = offsets.iter().map(|(partition, offset)| (partition.clone(), Position::at(*offset)));
+        self.alter_consumer_group_offsets(group, &positions.collect()).await
     }
 
     /// Deletes the offsets of a group in these partitions of a topic. A share group loses those of the whole topic.

@@ -29,6 +29,8 @@ const REQUESTS_AT_ONCE: usize = 4;
 pub struct GroupSummary {
     /// Its name.
     pub name: String,
+    /// The broker that has listed it.
+    pub coordinator: BrokerId,
     /// Its type.
     pub group_type: GroupType,
     /// As in Kafka: `Stable`, `Empty` and so on.
@@ -70,10 +72,11 @@ pub enum Gap {
 
 impl GroupSummary {
     /// Before version 5, ListGroups names no type.
-    fn of(listed: &ListedGroup) -> Self {
+    fn of(listed: &ListedGroup, coordinator: BrokerId) -> Self {
         let is_named = |it: &GroupType| listed.group_type.eq_ignore_ascii_case(it.as_str());
         Self {
             name: listed.group_id.to_string(),
+            coordinator,
             group_type: [GroupType::Consumer, GroupType::Share]
                 .into_iter()
                 .find(is_named)
@@ -101,6 +104,28 @@ impl Client {
         most: usize,
         deadline: Instant,
     ) -> Result<GroupList, Error> {
+        self.list(is_wanted, most, deadline, true).await
+    }
+
+    /// Like [`Client::list_groups`], without the members and the offsets.
+    ///
+    /// # Errors
+    /// If no broker tells the coordinators.
+    pub async fn list_group_names(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+        deadline: Instant,
+    ) -> Result<GroupList, Error> {
+        self.list(is_wanted, usize::MAX, deadline, false).await
+    }
+
+    async fn list(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+        most: usize,
+        deadline: Instant,
+        describes: bool,
+    ) -> Result<GroupList, Error> {
         let coordinators = self.group_coordinators().await?;
         let (brokers, is_wanted) = (self.brokers(), &is_wanted);
         let answers = join_all(brokers.iter().map(|&broker| async move {
@@ -108,7 +133,9 @@ impl Client {
             groups.retain(|group| is_wanted(&group.name));
             let gap = (groups.len() > most).then_some(Gap::TooMany(broker));
             groups.truncate(most);
-            self.describe_listed(broker, &mut groups, deadline).await;
+            if describes {
+                self.describe_listed(broker, &mut groups, deadline).await;
+            }
             Ok((groups, gap))
         }));
         let mut list = GroupList::default();
@@ -154,7 +181,7 @@ impl Client {
         if listed.error_code != 0 {
             return Err(Gap::Loading(broker));
         }
-        Ok(listed.groups.iter().map(GroupSummary::of).collect())
+        Ok(listed.groups.iter().map(|group| GroupSummary::of(group, broker)).collect())
     }
 
     /// Adds the members and the offsets that the coordinator of these groups tells in time. It changes their order.

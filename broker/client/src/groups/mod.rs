@@ -2,6 +2,7 @@
 //!
 //! - `describe`: the state and the members of a group. `list`: all groups, with their lag.
 //! - `committed`: reads and writes a group's offsets. [`share`] has the requests of share groups.
+//! - `positions`: the same with leader epochs, metadata and the errors of single partitions.
 //! - `lag`: how far a group is behind. `reset`: lets it continue elsewhere.
 //! - [`configs`]: its configs. `membership`: joins a group of the classic protocol.
 
@@ -11,6 +12,7 @@ mod describe;
 mod lag;
 mod list;
 mod membership;
+mod positions;
 mod reset;
 pub mod share;
 
@@ -19,4 +21,5 @@ pub use describe::{GroupView, MemberView};
 pub use lag::{GroupLag, PartitionLag, TopicLag};
 pub use list::{Gap, GroupList, GroupSummary};
 pub use membership::{Membership, Standing};
+pub use positions::{Position, Positions};
 pub use reset::{Move, Reset, ResetError};

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use broker_core::service::share::{SHARE_PROGRESS_TAG, ShareProgress};
+use broker_core::protocol::tags::SHARE_PROGRESS_TAG;
+use broker_core::service::share::ShareProgress;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_share_group_offsets_request::{

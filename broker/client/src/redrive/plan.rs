@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use broker_core::protocol::ConfigResource;
 use broker_core::record::builder::MAX_BATCH_SIZE;
 use broker_core::record::{HEADER_BYTES, Isolation};
 use broker_core::service::share::REDRIVE_INFIX;
-use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use manager_metadata::configs::ConfigDef;
 use manager_metadata::configs::group_table::DEAD_LETTER_TOPIC;
 use manager_metadata::configs::table::{CLEANUP_POLICY, MAX_MESSAGE_BYTES};
@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::steps::{Outbox, Redrive};
 use super::{RedriveError, RedriveRequest};
+use crate::admin::{ConfigEntry, Detail};
 use crate::client::Client;
 use crate::cluster::IfAbsent;
 use crate::offsets::{by_number, partitions};
@@ -23,7 +24,7 @@ use crate::topic::Topic;
 /// How long the coordinators may take to list their groups.
 const LIST_WITHIN: Duration = Duration::from_secs(10);
 
-fn value<'a>(configs: &'a [DescribeConfigsResourceResult], wanted: &ConfigDef) -> &'a str {
+fn value<'a>(configs: &'a [ConfigEntry], wanted: &ConfigDef) -> &'a str {
     configs
         .iter()
         .find(|it| it.name.as_str() == wanted.name)
@@ -54,7 +55,10 @@ impl Client {
     }
 
     async fn outbox(&self, name: &str) -> Result<Outbox, RedriveError> {
-        let (topic, configs) = (self.topic(name, IfAbsent::Fail).await?, self.topic_configs(name).await?);
+        let (topic, configs) = (
+            self.topic(name, IfAbsent::Fail).await?,
+            self.configs(ConfigResource::Topic, name, Detail::Values).await?,
+        );
         if value(&configs, &CLEANUP_POLICY).contains("compact") {
             return Err(RedriveError::Compacted { topic: name.to_owned() });
         }

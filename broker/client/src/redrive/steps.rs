@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use broker_core::record::builder::NewRecord;
 use broker_core::record::{Content, Isolation};
+use broker_core::service::group::GroupType;
 use tokio::time::Instant;
 
 use super::letter::Letter;
@@ -25,8 +26,6 @@ const READ_BYTES: usize = 128 << 10;
 const KEPT_BYTES: usize = 4 << 20;
 const PLAIN_BYTES: u64 = 64 << 20;
 const READ_WITHIN: Duration = Duration::from_secs(60);
-/// The position must last as long as the letters before it: a hundred years.
-const RETENTION_MS: i64 = 100 * 365 * 24 * 3_600_000;
 
 /// A redrive that [was planned](crate::Client::plan_redrive).
 pub struct Redrive {
@@ -143,7 +142,7 @@ impl Redrive {
         let offsets = positions
             .map(|(partition, offset)| ((self.letters.name().to_owned(), partition), offset))
             .collect();
-        self.letters.client.commit_for(&self.position_group, &offsets, RETENTION_MS).await
+        self.letters.client.set_offsets(&self.position_group, GroupType::Consumer, &offsets).await
     }
 }
 

@@ -16,8 +16,8 @@ use super::{Login, Security};
 use crate::connection::{Connection, Stream, in_time};
 use crate::error::{Endpoint, Error, ErrorKind};
 
-/// Quotas can name it.
-const CLIENT_ID: &str = "broker-cli";
+/// The default client id. Quotas can name it.
+pub(crate) const CLIENT_ID: &str = "broker-cli";
 
 impl Connection {
     /// Connects to the broker at `HOST:PORT`. It may be silent for `within` at each step.
@@ -25,7 +25,16 @@ impl Connection {
     /// # Errors
     /// See [`ErrorKind`].
     pub async fn open(address: &str, security: &Security, within: Duration) -> Result<Self, Error> {
-        let dial = || Self::dial(address, security, within);
+        Self::open_as(CLIENT_ID, address, security, within).await
+    }
+
+    pub(crate) async fn open_as(
+        client_id: &'static str,
+        address: &str,
+        security: &Security,
+        within: Duration,
+    ) -> Result<Self, Error> {
+        let dial = || Self::dial(client_id, address, security, within);
         match &security.login {
             None => dial().await,
             Some(Login::Plain(credentials)) => {
@@ -37,13 +46,16 @@ impl Connection {
                     token().map_err(|why| connection.refused(LoginError::NoToken(why.to_string())))?;
                 connection.log_in("OAUTHBEARER", format!("n,,\x01auth=Bearer {token}\x01\x01"), within).await
             }
-            Some(Login::Scram(typed)) => Self::open_with_scram(address, security, typed, within).await,
+            Some(Login::Scram(typed)) => {
+                Self::open_with_scram(client_id, address, security, typed, within).await
+            }
         }
     }
 
     /// A broker does not tell for which mechanism a user has a password. And `flotilla user create` drops `User:` and spaces, so
     /// the same typed name must work here.
     async fn open_with_scram(
+        client_id: &'static str,
         address: &str,
         security: &Security,
         typed: &Credentials,
@@ -61,8 +73,10 @@ impl Connection {
             .into_iter();
         let (mut credentials, mut mechanism) = (typed, Mechanism::ScramSha512);
         loop {
-            let opened =
-                Self::dial(address, security, within).await?.prove(credentials, mechanism, within).await;
+            let opened = Self::dial(client_id, address, security, within)
+                .await?
+                .prove(credentials, mechanism, within)
+                .await;
             match (&opened, others.next()) {
                 (
                     Err(Error { kind: ErrorKind::Login { why: LoginError::Refused(_), .. }, .. }),
@@ -75,10 +89,15 @@ impl Connection {
         }
     }
 
-    async fn dial(address: &str, security: &Security, within: Duration) -> Result<Self, Error> {
+    async fn dial(
+        client_id: &'static str,
+        address: &str,
+        security: &Security,
+        within: Duration,
+    ) -> Result<Self, Error> {
         let endpoint = Endpoint::Address(address.to_owned());
         let stream = stream(address, security, within).await.map_err(|why| endpoint.unreachable(why))?;
-        Self::negotiate(stream, endpoint, CLIENT_ID, within).await
+        Self::negotiate(stream, endpoint, client_id, within).await
     }
 
     /// A login with one message. Kafka explains a refused token in a response without an error code (RFC 7628).

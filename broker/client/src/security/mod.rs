@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use tokio_rustls::rustls::ClientConfig;
 
+pub(crate) use self::login::CLIENT_ID;
 pub use self::scram::{Credentials, LoginError};
 pub use self::tls::{Tls, TlsError};
 

@@ -6,10 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::{LeaderEpoch, MAX_BATCH_BYTES, Offset};
 
-/// A tagged field of a partition in ListOffsets. In a request it is empty. In the response it has the [`LinkState`] as JSON,
-/// unless no link has written to the partition.
-pub const LINK_TAG: i32 = 10_006;
-
 /// Copies the offsets `from..to` of the source. Its chunk has their committed records, and ends at `to`. That is empty only if
 /// `to` is `from`, or at most `start`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +24,7 @@ pub struct CopyStep {
     pub source_version: Option<u64>,
     /// The high watermark of the source.
     pub source_end: Offset,
-    /// When the copy last had all committed records, or else when it began, in milliseconds since 1970.
+    /// The copy has all records that the source had at this time, or else it began then, in milliseconds since 1970.
     pub caught_up_ms: Option<i64>,
     /// Why the link cannot go on after `to`.
     pub stop: Option<LinkStop>,
@@ -92,6 +88,11 @@ impl LinkStop {
     /// cause.
     pub fn is_final(self) -> bool {
         matches!(self, Self::Diverged { .. } | Self::MissedTombstones)
+    }
+
+    /// Whether the link cannot copy a certain batch, and could continue after it.
+    pub fn is_about_batch(self) -> bool {
+        matches!(self, Self::OldFormat { .. } | Self::TooLarge { .. } | Self::Unreadable { .. })
     }
 }
 

@@ -51,7 +51,7 @@ pub use machine::{PartitionMachine, producers_of};
 pub use membership::next_change;
 pub use producers::ages::AgeProducers;
 pub use producers::aging::{Aging, ProducerPolicy};
-pub use producers::history::{HISTORY_TAG, ProducerHistory};
+pub use producers::history::ProducerHistory;
 pub use producers::table::{PRODUCERS_MAX, WINDOW};
 pub use read::{BatchRead, MissingRecords, WantedEntries};
 pub use read_ahead::ReadAhead;

@@ -35,6 +35,13 @@ pub struct StoredRecord<'a> {
     pub(super) content: &'a [u8],
 }
 
+impl<'a> StoredRecord<'a> {
+    /// Its key, value and headers, still encoded.
+    pub fn content(&self) -> &'a [u8] {
+        self.content
+    }
+}
+
 impl<'a> DecodedBatch<'a> {
     /// Checks the CRC, and decompresses up to 64 MiB.
     ///

@@ -18,7 +18,7 @@ use super::walk::{put_varint, varint_bytes};
 
 /// Batches with different base timestamps are merged only within this range, which ends in 2109. No delta can overflow then.
 /// And sarama, which reads a negative base timestamp as none, still gets the right sums.
-const ORDINARY_TIMES: Range<i64> = 0..1 << 42;
+pub(super) const ORDINARY_TIMES: Range<i64> = 0..1 << 42;
 
 /// Filters batches, and merges what is left of small neighbours.
 #[derive(Debug)]
@@ -189,18 +189,27 @@ impl OpenBatch {
     /// Appends a record whose batch has a base timestamp that is `shift` later than this one's.
     fn push(&mut self, record: &StoredRecord<'_>, shift: i64) {
         let offset_delta = record.offset.as_i64() - self.header.base_offset;
-        let timestamp_delta = record.timestamp_delta + shift;
-        let length = 1 + varint_bytes(timestamp_delta) + varint_bytes(offset_delta) + record.content.len();
-        put_varint(&mut self.plain, length as i64);
-        self.plain.push(record.attributes);
-        put_varint(&mut self.plain, timestamp_delta);
-        put_varint(&mut self.plain, offset_delta);
-        self.plain.extend_from_slice(record.content);
+        put_record(&mut self.plain, record, record.timestamp_delta + shift, offset_delta);
         self.header.record_count += 1;
         self.header.last_offset_delta = offset_delta as i32;
         self.header.max_timestamp = self.header.max_timestamp.max(record.timestamp_ms);
         self.checksum = add_to_checksum(self.checksum, record);
     }
+}
+
+/// Encodes a record with new deltas.
+pub(super) fn put_record(
+    out: &mut Vec<u8>,
+    record: &StoredRecord<'_>,
+    timestamp_delta: i64,
+    offset_delta: i64,
+) {
+    let length = 1 + varint_bytes(timestamp_delta) + varint_bytes(offset_delta) + record.content.len();
+    put_varint(out, length as i64);
+    out.push(record.attributes);
+    put_varint(out, timestamp_delta);
+    put_varint(out, offset_delta);
+    out.extend_from_slice(record.content);
 }
 
 fn add_to_checksum(checksum: u32, record: &StoredRecord<'_>) -> u32 {

@@ -2,10 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A tagged field of Metadata. If a request has it, each partition of a compacted topic that the broker leads has it in the
-/// response, with a [`CompactionStatus`] in JSON.
-pub const COMPACTION_TAG: i32 = 10_000;
-
 /// The same on all replicas. The field names are those of `flotilla topic describe --json`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]

@@ -3,10 +3,6 @@
 use super::partition::{PartitionRead, PartitionView};
 use crate::record::Offset;
 
-/// A tagged field of a partition in ListOffsets, with a number of bytes as an unsigned 64-bit big-endian integer. It asks for
-/// [`start_keeping`], whatever the timestamp is.
-pub const KEEP_BYTES_TAG: i32 = 10_003;
-
 /// The last offset from which on a partition has at least `bytes`, or its log start if it has fewer. Reads nothing.
 pub fn start_keeping(partition: &dyn PartitionRead, view: &PartitionView, bytes: u64) -> Offset {
     let (mut enough, mut last) = (view.log_start.as_i64(), view.high_watermark.as_i64());

@@ -37,10 +37,10 @@ pub mod transaction;
 pub use admin::Admin;
 pub use assignment::{AssignmentError, parse_assignment};
 pub use catalog::{BrokerAddress, Catalog, ClusterInfo, PartitionInfo, TopicInfo};
-pub use compaction::{COMPACTION_TAG, CompactionStatus};
+pub use compaction::CompactionStatus;
 pub use configs::{BrokerSettings, ConfigTarget, Configs, Listener, TopicConfigs};
 pub use disk::DataDir;
-pub use kept::{KEEP_BYTES_TAG, start_keeping};
+pub use kept::start_keeping;
 pub use partition::{
     CommittedRead, Leadership, Loading, PartitionError, PartitionRead, PartitionView, ReadLimit,
 };
@@ -52,9 +52,6 @@ pub use producer_ids::{ProducerIdError, ProducerIdentity};
 pub use quorum::{Quorum, QuorumReplica, QuorumState};
 pub use security::{Denied, Security, SecurityError};
 pub use topic_admin::{CreatedTopic, Intent, NewTopic, TopicError};
-
-/// A tagged field of DescribeConfigs. If a request has it, the response has it with the broker's version.
-pub const VERSION_TAG: i32 = 10_007;
 
 /// All services together: what the Kafka port needs of the broker behind it.
 ///

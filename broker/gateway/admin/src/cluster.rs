@@ -6,24 +6,22 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use broker_client::{Error, broker_id, text};
-use broker_core::service::{TopicInfo, VERSION_TAG};
+use broker_client::admin::Detail;
+use broker_client::{Client, broker_id, text};
+use broker_core::protocol::tags::VERSION_TAG;
+use broker_core::protocol::{ConfigResource, ConfigSource};
+use broker_core::service::TopicInfo;
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::query::Query;
 use futures_util::future::join_all;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use kafka_protocol::messages::{DescribeConfigsRequest, DescribeLogDirsRequest};
 use manager_metadata::access::{Operation, Resource};
 use raft_core::NodeId;
 use serde_json::{Value, json};
 
 use crate::admin::Admin;
-
-/// Kafka's numbers for the configs of a broker, and for one that has its default.
-const BROKER_RESOURCE: i8 = 4;
-const DEFAULT_CONFIG: i8 = 5;
 
 /// The data directory of a broker.
 pub(crate) struct LogDir {
@@ -100,26 +98,20 @@ pub(crate) async fn broker(
     let broker = gateway.backend.cluster().brokers.iter().map(|it| it.id).find(|it| it.to_string() == id);
     let absent = || HttpError::new(StatusCode::NOT_FOUND, format!("broker {id} does not exist, or is away"));
     let broker = broker.ok_or_else(absent)?;
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(BROKER_RESOURCE)
-        .with_resource_name(text(&id))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default()
-        .with_resources(vec![resource])
-        .with_include_documentation(true)
+    let request = Client::describe_configs_request(ConfigResource::Broker, &[&id], Detail::Documentation)
         .with_unknown_tagged_field(VERSION_TAG, Default::default());
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
-    let mut response = gateway.display.call(broker_id(broker), &request).await?;
-    let result = response.results.pop().unwrap_or_default();
-    Error::check(result.error_code, result.error_message.as_deref())?;
-    let configs = result.configs.iter().map(|it| {
+    let response = gateway.display.call(broker_id(broker), &request).await?;
+    let version =
+        response.unknown_tagged_fields.get(&VERSION_TAG).map(|it| String::from_utf8_lossy(it).into_owned());
+    let described = Client::described_configs(&[&id], response).pop().transpose()?.unwrap_or_default();
+    let configs = described.iter().map(|it| {
         json!({
             "name": it.name.as_str(), "value": it.value.as_deref().unwrap_or_default(),
-            "is_default": it.config_source == DEFAULT_CONFIG, "documentation": it.documentation.as_deref().unwrap_or_default(),
+            "is_default": it.config_source == ConfigSource::Default as i8, "documentation": it.documentation.as_deref().unwrap_or_default(),
         })
     });
     let may_see = gateway.may(&principal, Operation::DescribeConfigs, &Resource::Cluster);
-    let version = response.unknown_tagged_fields.get(&VERSION_TAG).map(|it| String::from_utf8_lossy(it));
     let shown =
         json!({"id": broker, "version": version, "configs": may_see.then(|| configs.collect::<Value>())});
     Ok(json(StatusCode::OK, &shown))

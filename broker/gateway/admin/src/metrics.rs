@@ -257,6 +257,7 @@ mod tests {
     fn a_group_that_lacks_a_series_is_counted_whatever_the_reason() {
         let groups = [("late", Some(9)), ("done", Some(0)), ("leaderless", None)].map(|(name, total)| {
             let group = GroupSummary {
+                coordinator: Default::default(),
                 name: name.to_owned(),
                 group_type: GroupType::Classic,
                 state: "Empty".to_owned(),

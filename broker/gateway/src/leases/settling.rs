@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_client::text;
+use broker_core::protocol::tags::LEASE_EPOCH_TAG;
 use broker_core::service::TopicInfo;
-use broker_core::service::share::{LEASE_EPOCH_TAG, NO_SESSION, Remarks};
+use broker_core::service::share::{NO_SESSION, Remarks};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use kafka_protocol::ResponseError;

@@ -1,5 +1,6 @@
 //! Configs as clients see them: each with its value, where that comes from, and the values that it overrides.
 
+use broker_core::protocol::ConfigSource;
 use broker_core::service::{BrokerSettings, Listener, TopicConfigs};
 use manager_metadata::configs::cluster::{self, nodes};
 use manager_metadata::configs::{
@@ -9,17 +10,6 @@ use manager_metadata::groups::GroupSettings;
 
 /// More than the entries of any topic or group. A request describes only one broker.
 pub(super) const ENTRIES_MAX: usize = table::TOPIC_CONFIGS.len() + 16;
-
-/// Where a value comes from, with the numbers of Kafka's `ConfigSource`.
-#[derive(Clone, Copy)]
-pub(super) enum Source {
-    DynamicTopic = 1,
-    DynamicBroker = 2,
-    DynamicDefaultBroker = 3,
-    StaticBroker = 4,
-    Default = 5,
-    DynamicGroup = 8,
-}
 
 /// The type of a value, with the numbers of Kafka's `ConfigType`.
 #[derive(Clone, Copy)]
@@ -35,7 +25,7 @@ pub(super) enum Kind {
 /// One source of a config, under the name that it has there.
 #[derive(Clone)]
 pub(super) struct Synonym {
-    pub(super) source: Source,
+    pub(super) source: ConfigSource,
     pub(super) name: &'static str,
     pub(super) value: String,
 }
@@ -48,7 +38,7 @@ pub(super) struct Entry {
     pub(super) is_read_only: bool,
     /// The value that counts.
     pub(super) value: String,
-    pub(super) source: Source,
+    pub(super) source: ConfigSource,
     /// In order of precedence.
     pub(super) synonyms: Vec<Synonym>,
 }
@@ -66,7 +56,7 @@ impl Entry {
         };
         let (source, value) = match synonyms.first() {
             Some(first) => (first.source, first.value.clone()),
-            None => (Source::Default, config.default_value()),
+            None => (ConfigSource::Default, config.default_value()),
         };
         let ConfigDef { name, documentation, .. } = *config;
         Self { name, kind, documentation, is_read_only: false, value, source, synonyms }
@@ -76,9 +66,9 @@ impl Entry {
 impl From<Assigned<'_>> for Synonym {
     fn from(Assigned { origin, name, value }: Assigned<'_>) -> Self {
         let source = match origin {
-            Origin::Broker => Source::DynamicBroker,
-            Origin::Cluster => Source::DynamicDefaultBroker,
-            Origin::File => Source::StaticBroker,
+            Origin::Broker => ConfigSource::DynamicBroker,
+            Origin::Cluster => ConfigSource::DynamicDefaultBroker,
+            Origin::File => ConfigSource::StaticBroker,
         };
         Self { source, name, value: value.to_owned() }
     }
@@ -92,7 +82,8 @@ pub(super) fn of_topic(configs: &TopicConfigs, cluster: &ClusterConfigs) -> Vec<
         let own = configs.set.own(config);
         let in_force = own.map(str::to_owned).or_else(|| cluster.default_of(config));
         let default = configs.default_value(config);
-        let synonyms = synonyms(config, own.map(|value| (Source::DynamicTopic, value)), cluster, &default);
+        let synonyms =
+            synonyms(config, own.map(|value| (ConfigSource::DynamicTopic, value)), cluster, &default);
         let is_read_only = table::PROVENANCE.contains(config);
         Entry { value: in_force.unwrap_or(default), is_read_only, ..Entry::new(config, synonyms) }
     };
@@ -105,7 +96,7 @@ pub(super) fn of_topic(configs: &TopicConfigs, cluster: &ClusterConfigs) -> Vec<
 pub(super) fn of_group(settings: &GroupSettings, cluster: &ClusterConfigs) -> Vec<Entry> {
     let entry = |config: &'static ConfigDef| {
         let (own, default) =
-            (settings.get(config).map(|value| (Source::DynamicGroup, value)), config.default_value());
+            (settings.get(config).map(|value| (ConfigSource::DynamicGroup, value)), config.default_value());
         let synonyms = synonyms(config, own, cluster, &default);
         Entry { value: settings.in_force(config, cluster).unwrap_or(default), ..Entry::new(config, synonyms) }
     };
@@ -115,14 +106,14 @@ pub(super) fn of_group(settings: &GroupSettings, cluster: &ClusterConfigs) -> Ve
 /// The sources of a topic or group config: its `own` value, the defaults of the cluster, and the built-in `default`.
 fn synonyms(
     config: &ConfigDef,
-    own: Option<(Source, &str)>,
+    own: Option<(ConfigSource, &str)>,
     cluster: &ClusterConfigs,
     default: &str,
 ) -> Vec<Synonym> {
     let own = own.map(|(source, value)| Synonym { source, name: config.name, value: value.to_owned() });
     let inherited = cluster.assigned_defaults(config).into_iter().map(Synonym::from);
     let default = config.broker_synonym.map(|name| Synonym {
-        source: Source::Default,
+        source: ConfigSource::Default,
         name,
         value: default.to_owned(),
     });
@@ -130,9 +121,9 @@ fn synonyms(
 }
 
 /// The throttles that clients have set, from these sources in order of precedence.
-pub(super) fn throttles(sources: &[(Source, BrokerConfigs)]) -> Vec<Entry> {
+pub(super) fn throttles(sources: &[(ConfigSource, BrokerConfigs)]) -> Vec<Entry> {
     let entry = |config: &'static ConfigDef| {
-        let synonym = |(source, configs): &(Source, BrokerConfigs)| {
+        let synonym = |(source, configs): &(ConfigSource, BrokerConfigs)| {
             Some(Synonym { source: *source, name: config.name, value: configs.get(config)?.to_owned() })
         };
         Entry::new(config, sources.iter().filter_map(synonym).collect())
@@ -154,18 +145,18 @@ pub(super) fn of_cluster(configs: &ClusterConfigs, settings: &BrokerSettings) ->
     let entry = |config: &'static ConfigDef| {
         let (source, value) = match config.name {
             name if name == nodes::NUM_PARTITIONS.name => {
-                (Source::StaticBroker, settings.partitions.to_string())
+                (ConfigSource::StaticBroker, settings.partitions.to_string())
             }
             name if name == nodes::DEFAULT_REPLICATION_FACTOR.name => {
-                (Source::StaticBroker, settings.replicas.to_string())
+                (ConfigSource::StaticBroker, settings.replicas.to_string())
             }
             name if name == nodes::AUTO_CREATE_TOPICS_ENABLE.name => {
-                (Source::StaticBroker, settings.create_on_first_use.to_string())
+                (ConfigSource::StaticBroker, settings.create_on_first_use.to_string())
             }
             name if name == table::MIN_INSYNC_REPLICAS.name => {
-                (Source::Default, (settings.replicas / 2 + 1).to_string())
+                (ConfigSource::Default, (settings.replicas / 2 + 1).to_string())
             }
-            _ => (Source::Default, config.default_value()),
+            _ => (ConfigSource::Default, config.default_value()),
         };
         // A default may have been set in another unit.
         let of_topics = table::TOPIC_CONFIGS.iter().find(|it| it.broker_synonym == Some(config.name));
@@ -219,7 +210,7 @@ pub(super) fn of_broker(settings: &BrokerSettings, needs_sasl: bool) -> Vec<Entr
         .as_ref()
         .map(|rack| ("broker.rack", Kind::String, "Where the broker runs.", rack.to_string()));
     let own = own.into_iter().chain(rack).map(|(name, kind, documentation, value)| {
-        let source = Source::StaticBroker;
+        let source = ConfigSource::StaticBroker;
         let synonyms = vec![Synonym { source, name, value: value.clone() }];
         Entry { name, kind, documentation, is_read_only: true, value, source, synonyms }
     });

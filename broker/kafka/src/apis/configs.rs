@@ -12,11 +12,11 @@ use super::repeated::repeated;
 use crate::authorizer::Authorizer;
 
 /// Kafka's resource type of a topic.
-pub(super) const TOPIC: i8 = 2;
+pub(super) const TOPIC: i8 = broker_core::protocol::ConfigResource::Topic as i8;
 /// Kafka's resource type of a broker.
-pub(super) const BROKER: i8 = 4;
+pub(super) const BROKER: i8 = broker_core::protocol::ConfigResource::Broker as i8;
 /// Kafka's resource type of a group.
-pub(super) const GROUP: i8 = 32;
+pub(super) const GROUP: i8 = broker_core::protocol::ConfigResource::Group as i8;
 
 /// The configs of a new topic. If a name is repeated, its last value counts.
 ///

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use broker_core::service::{Backend, TopicError, VERSION_TAG};
+use broker_core::protocol::ConfigSource;
+use broker_core::protocol::tags::VERSION_TAG;
+use broker_core::service::{Backend, TopicError};
 use bytes::Buf;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -14,7 +16,7 @@ use manager_metadata::TopicName;
 use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
-use super::config_entries::{self, ENTRIES_MAX, Entry, Source};
+use super::config_entries::{self, ENTRIES_MAX, Entry};
 use super::configs::{BROKER, GROUP, TOPIC, broker_named, group_named};
 use crate::authorizer::Authorizer;
 use crate::error_code;
@@ -109,7 +111,7 @@ fn entries(
         }
         GROUP => Ok(config_entries::of_group(&backend.group_settings(group_named(name)?), &cluster)),
         BROKER => {
-            let defaults = (Source::DynamicDefaultBroker, backend.broker_configs(None));
+            let defaults = (ConfigSource::DynamicDefaultBroker, backend.broker_configs(None));
             let Some(id) = broker_named(backend, name)? else {
                 let mut entries = config_entries::of_all_brokers(&cluster);
                 entries.extend(config_entries::throttles(&[defaults]));
@@ -119,7 +121,7 @@ fn entries(
             let mut entries = config_entries::of_broker(&settings, backend.access().is_on());
             entries.extend(config_entries::of_cluster(&cluster, &settings));
             entries.extend(config_entries::throttles(&[
-                (Source::DynamicBroker, backend.broker_configs(Some(id))),
+                (ConfigSource::DynamicBroker, backend.broker_configs(Some(id))),
                 defaults,
             ]));
             Ok(entries)

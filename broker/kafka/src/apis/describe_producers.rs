@@ -7,7 +7,7 @@
 
 use std::collections::HashSet;
 
-use broker_core::partition::HISTORY_TAG;
+use broker_core::protocol::tags::HISTORY_TAG;
 use broker_core::service::{ActiveProducer, PartitionError};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;

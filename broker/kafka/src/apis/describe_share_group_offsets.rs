@@ -5,9 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
+use broker_core::protocol::tags::SHARE_PROGRESS_TAG;
 use broker_core::service::PartitionError;
 use broker_core::service::group::GroupError;
-use broker_core::service::share::{SHARE_PROGRESS_TAG, ShareProgress};
+use broker_core::service::share::ShareProgress;
 use bytes::{Buf, BufMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;

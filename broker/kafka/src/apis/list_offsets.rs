@@ -10,11 +10,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use broker_core::link::LINK_TAG;
+use broker_core::protocol::tags::{KEEP_BYTES_TAG, LINK_TAG};
 use broker_core::record::{Isolation, LeaderEpoch, Located, Offset};
 use broker_core::search::{Search, first_batch};
+use broker_core::service::start_keeping;
 use broker_core::service::{Backend, PartitionError, PartitionView, TopicKey};
-use broker_core::service::{KEEP_BYTES_TAG, start_keeping};
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;

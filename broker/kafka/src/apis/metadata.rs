@@ -11,8 +11,9 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use broker_core::protocol::tags::COMPACTION_TAG;
 use broker_core::record::LeaderEpoch;
-use broker_core::service::{Backend, COMPACTION_TAG, TopicError, TopicInfo};
+use broker_core::service::{Backend, TopicError, TopicInfo};
 use bytes::Buf;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};

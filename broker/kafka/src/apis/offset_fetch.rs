@@ -7,6 +7,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use broker_core::link::LINK_EPOCH;
+use broker_core::protocol::tags::LINK_TAG;
 use broker_core::record::LeaderEpoch;
 use broker_core::service::Backend;
 use broker_core::service::group::{
@@ -68,6 +70,8 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let WithTopicIds::<OffsetFetchRequest> { base: mut request, ids } = call.decode().await?;
     let (backend, authorizer) = (call.backend(), call.authorizer());
     let (stable, has_ids) = (request.require_stable, call.request.version >= IDS_SINCE);
+    let is_link = request.unknown_tagged_fields.contains_key(&LINK_TAG);
+    let shown = |topics| if is_link { topics } else { without_link_epochs(topics) };
     if call.request.version >= GROUPS_SINCE {
         let topics = request.groups.iter_mut().flat_map(|wanted| wanted.topics.iter_mut().flatten());
         for (topic, id) in topics.zip(ids) {
@@ -96,7 +100,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
                 ))
             });
             match held {
-                Ok((memory, topics)) => (response.with_topics(topics), Some(memory)),
+                Ok((memory, topics)) => (response.with_topics(shown(topics)), Some(memory)),
                 Err(error) => (response.with_error_code(error_code::of_group(&error).code()), None),
             }
         });
@@ -116,7 +120,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let response = OffsetFetchResponse::default();
     let response =
         match fetch(backend, authorizer, &request.group_id, wanted.as_deref(), has_ids, stable).await {
-            Ok(topics) => response.with_topics(topics.into_iter().map(flat).collect()),
+            Ok(topics) => response.with_topics(shown(topics).into_iter().map(flat).collect()),
             Err(error) => {
                 // Version 1 has no place for the error but the partitions.
                 let code = error_code::of_group(&error).code();
@@ -126,6 +130,16 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             }
         };
     call.answer_of_any_size(&response).await
+}
+
+/// A consumer would wait for a leader with that epoch.
+fn without_link_epochs(mut topics: Vec<OffsetFetchResponseTopics>) -> Vec<OffsetFetchResponseTopics> {
+    for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        if partition.committed_leader_epoch == LINK_EPOCH {
+            partition.committed_leader_epoch = -1;
+        }
+    }
+    topics
 }
 
 /// Tools name neither a member nor an epoch.

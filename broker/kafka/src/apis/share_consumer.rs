@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_core::protocol::tags::LEASE_EPOCH_TAG;
 use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::share::{
-    AcknowledgeType, Acknowledgements, LEASE_EPOCH_TAG, LockOwner, NO_SESSION, Remarks, ShareError,
-    SharePartition,
+    AcknowledgeType, Acknowledgements, LockOwner, NO_SESSION, Remarks, ShareError, SharePartition,
 };
 use broker_core::service::{BrokerAddress, PartitionError, TopicKey};
 use bytes::Bytes;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::service::share::{LEASE_EPOCH_TAG, NO_SESSION, RETURN_TYPE};
+use broker_core::protocol::tags::LEASE_EPOCH_TAG;
+use broker_core::service::share::{NO_SESSION, RETURN_TYPE};
 use broker_core::service::{Catalog, Leadership};
 use broker_core::testing::sample::{Sample, batch};
 use kafka_protocol::ResponseError::{self, *};

@@ -1,7 +1,8 @@
 //! The requests about the members and offsets of share groups, and about the configs of groups.
 
+use broker_core::protocol::tags::SHARE_PROGRESS_TAG;
 use broker_core::service::Catalog;
-use broker_core::service::share::{SHARE_PROGRESS_TAG, ShareProgress};
+use broker_core::service::share::ShareProgress;
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::ResponseError::{self, *};
 use kafka_protocol::messages::alter_share_group_offsets_request::*;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use broker_bucket::restore::Backup;
 use broker_bucket::state::{CatalogTopic, Configs};
 use broker_client::{Client, Error};
+use broker_core::protocol::ConfigResource;
 use flotilla_ops::table::count;
 use manager_metadata::configs::table::{LINK_SOURCE, ORIGIN};
 
@@ -16,9 +17,8 @@ use super::settings;
 use super::target::{RETRY, Target, inventory};
 use super::topics::{self, Copies, Creator, Existing, Wanted};
 use super::verify::{self, Ranges};
-use crate::promote::await_unlinked;
-use crate::survey::{TOPIC, Topic};
-use crate::topics::alter_configs;
+use crate::inventory::Topic;
+use crate::unlink::await_unlinked;
 
 /// How often a compacted topic may begin again.
 const ROUNDS: usize = 3;
@@ -274,7 +274,7 @@ impl Restore {
             let origin = origin.to_string();
             let mut changes = vec![(LINK_SOURCE.name, None)];
             changes.extend(self.target.has_origins.then_some((ORIGIN.name, Some(origin.as_str()))));
-            RETRY.run_idempotent(|| alter_configs(&self.client, (TOPIC, name), &changes)).await?;
+            RETRY.run_idempotent(|| self.client.alter_configs(ConfigResource::Topic, name, &changes)).await?;
             report.add_complete(name, outcomes);
         }
 

@@ -6,7 +6,7 @@ use broker_bucket::restore::Backup;
 use broker_bucket::state::CatalogTopic;
 use manager_metadata::configs::table::ORIGIN;
 
-use crate::survey::Topic;
+use crate::inventory::Topic;
 
 /// As text, such as `cluster=ID,topic=ID,timeline=first,at=1767225600000,gaps=allowed,state=complete`.
 #[derive(Clone, Debug, PartialEq, Eq)]

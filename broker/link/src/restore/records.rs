@@ -19,7 +19,7 @@ use raft_core::GroupId;
 use tokio::time::{Instant, sleep};
 
 use super::topics::Copies;
-use crate::requests::{self, Followed, Partition};
+use crate::requests::{self, LinkedTopic, Partition};
 
 const AT_ONCE: usize = 16;
 /// How long a partition may make no progress while the cluster is unavailable, and the pause between its attempts.
@@ -195,13 +195,7 @@ pub(super) async fn copy(
 ) -> BTreeMap<String, Outcomes> {
     let mut jobs = Vec::new();
     for (name, copy) in copies {
-        let topic = Arc::new(Followed {
-            name: name.clone(),
-            source_id: copy.id,
-            id: copy.id,
-            partitions: copy.topic.partitions.len() as i32,
-            delete_retention_ms: None,
-        });
+        let topic = Arc::new(LinkedTopic::by_id(name, copy.id, copy.topic.partitions.len() as i32));
         for (number, group) in (0..).zip(&copy.topic.partitions) {
             let job = Job::new(backup, copy.topic, *group, allows_gaps, progress);
             let partition = Partition { topic: topic.clone(), number, leader_epoch: -1 };

@@ -6,75 +6,71 @@ use std::time::Duration;
 
 use broker_bucket::restore::Backup;
 use broker_bucket::state::{Catalog, Configs, Quota};
-use broker_client::{Client, Error, TopicPartition, text};
+use broker_client::groups::Position;
+use broker_client::{Client, Error, TopicPartition};
+use broker_core::protocol::ConfigResource;
 use broker_core::service::group::GroupType;
-use kafka_protocol::messages::AlterClientQuotasRequest;
-use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use manager_metadata::configs::cluster::bucket::RESTORED_FROM;
 use tokio::time::{Instant, sleep};
 
-use super::target::{BROKER, RETRY, Target};
+use super::target::{RETRY, Target};
 use super::topics::Copies;
 use crate::acls;
-use crate::groups::{Ends, Offsets, commit, has_moved};
-use crate::topics::alter_configs;
+use crate::groups::{Ends, has_moved};
 
-/// Kafka's resource type of a group.
-const GROUP: i8 = 32;
 /// How long new positions may take to show, and how often they are read.
 const READ_BACK: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);
 
 /// They come before the topics, because they have the limits of the cluster.
-pub(super) async fn restore_configs(here: &Client, catalog: &Catalog) -> Vec<String> {
-    let failure = set(here, (BROKER, ""), &catalog.cluster_configs).await.err();
+pub(super) async fn restore_configs(client: &Client, catalog: &Catalog) -> Vec<String> {
+    let failure = set(client, (ConfigResource::Broker, ""), &catalog.cluster_configs).await.err();
     failure.map(|error| format!("cannot set the cluster configs: {error}")).into_iter().collect()
 }
 
 /// Records that the cluster has received the settings of `source`.
-pub(super) async fn note_source(here: &Client, target: &Target, source: &str) -> Result<(), Error> {
+pub(super) async fn note_source(client: &Client, target: &Target, source: &str) -> Result<(), Error> {
     let others = target.restored_from.iter().map(String::as_str).filter(|other| *other != source);
     let sources: Vec<&str> = others.chain([source]).collect();
-    set(here, (BROKER, ""), &[(RESTORED_FROM.name.to_owned(), sources.join(","))].into()).await
+    set(client, (ConfigResource::Broker, ""), &[(RESTORED_FROM.name.to_owned(), sources.join(","))].into())
+        .await
 }
 
-async fn set(here: &Client, resource: (i8, &str), configs: &Configs) -> Result<(), Error> {
+async fn set(
+    client: &Client,
+    (resource, name): (ConfigResource, &str),
+    configs: &Configs,
+) -> Result<(), Error> {
     let changes: Vec<_> = configs.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))).collect();
-    RETRY.run_idempotent(|| alter_configs(here, resource, &changes)).await
+    RETRY.run_idempotent(|| client.alter_configs(resource, name, &changes)).await
 }
 
 /// They come after the records, which they could slow down or deny.
-pub(super) async fn restore_access(here: &Client, catalog: &Catalog) -> Vec<String> {
+pub(super) async fn restore_access(client: &Client, catalog: &Catalog) -> Vec<String> {
     let mut failures = Vec::new();
     for (group, configs) in &catalog.group_configs {
-        let failure = set(here, (GROUP, group), configs).await.err();
+        let failure = set(client, (ConfigResource::Group, group), configs).await.err();
         failures.extend(failure.map(|error| format!("cannot set the configs of group '{group}': {error}")));
     }
     for quota in &catalog.quotas {
-        let failure = RETRY.run_idempotent(|| set_quota(here, quota)).await.err();
+        let failure = RETRY.run_idempotent(|| set_quota(client, quota)).await.err();
         failures.extend(failure.map(|error| format!("cannot set a quota: {error}")));
     }
     if !catalog.acls.is_empty() {
-        let added = acls::add(here, &catalog.acls.iter().cloned().collect()).await;
+        let added = acls::add(client, &catalog.acls.iter().cloned().collect()).await;
+        let added = added.map(|failed| failed.into_iter().map(|failure| failure.text).collect());
         failures.extend(added.unwrap_or_else(|error| vec![format!("cannot add the ACLs: {error}")]));
     }
     failures
 }
 
-async fn set_quota(here: &Client, Quota { entity, key, value }: &Quota) -> Result<(), Error> {
-    let parts = entity.iter().map(|(kind, name)| {
-        EntityData::default().with_entity_type(text(kind)).with_entity_name(name.as_deref().map(text))
-    });
-    let change = OpData::default().with_key(text(key)).with_value(*value as f64);
-    let entry = EntryData::default().with_entity(parts.collect()).with_ops(vec![change]);
-    let results =
-        here.call_any(&AlterClientQuotasRequest::default().with_entries(vec![entry])).await?.entries;
-    results.iter().try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
+async fn set_quota(client: &Client, Quota { entity, key, value }: &Quota) -> Result<(), Error> {
+    client.alter_client_quotas(entity, &[(key, Some(*value as f64))], false).await
 }
 
 /// Sets the positions in these topics, within the offsets that their partitions have. Also returns the number of groups.
 pub(super) async fn restore_positions(
-    here: &Client,
+    client: &Client,
     backup: &Backup,
     copies: &Copies<'_>,
     bounds: &BTreeMap<TopicPartition, Range<i64>>,
@@ -85,15 +81,15 @@ pub(super) async fn restore_positions(
         let offsets = committed.iter().filter_map(|it| {
             let partition = ((*names.get(&it.topic)?).clone(), i32::try_from(it.partition).ok()?);
             let offset = it.offset.as_i64().min(bounds.get(&partition)?.end);
-            Some((partition, (offset, Some(text(&it.metadata)))))
+            Some((partition, Position { metadata: it.metadata.clone(), ..Position::at(offset) }))
         });
-        let offsets: Offsets = offsets.collect();
+        let offsets: BTreeMap<_, _> = offsets.collect();
         if !offsets.is_empty() {
             let positions =
-                offsets.iter().map(|(partition, (offset, _))| (partition.clone(), *offset)).collect();
+                offsets.iter().map(|(partition, position)| (partition.clone(), position.offset)).collect();
             let commit = async || {
-                commit(here, group, &offsets).await?;
-                has_positions(here, group, GroupType::Consumer, &positions).await
+                client.alter_consumer_group_offsets(group, &offsets).await?;
+                has_positions(client, group, GroupType::Consumer, &positions).await
             };
             outcomes.push((group, RETRY.run_idempotent(commit).await));
         }
@@ -115,8 +111,8 @@ pub(super) async fn restore_positions(
     }
     for (group, starts) in shares {
         let set = async || {
-            here.set_offsets(group, GroupType::Share, &starts).await?;
-            has_positions(here, group, GroupType::Share, &starts).await
+            client.set_offsets(group, GroupType::Share, &starts).await?;
+            has_positions(client, group, GroupType::Share, &starts).await
         };
         outcomes.push((group, RETRY.run_idempotent(set).await));
     }
@@ -134,14 +130,14 @@ pub(super) async fn restore_positions(
 
 /// Reads the positions of a group back. The leader of a partition learns of a share group's new start offset with a delay.
 async fn has_positions(
-    here: &Client,
+    client: &Client,
     group: &str,
     group_type: GroupType,
     wanted: &Ends,
 ) -> Result<bool, Error> {
     let deadline = Instant::now() + READ_BACK;
     loop {
-        let found = here.group_offsets(group, group_type).await?.positions();
+        let found = client.group_offsets(group, group_type).await?.positions();
         let is_equal = wanted
             .iter()
             .all(|(partition, offset)| *offset < 0 || found.get(partition) == Some(&Some(*offset)));

@@ -4,19 +4,20 @@ use std::collections::BTreeMap;
 
 use broker_bucket::restore::{Backup, Replay, ReplayError};
 use broker_bucket::state::{CatalogTopic, Configs};
+use broker_client::admin::NewTopic;
 use broker_client::offsets::OffsetSpec;
-use broker_client::{Client, Error, text};
+use broker_client::{Client, Error};
 use broker_core::partition::TimelineId;
+use broker_core::protocol::ConfigResource;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
 use manager_metadata::configs::table::{ORIGIN, REMOTE_STORAGE_ENABLE};
 use uuid::Uuid;
 
 use super::origin::Origin;
 use super::target::{RETRY, inventory};
 use crate::configs::LOCAL;
-use crate::survey::{TOPIC, Topic};
-use crate::topics::{TIMEOUT_MS, alter_configs, linked};
+use crate::inventory::{Inventory, Topic};
+use crate::topics::linked;
 
 /// The topics of the backup, by the names that they get in the target cluster.
 pub(super) type Wanted<'a> = BTreeMap<String, &'a CatalogTopic>;
@@ -160,7 +161,7 @@ impl<'a> Creator<'a> {
             }
         }
 
-        let is_known = |found: &crate::survey::Inventory| {
+        let is_known = |found: &Inventory| {
             copies.iter().all(|(name, copy)| found.topics.get(name).is_some_and(|topic| topic.id == copy.id))
         };
         for (name, present) in inventory(self.client, is_known).await?.topics {
@@ -231,20 +232,8 @@ impl<'a> Creator<'a> {
     ) -> Result<Uuid, Error> {
         let wanted =
             linked(name, topic.partitions.len() as i32, configs, (&self.backup.folder.cluster, topic.id));
-        let wanted = wanted.with_replication_factor(replicas as i16);
-        let request = CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS);
-
-        let create = async || {
-            let result = self
-                .client
-                .call_any(&request)
-                .await?
-                .topics
-                .pop()
-                .ok_or(ResponseError::UnknownServerError)?;
-            Error::check(result.error_code, result.error_message.as_deref()).map(|()| result.topic_id)
-        };
-        RETRY.run(create).await
+        let wanted = NewTopic { replicas: Some(replicas as i16), ..wanted };
+        Ok(RETRY.run(|| self.client.create_topic(wanted.clone())).await?.topic_id)
     }
 
     /// An inherited config becomes the topic's own only where the target cluster has another default.
@@ -259,16 +248,12 @@ impl<'a> Creator<'a> {
             .filter(differs)
             .map(|(name, value)| (name.as_str(), Some(value.as_str())))
             .collect();
-        RETRY.run_idempotent(|| alter_configs(self.client, (TOPIC, name), &changes)).await
+        RETRY.run_idempotent(|| self.client.alter_configs(ConfigResource::Topic, name, &changes)).await
     }
 }
 
 /// Deletes a copy, and waits until the brokers know that.
 pub(super) async fn delete(client: &Client, name: &str) -> Result<(), Error> {
-    let request =
-        DeleteTopicsRequest::default().with_topic_names(vec![text(name).into()]).with_timeout_ms(TIMEOUT_MS);
-    for result in client.call_any(&request).await?.responses {
-        Error::check(result.error_code, result.error_message.as_deref())?;
-    }
+    client.delete_topic(name).await?;
     inventory(client, |found| !found.topics.contains_key(name)).await.map(drop)
 }

@@ -11,7 +11,7 @@ use broker_client::{Client, Error, TopicPartition};
 use broker_core::record::{Isolation, now_ms};
 use manager_metadata::configs::table::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS};
 
-use crate::survey::Topic;
+use crate::inventory::Topic;
 
 /// The offsets of each restored partition.
 pub(super) type Ranges = BTreeMap<TopicPartition, Range<i64>>;

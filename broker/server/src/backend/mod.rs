@@ -46,7 +46,7 @@ use self::remote_leaders::RemoteLeaders;
 use self::topic_changes::TopicChanges;
 use self::topic_defaults::TopicDefaults;
 use crate::calls::kafka_port::KafkaPorts;
-use crate::calls::links::Links;
+use crate::calls::peers::PeerCalls;
 use crate::calls::transfers::Transfers;
 use crate::leaders;
 use crate::replicas::registry::Registry;
@@ -63,7 +63,7 @@ pub struct ClusterBackend {
     pub(crate) this: Weak<Self>,
     pub(crate) client: ManagerClient,
     registry: Arc<Registry>,
-    pub(crate) links: Links,
+    pub(crate) peer_calls: PeerCalls,
     kafka_ports: KafkaPorts,
     pub(crate) transfers: Transfers,
     remote_leaders: RemoteLeaders,
@@ -92,7 +92,7 @@ impl ClusterBackend {
         Arc::new_cyclic(|this: &Weak<Self>| Self {
             this: this.clone(),
             registry,
-            links: Links::new(client.clone()),
+            peer_calls: PeerCalls::new(client.clone()),
             kafka_ports: KafkaPorts::new(settings.id, this.clone(), kafka_certificates),
             transfers: Transfers::default(),
             remote_leaders: RemoteLeaders::default(),

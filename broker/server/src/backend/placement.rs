@@ -66,7 +66,7 @@ async fn ask(backend: &ClusterBackend, leader: NodeId, mut groups: Vec<GroupId>)
     if leader == client.handle().id() {
         hand_over_now(client, &groups).await;
     } else if client.view().current().level() >= FeatureLevel::CLUSTER_CONFIGS {
-        calls::ask(&backend.links, leader, &Call::HandOver(groups), ANSWER_TIME).await;
+        calls::ask(&backend.peer_calls, leader, &Call::HandOver(groups), ANSWER_TIME).await;
     }
 }
 

@@ -75,7 +75,8 @@ async fn ask(
         return backend.kafka_ports.leaders(peer, metadata, groups).await;
     }
     let parts: Vec<_> = groups.chunks(GROUPS_PER_CALL).map(|part| Call::Leaders(part.to_vec())).collect();
-    let responses = join_all(parts.iter().map(|call| calls::ask(&backend.links, peer, call, INTERVAL))).await;
+    let responses =
+        join_all(parts.iter().map(|call| calls::ask(&backend.peer_calls, peer, call, INTERVAL))).await;
     let leaders =
         |response| if let Some(Response::Leaders(leaders)) = response { leaders } else { Vec::new() };
     responses.into_iter().flat_map(leaders).collect()

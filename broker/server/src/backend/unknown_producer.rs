@@ -9,9 +9,10 @@ use broker_coordinators::calls::{self, Call, Response};
 use broker_core::partition::WINDOW;
 use broker_core::record::BatchHeader;
 use broker_core::service::{ActiveProducer, Partitions};
-use manager_metadata::FeatureLevel;
+use manager_metadata::{FeatureLevel, Metadata};
 
 use super::ClusterBackend;
+use super::producer_ids::may_be_own;
 use crate::leaders;
 
 /// How long the managers, or another broker, may take to answer.
@@ -39,13 +40,14 @@ impl ClusterBackend {
     /// it is further on than a full window of such batches. The second condition protects programs that make up their ids.
     async fn is_foreign(&self, batch: &BatchHeader) -> bool {
         let in_flight = i64::from(batch.record_count) * (WINDOW as i64 - 1);
-        if i64::from(batch.base_sequence) <= in_flight
-            || batch.producer_id < self.metadata().next_producer_id()
-        {
+        let is_own = |metadata: &Metadata| {
+            may_be_own(batch.producer_id, self.handle().cluster(), metadata.next_producer_id())
+        };
+        if i64::from(batch.base_sequence) <= in_flight || is_own(&self.metadata()) {
             return false;
         }
         let current = self.client.with_timeout(ANSWER_TIME).read_current().await;
-        current.is_ok_and(|metadata| batch.producer_id >= metadata.next_producer_id())
+        current.is_ok_and(|metadata| !is_own(&metadata))
     }
 
     /// Whether another broker has committed all earlier batches, in a topic of this name that is deleted by now.
@@ -57,7 +59,7 @@ impl ClusterBackend {
             let history = if metadata.level() >= FeatureLevel::CLUSTER_CONFIGS {
                 let call = Call::ProducerHistory(topic.to_owned(), partition, batch.producer_id);
                 let Some(Response::ProducerHistory(history)) =
-                    calls::ask(&self.links, broker, &call, ANSWER_TIME).await
+                    calls::ask(&self.peer_calls, broker, &call, ANSWER_TIME).await
                 else {
                     continue;
                 };

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_bucket::publish::Led;
-use broker_bucket::state::{Acl, Catalog, CatalogTopic, Committed, Configs, CoordinatorEntry, Quota};
+use broker_bucket::state::{Catalog, CatalogTopic, Committed, Configs, CoordinatorEntry, Quota};
 use broker_coordinators::group::GroupStore;
+use broker_core::protocol::acl::Acl;
 use broker_core::record::Offset;
-use broker_kafka::{acl, client_quota};
+use broker_kafka::client_quota;
 use manager_metadata::configs::table::{CLEANUP_POLICY, TOPIC_CONFIGS};
 use manager_metadata::configs::{Origin, cluster};
 use manager_metadata::groups::StartAt;
@@ -95,18 +96,7 @@ pub(super) fn catalog(metadata: &Metadata) -> Catalog {
             Some((set.name, set.value))
         });
     let of_group = |name: &str| Some((name.to_owned(), owned(metadata.group_settings(name)?.values())));
-    let acls = metadata.access().rules().map(|rule| {
-        let acl::Acl {
-            resource_type,
-            resource_name,
-            pattern_type,
-            principal,
-            host,
-            operation,
-            permission_type,
-        } = rule.into();
-        Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type }
-    });
+    let acls = metadata.access().rules().map(Acl::from);
     let quotas = metadata.access().quotas().map(|(entity, kind, rate)| Quota {
         entity: client_quota::parts(entity)
             .into_iter()

@@ -22,7 +22,7 @@ const CALL_TIME: Duration = Duration::from_secs(5);
 impl ClusterBackend {
     /// Returns once the batch is committed. After an error it may be, too.
     pub(crate) async fn append_anywhere(&self, group: GroupId, batch: Bytes, way: Way) -> Result<(), String> {
-        let caller = Caller::new(&self.links, way);
+        let caller = Caller::new(&self.peer_calls, way);
         let direct = match caller.by_leader(&[group]).into_keys().next() {
             Some(leader) if leader == self.handle().id() => return self.append_here(group, batch).await,
             Some(leader) => self.transfer(&caller, (leader, Receiver::Leader), group, &batch).await,

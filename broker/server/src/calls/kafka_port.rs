@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker_client::{Client, OwnBroker, broker_id, text};
 use broker_coordinators::calls::KnownLeader;
-use broker_core::partition::HISTORY_TAG;
+use broker_core::protocol::tags::HISTORY_TAG;
 use broker_core::record::LeaderEpoch;
 use broker_core::service::{ActiveProducer, Backend};
 use bytes::Bytes;

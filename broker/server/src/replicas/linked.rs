@@ -2,12 +2,13 @@
 //!
 //! The figures come from the partitions, not from the link. So they also show a link that does not run.
 
-use broker_core::link::{LinkState, LinkTotals};
+use broker_core::link::{LinkState, LinkTotals, problems};
 use broker_core::record::now_ms;
 use broker_core::service::PartitionRead;
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::table::count;
 use manager_metadata::Metadata;
+use manager_metadata::configs::table::LINK_PROBLEMS;
 
 use super::registry::Registry;
 
@@ -18,39 +19,62 @@ const LATE_MS: u64 = 300_000;
 pub(crate) struct Linked<'a> {
     partitions: Vec<(&'a str, usize, LinkState)>,
     totals: LinkTotals,
+    /// What links have reported on the topics whose first partition this broker leads, each with that topic.
+    reported: Vec<(&'a str, String)>,
 }
 
 impl<'a> Linked<'a> {
     pub(crate) fn of(metadata: &'a Metadata, registry: &Registry) -> Self {
+        let led = |group| registry.get(group).filter(|reader| reader.watch().borrow().serving().is_ok());
         let mut partitions = Vec::new();
-        for topic in metadata.topics().filter(|topic| metadata.topic_configs(topic).link_source().is_some()) {
-            for (number, partition) in topic.partitions.iter().enumerate() {
-                let led =
-                    registry.get(partition.group).filter(|reader| reader.watch().borrow().serving().is_ok());
-                partitions.extend(
-                    led.map(|reader| (topic.name.as_str(), number, reader.link().unwrap_or_default())),
-                );
+        let mut reported = Vec::new();
+
+        for topic in metadata.topics() {
+            let name = topic.name.as_str();
+            let configs = metadata.topic_configs(topic);
+            if let Some(value) = configs.get(&LINK_PROBLEMS)
+                && topic.partitions.iter().next().is_some_and(|first| led(first.group).is_some())
+            {
+                reported.extend(problems::decode(value).map(|problem| (name, problem)));
+            }
+
+            if configs.link_source().is_some() {
+                for (number, partition) in topic.partitions.iter().enumerate() {
+                    partitions.extend(
+                        led(partition.group).map(|reader| (name, number, reader.link().unwrap_or_default())),
+                    );
+                }
             }
         }
+
         let totals = LinkTotals::of(partitions.iter().map(|(.., state)| state), now_ms());
-        Self { partitions, totals }
+        Self { partitions, totals, reported }
     }
 
-    /// Continues "broker 1 ".
-    pub(crate) fn problem(&self) -> Option<String> {
-        let (topic, number, stop) =
-            self.partitions.iter().find_map(|(topic, number, state)| Some((topic, number, state.stop?)))?;
-        Some(format!(
-            "leads {} whose link has stopped. In {topic}/{number}, {stop}. See `flotilla link status`",
-            count(self.totals.stopped, "partition")
-        ))
+    /// Each continues "broker 1 ".
+    pub(crate) fn problems(&self) -> impl Iterator<Item = String> {
+        let first_stop =
+            self.partitions.iter().find_map(|(topic, number, state)| Some((topic, number, state.stop?)));
+        let stopped = first_stop.map(|(topic, number, stop)| {
+            format!(
+                "leads {} whose link has stopped. In {topic}/{number}, {stop}. See `flotilla link status`",
+                count(self.totals.stopped, "partition")
+            )
+        });
+        let reported = self.reported.first().map(|(topic, problem)| {
+            format!(
+                "leads topic '{topic}', on which a link has reported {}. The first: {problem}. See `flotilla link status`",
+                count(self.reported.len(), "problem")
+            )
+        });
+        stopped.into_iter().chain(reported)
     }
 
     /// Continues "broker 1 ".
     pub(crate) fn notice(&self) -> Option<String> {
         let lag_ms = self.totals.lag_ms.filter(|lag| *lag >= LATE_MS && self.totals.stopped == 0)?;
         Some(format!(
-            "leads linked partitions that are {} minutes behind their source. Check that `flotilla link run` is running",
+            "leads linked partitions that are {} minutes behind their source. Check that `flotilla link run` is running, and that no transaction hangs at the source",
             lag_ms / 60_000
         ))
     }
@@ -59,7 +83,16 @@ impl<'a> Linked<'a> {
         let LinkTotals { lag_records, lag_ms, missed_records, stopped, .. } = self.totals;
         let linked = self.partitions.len() as u64;
         page.gauge("flotilla_link_partitions", "Linked partitions that this broker leads.", linked);
-        page.gauge("flotilla_link_stopped_partitions", "Those of them whose link has stopped.", stopped);
+        page.gauge(
+            "flotilla_link_stopped_partitions",
+            "Linked partitions that this broker leads and whose link has stopped.",
+            stopped,
+        );
+        page.gauge(
+            "flotilla_link_problems",
+            "Problems that links have reported on the topics that this broker leads, such as topics or group offsets that cannot be copied.",
+            self.reported.len() as u64,
+        );
         page.gauge(
             "flotilla_link_lag_records",
             "Offsets that they lacked when the link last asked.",
@@ -67,7 +100,7 @@ impl<'a> Linked<'a> {
         );
         page.float(
             "flotilla_link_lag_seconds",
-            "The longest time since one of them had all committed records of its source.",
+            "The age of the oldest record that a linked partition led by this broker may lack, also behind an open transaction.",
             lag_ms.unwrap_or(0) as f64 / 1e3,
         );
         page.gauge(

@@ -22,8 +22,8 @@ const GROUPS_PER_CALL: usize = 256;
 impl ClusterBackend {
     /// The configs that these groups had at some moment after the call, in their order. `None` if the managers have not answered.
     pub(crate) async fn confirm_configs(&self, groups: &[u64], way: Way) -> Option<Vec<ShareConfigs>> {
-        let caller = Caller::new(&self.links, way);
-        if !self.links.reaches_managers() {
+        let caller = Caller::new(&self.peer_calls, way);
+        if !self.peer_calls.reaches_managers() {
             return through_relay(&caller, groups).await;
         }
         let direct = pin!(async {

@@ -127,7 +127,8 @@ impl ClusterBackend {
                 self.report_uses(&question)
             } else {
                 let call = Call::ShareUses(question.clone());
-                let Response::ShareUses(part) = calls::ask(&self.links, broker, &call, CALL_TIME).await?
+                let Response::ShareUses(part) =
+                    calls::ask(&self.peer_calls, broker, &call, CALL_TIME).await?
                 else {
                     return None;
                 };

@@ -70,7 +70,7 @@ impl ClusterBackend {
         question: ProgressQuestion,
         way: Way,
     ) -> Vec<Option<ShareProgress>> {
-        let caller = &Caller::new(&self.links, way);
+        let caller = &Caller::new(&self.peer_calls, way);
         let about =
             |partitions: &[GroupId]| ProgressQuestion { partitions: partitions.to_vec(), ..question.clone() };
         let by_leader = caller.by_leader(&question.partitions);

@@ -55,7 +55,7 @@ impl Host<'_> {
 #[async_trait]
 impl TransactionHost for Host<'_> {
     fn network(&self) -> &dyn Network {
-        &self.0.links
+        &self.0.peer_calls
     }
 
     fn wall_ms(&self) -> i64 {

@@ -42,8 +42,7 @@ impl Bootstrap {
         let user = self.login.user.as_ref();
         let user =
             user.map(|(user, password)| Login::Scram(Credentials::new(user.as_str(), password.as_str())));
-        let token =
-            self.oauth_token_file.clone().map(|file| Login::Token(Arc::new(move || read_token(&file))));
+        let token = self.oauth_token_file.clone().map(token_login);
         Security { tls: self.certs.clone().map(|tls| self.login.identify(tls)), login: token.or(user) }
     }
 
@@ -60,8 +59,13 @@ fn authority(dir: &str) -> Result<Arc<ClientConfig>, CertificateError> {
     client_config(Path::new(dir))
 }
 
-fn token_file(path: &str) -> io::Result<PathBuf> {
+pub(super) fn token_file(path: &str) -> io::Result<PathBuf> {
     read_token(Path::new(path)).map(|_| path.into())
+}
+
+/// A login that reads the file for each new connection.
+pub(in crate::cli) fn token_login(file: PathBuf) -> Login {
+    Login::Token(Arc::new(move || read_token(&file)))
 }
 
 /// Takes the token as it is, or as the value of an `Authorization` header.

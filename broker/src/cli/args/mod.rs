@@ -26,6 +26,7 @@ pub(super) use acl::pattern;
 pub use acl::{AclCommand, RightArgs};
 pub use backups::{BackupCommand, BackupLocation, RestoreArgs};
 pub use bootstrap::Bootstrap;
+pub(super) use bootstrap::token_login;
 pub use bucket::BucketArgs;
 pub use checks::{BenchArgs, VerifyArgs};
 pub(crate) use dev::DEFAULT_HTTP;

@@ -52,7 +52,7 @@ impl FeatureLevel {
     /// Adds the bucket: the objects of partitions, and tiered topics.
     pub const BUCKET: Self = Self::CLUSTER_CONFIGS;
 
-    /// Adds the timelines of the bucket, the origins of restored topics, the undo window and the erasure deadline.
+    /// Adds the timelines of the bucket, the origins of copied topics, the problems of links, the undo window and the erasure deadline.
     pub const TIMELINES: Self = Self(11);
 
     /// The highest level that this program knows.

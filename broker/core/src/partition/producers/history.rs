@@ -14,10 +14,6 @@ use super::table::{ProducerId, SharedProducers};
 use crate::partition::state::PartitionState;
 use crate::service::ActiveProducer;
 
-/// A tagged field of DescribeProducers with which one broker asks another for the history of a producer. It holds the
-/// producer's id. A broker that ignores it lists the present producers, which does no harm.
-pub const HISTORY_TAG: i32 = 10_000;
-
 /// How many producers of removed partitions a broker keeps. The partitions that were opened first are forgotten first.
 const REMOVED_PRODUCERS_MAX: usize = 100_000;
 /// How many producers a broker keeps that its partitions have forgotten. Each takes 16 bytes.

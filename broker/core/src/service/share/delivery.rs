@@ -5,6 +5,7 @@ use std::hash::Hasher;
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::protocol::tags::{REJECT_REASON_TAG, RELEASE_DELAY_TAG};
 use async_trait::async_trait;
 use bytes::Bytes;
 use manager_metadata::TopicId;
@@ -21,12 +22,6 @@ pub const NO_SESSION: i32 = i32::MIN;
 /// The number of [`AcknowledgeType::Return`], far from those that Kafka may add.
 pub const RETURN_TYPE: i8 = 100;
 
-/// A tagged field of a partition in a ShareAcknowledge without a session: the leader epoch in which its records were acquired.
-pub const LEASE_EPOCH_TAG: i32 = 10_002;
-
-/// Tagged fields beside [`LEASE_EPOCH_TAG`], with the [`Remarks`]: milliseconds in 4 bytes, and text.
-const RELEASE_DELAY_TAG: i32 = 10_004;
-const REJECT_REASON_TAG: i32 = 10_005;
 /// The longest reason of a rejection, in bytes. It stays in the replicated state until its dead letter is written.
 pub const REASON_BYTES_MAX: usize = 512;
 

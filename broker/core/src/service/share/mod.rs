@@ -5,11 +5,11 @@ mod groups;
 mod progress;
 
 pub use delivery::{
-    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, LEASE_EPOCH_TAG, LockOwner,
-    NO_SESSION, REASON_BYTES_MAX, RETURN_TYPE, Remarks, ShareError, SharePartition, SharePartitions,
+    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, LockOwner, NO_SESSION,
+    REASON_BYTES_MAX, RETURN_TYPE, Remarks, ShareError, SharePartition, SharePartitions,
 };
 pub use groups::{
     REDRIVE_INFIX, ShareAssignment, ShareGroupDescription, ShareGroups, ShareHeartbeat,
     ShareMemberDescription, ShareMembership,
 };
-pub use progress::{SHARE_PROGRESS_TAG, ShareProgress};
+pub use progress::ShareProgress;

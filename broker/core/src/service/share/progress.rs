@@ -2,10 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A tagged field of DescribeShareGroupOffsets. If a request has it, each partition without an error has it in the response,
-/// with a [`ShareProgress`] in JSON.
-pub const SHARE_PROGRESS_TAG: i32 = 10_001;
-
 /// The records of a share-partition, as its leader counts them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]

@@ -104,7 +104,13 @@ impl ConfigChange {
 
 /// Whether feature level 11 has added the config with this name.
 pub(in crate::state) fn came_with_timelines(name: &str) -> bool {
-    let added = [table::ORIGIN, bucket::ERASURE_DEADLINE_MS, bucket::UNDO_WINDOW_MS, bucket::RESTORED_FROM];
+    let added = [
+        table::LINK_PROBLEMS,
+        table::ORIGIN,
+        bucket::ERASURE_DEADLINE_MS,
+        bucket::UNDO_WINDOW_MS,
+        bucket::RESTORED_FROM,
+    ];
     added.iter().any(|config| config.name == name)
 }
 

@@ -24,6 +24,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         long(60_000, 0),
         "Cannot matter: a segment that is deleted disturbs no reader.",
     ),
+    LINK_PROBLEMS,
     LINK_SOURCE,
     ORIGIN,
     config("flush.messages", Some("log.flush.interval.messages"), long(i64::MAX, 1), ALWAYS_SYNCED),
@@ -308,6 +309,14 @@ pub const SHARE_DELIVERY_DELAY_MS: ConfigDef = config(
     "Not in Kafka. Share groups get a record only this long after its timestamp. With -1, timestamps delay nothing.",
 );
 
+/// `flotilla.link.problems`
+pub const LINK_PROBLEMS: ConfigDef = config(
+    "flotilla.link.problems",
+    None,
+    Syntax::List,
+    "Not in Kafka. What a link cannot copy, such as a topic that is in the way. The link sets it on one of its topics, so that the status and the metrics show these problems.",
+);
+
 /// `flotilla.link.source`
 pub const LINK_SOURCE: ConfigDef = config(
     "flotilla.link.source",
@@ -321,12 +330,12 @@ pub const ORIGIN: ConfigDef = config(
     "flotilla.origin",
     None,
     Syntax::List,
-    "Not in Kafka. The backup from which `flotilla restore` has filled the topic. A later restore reads it to decide whether the topic is already restored.",
+    "Not in Kafka. The cluster or the backup from which a link or a restore has filled the topic. Later links and restores read it to decide whether the topic is already copied.",
 );
 
 /// The configs that record where the records of a topic came from. Only a topic that has such a config lists it, and tools must
 /// neither copy nor reset it.
-pub const PROVENANCE: [ConfigDef; 2] = [LINK_SOURCE, ORIGIN];
+pub const PROVENANCE: [ConfigDef; 3] = [LINK_PROBLEMS, LINK_SOURCE, ORIGIN];
 
 /// `follower.replication.throttled.rate`
 pub const FOLLOWER_THROTTLED_RATE: ConfigDef = config(

@@ -136,7 +136,7 @@ impl TopicSettings {
 
     /// The feature level that can store these configs.
     pub fn level(&self) -> FeatureLevel {
-        if self.own(&table::ORIGIN).is_some() {
+        if self.own(&table::ORIGIN).is_some() || self.own(&table::LINK_PROBLEMS).is_some() {
             return FeatureLevel::TIMELINES;
         }
         if self.own(&table::SHARE_DELIVERY_DELAY_MS).is_some() {

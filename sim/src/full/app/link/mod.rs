@@ -7,7 +7,7 @@ mod source;
 
 use std::collections::BTreeMap;
 
-use broker_core::link::{CopyStep, LinkState};
+use broker_core::link::{CatchUp, CopyStep, EpochEnd, LinkState};
 use broker_core::partition::{Answer, PRODUCERS_MAX, PartitionMachine, Seal};
 use broker_core::record::{BatchHeader, Batches, Content, Offset};
 use broker_core::service::{PartitionView, ProducerIdentity};
@@ -99,12 +99,16 @@ impl Links {
         }
         let state = *link;
         let unchecked = state.source_epoch.filter(|_| self.mutant != Some(Mutant::M189));
-        let (step, chunk) = match unchecked.map(|epoch| state.check_epoch(Some(source.end_of(epoch)))) {
+        let (step, chunk) = match unchecked
+            .map(|epoch| state.check_epoch(Some(EpochEnd { epoch, end: source.end_of(epoch) })))
+        {
             Some(Err(stop)) => (state.stopping(stop), Vec::new()),
             _ => match source.fetch(state.end, rng.below(400) as usize, self.now) {
-                Some(fetched) => {
-                    state.copying(fetched, (self.mutant != Some(Mutant::M193)).then_some(DELETE_RETENTION))
-                }
+                Some(fetched) => state.copying(
+                    fetched,
+                    (self.mutant != Some(Mutant::M193)).then_some(DELETE_RETENTION),
+                    &mut CatchUp::default(),
+                ),
                 None => (state.out_of_range(source.start, self.now), Vec::new()),
             },
         };

@@ -172,10 +172,16 @@ fn a_source_that_has_other_records_at_the_same_offsets_stops_the_link() {
     let state =
         LinkState { end, source_crc: Some(BatchHeader::parse(&batch).unwrap().crc), ..LinkState::default() };
     let other = sample::batch(&Sample { value: b"other".to_vec(), ..Sample::default() });
-    assert_eq!(state.check_last_batch(batch.clone()), Some(Ok(())));
-    assert_eq!(state.check_last_batch(batch.slice(..70)), None);
-    assert_eq!(state.check_last_batch(other), Some(Err(LinkStop::Diverged { from: Offset::ZERO })));
-    let ends = [Some(end), Some(Offset::new(2)), None].map(|epoch_end| state.check_epoch(epoch_end).err());
+    assert_eq!(state.has_last_batch(batch.clone()), Some(true));
+    assert_eq!(state.has_last_batch(batch.slice(..70)), None);
+    assert_eq!(state.has_last_batch(other), Some(false));
+    let ends = [Some(end), Some(Offset::new(2)), None].map(|epoch_end| {
+        state
+            .check_epoch(
+                epoch_end.zip(state.source_epoch).map(|(end, epoch)| crate::link::EpochEnd { epoch, end }),
+            )
+            .err()
+    });
     assert_eq!(ends, [None, Some(LinkStop::Diverged { from: Offset::new(2) }), Some(LinkStop::SourceBehind)]);
 }
 
@@ -189,8 +195,9 @@ fn a_batch_that_a_cleaner_may_have_rewritten_is_not_compared() {
         high_watermark: Offset::new(3),
         asked_ms: 0,
     };
-    let after =
-        |state: LinkState, batches, retention| state.after(&state.copying(fetched(batches), retention).0);
+    let after = |state: LinkState, batches, retention| {
+        state.after(&state.copying(fetched(batches), retention, &mut Default::default()).0)
+    };
     let plain = after(LinkState::default(), sample::batch(&Sample::default()), None);
     assert!(plain.can_check_last_batch(None) && !plain.can_check_last_batch(Some(1)));
     let once_compacted = after(after(plain, Bytes::new(), Some(1)), Bytes::new(), None);

@@ -1,4 +1,4 @@
-//! The links of this broker's node to the other brokers.
+//! Sends this broker's calls to the other brokers.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -13,13 +13,13 @@ use raft_net::CallError;
 
 use crate::leaders;
 
-pub(crate) struct Links {
+pub(crate) struct PeerCalls {
     client: ManagerClient,
     routes: Mutex<Routes>,
     clock: TokioClock,
 }
 
-impl Links {
+impl PeerCalls {
     pub(crate) fn new(client: ManagerClient) -> Self {
         Self { client, routes: Mutex::default(), clock: TokioClock::default() }
     }
@@ -32,7 +32,7 @@ impl Links {
 }
 
 #[async_trait]
-impl Network for Links {
+impl Network for PeerCalls {
     fn id(&self) -> NodeId {
         self.client.handle().id()
     }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use manager_metadata::access::{
     AclBinding, Effect, Operation, Pattern, PatternError, Resource, UserName, UserNameError, Who,
 };
+use serde::{Deserialize, Serialize};
 
 /// Kafka's name for the cluster as a resource.
 const CLUSTER: &str = "kafka-cluster";
@@ -20,8 +21,8 @@ const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 
-/// A rule with Kafka's numbers and texts.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// An ACL with Kafka's numbers and texts. Backups store it as JSON, so never rename a field.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the fields of Kafka's message")]
 pub struct Acl {
     pub resource_type: i8,
@@ -220,7 +221,7 @@ pub const fn operation_name(operation: Operation) -> &'static str {
 }
 
 /// Kafka's number for an operation.
-pub(super) fn number(operation: Operation) -> i8 {
+pub fn number(operation: Operation) -> i8 {
     match operation {
         Operation::All => 2,
         Operation::Read => 3,

@@ -1,0 +1,7 @@
+//! The numbers of Kafka's protocol that both the broker and the client use, and Flotilla's own tagged fields.
+
+pub mod acl;
+mod configs;
+pub mod tags;
+
+pub use configs::{ConfigResource, ConfigSource, OpType};

@@ -1,0 +1,33 @@
+//! The tagged fields that Flotilla adds to Kafka's messages. Apache Kafka ignores them. A number is unique only within a message.
+
+/// In Metadata. If a request has it, each partition of a compacted topic that the broker leads has it in the response, with a
+/// [`CompactionStatus`](crate::service::CompactionStatus) in JSON.
+pub const COMPACTION_TAG: i32 = 10_000;
+
+/// In DescribeProducers, with the id of a producer. One broker asks another for the history of that producer. A broker that
+/// ignores the tag lists the present producers, which does no harm.
+pub const HISTORY_TAG: i32 = 10_000;
+
+/// In DescribeShareGroupOffsets. If a request has it, each partition without an error has it in the response, with a
+/// [`ShareProgress`](crate::service::share::ShareProgress) in JSON.
+pub const SHARE_PROGRESS_TAG: i32 = 10_001;
+
+/// In a partition of a ShareAcknowledge without a session: the leader epoch in which its records were acquired.
+pub const LEASE_EPOCH_TAG: i32 = 10_002;
+
+/// In a partition of ListOffsets, with a number of bytes as an unsigned 64-bit big-endian integer. It asks for
+/// [`start_keeping`](crate::service::start_keeping), whatever the timestamp is.
+pub const KEEP_BYTES_TAG: i32 = 10_003;
+
+/// Beside [`LEASE_EPOCH_TAG`]: the delay of a release, as milliseconds in 4 bytes.
+pub const RELEASE_DELAY_TAG: i32 = 10_004;
+
+/// Beside [`LEASE_EPOCH_TAG`]: the reason of a rejection, as text.
+pub const REJECT_REASON_TAG: i32 = 10_005;
+
+/// In a partition of ListOffsets: empty in the request, and the [`LinkState`](crate::link::LinkState) as JSON in the response,
+/// unless no link has written to the partition. In OffsetFetch: the request asks to see [`LINK_EPOCH`](crate::link::LINK_EPOCH).
+pub const LINK_TAG: i32 = 10_006;
+
+/// In DescribeConfigs. If a request has it, the response has it with the broker's version.
+pub const VERSION_TAG: i32 = 10_007;

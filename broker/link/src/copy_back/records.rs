@@ -1,0 +1,240 @@
+//! Finds out which records of a partition the source has already, and appends the others.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+
+use broker_client::producer::{Outcome, Producer};
+use broker_client::{Error, IfAbsent};
+use broker_core::link::RecordDigest;
+use broker_core::record::{DEFAULT_MAX_BATCH_BYTES, DecodedBatch, HEADER_BYTES, Isolation, Offset, Repacker};
+use manager_metadata::configs::table::MAX_MESSAGE_BYTES;
+
+use super::topics::Returning;
+use crate::link::Link;
+use crate::pacer::Pacer;
+use crate::reader::{LEADER_RETRY, Reader};
+
+/// How many records in a row the source may have removed again, by retention or compaction, since they went back.
+const MAX_REMOVED: usize = 1_000_000;
+
+/// Why a partition cannot go back.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error(transparent)]
+    Request(#[from] Error),
+    #[error("the source ends at offset {end}, before the cutover at offset {cutover}")]
+    SourceBehind { end: i64, cutover: i64 },
+    #[error("the clusters already differ at offset {0}, before the cutover")]
+    OtherHistory(Offset),
+    #[error("a transaction is open at the source, from offset {0} on")]
+    OpenTransaction(i64),
+    #[error("the source has refused the records after offset {at}: {why}")]
+    Refused { at: Offset, why: String },
+}
+
+/// How the records since the cutover correspond.
+pub(super) struct Matched {
+    /// The offset of the destination after the last record that the source has.
+    pub(super) next: Offset,
+    /// Whether the source has all records.
+    pub(super) is_complete: bool,
+    /// The first offset and the number of the records that only the source has.
+    pub(super) foreign: Option<(i64, u64)>,
+    /// The offset at the source for each offset of the destination that was asked for.
+    pub(super) translated: BTreeMap<i64, i64>,
+}
+
+/// The committed records of a range, one at a time.
+struct Records {
+    reader: Reader,
+    unread: Range<Offset>,
+    ahead: VecDeque<RecordDigest>,
+}
+
+impl Records {
+    fn new(reader: Reader, offsets: Range<i64>) -> Self {
+        Self { reader, unread: Offset::new(offsets.start)..Offset::new(offsets.end), ahead: VecDeque::new() }
+    }
+
+    /// The record that comes after `skipped` others.
+    async fn peek(&mut self, skipped: usize) -> Result<Option<RecordDigest>, Error> {
+        while self.ahead.len() <= skipped && !self.unread.is_empty() {
+            let from = self.unread.start;
+            let (batches, end) = self.reader.batches(from).await?;
+            for batch in &batches {
+                let records = RecordDigest::of_batch(batch).map_err(|why| self.reader.damaged(from, why))?;
+                self.ahead.extend(records.into_iter().filter(|record| record.offset < self.unread.end));
+            }
+            self.unread.start = end;
+        }
+        Ok(self.ahead.get(skipped).copied())
+    }
+
+    /// Takes the first of the next `most` records that `is_wanted`, and drops the records before it.
+    async fn find(
+        &mut self,
+        most: usize,
+        is_wanted: impl Fn(&RecordDigest) -> bool,
+    ) -> Result<Option<RecordDigest>, Error> {
+        for skipped in 0..most {
+            let Some(record) = self.peek(skipped).await? else { break };
+            if is_wanted(&record) {
+                self.ahead.drain(..=skipped);
+                return Ok(Some(record));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Link {
+    /// Matches the records that the source has after the cutover with those of the destination, in their order. `offsets` are the
+    /// offsets of the destination to translate.
+    pub(super) async fn match_records(
+        &self,
+        it: &Returning,
+        mut offsets: BTreeSet<i64>,
+    ) -> Result<Matched, Failure> {
+        let mut ours = Records::new(self.destination_reader(it), it.offsets.clone());
+        let mut matched = Matched {
+            next: ours.unread.start,
+            is_complete: false,
+            foreign: None,
+            translated: BTreeMap::new(),
+        };
+        let mut later = offsets.split_off(&(it.cutover + 1));
+        matched.translated.extend(offsets.into_iter().map(|offset| (offset, offset)));
+
+        let mut expected = it.cutover;
+        if let Some(mut theirs) = self.since_cutover(it).await? {
+            let end = theirs.unread.end.as_i64();
+            while let Some(record) = theirs.find(1, |_| true).await? {
+                let removed =
+                    usize::try_from(record.offset.as_i64() - expected).unwrap_or(0).min(MAX_REMOVED);
+                expected = record.offset.as_i64() + 1;
+                let is_same = |ours: &RecordDigest| {
+                    ours.content == record.content
+                        && (ours.timestamp_ms == record.timestamp_ms || it.loses_timestamps())
+                };
+
+                let Some(same) = ours.find(1 + removed, is_same).await? else {
+                    matched.foreign.get_or_insert((record.offset.as_i64(), 0)).1 += 1;
+                    continue;
+                };
+                matched.next = same.offset.plus(1);
+                while let Some(offset) =
+                    later.first().copied().filter(|offset| *offset <= same.offset.as_i64())
+                {
+                    matched.translated.insert(offset, record.offset.as_i64());
+                    later.pop_first();
+                }
+            }
+            expected = end;
+        }
+        matched.translated.extend(later.into_iter().map(|offset| (offset, expected)));
+
+        // No group has read the records that only the source has.
+        if let Some((first, _)) = matched.foreign {
+            matched.translated.values_mut().for_each(|offset| *offset = first.min(*offset));
+        }
+        matched.is_complete = ours.peek(0).await?.is_none();
+        Ok(matched)
+    }
+
+    /// Appends the committed records from `from` on. Returns their number.
+    pub(super) async fn append(
+        &self,
+        it: &Returning,
+        mut from: Offset,
+        is_dry_run: bool,
+    ) -> Result<u64, Failure> {
+        let (name, number) = &it.partition;
+        let reader = self.destination_reader(it);
+        let mut repacker = Repacker::new(batch_bytes(it));
+        let mut producer = None;
+        let mut records = 0;
+
+        while from.as_i64() < it.offsets.end {
+            let (batches, end) = reader.batches(from).await?;
+            let repacked = batches
+                .iter()
+                .filter(|batch| batch.base_offset().as_i64() < it.offsets.end)
+                .try_for_each(|batch| repacker.add(&DecodedBatch::new(batch)?))
+                .and_then(|()| repacker.take());
+
+            for batch in repacked.map_err(|why| reader.damaged(from, why))? {
+                records += batch.records() as u64;
+                if is_dry_run {
+                    continue;
+                }
+                let producer = match &mut producer {
+                    Some(producer) => producer,
+                    None => producer.insert(Producer::new(
+                        self.source.with_retry(LEADER_RETRY).topic(name, IfAbsent::Fail).await?,
+                    )),
+                };
+
+                let why = match producer
+                    .send_repacked([(*number, batch)].into())
+                    .await
+                    .pop()
+                    .map(|it| it.outcome)
+                {
+                    Some(Outcome::Acknowledged { .. }) => continue,
+                    Some(Outcome::Refused(error)) => {
+                        producer.refusal().map_or_else(|| error.to_string(), str::to_owned)
+                    }
+                    _ => "its leader does not answer".to_owned(),
+                };
+                return Err(Failure::Refused { at: from, why });
+            }
+            from = end;
+        }
+        Ok(records)
+    }
+
+    fn destination_reader(&self, it: &Returning) -> Reader {
+        Reader::new(&self.destination, &Pacer::default(), &it.partition, it.topic.id)
+    }
+
+    /// The records that the source has received since the cutover. `None` if it cannot have any that matter.
+    async fn since_cutover(&self, it: &Returning) -> Result<Option<Records>, Failure> {
+        let Some(topic) = it.at_source.as_ref().filter(|_| it.exists && !it.is_linked) else {
+            return if it.cutover > 0 && !it.exists {
+                Err(Failure::SourceBehind { end: 0, cutover: it.cutover })
+            } else {
+                Ok(None)
+            };
+        };
+        let source = self.source.with_retry(LEADER_RETRY);
+        let partition = std::slice::from_ref(&it.partition);
+        let all = source.bounds(partition, Isolation::ReadUncommitted).await.complete()?[&it.partition];
+        let stable = source.bounds(partition, Isolation::ReadCommitted).await.complete()?[&it.partition];
+
+        if stable.end < all.end {
+            return Err(Failure::OpenTransaction(stable.end));
+        }
+        if stable.end < it.cutover {
+            return Err(Failure::SourceBehind { end: stable.end, cutover: it.cutover });
+        }
+
+        // Without an origin, only the records show that this is the topic that was copied.
+        if crate::origin::Origin::recorded(&it.topic).is_none() {
+            let logs = self.logs(&it.partition, [topic.id, it.topic.id]);
+            if let Some(offset) =
+                logs.last_mismatch(it.cutover, topic.is_compacted() || it.topic.is_compacted()).await?
+            {
+                return Err(Failure::OtherHistory(offset));
+            }
+        }
+
+        let reader = Reader::new(&self.source, &self.pacer, &it.partition, topic.id);
+        Ok(Some(Records::new(reader, it.cutover.max(stable.start)..stable.end)))
+    }
+}
+
+/// The size of a batch before compression. A codec can add a little to records that do not compress.
+fn batch_bytes(it: &Returning) -> usize {
+    let limit = it.at_source.as_ref().and_then(|topic| topic.config(&MAX_MESSAGE_BYTES)?.parse().ok());
+    limit.unwrap_or(DEFAULT_MAX_BATCH_BYTES).min(DEFAULT_MAX_BATCH_BYTES).saturating_sub(HEADER_BYTES) / 4 * 3
+}

@@ -1,0 +1,139 @@
+//! `link promote --force`: promotes copies as they are, and reports what the destination knows that they lack.
+
+use std::collections::BTreeSet;
+
+use broker_client::Client;
+use broker_core::link::LinkState;
+use broker_core::record::now_ms;
+
+use crate::filter::Filter;
+use crate::inventory::{cluster_id, stores_origins};
+use crate::link::Error;
+use crate::origin::{Origin, Stage};
+use crate::promote::Promotion;
+use crate::report::{Difference, Kind, Report};
+use crate::status::{Status, TopicStatus, status};
+use crate::unlink::unlink;
+use crate::verify::missed;
+
+/// The cluster whose copies to promote.
+pub enum ChosenSource {
+    /// Every cluster.
+    All,
+    /// The cluster with this id.
+    Id(String),
+    /// The cluster at these addresses, which the client uses. It may be down.
+    At(Client, Vec<String>),
+}
+
+/// Promotes the chosen linked topics as they are.
+///
+/// # Errors
+/// If it is not clear which copies belong to the source, or if the destination refuses. Some topics may be promoted then.
+pub async fn force_promote(
+    destination: &Client,
+    topics: &Filter,
+    source: ChosenSource,
+) -> Result<Promotion, Error> {
+    let mut status = status(destination, topics).await?;
+    let has_origins = stores_origins(destination).await.map_err(Error::Destination)?;
+    if let Some(cluster) = identify(source, &status).await? {
+        status.topics.retain(|topic| topic.source == cluster);
+    }
+
+    let mut report = Report::default();
+    status.topics.iter().for_each(|topic| add_losses(topic, &mut report));
+    let is_chosen = |carrier: &String| status.topics.iter().any(|topic| topic.name == *carrier);
+    for (carrier, problem) in status.problems.iter().filter(|(carrier, _)| is_chosen(carrier)) {
+        report.extend([accepted(Difference::new(
+            Kind::Missing,
+            carrier,
+            format!("the link has reported: {problem}"),
+        ))]);
+    }
+    if !status.topics.is_empty() {
+        report.warnings.push(general_warning(report.differences.iter().any(|it| it.kind == Kind::Missing)));
+    }
+
+    let forced = |topic: &TopicStatus| {
+        let origin = topic.origin.clone().filter(|_| has_origins);
+        (topic.name.clone(), origin.map(|origin| Origin { stage: Stage::Forced, ..origin }))
+    };
+    unlink(destination, &status.topics.iter().map(forced).collect::<Vec<_>>())
+        .await
+        .map_err(Error::Destination)?;
+    Ok(Promotion { topics: status.topics.into_iter().map(|topic| topic.name).collect(), report })
+}
+
+/// The id of the chosen cluster. `None` for all clusters.
+async fn identify(source: ChosenSource, status: &Status) -> Result<Option<String>, Error> {
+    let linked: BTreeSet<&String> = status.topics.iter().map(|topic| &topic.source).collect();
+    let origins = || status.topics.iter().filter_map(|topic| topic.origin.as_ref()).chain(&status.promoted);
+    let unclear = || Error::UnknownSource(linked.iter().map(|id| (*id).clone()).collect());
+
+    let cluster = match source {
+        ChosenSource::All => return Ok(None),
+        _ if linked.is_empty() => return Ok(None),
+        ChosenSource::Id(id) => id,
+        ChosenSource::At(client, addresses) => {
+            let is_at = |origin: &&Origin| origin.addresses.iter().any(|address| addresses.contains(address));
+            let recorded: BTreeSet<&String> = origins().filter(is_at).map(|origin| &origin.cluster).collect();
+            let answering = client.metadata(Some(&[])).await.ok().map(|metadata| cluster_id(&metadata));
+
+            // After a disaster, the addresses may already lead to the destination or to an empty new cluster.
+            match answering.filter(|id| linked.contains(id)) {
+                Some(id) => id,
+                None if recorded.len() == 1 => recorded.into_iter().cloned().collect(),
+                None if linked.len() == 1 && origins().all(|origin| origin.addresses.is_empty()) => {
+                    return Ok(None);
+                }
+                None => return Err(unclear()),
+            }
+        }
+    };
+    if linked.contains(&cluster) || origins().any(|origin| origin.cluster == cluster) {
+        Ok(Some(cluster))
+    } else {
+        Err(unclear())
+    }
+}
+
+fn add_losses(topic: &TopicStatus, report: &mut Report) {
+    let name = &topic.name;
+    let states = || topic.partitions.iter().flatten();
+    let lags: Option<Vec<u64>> =
+        topic.partitions.iter().map(|state| state.as_ref()?.lag_ms(now_ms())).collect();
+    let known: u64 = states().map(LinkState::lag_records).fold(0, u64::saturating_add);
+    report.warnings.push(match lags.into_iter().flatten().max() {
+        Some(lag_ms) => format!(
+            "topic '{name}' may lack the records of the last {} s. When the link last asked, it lacked {known}",
+            lag_ms.div_ceil(1_000)
+        ),
+        None => format!("topic '{name}' has partitions of which nothing was copied, or that have no leader"),
+    });
+
+    for (number, why) in topic.stops() {
+        report.extend([accepted(Difference::new(
+            Kind::Records,
+            name,
+            format!("{name}/{number} had stopped: {why}"),
+        ))]);
+    }
+    for (number, state) in (0..).zip(&topic.partitions) {
+        report.extend(state.and_then(|state| missed(&(name.clone(), number), &state)).map(accepted));
+    }
+}
+
+fn accepted(difference: Difference) -> Difference {
+    Difference { is_accepted: true, ..difference }
+}
+
+fn general_warning(lacks_topics: bool) -> String {
+    let mut warning = "a transaction may be cut between partitions, and groups may read records again. A group that was created in \
+                       the last moments has no offsets"
+        .to_owned();
+    if lacks_topics {
+        warning.push_str(". A program whose output topic or offsets were not copied may skip work");
+    }
+    warning
+}

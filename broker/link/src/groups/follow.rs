@@ -1,0 +1,193 @@
+//! Copies the positions of groups while a link runs.
+//!
+//! A program may read one topic and write another. If its position reached the destination before its output, it would skip that
+//! work after a forced promotion. So the link reads the positions, then the high watermarks of all partitions, and sets the
+//! positions only once every copy has reached its high watermark. No clock takes part.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_client::offsets::{OffsetSpec, partitions};
+use broker_client::{Error, TopicPartition};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::Ends;
+use super::copy::{Copier, Destination};
+use super::read::Groups;
+use crate::diff::TopicDiff;
+use crate::inventory::chosen;
+use crate::link::Link;
+use crate::problems::{Board, Reporter};
+use crate::run::INTERVAL;
+
+/// How long a round waits for the copies to reach the high watermarks, and how often it asks them.
+const CATCH_UP: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_millis(200);
+/// After this time, the link says which partition holds the positions back.
+const HELD_NOTICE: Duration = Duration::from_secs(60);
+
+/// The positions at the source, and the high watermarks just after they were read.
+struct Snapshot {
+    groups: Groups,
+    ends: Ends,
+    taken_at: Instant,
+}
+
+#[derive(Default)]
+struct Follower {
+    copier: Copier,
+    /// The oldest snapshot that the copies have not reached. Newer ones do not replace it, or a busy link would never reach any.
+    waiting: Option<Snapshot>,
+}
+
+impl Link {
+    /// Runs until it is dropped.
+    pub(crate) async fn follow_groups(&self, mut diffs: watch::Receiver<Arc<TopicDiff>>, board: &Board) {
+        let mut follower = Follower::default();
+        loop {
+            let begun = Instant::now();
+            let diff = diffs.borrow_and_update().clone();
+            if diff.linked.is_empty() && diff.promoted.is_empty() {
+                board.post(Reporter::Groups, Vec::new());
+                let _ = diffs.changed().await;
+                continue;
+            }
+
+            let problems = follower.round(self, &diff).await;
+            problems.iter().for_each(|problem| self.notes.warn(problem));
+            board.post(Reporter::Groups, problems);
+            sleep_until(begun + INTERVAL).await;
+        }
+    }
+
+    /// The high watermarks of all chosen topics, also of those that were created a moment ago.
+    async fn source_ends(&self, diff: &TopicDiff) -> Result<Ends, Error> {
+        let metadata = self.source.metadata(None).await?;
+        let topics = chosen(&metadata, &self.topics).filter(|(name, _)| !is_left_out(diff, name));
+        let all: Vec<_> =
+            topics.flat_map(|(name, topic)| partitions(name, 0..topic.partitions.len() as i32)).collect();
+        self.source.offsets(&all, OffsetSpec::End).await.complete()
+    }
+
+    async fn copied(&self, diff: &TopicDiff) -> BTreeMap<TopicPartition, Destination> {
+        let states = self.destination.with_stale_offsets().link_states(&diff.linked_partitions()).await.known;
+        let copies = states.into_iter().filter_map(|(partition, state)| {
+            Some((
+                partition,
+                Destination { start: state?.start.as_i64(), end: state?.end.as_i64(), is_promoted: false },
+            ))
+        });
+        copies.collect()
+    }
+}
+
+impl Follower {
+    /// Returns what cannot be copied.
+    async fn round(&mut self, link: &Link, diff: &TopicDiff) -> Vec<String> {
+        let mut groups = Groups::read(&link.source, &link.groups, false).await;
+        groups.add_unlisted(&link.source, link.groups.literal_groups(), false).await;
+        let is_wanted =
+            |(name, _): &TopicPartition| diff.linked.contains_key(name) || diff.promoted.contains_key(name);
+        let mut problems: Vec<String> =
+            groups.unknown("source", is_wanted).into_iter().map(|it| it.text).collect();
+        if groups.reading(is_wanted).next().is_none() {
+            return problems;
+        }
+
+        let ends = link.source_ends(diff).await;
+        let mut copied = link.copied(diff).await;
+        let fresh = match ends {
+            Ok(ends) if diff.denied.is_empty() => Snapshot { groups, ends, taken_at: Instant::now() },
+            outcome => {
+                let why = outcome
+                    .err()
+                    .map_or("a linked topic is hidden from the link".to_owned(), |it| it.to_string());
+                problems.push(format!("the offsets of groups are held back, because an end offset of the source is unknown: {why}"));
+                problems.extend(self.copy(link, diff, &groups, &copied, None).await);
+                return problems;
+            }
+        };
+
+        while fresh.first_behind(&fresh, diff, &copied).is_some() && fresh.taken_at.elapsed() < CATCH_UP {
+            sleep(POLL).await;
+            copied = link.copied(diff).await;
+        }
+        copied.extend(promoted(diff, &fresh.ends));
+
+        if fresh.first_behind(&fresh, diff, &copied).is_none() {
+            self.waiting = None;
+            problems.extend(self.copy(link, diff, &fresh.groups, &copied, Some(&fresh.groups)).await);
+            return problems;
+        }
+
+        let reached = self.waiting.take_if(|older| older.first_behind(&fresh, diff, &copied).is_none());
+        problems.extend(
+            self.copy(link, diff, &fresh.groups, &copied, reached.as_ref().map(|it| &it.groups)).await,
+        );
+        if let Some(older) = self.waiting.as_ref().filter(|older| older.taken_at.elapsed() > HELD_NOTICE)
+            && let Some((topic, number)) = older.first_behind(&fresh, diff, &copied)
+        {
+            link.notes.warn(&format!("the offsets of groups wait until {topic}/{number} has caught up"));
+        }
+        self.waiting.get_or_insert(fresh);
+        problems
+    }
+
+    /// Copies the positions of `source`, but lets none advance beyond that in `safe`.
+    async fn copy(
+        &mut self,
+        link: &Link,
+        diff: &TopicDiff,
+        source: &Groups,
+        copied: &BTreeMap<TopicPartition, Destination>,
+        safe: Option<&Groups>,
+    ) -> impl Iterator<Item = String> + use<> {
+        let limit = |name: &str, partition: &TopicPartition| {
+            Some(safe?.all.get(name)?.position(partition).ok()??.offset)
+        };
+        self.copier.marks_offsets = diff.has_origins;
+        self.copier.copy(link, source, copied, limit).await.into_iter().map(|failure| failure.text)
+    }
+}
+
+impl Snapshot {
+    /// A partition whose copy lacks records that the source had at this snapshot. A topic may have been deleted or created again
+    /// since, so no copy needs to pass its end in the `latest` snapshot.
+    fn first_behind(
+        &self,
+        latest: &Self,
+        diff: &TopicDiff,
+        copied: &BTreeMap<TopicPartition, Destination>,
+    ) -> Option<&TopicPartition> {
+        let is_behind = |(partition, end): &(&TopicPartition, &i64)| {
+            let needed = latest.ends.get(*partition).map_or(0, |latest| *latest.min(end));
+            !diff.promoted.contains_key(&partition.0)
+                && copied.get(*partition).map_or(0, |copy| copy.end) < needed
+        };
+        self.ends.iter().find(is_behind).map(|(partition, _)| partition)
+    }
+}
+
+/// Whether the link will never copy this topic unless someone acts. The status names such a topic, and positions do not wait for it.
+fn is_left_out(diff: &TopicDiff, name: &str) -> bool {
+    diff.conflicts.contains_key(name) || diff.orphaned.contains_key(name) || diff.deleted.contains(name)
+}
+
+/// The promoted partitions, in which groups can move after the promotion. There are none once a topic is in the way, or the source
+/// has received records for a promoted one: these may be the output of a program that still runs at the source.
+fn promoted(diff: &TopicDiff, source_ends: &Ends) -> BTreeMap<TopicPartition, Destination> {
+    let mut at_promotion = diff.promoted.values().flat_map(|promoted| &promoted.ends);
+    if !diff.conflicts.is_empty()
+        || at_promotion.any(|(partition, end)| source_ends.get(partition) != Some(end))
+    {
+        return BTreeMap::new();
+    }
+
+    let verified =
+        diff.promoted.values().filter(|promoted| promoted.is_verified).flat_map(|promoted| &promoted.ends);
+    verified
+        .map(|(partition, end)| (partition.clone(), Destination { start: 0, end: *end, is_promoted: true }))
+        .collect()
+}

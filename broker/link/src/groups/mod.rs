@@ -1,0 +1,18 @@
+//! The positions of consumer groups and share groups.
+//!
+//! - `read`: all chosen groups of a cluster, and why some may be missing.
+//! - `copy`: sets positions in the destination, without harm to a group that has moved.
+//! - `follow`: the loop of a running link, which never lets a position overtake the records.
+
+mod copy;
+mod follow;
+mod read;
+
+use std::collections::BTreeMap;
+
+use broker_client::TopicPartition;
+pub(crate) use copy::{Copier, Destination, has_moved, is_from_link, set_positions};
+pub(crate) use read::{Group, Groups};
+
+/// An offset for each partition.
+pub(crate) type Ends = BTreeMap<TopicPartition, i64>;

@@ -1,0 +1,117 @@
+//! Lists what a move leaves to the operator: ACLs that are not copied, users, quotas and transactional ids.
+
+use broker_client::admin::ClientQuota;
+use broker_client::{Error, ErrorKind};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{DescribeUserScramCredentialsRequest, ListTransactionsRequest};
+
+use super::Preview;
+use crate::acls;
+use crate::link::Link;
+
+/// How many transactional ids a warning names. The JSON output has all of them.
+const NAMED_IDS: usize = 20;
+
+impl Link {
+    pub(super) async fn preview_access(&self, preview: &mut Preview) {
+        self.preview_acls(preview).await;
+
+        preview.users = listed("users", self.users().await, &mut preview.warnings);
+        let quotas = self.source.describe_client_quotas().await.map(|all| all.iter().map(in_words).collect());
+        preview.quotas = listed("quotas", quotas, &mut preview.warnings);
+        preview.transactional_ids =
+            listed("transactional ids", self.transactional_ids().await, &mut preview.warnings);
+
+        let ids = &preview.transactional_ids;
+        let more = if ids.len() > NAMED_IDS {
+            format!(", and {} more", ids.len() - NAMED_IDS)
+        } else {
+            String::new()
+        };
+        let left_behind = [
+            (
+                "passwords cannot be read, so create these users with `flotilla user create`",
+                preview.users.join(", "),
+            ),
+            ("quotas are not copied, so set these with `flotilla quota`", preview.quotas.join("; ")),
+            (
+                "transactional ids are not copied, so end the transactions of these before the promotion",
+                ids[..ids.len().min(NAMED_IDS)].join(", ") + &more,
+            ),
+        ];
+        let found = left_behind.into_iter().filter(|(_, names)| !names.is_empty());
+        preview.warnings.extend(found.map(|(what, names)| format!("{what}: {names}")));
+    }
+
+    async fn preview_acls(&self, preview: &mut Preview) {
+        let all = match self.source.describe_acls(None).await {
+            Err(error) if self.copies_acls => {
+                return preview.warnings.push(format!("the source does not list its ACLs: {error}"));
+            }
+            outcome => outcome.unwrap_or_default(),
+        };
+        let (relevant, others): (Vec<_>, Vec<_>) = all.into_iter().partition(acls::is_relevant);
+
+        if self.copies_acls {
+            let refused: Vec<_> = relevant.iter().filter_map(acls::refusal).collect();
+            preview.acls = relevant.len() - refused.len();
+            preview.warnings.extend(
+                refused
+                    .into_iter()
+                    .map(|it| format!("{}. The promotion needs --accept {}", it.text, it.accept())),
+            );
+        } else if !relevant.is_empty() {
+            preview
+                .warnings
+                .push(format!("ACLs are copied only with --acls (the source has {})", relevant.len()));
+        }
+        if !others.is_empty() {
+            preview.warnings.push(format!(
+                "ACLs for delegation tokens and users are not supported (the source has {})",
+                others.len()
+            ));
+        }
+    }
+
+    async fn users(&self) -> Result<Vec<String>, Error> {
+        let response =
+            self.source.call_any(&DescribeUserScramCredentialsRequest::default().with_users(None)).await?;
+        Error::check(response.error_code, response.error_message.as_deref())?;
+        Ok(response.results.iter().map(|result| result.user.to_string()).collect())
+    }
+
+    async fn transactional_ids(&self) -> Result<Vec<String>, Error> {
+        let mut ids = Vec::new();
+        for broker in self.source.brokers() {
+            let listed = self.source.call(broker, &ListTransactionsRequest::default()).await?;
+            Error::check(listed.error_code, None)?;
+            ids.extend(listed.transaction_states.iter().map(|it| it.transactional_id.to_string()));
+        }
+        Ok(ids)
+    }
+}
+
+/// Sorts a list. If the source does not tell it, adds a warning.
+fn listed(what: &str, outcome: Result<Vec<String>, Error>, warnings: &mut Vec<String>) -> Vec<String> {
+    let mut names = outcome.unwrap_or_else(|error| {
+        let why = match (&error.kind, error.code()) {
+            (ErrorKind::Unsupported { .. }, _) => "its version cannot list them".to_owned(),
+            (_, Some(ResponseError::ClusterAuthorizationFailed)) => {
+                "the link's user lacks Describe or DescribeConfigs on the cluster".to_owned()
+            }
+            _ => error.to_string(),
+        };
+        warnings.push(format!("the source may have {what}, which are not copied: {why}"));
+        Vec::new()
+    });
+    names.sort_unstable();
+    names
+}
+
+/// Such as `user=ann: producer_byte_rate=1024`.
+fn in_words(quota: &ClientQuota) -> String {
+    let entity =
+        quota.entity.iter().map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("<default>")));
+    let values = quota.values.iter().map(|(key, value)| format!("{key}={value}"));
+    format!("{}: {}", entity.collect::<Vec<_>>().join(" "), values.collect::<Vec<_>>().join(" "))
+}

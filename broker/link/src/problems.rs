@@ -1,0 +1,159 @@
+//! Stores what a running link cannot copy in the config `flotilla.link.problems` of one topic.
+//!
+//! So the status and the metrics show these problems without the link and without the source, and the problems disappear with that
+//! topic's promotion or deletion. The link writes only when something changes, because the config is in the managers' log.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use broker_client::{Client, Error};
+use broker_core::link::problems::encode;
+use broker_core::protocol::ConfigResource;
+use kafka_protocol::ResponseError;
+use manager_metadata::configs::table::LINK_PROBLEMS;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use crate::diff::TopicDiff;
+use crate::link::Link;
+use crate::run::INTERVAL;
+
+/// How often the link looks for a change of its problems.
+const POLL: Duration = Duration::from_secs(1);
+
+/// A loop of the link.
+#[derive(Clone, Copy)]
+pub(crate) enum Reporter {
+    Topics,
+    Groups,
+}
+
+/// The problems that the loops of one link have found.
+#[derive(Default)]
+pub(crate) struct Board {
+    posted: Mutex<[Posted; 2]>,
+    /// The topic that carries the problems, and whether that topic is linked.
+    carrier: Mutex<Option<(String, bool)>>,
+}
+
+#[derive(Default)]
+struct Posted {
+    last: Vec<String>,
+    /// The problems of both the last two rounds, so that an election is none. `None` until that is known.
+    lasting: Option<Vec<String>>,
+}
+
+impl Board {
+    /// Takes the problems of one round.
+    pub(crate) fn post(&self, reporter: Reporter, problems: Vec<String>) {
+        let posted = &mut lock(&self.posted)[reporter as usize];
+        let before: BTreeSet<&String> = posted.last.iter().collect();
+        let lasting: Vec<String> =
+            problems.iter().filter(|problem| before.contains(problem)).cloned().collect();
+
+        // A link that has just started must not erase what its predecessor has stored.
+        if posted.lasting.is_some() || !before.is_empty() || problems.is_empty() {
+            posted.lasting = Some(lasting);
+        }
+        posted.last = problems;
+    }
+
+    fn problems(&self, diff: &TopicDiff) -> Option<Vec<String>> {
+        let mut all: Vec<String> = diff.conflicts.values().cloned().collect();
+        for posted in lock(&self.posted).iter() {
+            all.extend(posted.lasting.clone()?);
+        }
+        Some(all)
+    }
+}
+
+impl Link {
+    /// Runs until it is dropped.
+    pub(crate) async fn publish_problems(&self, diffs: watch::Receiver<Arc<TopicDiff>>, board: &Board) {
+        let mut written: Option<(Option<String>, Instant)> = None;
+        loop {
+            sleep(POLL).await;
+            let diff = diffs.borrow().clone();
+            let Some(problems) = board.problems(&diff).filter(|_| diff.has_origins) else { continue };
+            let value = encode(&problems);
+
+            // The carrier may have been promoted or deleted. A link with other flags may also have erased the value.
+            let is_current = written.as_ref().is_some_and(|(last, at)| {
+                *last == value
+                    && (value.is_none() || !diff.reporting.is_empty() || at.elapsed() < 2 * INTERVAL)
+            });
+            if is_current {
+                continue;
+            }
+            match self.store(&diff, value.as_deref(), board).await {
+                Ok(()) => written = Some((value, Instant::now())),
+                Err(error) => {
+                    self.notes.warn(&format!("cannot store the link's problems for the status: {error}"));
+                    sleep(INTERVAL).await;
+                }
+            }
+        }
+    }
+
+    /// Erases the problems from a topic that is not linked, where no promotion would erase them.
+    pub(crate) async fn withdraw_problems(&self, board: &Board) {
+        let carrier = lock(&board.carrier).take();
+        if let Some((name, false)) = carrier
+            && let Err(error) = set(&self.destination, &name, None).await
+        {
+            self.notes.warn(&format!("cannot reset {} of topic '{name}': {error}", LINK_PROBLEMS.name));
+        }
+    }
+
+    async fn store(&self, diff: &TopicDiff, value: Option<&str>, board: &Board) -> Result<(), Error> {
+        let linked = diff.linked.keys().chain(diff.orphaned.keys()).chain(diff.denied.keys());
+        let others = diff.conflicts.keys().chain(diff.promoted.keys());
+        let mut candidates =
+            linked.map(|name| (name.clone(), true)).chain(others.map(|name| (name.clone(), false)));
+        let carrier = candidates.next().filter(|_| value.is_some());
+
+        let mut stale = diff.reporting.clone();
+        stale.extend(lock(&board.carrier).clone().map(|(name, _)| name));
+        if let Some((name, _)) = &carrier {
+            set(&self.destination, name, value).await?;
+            stale.remove(name);
+        }
+        for name in stale {
+            set(&self.destination, &name, None).await?;
+        }
+
+        *lock(&board.carrier) = carrier;
+        Ok(())
+    }
+}
+
+async fn set(client: &Client, topic: &str, value: Option<&str>) -> Result<(), Error> {
+    match client.alter_configs(ConfigResource::Topic, topic, &[(LINK_PROBLEMS.name, value)]).await {
+        Err(error) if error.code() == Some(ResponseError::UnknownTopicOrPartition) => Ok(()),
+        outcome => outcome,
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_problem_counts_from_its_second_round_on_and_nothing_is_erased_before() {
+        let board = Board::default();
+        let round = |problems: &[&str]| {
+            board.post(Reporter::Topics, Vec::new());
+            board.post(Reporter::Groups, problems.iter().map(|it| (*it).to_owned()).collect());
+            board.problems(&TopicDiff::default())
+        };
+
+        assert_eq!(round(&["denied"]), None);
+        assert_eq!(round(&["denied", "election"]), Some(vec!["denied".to_owned()]));
+        assert_eq!(round(&[]), Some(Vec::new()));
+    }
+}
