@@ -70,6 +70,11 @@ POINTS = {
     "mirror": "mirrored",
     "move-in": "move_in",
     "standby": "standby",
+    "link-kafka2": "link_kafka2",
+    "link-sources": "link_sources",
+    "link-clients": "link_clients",
+    "link-buckets": "link_buckets",
+    "copy-back": "copy_back",
     "link-drill": "link_drill",
     "link-drill-short": "link_drill_short",
     "s3": "s3",
@@ -109,7 +114,7 @@ ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-
 ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry", "own-client", "move-in", "standby", "clouds"]
 ONLY_BY_NAME += ["aging", "large", "power-cuts", "lasting-cuts", "s3", "backup", "tiered", "backup-faults"]
 ONLY_BY_NAME += ["backup-drill", "backup-timelines", "backup-restores", "backup-undo", "backup-status"]
-ONLY_BY_NAME += ["link-drill"]
+ONLY_BY_NAME += ["link-drill", "link-kafka2", "link-sources", "link-clients", "link-buckets", "copy-back"]
 
 
 class OutOfTime(Exception):
