@@ -1,15 +1,17 @@
 """Measures `flotilla link` beside MirrorMaker 2. Each copies from Apache Kafka into three brokers on this machine.
 
-The topics of the source have one replica, to leave the disk to the copy. No figure includes the start of a program.
+The topics of the source have one replica, to leave the disk to the copy. No figure includes the start of a program,
+except those of `link verify` and of the cutover.
 """
 
 import itertools
 import os
+import re
 import statistics
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 
 from confluent_kafka import OFFSET_BEGINNING, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
@@ -139,11 +141,49 @@ def _first_copy(site: Site, start: Start, records: int) -> Figures:
         left, begun, cpu = records - site.copied("large", 16), time.monotonic(), process.cpu_seconds()
         until("the copy ends", lambda: site.copied("large", 16) >= records, WITHIN, every=0.2, ignoring=KafkaException)
         megabytes = left * RECORD_BYTES / 1e6
-        return {
+        figures = {
             "first copy, MB/s": megabytes / (time.monotonic() - begun),
             "its CPU, seconds per GB": (process.cpu_seconds() - cpu) / megabytes * 1e3,
             "its memory, MB": process.status("VmHWM") * 1024 / 1e6,
         }
+
+        if start == site.link:
+            figures["first copy, seconds"] = records * RECORD_BYTES / 1e6 / figures["first copy, MB/s"]
+            figures |= _verify(site, records)
+        return figures
+
+
+def _verify(site: Site, records: int) -> Figures:
+    """Compares the first copy with its source, while the link is idle."""
+    argv = Link(site.stage, site.source, site.here, "--topics", "large").argv("verify", "--json")
+    os.sync()
+
+    begun = time.monotonic()
+    process = site.stage.process(f"verify-{next(site.runs)}", argv).start()
+    peak_bytes = _wait_peak_bytes(process)
+    seconds = time.monotonic() - begun
+
+    printed = process.log_since()
+    assert process.child.returncode == 0 and re.search(rf'"records": ?{records}\b', printed), printed
+    return {
+        "`link verify`, seconds": seconds,
+        "`link verify`, MB/s": records * RECORD_BYTES / 1e6 / seconds,
+        "`link verify`: memory, MB": peak_bytes / 1e6,
+    }
+
+
+def _wait_peak_bytes(process: Process) -> int:
+    """Waits until the process ends. The peak that `wait4` reports would include Python's memory before `exec`."""
+    peak_kib = 0
+
+    def has_ended() -> bool:
+        nonlocal peak_kib
+        with suppress(KeyError, OSError):
+            peak_kib = process.status("VmHWM")
+        return not process.alive
+
+    until(f"{process.name} ends", has_ended, WITHIN, every=0.02)
+    return 1024 * peak_kib
 
 
 def _following(site: Site, start: Start, partitions: int) -> Figures:
