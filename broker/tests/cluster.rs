@@ -121,7 +121,7 @@ fn a_broker_that_was_stopped_comes_back_with_the_same_log() {
     assert_eq!(texts(&lines), expected);
 
     let log = same_logs(&cluster, "lines", 45);
-    let last = log.lines().last().unwrap_or_default();
+    let last = log.lines().rfind(|line| line.contains("kind=batch")).unwrap_or_default();
     assert!(last.contains("offsets=44..44") && last.ends_with("crc=ok"), "{last}");
 }
 

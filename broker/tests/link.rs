@@ -3,14 +3,21 @@
 use std::fs;
 use std::process::{Child, Stdio};
 
-use crate::support::{self, Shell, copy_folder, until};
+use broker_core::service::group::GroupType;
+use serde_json::{Value, json};
+
+use crate::support::{self, Producer, Shell, copy_folder, until};
 
 /// `link run`, until it is dropped.
 struct Link(Child);
 
 impl Link {
     fn run(source: &Shell, destination: &Shell) -> Self {
-        let mut command = destination.command(&format!("link run --from {}", source.0.kafka(1)), b"");
+        Self::with_flags(source, destination, "run")
+    }
+
+    fn with_flags(source: &Shell, destination: &Shell, words: &str) -> Self {
+        let mut command = destination.command(&link(words, source), b"");
         Self(support::spawn(command.stdout(Stdio::null()).stderr(Stdio::null())))
     }
 }
@@ -30,7 +37,43 @@ fn copy(source: &Shell, destination: &Shell, records: &str) {
 }
 
 fn promote(source: &Shell) -> String {
-    format!("link promote --from {}", source.0.kafka(1))
+    link("promote", source)
+}
+
+fn link(words: &str, source: &Shell) -> String {
+    format!("link {words} --from {}", source.0.kafka(1))
+}
+
+/// The values of `--accept` for the differences that make a command fail.
+fn refusal(destination: &Shell, line: &str) -> Vec<String> {
+    let output = destination.run(&format!("{line} --json"));
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+
+    let shown: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let open = shown["differences"].as_array().unwrap().iter().filter(|it| it["accepted"] == false);
+    open.map(|it| it["accept"].as_str().unwrap().to_owned()).collect()
+}
+
+fn commit(cluster: &Shell, group: &str, offset: i64) {
+    cluster.ok(&format!("group reset-offsets {group} --topic orders --to {offset}"));
+}
+
+/// The position of a group in the first partition of `orders`.
+fn position(cluster: &Shell, group: &str) -> Option<i64> {
+    let client = broker_client::Client::new([cluster.0.kafka(1)], Default::default());
+    let group_type = if group == "workers" { GroupType::Share } else { GroupType::Classic };
+
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let offsets = runtime.block_on(client.group_offsets(group, group_type)).ok()?;
+    *offsets.positions().get(&("orders".to_owned(), 0))?
+}
+
+/// Two clusters. The source has the topic `orders`, with the records a, b and c.
+fn clusters() -> [Shell; 2] {
+    let clusters = [(); 2].map(|()| Shell::start());
+    clusters[0].ok("topic create orders -p 1");
+    clusters[0].ok("produce orders a b c");
+    clusters
 }
 
 #[test]
@@ -74,4 +117,148 @@ fn a_link_stops_when_its_source_has_replaced_copied_records() {
     assert!(String::from_utf8_lossy(&said).contains("the source has lost or replaced records"), "{said:?}");
     destination.fails(&promote(&source), "the source has lost or replaced records");
     assert_eq!(destination.ok("consume orders --from-beginning"), "kept\nlost\n");
+}
+
+#[test]
+fn a_topic_from_a_rehearsal_is_skipped_only_while_its_source_has_nothing_new() {
+    let [source, destination] = clusters();
+    copy(&source, &destination, "a\nb\nc\n");
+    assert_eq!(destination.json(&promote(&source))["promoted"], json!(["orders"]));
+    assert_eq!(destination.json(&link("verify", &source))["records"], 3);
+
+    source.ok("produce orders d");
+    destination.warns(&link("run --dry-run", &source), "has records from offset 3 on that were never copied");
+    assert_eq!(refusal(&destination, &promote(&source)), ["missing:orders"]);
+
+    let _link = Link::run(&source, &destination);
+    until("the status shows the topic", || (!destination.run("link status").status.success()).then_some(()));
+    assert!(
+        support::text(&destination.run("link status").stdout)
+            .contains("topic 'orders' was promoted or restored earlier")
+    );
+
+    destination.ok("topic delete orders --yes");
+    until("the topic is copied anew", || destination.run(&promote(&source)).status.success().then_some(()));
+    assert_eq!(destination.ok("consume orders --from-beginning"), "a\nb\nc\nd\n");
+    destination.ok("link status");
+}
+
+#[test]
+fn groups_follow_resets_at_the_source_until_they_have_moved() {
+    let [source, destination] = clusters();
+    commit(&source, "billing", 3);
+    commit(&source, "early", 1);
+    source.ok("group reset-offsets workers --share --topic orders --to 2");
+
+    let running = Link::run(&source, &destination);
+    let positions = || ["billing", "early", "workers"].map(|group| position(&destination, group));
+    until("the positions are copied", || (positions() == [Some(3), Some(1), Some(2)]).then_some(()));
+    drop(running);
+
+    commit(&source, "billing", 1);
+    commit(&destination, "early", 2);
+    destination.warns(&promote(&source), "group 'early' has moved already");
+    assert_eq!(positions(), [Some(1), Some(2), Some(2)]);
+
+    commit(&source, "billing", 2);
+    let _link = Link::run(&source, &destination);
+    until("a group moves after the promotion", || (positions() == [Some(2); 3]).then_some(()));
+}
+
+#[test]
+fn records_that_the_source_has_deleted_first_must_be_accepted() {
+    let [source, destination] = clusters();
+    copy(&source, &destination, "a\nb\nc\n");
+    source.ok("topic trim orders --to 1 --yes");
+    assert_eq!(refusal(&destination, &promote(&source)), ["start:orders"]);
+
+    source.ok("produce orders d e");
+    source.ok("topic trim orders --to 4 --yes");
+    copy(&source, &destination, "e\n");
+    assert_eq!(refusal(&destination, &link("promote --accept missed:other", &source)), ["missed:orders"]);
+    destination
+        .warns(&link("promote --accept missed:orders", &source), "never received 1 offset before offset 4");
+}
+
+#[test]
+fn a_comparison_names_the_record_that_neither_epochs_nor_the_last_batch_reveal() {
+    let [mut source, destination] = [(); 2].map(|()| Shell::start());
+    source.ok("topic create orders -p 1 --config cleanup.policy=compact");
+    source.ok("produce orders -K : ann:1 bob:1");
+    let saved = tempfile::tempdir().unwrap();
+    source.0.restart_after(|data| copy_folder(data, saved.path()));
+    source.ok("produce orders -K : ann:2");
+    copy(&source, &destination, "1\n1\n2\n");
+
+    source.0.restart_after(|data| {
+        fs::remove_dir_all(data).unwrap();
+        copy_folder(saved.path(), data);
+    });
+    source.ok("produce orders -K : ann:3");
+
+    destination.fails(&link("verify", &source), "offset 2 with other contents");
+    assert!(refusal(&destination, &promote(&source)).iter().all(|it| it == "contents:orders"));
+    destination.fails("produce orders -K : x:y", "link");
+}
+
+#[test]
+fn a_copy_can_begin_at_an_offset_and_a_forced_promotion_spares_other_sources() {
+    let [source, destination] = clusters();
+    let other = Shell::start();
+    other.ok("topic create clicks -p 1");
+    let _links =
+        [Link::with_flags(&source, &destination, "run --start orders=2"), Link::run(&other, &destination)];
+    until("both are linked", || {
+        let is_copied = destination.run("consume orders --from-beginning").stdout == b"c\n";
+        (is_copied && destination.run("topic describe clicks").status.success()).then_some(())
+    });
+
+    assert_eq!(refusal(&destination, &link("verify", &source)), ["start:orders"]);
+    destination.ok(&link("verify --start orders=2", &source));
+
+    let force = link("promote --force", &source);
+    drop(source);
+    assert_eq!(destination.json(&force)["promoted"], json!(["orders"]));
+    assert_eq!(destination.json(&force)["promoted"], json!([]));
+    destination.fails("link promote --force --from-cluster unknown", "no linked topic is known to come from");
+    destination.fails("produce clicks x", "link");
+}
+
+#[test]
+fn the_way_back_keeps_each_record_once_and_moves_the_groups() {
+    let [source, destination] = clusters();
+    copy(&source, &destination, "a\nb\nc\n");
+    destination.ok(&promote(&source));
+    destination.ok("produce orders -K : key:d key:e");
+    destination.ok("topic create later -p 2");
+    destination.ok("produce later f");
+    commit(&destination, "billing", 4);
+
+    let back = link("copy-back", &source);
+    let counts = |records: [u8; 2]| json!([{"topic": "later", "records": records[0]}, {"topic": "orders", "records": records[1]}]);
+    assert_eq!(destination.json(&format!("{back} --dry-run"))["topics"], counts([1, 2]));
+    assert_eq!(destination.json(&back)["topics"], counts([1, 2]));
+    assert_eq!(destination.json(&back)["topics"], counts([0, 0]));
+    for topic in ["orders", "later"] {
+        let read = format!("consume {topic} --from-beginning --json");
+        assert_eq!(source.ok(&read), destination.ok(&read));
+    }
+    assert_eq!(position(&source, "billing"), Some(4));
+
+    source.ok("produce orders forgotten");
+    destination.ok("produce orders g");
+    commit(&destination, "billing", 6);
+    assert_eq!(refusal(&destination, &back), ["foreign:orders"]);
+    destination.ok(&format!("{back} --accept foreign:orders"));
+    assert_eq!(source.ok("consume orders --offset 4"), "e\nforgotten\ng\n");
+    assert_eq!(position(&source, "billing"), Some(5));
+}
+
+#[test]
+fn producer_ids_are_far_from_those_of_kafka_and_of_other_clusters() {
+    let clusters = clusters();
+    let [old, new] = clusters.each_ref().map(|cluster| Producer::new(&cluster.0.kafka(1)));
+
+    assert!(old.id.abs_diff(new.id) > 1_000_000, "{old:?} and {new:?}");
+    assert!([old.id, new.id].iter().all(|id| (1 << 40..1 << 53).contains(id)));
 }

@@ -129,6 +129,9 @@ impl Link {
 
             let is_linked = copy.source().is_some();
             match Origin::of(&copy) {
+                _ if is_linked && Origin::is_of_restore(&copy) => {
+                    diff.add_conflict(&name, "belongs to an unfinished restore")
+                }
                 Some(origin) if origin.cluster != diff.cluster => {
                     let verb = if is_linked { "is linked to" } else { "was copied from" };
                     diff.add_conflict(&name, &format!("{verb} another cluster, {}", origin.cluster));
@@ -150,6 +153,7 @@ impl Link {
         destination
             .topics
             .retain(|_, copy| copy.source().is_some_and(|(cluster, _)| cluster == diff.cluster));
+        destination.topics.retain(|_, copy| !Origin::is_of_restore(copy));
         self.add_unlisted(destination.topics, &mut diff).await?;
         self.add_writable(writable, &mut diff).await;
         Ok(diff)

@@ -58,6 +58,11 @@ impl Origin {
         })
     }
 
+    /// Whether the config belongs to a restore, which a link must not overwrite.
+    pub(crate) fn is_of_restore(topic: &Topic) -> bool {
+        topic.config(&ORIGIN).is_some() && Self::recorded(topic).is_none()
+    }
+
     /// The recorded origin, or else what `flotilla.link.source` says.
     pub(crate) fn of(topic: &Topic) -> Option<Self> {
         let Some((cluster, id)) = topic.source() else { return Self::recorded(topic) };

@@ -1,4 +1,4 @@
-//! `--start`: lets the copy of a topic begin after records that cannot be copied, or that nobody needs.
+//! `--start`: lets the copy of a topic begin after records that cannot be copied, or that are not needed.
 
 use std::str::FromStr;
 

@@ -32,6 +32,7 @@ pub struct TopicStatus {
     pub source: String,
     /// The state of each partition. `None` if its leader has not answered.
     pub partitions: Vec<Option<LinkState>>,
+    /// `None` for the topic of an unfinished restore.
     pub(crate) origin: Option<Origin>,
 }
 
@@ -80,7 +81,7 @@ pub async fn status(destination: &Client, topics: &Filter) -> Result<Status, Err
             .iter()
             .map(|at| Some(states.get(at)?.unwrap_or_default()))
             .collect(),
-        origin: Origin::of(topic),
+        origin: Origin::of(topic).filter(|_| !Origin::is_of_restore(topic)),
     });
     Ok(Status { topics: status.collect(), problems, promoted })
 }

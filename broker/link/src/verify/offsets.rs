@@ -171,7 +171,7 @@ impl Link {
 /// The records that no link could copy any more.
 pub(crate) fn missed(partition: &TopicPartition, state: &LinkState) -> Option<Difference> {
     let why = format!(
-        "{} before offset {} were never copied: the source deleted them first, or --start left them out",
+        "the copy has never received {} before offset {}: the source deleted them first, or --start left them out",
         count(state.missed, "offset"),
         state.start
     );

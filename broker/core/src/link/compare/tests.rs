@@ -1,3 +1,5 @@
+//! Compares logs that differ in chosen and in random ways.
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
