@@ -237,12 +237,25 @@ groups:
         annotations:
           summary: "{{ $value }} linked partitions on {{ $labels.instance }} no longer follow their source. `flotilla link status` says why."
 
+      - alert: FlotillaLinkIncomplete
+        expr: flotilla_link_problems > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A link cannot copy some topics or group offsets. `flotilla link status` names them."
+
+      - alert: FlotillaLinkMissedRecords
+        expr: delta(flotilla_link_missed_records[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Linked partitions on {{ $labels.instance }} lack records that their source deleted before they were copied. `flotilla link status` names the topics."
+
       - alert: FlotillaLinkBehind
         expr: flotilla_link_lag_seconds > 300 and flotilla_link_stopped_partitions == 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Linked partitions on {{ $labels.instance }} are {{ $value | humanizeDuration }} behind their source. Check that `flotilla link run` is running."
+          summary: "Linked partitions on {{ $labels.instance }} are {{ $value | humanizeDuration }} behind their source. Check that `flotilla link run` is running, and that no transaction hangs at the source."
 
       - alert: FlotillaLagNotMonitored
         expr: flotilla_named_series_hidden == 1 and flotilla_healthy == 1

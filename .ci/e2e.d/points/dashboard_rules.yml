@@ -72,10 +72,16 @@ tests:
       - { series: 'flotilla_link_lag_seconds{instance="b"}', values: 0+60x40 }
       - { series: 'flotilla_link_stopped_partitions{instance="a"}', values: 0x40 }
       - { series: 'flotilla_link_stopped_partitions{instance="b"}', values: 1x40 }
+      - { series: 'flotilla_link_problems{instance="a"}', values: 2x40 }
+      - { series: 'flotilla_link_problems{instance="b"}', values: 0x40 }
+      - { series: 'flotilla_link_missed_records{instance="a"}', values: 7x40 }
+      - { series: 'flotilla_link_missed_records{instance="b"}', values: 0x30 50x9 }
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples:
+          - { labels: '{alertname="FlotillaLinkIncomplete", instance="a"}', value: 1 }
+          - { labels: '{alertname="FlotillaLinkMissedRecords", instance="b"}', value: 1 }
           - { labels: '{alertname="FlotillaBackupBehind", instance="b"}', value: 1 }
           - { labels: '{alertname="FlotillaBackupProblem", instance="a"}', value: 1 }
           - { labels: '{alertname="FlotillaLinkBehind", instance="a"}', value: 1 }
