@@ -12,6 +12,12 @@ fn sim(arguments: &[&str]) -> (Option<i32>, String) {
     (run.status.code(), String::from_utf8_lossy(&run.stdout).into_owned())
 }
 
+fn assert_healthy(seeds: &[u64]) {
+    for seed in seeds {
+        assert_eq!(bucket::run(*seed, None, None).violation, None, "seed {seed}");
+    }
+}
+
 #[test]
 fn rollbacks_clones_and_wrong_buckets_break_no_invariant() {
     let (code, out) = sim(&["swarm", "--seeds", "0..12"]);
@@ -58,5 +64,10 @@ fn each_mutant_is_found() {
 /// In this seed a list omits the last head of a broker that has restarted with another bucket, and the next list has it.
 #[test]
 fn a_head_that_returns_to_the_list_is_no_sign_of_a_shared_bucket() {
-    assert_eq!(bucket::run(141, None, None).violation, None);
+    assert_healthy(&[141]);
+}
+
+#[test]
+fn a_cluster_that_has_begun_in_the_wrong_bucket_is_backed_up_after_a_reset() {
+    assert_healthy(&[255, 519, 731, 973]);
 }

@@ -31,6 +31,7 @@ impl World {
         }
 
         self.follow_status();
+        self.adopt_main_bucket();
         if now_ms == QUIET_MS - STEP_MS {
             self.undo_mistakes();
         }
@@ -79,6 +80,25 @@ impl World {
                 partition.trim(lost.to, now_ms);
                 state.marks.hit(Mark::LossReported);
                 state.events.push(format!("{id} reports the loss of {lost} in {group}"));
+            }
+        }
+    }
+
+    /// A new cluster writes its marker wherever its URL leads, and later refuses every other bucket. If the first URL was wrong,
+    /// the operator resets `bucket.id`, as the status advises.
+    fn adopt_main_bucket(&mut self) {
+        let asks_for_reset = |failure: &String| failure.contains("config reset bucket.id");
+        let state = &mut *lock(&self.shared);
+
+        for (id, process) in &self.processes {
+            let history = &mut state.histories[id.history];
+            let marker = history.cluster.marker.map(|marker| process.host.folder.marker(marker));
+            let is_elsewhere = marker.is_some_and(|key| !state.buckets[MAIN].writers.contains_key(&key));
+
+            if is_elsewhere && lock(&process.report).failure.as_ref().is_some_and(asks_for_reset) {
+                history.cluster.marker = None;
+                history.index += 1;
+                state.events.push(format!("history {} resets bucket.id", id.history));
             }
         }
     }
