@@ -71,3 +71,8 @@ fn a_head_that_returns_to_the_list_is_no_sign_of_a_shared_bucket() {
 fn a_cluster_that_has_begun_in_the_wrong_bucket_is_backed_up_after_a_reset() {
     assert_healthy(&[255, 519, 731, 973]);
 }
+
+#[test]
+fn a_broker_that_starts_during_a_round_of_the_leader_stops_the_drops() {
+    assert_healthy(&[270]);
+}

@@ -110,7 +110,9 @@ impl World {
         for (id, Process { host, .. }) in &self.processes {
             let uploaders = lock(&host.uploaders).clone();
             for (group, uploader) in uploaders {
-                let due = host.policy(group).and_then(|policy| uploader.drop_due(policy, host.now()));
+                let due = host
+                    .policy(group)
+                    .and_then(|policy| uploader.drop_due(policy, &host.peers(), host.now()));
                 let state = &mut *lock(&self.shared);
                 let Some((command, partition)) = due.zip(state.led_by(*id, group)) else { continue };
 

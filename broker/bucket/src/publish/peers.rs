@@ -11,8 +11,10 @@ const MISSED_MS: u64 = 15_000;
 /// A smaller difference between two clocks may only be the duration of a PUT.
 const SKEW_MS_MIN: u64 = 2_000;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Peers {
+    /// The period that is assumed for a peer until its head is listed.
+    period_ms: u64,
     live: BTreeMap<u64, Peer>,
     /// The greatest tick of each broker in any list. A list may omit a head, and the head is not new when it returns.
     ticks: BTreeMap<u64, u64>,
@@ -39,7 +41,12 @@ impl Peer {
 }
 
 impl Peers {
-    pub(super) fn note_live(&mut self, live: &[u64], period_ms: u64, now: Moment) {
+    pub(super) fn new(period_ms: u64) -> Self {
+        Self { period_ms, live: BTreeMap::new(), ticks: BTreeMap::new() }
+    }
+
+    pub(super) fn note_live(&mut self, live: &[u64], now: Moment) {
+        let period_ms = self.period_ms;
         self.live.retain(|broker, _| live.contains(broker));
         for broker in live {
             let new = Peer { connected: now, listed: None, advanced: None, offset_ms: None, period_ms };

@@ -42,7 +42,6 @@ pub struct Publisher {
     /// The tick on the disk when the process started.
     first_tick: u64,
     session: Option<Arc<Session>>,
-    peers: Peers,
     /// When the last round began, and what the metadata said then.
     last_round: Option<(Moment, ClusterState)>,
     /// When the content of the last state file and of the last catalog was read, within this session.
@@ -62,7 +61,6 @@ impl Publisher {
             checkpoint,
             first_tick: checkpoint.tick,
             session: None,
-            peers: Peers::default(),
             last_round: None,
             state_read: None,
             catalog_read: None,
@@ -90,7 +88,7 @@ impl Publisher {
         let is_wanted = has_news
             || self.failure.is_some()
             || self.session.is_none()
-            || self.peers.awaits_any(now)
+            || self.ask_peers(|peers| peers.awaits_any(now))
             || host.writes_catalog() && self.catalog_read.is_none();
         let wait_ms =
             if is_wanted { self.tuning.retry_ms.min(self.tuning.period_ms) } else { self.tuning.period_ms };
@@ -117,10 +115,10 @@ impl Publisher {
         let now = host.now();
         let writes_catalog = host.writes_catalog();
         let is_complete = self.session().is_some()
-            && self.peers.are_sharing(now)
+            && self.ask_peers(|peers| peers.are_sharing(now))
             && self.state_read.is_some()
             && (self.catalog_read.is_some() || !writes_catalog);
-        let moments = [self.state_read, self.catalog_read, self.peers.last_shared()];
+        let moments = [self.state_read, self.catalog_read, self.ask_peers(Peers::last_shared)];
 
         Report {
             failure: self.failure.clone(),
@@ -133,21 +131,26 @@ impl Publisher {
                 .map(|it| self.label(it, now))
                 .min()
                 .filter(|_| is_complete),
-            missing_peer: self.peers.first_missing(now).filter(|_| self.failure.is_none()),
-            skew: self.peers.skew(now),
+            missing_peer: self.ask_peers(|peers| peers.first_missing(now)).filter(|_| self.failure.is_none()),
+            skew: self.ask_peers(|peers| peers.skew(now)),
         }
     }
 
     /// The time of a moment on the slowest clock in the cluster.
     fn label(&self, moment: Moment, now: Moment) -> i64 {
-        moment.label(now).saturating_sub_unsigned(self.peers.skew_ms(now))
+        moment.label(now).saturating_sub_unsigned(self.ask_peers(|peers| peers.skew_ms(now)))
     }
 
-    fn note_peers(&mut self, host: &impl StateHost) {
-        let now = host.now();
+    /// Without a session, nothing is known about the peers.
+    fn ask_peers<T: Default>(&self, question: impl FnOnce(&Peers) -> T) -> T {
+        self.session.as_ref().map(|session| question(&session.peers())).unwrap_or_default()
+    }
+
+    fn note_peers(&self, host: &impl StateHost) {
         let Some(session) = &self.session else { return };
-        self.peers.note_live(&host.peers(), self.tuning.period_ms, now);
-        session.set_shared(self.peers.are_sharing(now));
+        let live = host.peers();
+        let now = host.now();
+        session.peers().note_live(&live, now);
     }
 
     async fn try_round(&mut self, host: &impl StateHost) -> Result<(), String> {
@@ -178,7 +181,6 @@ impl Publisher {
 
     fn leave(&mut self) {
         self.session.take().inspect(|session| session.close());
-        self.peers = Peers::default();
         self.state_read = None;
         self.catalog_read = None;
     }
@@ -361,7 +363,7 @@ impl Publisher {
         let state = self.state(&mut led, state_read);
 
         let heads = self.list_heads(session).await?;
-        self.peers.note_heads(&heads, state_read);
+        session.peers().note_heads(&heads, state_read);
         let has_ticks = host.cluster().has_timelines;
         if heads.iter().any(|head| self.is_foreign(head)) {
             // One more head makes the other history leave too, so that neither deletes the objects that both refer to.
@@ -403,7 +405,7 @@ impl Publisher {
     }
 
     fn state(&self, led: &mut Led, now: Moment) -> BrokerState {
-        let skew_ms = self.peers.skew_ms(now);
+        let skew_ms = self.ask_peers(|peers| peers.skew_ms(now));
         let partitions = led.uploaders.iter().filter_map(|uploader| {
             let share_starts = led.share_starts.remove(&uploader.group())?;
             let mut entry = uploader.entry(now);
@@ -416,7 +418,7 @@ impl Publisher {
             partitions: partitions.collect(),
             coordinators: std::mem::take(&mut led.coordinators),
             read_ms: Some(self.label(now, now)),
-            missing_peer: self.peers.first_missing(now),
+            missing_peer: self.ask_peers(|peers| peers.first_missing(now)),
         }
     }
 

@@ -1,9 +1,10 @@
 //! A broker's permission to write one timeline in one bucket.
 
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
 
 use raft_core::GroupId;
 
+use super::peers::Peers;
 use crate::folder::ClusterFolder;
 use crate::lock;
 use crate::moment::Moment;
@@ -17,6 +18,7 @@ pub struct Session {
     folder: ClusterFolder,
     pub(super) marker: i64,
     state: Mutex<State>,
+    peers: Mutex<Peers>,
 }
 
 #[derive(Debug)]
@@ -26,15 +28,13 @@ struct State {
     /// The greatest tick that the broker has seen in the bucket.
     tick: u64,
     is_open: bool,
-    is_shared: bool,
     has_met_other_history: bool,
 }
 
 impl Session {
     pub(crate) fn new(folder: ClusterFolder, marker: i64, head: Head) -> Self {
-        let state =
-            State { head, tick: head.tick, is_open: true, is_shared: false, has_met_other_history: false };
-        Self { folder, marker, state: Mutex::new(state) }
+        let state = State { head, tick: head.tick, is_open: true, has_met_other_history: false };
+        Self { folder, marker, state: Mutex::new(state), peers: Mutex::new(Peers::new(head.period_ms)) }
     }
 
     /// The folder of the timeline.
@@ -81,10 +81,16 @@ impl Session {
         lock(&self.state).tick
     }
 
-    /// Whether all other live brokers are known to use the same bucket.
-    pub(crate) fn is_shared(&self) -> bool {
-        let state = lock(&self.state);
-        state.is_open && state.is_shared
+    /// Whether these other live brokers are all known to use the same bucket. The caller supplies them, because the publisher
+    /// notices no new broker while it waits for the store.
+    pub(crate) fn is_shared(&self, live: &[u64], now: Moment) -> bool {
+        let mut peers = self.peers();
+        peers.note_live(live, now);
+        peers.are_sharing(now) && self.is_open()
+    }
+
+    pub(super) fn peers(&self) -> MutexGuard<'_, Peers> {
+        lock(&self.peers)
     }
 
     /// Ends the session, because a partition's folder contains an object that this cluster has not written.
@@ -106,10 +112,6 @@ impl Session {
         let mut state = lock(&self.state);
         state.head = head;
         state.tick = head.tick;
-    }
-
-    pub(crate) fn set_shared(&self, is_shared: bool) {
-        lock(&self.state).is_shared = is_shared;
     }
 
     pub(super) fn close(&self) {

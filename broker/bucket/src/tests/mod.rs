@@ -328,11 +328,15 @@ impl Leader {
             assert!(jobs < 100);
         }
 
-        if let Some(command) = self.uploader.as_ref().and_then(|it| it.drop_due(self.policy, self.moment())) {
+        if let Some(command) = self.drop_due() {
             self.commit(Body::Command(command));
         }
         self.round();
         jobs
+    }
+
+    fn drop_due(&self) -> Option<Bytes> {
+        self.uploader.as_ref()?.drop_due(self.policy, &self.peers, self.moment())
     }
 
     /// Uploads these records, and writes a state file whose recovery point covers them.

@@ -76,6 +76,18 @@ fn a_copied_marker_does_not_prove_that_brokers_share_a_bucket() {
 }
 
 #[test]
+fn a_disk_drops_no_record_once_a_broker_has_connected_since_the_last_round() {
+    let mut leader = Leader::new();
+    leader.back_up("a=1");
+    leader.policy.local_retention = EMPTY_DISKS;
+    leader.run_next();
+    assert!(leader.drop_due().is_some());
+
+    leader.peers = vec![2];
+    assert_eq!(leader.drop_due(), None);
+}
+
+#[test]
 fn an_object_that_a_list_omits_is_not_lost() {
     let mut leader = Leader::new();
     ["a=1", "a=2"].into_iter().for_each(|it| leader.back_up(it));

@@ -119,10 +119,12 @@ impl Uploader {
         })
     }
 
-    /// The command with which the logs drop old records, if one is due.
-    pub fn drop_due(&self, policy: Policy, now: Moment) -> Option<Bytes> {
+    /// The command with which the logs drop old records, if one is due. `peers` are the other live brokers that write heads.
+    pub fn drop_due(&self, policy: Policy, peers: &[u64], now: Moment) -> Option<Bytes> {
+        // This comes first, so that the session also learns of a peer that stops while no drop is due.
+        let is_shared = self.session.is_shared(peers, now);
         let start = self.scheduled(|schedule, tiers| schedule.local_start(tiers, policy, now))?;
-        self.session.is_shared().then(|| Command::LocalStartAt(start).to_bytes())
+        is_shared.then(|| Command::LocalStartAt(start).to_bytes())
     }
 
     /// What the operator should see.

@@ -14,8 +14,9 @@ use broker_core::partition::{PartitionReader, RemoteTier, Retention};
 use broker_core::record::{LeaderEpoch, Offset, now_ms};
 use bytes::Bytes;
 use manager_metadata::configs::cluster::bucket::{ERASURE_DEADLINE_MS, UNDO_WINDOW_MS};
-use manager_metadata::{Metadata, Topic};
+use manager_metadata::{FeatureLevel, Metadata, Topic};
 use raft_core::GroupId;
+use raft_net::NodeHandle;
 use tokio::sync::watch;
 
 use super::report::Report;
@@ -100,11 +101,13 @@ impl Backups {
     }
 
     /// The commands with which tiered partitions drop old records from their disks.
-    pub(crate) fn drops_due(&self, metadata: &Metadata) -> Vec<(GroupId, Bytes)> {
+    pub(crate) fn drops_due(&self, metadata: &Metadata, handle: &NodeHandle) -> Vec<(GroupId, Bytes)> {
+        let Some(bucket) = &self.bucket else { return Vec::new() };
+        let peers = peers(metadata, handle);
+
         let due = |led: &Arc<PartitionBackup>| {
-            let bucket = self.bucket.as_ref()?;
             let command =
-                led.uploader.as_ref()?.drop_due(bucket.policy(metadata, led.group)?, bucket.now())?;
+                led.uploader.as_ref()?.drop_due(bucket.policy(metadata, led.group)?, &peers, bucket.now())?;
             Some((led.group, command))
         };
         self.all_led().iter().filter_map(due).collect()
@@ -146,6 +149,14 @@ impl Bucket {
             keep: self.keep(metadata),
         })
     }
+}
+
+/// The other live brokers that write heads.
+pub(super) fn peers(metadata: &Metadata, handle: &NodeHandle) -> Vec<u64> {
+    let writes_heads =
+        |node: &_| metadata.broker(*node).is_some_and(|broker| broker.knows >= FeatureLevel::TIMELINES);
+    let others = handle.live().into_iter().filter(|node| *node != handle.id());
+    others.filter(writes_heads).map(|node| node.as_u64()).collect()
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -18,7 +18,7 @@ use manager_metadata::configs::{ConfigChange, ConfigResource};
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
 use tokio::time::sleep;
 
-use super::backups::{Bucket, lock};
+use super::backups::{Bucket, lock, peers};
 use super::checkpoint::CheckpointFile;
 use super::content;
 use crate::leaders;
@@ -155,12 +155,7 @@ impl StateHost for States<'_> {
     }
 
     fn peers(&self) -> Vec<u64> {
-        let metadata = self.client.view().current();
-        let handle = self.client.handle();
-        let writes_heads =
-            |node: &_| metadata.broker(*node).is_some_and(|broker| broker.knows >= FeatureLevel::TIMELINES);
-        let others = handle.live().into_iter().filter(|node| *node != handle.id());
-        others.filter(writes_heads).map(|node| node.as_u64()).collect()
+        peers(&self.client.view().current(), self.client.handle())
     }
 
     async fn set_marker(&self, id: i64) {

@@ -155,7 +155,7 @@ async fn expire(
     let known = client.view().current();
     if due(&known, registry, replicas).is_empty()
         && aging(&known, registry).next().is_none()
-        && tiering(&known, registry).is_empty()
+        && tiering(&known, registry, client.handle()).is_empty()
     {
         return Vec::new();
     }
@@ -173,13 +173,13 @@ async fn expire(
             commands.push((group, Command::StartAt(start).to_bytes()));
         }
     }
-    commands.extend(aging(&metadata, registry).chain(tiering(&metadata, registry)));
+    commands.extend(aging(&metadata, registry).chain(tiering(&metadata, registry, client.handle())));
     commands
 }
 
 /// The commands that drop old records from one tier, for the partitions that this broker leads.
-fn tiering(metadata: &Metadata, registry: &Registry) -> Vec<(GroupId, Bytes)> {
-    let mut commands = registry.backups.drops_due(metadata);
+fn tiering(metadata: &Metadata, registry: &Registry, handle: &NodeHandle) -> Vec<(GroupId, Bytes)> {
+    let mut commands = registry.backups.drops_due(metadata, handle);
     for topic in metadata.topics().filter(|topic| metadata.topic_configs(topic).drops_remote_records()) {
         for group in topic.partitions.iter().map(|partition| partition.group) {
             let Some(reader) = registry.get(group) else { continue };

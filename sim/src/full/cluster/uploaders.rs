@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker_bucket::Moment;
+use broker_bucket::publish::StateHost;
 use broker_bucket::state::Keep;
 use broker_bucket::testing::MemoryStore;
 use broker_bucket::upload::{Policy, Tuning, Uploader};
@@ -206,7 +207,7 @@ impl Cluster {
         let policy = self.uploaders.policy;
         let group = replica.group;
         let is_due = uploader.observe(policy, self.moment());
-        if let Some(command) = uploader.drop_due(policy, self.moment()) {
+        if let Some(command) = uploader.drop_due(policy, &replica.broker.peers(), self.moment()) {
             self.request(host, group, What::Submit, &command, 0, self.plan.load.timeout)?;
         }
 
