@@ -76,3 +76,8 @@ fn a_cluster_that_has_begun_in_the_wrong_bucket_is_backed_up_after_a_reset() {
 fn a_broker_that_starts_during_a_round_of_the_leader_stops_the_drops() {
     assert_healthy(&[270]);
 }
+
+#[test]
+fn a_head_that_strays_in_from_another_bucket_is_no_sign_of_a_shared_bucket() {
+    assert_healthy(&[938]);
+}

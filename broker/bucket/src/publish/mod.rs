@@ -7,7 +7,8 @@
 //!   that has seen a head with tick 7 knows that the content of every file up to tick 7 was read earlier, by whichever broker.
 //! - **They reveal another history.** A broker stores its tick on its disk before it uses that tick. If the bucket contains a
 //!   later head of this broker from another process, the disk was rolled back or cloned, and the cluster begins a new timeline.
-//! - **They prove that the brokers share one bucket**, because each broker sees the heads of the others advance.
+//! - **They prove that the brokers share one bucket**, because each broker sees the heads of the others repeat its own head, and
+//!   then advance.
 
 mod host;
 mod peers;

@@ -1,5 +1,6 @@
 //! The rounds of one broker.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_core::partition::TimelineId;
@@ -225,7 +226,7 @@ impl Publisher {
         self.checkpoint.timeline = Some(cluster.timeline);
         folder.describe(cluster.parent).await.map_err(failed("request"))?;
         let claim = self.next_head(host, &heads, false).await?;
-        folder.write_head(&claim).await.map_err(failed("PUT"))?;
+        folder.write_head(&claim, &heads).await.map_err(failed("PUT"))?;
         let session = Session::new(folder, marker, claim);
         if self.list_heads(&session).await?.iter().any(|head| self.is_foreign(head)) {
             self.withdraw_heads(session.folder()).await;
@@ -328,6 +329,20 @@ impl Publisher {
         ))
     }
 
+    /// For each peer that has yet to answer, the greatest tick of this process that the peer has listed.
+    async fn read_answers(&self, session: &Session, heads: &[Head]) -> BTreeMap<u64, u64> {
+        let possible = session.peers().possible_answers(heads);
+        let mut repeated = BTreeMap::new();
+
+        for head in possible {
+            // A head that cannot be read is no answer, and the next round tries again.
+            let listed = session.folder().listed_by(&head).await.unwrap_or_default();
+            let own = listed.iter().filter(|it| (it.broker, it.run) == (self.me.broker, self.me.run));
+            repeated.extend(own.map(|it| it.tick).max().map(|tick| (head.broker, tick)));
+        }
+        repeated
+    }
+
     /// Takes the next tick, and stores it on the disk.
     async fn next_head(
         &mut self,
@@ -363,13 +378,15 @@ impl Publisher {
         let state = self.state(&mut led, state_read);
 
         let heads = self.list_heads(session).await?;
-        session.peers().note_heads(&heads, state_read);
+        let repeated = self.read_answers(session, &heads).await;
+        session.peers().note_heads(&heads, &repeated, self.checkpoint.tick, state_read);
+
         let has_ticks = host.cluster().has_timelines;
         if heads.iter().any(|head| self.is_foreign(head)) {
             // One more head makes the other history leave too, so that neither deletes the objects that both refer to.
             session.meet_other_history();
             let last = self.next_head(host, &heads, false).await?;
-            return folder.write_head(&last).await.map_err(failed("PUT"));
+            return folder.write_head(&last, &heads).await.map_err(failed("PUT"));
         }
 
         let head = self.next_head(host, &heads, has_ticks).await?;
@@ -383,7 +400,7 @@ impl Publisher {
             folder.write_state(Writer::Catalog, stamp, index, &catalog).await.map_err(failed("PUT"))?;
         }
         let head = Head { time_ms: host.now().wall_ms, ..head };
-        folder.write_head(&head).await.map_err(failed("PUT"))?;
+        folder.write_head(&head, &heads).await.map_err(failed("PUT"))?;
 
         // If the bucket was swapped since the list, the new head would make an older copy pass for the right bucket, also
         // to the other brokers.

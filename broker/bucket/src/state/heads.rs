@@ -1,10 +1,13 @@
-//! Heads: small files that show how far each broker has come in a timeline. The name of a head contains all its information, so
-//! one list reads the heads of all brokers.
+//! Heads: small files that show how far each broker has come in a timeline. The name of a head describes the round, so one list
+//! reads the heads of all brokers. The content repeats the heads that the round has listed.
 
 use std::fmt;
 
 use crate::folder::ClusterFolder;
 use crate::store::StoreError;
+
+/// The most bytes that are read of a head. That is enough for the heads of thousands of brokers.
+const HEAD_BYTES_MAX: u64 = 1 << 20;
 
 /// The latest round of one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,9 +61,17 @@ impl ClusterFolder {
         Ok(listed.iter().filter_map(|file| Head::parse(&file.name)).collect())
     }
 
-    pub(crate) async fn write_head(&self, head: &Head) -> Result<(), StoreError> {
-        self.store
-            .put(&self.head_key(head), vec!["A broker has written this timeline up to here.\n".into()])
-            .await
+    pub(crate) async fn write_head(&self, head: &Head, listed: &[Head]) -> Result<(), StoreError> {
+        let names: String = listed.iter().map(|other| format!("{other}\n")).collect();
+        let text = format!(
+            "A broker has written this timeline up to here, after it has listed these heads:\n{names}"
+        );
+        self.store.put(&self.head_key(head), vec![text.into()]).await
+    }
+
+    /// The heads that the writer of this head had listed.
+    pub(crate) async fn listed_by(&self, head: &Head) -> Result<Vec<Head>, StoreError> {
+        let text = self.store.get(&self.head_key(head), 0..HEAD_BYTES_MAX).await?;
+        Ok(String::from_utf8_lossy(&text).lines().filter_map(Head::parse).collect())
     }
 }

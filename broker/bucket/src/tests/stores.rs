@@ -76,6 +76,43 @@ fn a_copied_marker_does_not_prove_that_brokers_share_a_bucket() {
 }
 
 #[test]
+fn an_old_head_that_the_first_list_has_omitted_does_not_prove_that_brokers_share_a_bucket() {
+    let mut leader = Leader::new();
+    leader.policy.local_retention = EMPTY_DISKS;
+    let mut peer = leader.with_peer();
+    (0..20).for_each(|_| peer.round());
+    peer.faulty.faults().store = copy_of(&leader.store);
+    peer.start();
+
+    leader.faulty.faults().unlisted = Some("heads/broker-2".to_owned());
+    leader.start();
+    leader.faulty.faults().unlisted = None;
+    for _ in 0..3 {
+        peer.round();
+        leader.back_up("a=1");
+    }
+    assert_eq!((leader.state.local_start(), leader.report().complete_ms), (Offset::ZERO, None));
+}
+
+#[test]
+fn a_head_from_a_round_in_another_bucket_does_not_prove_that_brokers_share_a_bucket() {
+    let mut leader = Leader::new();
+    leader.policy.local_retention = EMPTY_DISKS;
+    let mut peer = leader.with_peer();
+    let other = copy_of(&leader.store);
+    peer.faulty.faults().store = other.clone();
+    leader.back_up("a=1");
+
+    (0..20).for_each(|_| peer.round());
+    let mut strays = other.objects().clone();
+    strays.retain(|key, _| key.contains("heads/broker-2"));
+    leader.store.objects().extend(strays);
+
+    (0..2).for_each(|_| leader.back_up(""));
+    assert_eq!((leader.state.local_start(), leader.report().complete_ms), (Offset::ZERO, None));
+}
+
+#[test]
 fn a_disk_drops_no_record_once_a_broker_has_connected_since_the_last_round() {
     let mut leader = Leader::new();
     leader.back_up("a=1");
