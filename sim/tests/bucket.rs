@@ -81,3 +81,8 @@ fn a_broker_that_starts_during_a_round_of_the_leader_stops_the_drops() {
 fn a_head_that_strays_in_from_another_bucket_is_no_sign_of_a_shared_bucket() {
     assert_healthy(&[938]);
 }
+
+#[test]
+fn a_tick_that_is_too_low_after_a_partial_list_makes_no_group_skip_work() {
+    assert_healthy(&[293]);
+}

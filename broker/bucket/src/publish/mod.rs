@@ -5,6 +5,7 @@
 //!
 //! - **They order the files without a clock.** A round takes a *tick* that is greater than that of every listed head. So a broker
 //!   that has seen a head with tick 7 knows that the content of every file up to tick 7 was read earlier, by whichever broker.
+//!   A list that omits a head breaks this rule, so a recovery point also records the last head that was seen of each broker.
 //! - **They reveal another history.** A broker stores its tick on its disk before it uses that tick. If the bucket contains a
 //!   later head of this broker from another process, the disk was rolled back or cloned, and the cluster begins a new timeline.
 //! - **They prove that the brokers share one bucket**, because each broker sees the heads of the others repeat its own head, and
@@ -17,4 +18,5 @@ mod session;
 
 pub use host::{Checkpoint, ClusterState, Identity, Led, StateHost};
 pub use publisher::{Publisher, Report};
+pub(crate) use session::Seen;
 pub use session::Session;

@@ -188,9 +188,10 @@ impl Publisher {
 
     /// Opens a new session once the bucket that had gone away is back. Leaders then list their objects again.
     async fn reopen(&mut self, closed: &Session) -> Result<(), String> {
-        self.list_heads(closed).await?;
+        let heads = self.list_heads(closed).await?;
         self.leave();
-        self.session = Some(Arc::new(Session::new(closed.folder().clone(), closed.marker, closed.head())));
+        self.session =
+            Some(Arc::new(Session::new(closed.folder().clone(), closed.marker, closed.head(), &heads)));
         Ok(())
     }
 
@@ -227,7 +228,7 @@ impl Publisher {
         folder.describe(cluster.parent).await.map_err(failed("request"))?;
         let claim = self.next_head(host, &heads, false).await?;
         folder.write_head(&claim, &heads).await.map_err(failed("PUT"))?;
-        let session = Session::new(folder, marker, claim);
+        let session = Session::new(folder, marker, claim, &heads);
         if self.list_heads(&session).await?.iter().any(|head| self.is_foreign(head)) {
             self.withdraw_heads(session.folder()).await;
             return self.branch(host, cluster).await;
@@ -370,7 +371,7 @@ impl Publisher {
     async fn publish(&mut self, host: &impl StateHost, session: &Arc<Session>) -> Result<(), String> {
         let folder = session.folder();
         let catalog_read = host.now();
-        let seen_tick = session.tick();
+        let seen = session.seen();
         let catalog = if host.writes_catalog() { host.catalog().await } else { None };
         let state_read = host.now();
         let mut led = host.led();
@@ -395,7 +396,8 @@ impl Publisher {
         let has_catalog = catalog.is_some();
         if let Some((index, mut catalog)) = catalog {
             catalog.complete_ms = Some(self.label(catalog_read, host.now()));
-            catalog.complete_tick = Some(seen_tick);
+            catalog.complete_tick = Some(seen.tick);
+            catalog.seen_ticks = Some(seen.ticks.clone());
             let index = if has_ticks { index } else { 0 };
             folder.write_state(Writer::Catalog, stamp, index, &catalog).await.map_err(failed("PUT"))?;
         }
@@ -409,7 +411,7 @@ impl Publisher {
             return Err(failed("GET")(why));
         }
         let previous = session.head();
-        session.advance(head);
+        session.advance(head, &heads);
         self.checkpoint.written_ms = Some(head.time_ms);
         self.state_read = Some(state_read);
         self.catalog_read = has_catalog.then_some(catalog_read).or(self.catalog_read);
@@ -423,9 +425,14 @@ impl Publisher {
 
     fn state(&self, led: &mut Led, now: Moment) -> BrokerState {
         let skew_ms = self.ask_peers(|peers| peers.skew_ms(now));
+        let mut seen_ticks = BTreeMap::new();
         let partitions = led.uploaders.iter().filter_map(|uploader| {
             let share_starts = led.share_starts.remove(&uploader.group())?;
-            let mut entry = uploader.entry(now);
+            let (mut entry, seen) = uploader.entry(now);
+            if let Some(seen) = seen {
+                seen_ticks.entry(seen.tick).or_insert_with(|| seen.ticks.clone());
+            }
+
             entry.share_starts = share_starts;
             entry.complete_ms = entry.complete_ms.map(|ms| ms.saturating_sub_unsigned(skew_ms));
             Some((uploader.group(), entry))
@@ -436,6 +443,7 @@ impl Publisher {
             coordinators: std::mem::take(&mut led.coordinators),
             read_ms: Some(self.label(now, now)),
             missing_peer: self.ask_peers(|peers| peers.first_missing(now)),
+            seen_ticks,
         }
     }
 

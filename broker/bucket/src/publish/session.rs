@@ -1,6 +1,6 @@
 //! A broker's permission to write one timeline in one bucket.
 
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use raft_core::GroupId;
 
@@ -8,7 +8,7 @@ use super::peers::Peers;
 use crate::folder::ClusterFolder;
 use crate::lock;
 use crate::moment::Moment;
-use crate::state::{Head, Keep};
+use crate::state::{Head, Keep, SeenTicks};
 use crate::store::StoreError;
 
 /// The publisher opens a session once it has seen that no other history writes the timeline. Everything that a leader knows about
@@ -25,15 +25,34 @@ pub struct Session {
 struct State {
     /// The last head that the store has confirmed.
     head: Head,
-    /// The greatest tick that the broker has seen in the bucket.
-    tick: u64,
+    seen: Arc<Seen>,
     is_open: bool,
     has_met_other_history: bool,
 }
 
+/// The heads that a broker has listed or written in one session, up to one of its rounds.
+#[derive(Debug, Default)]
+pub(crate) struct Seen {
+    /// The tick of that round.
+    pub(crate) tick: u64,
+    pub(crate) ticks: SeenTicks,
+}
+
+impl Seen {
+    fn after_round(&self, own: Head, listed: &[Head]) -> Arc<Self> {
+        let mut ticks = self.ticks.clone();
+        for head in listed.iter().chain([&own]) {
+            let tick = ticks.entry(head.broker).or_default();
+            *tick = head.tick.max(*tick);
+        }
+        Arc::new(Self { tick: own.tick, ticks })
+    }
+}
+
 impl Session {
-    pub(crate) fn new(folder: ClusterFolder, marker: i64, head: Head) -> Self {
-        let state = State { head, tick: head.tick, is_open: true, has_met_other_history: false };
+    pub(crate) fn new(folder: ClusterFolder, marker: i64, head: Head, listed: &[Head]) -> Self {
+        let seen = Seen::default().after_round(head, listed);
+        let state = State { head, seen, is_open: true, has_met_other_history: false };
         Self { folder, marker, state: Mutex::new(state), peers: Mutex::new(Peers::new(head.period_ms)) }
     }
 
@@ -58,7 +77,7 @@ impl Session {
         now: Moment,
     ) -> Result<usize, StoreError> {
         self.check().await?;
-        self.folder.expire(is_deleted, keep, self.tick(), now).await
+        self.folder.expire(is_deleted, keep, self.head().tick, now).await
     }
 
     /// Checks that the URL still leads to the bucket in which the session began. An empty mount point or an older copy of the
@@ -77,8 +96,8 @@ impl Session {
         }
     }
 
-    pub(crate) fn tick(&self) -> u64 {
-        lock(&self.state).tick
+    pub(crate) fn seen(&self) -> Arc<Seen> {
+        lock(&self.state).seen.clone()
     }
 
     /// Whether these other live brokers are all known to use the same bucket. The caller supplies them, because the publisher
@@ -108,10 +127,10 @@ impl Session {
         lock(&self.state).head
     }
 
-    pub(super) fn advance(&self, head: Head) {
+    pub(super) fn advance(&self, head: Head, listed: &[Head]) {
         let mut state = lock(&self.state);
         state.head = head;
-        state.tick = head.tick;
+        state.seen = state.seen.after_round(head, listed);
     }
 
     pub(super) fn close(&self) {

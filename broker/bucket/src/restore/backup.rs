@@ -15,8 +15,8 @@ use super::reader::{Content, Reader, until};
 use crate::folder::ClusterFolder;
 use crate::object::ReadError;
 use crate::state::{
-    BrokerState, CLOCK_SLACK_MS, Catalog, CatalogTopic, CoordinatorEntry, PartitionEntry, Stamp, StateFile,
-    Timeline,
+    BrokerState, CLOCK_SLACK_MS, Catalog, CatalogTopic, CoordinatorEntry, PartitionEntry, SeenTicks, Stamp,
+    StateFile, Timeline, Writer,
 };
 
 /// A topic is late if its recovery point is so many periods of state files behind the catalog, and this time more.
@@ -67,6 +67,8 @@ struct Known {
     vouched: Option<PartitionEntry>,
     /// A moment at which the partition did not exist yet.
     absent: Option<Stamp>,
+    /// The heads that were seen before the recovery point. Files of feature level 10 do not record them.
+    seen_ticks: Option<SeenTicks>,
     /// The last entry before the chosen time.
     past: Option<PartitionEntry>,
     /// The first high watermark after the time of `--until`.
@@ -75,7 +77,7 @@ struct Known {
 
 impl Known {
     /// Takes entries from the newest file to the oldest.
-    fn note(&mut self, entry: &PartitionEntry) {
+    fn note(&mut self, entry: &PartitionEntry, state: &BrokerState) {
         let is_beaten =
             |known: &Option<PartitionEntry>| known.as_ref().is_none_or(|it| it.epoch < entry.epoch);
         if is_beaten(&self.newest) {
@@ -83,7 +85,16 @@ impl Known {
         }
         if entry.complete_ms.is_some() && is_beaten(&self.vouched) {
             self.vouched = Some(entry.clone());
+            self.seen_ticks = entry.complete_tick.and_then(|tick| state.seen_ticks.get(&tick)).cloned();
         }
+    }
+
+    /// Takes the catalogs that predate the partition, from the newest to the oldest.
+    fn note_absent(&mut self, file: &StateFile, catalog: &Catalog) {
+        if self.complete().is_none() {
+            self.seen_ticks.clone_from(&catalog.seen_ticks);
+        }
+        self.absent.get_or_insert(point_of(file, catalog));
     }
 
     /// The recovery point of the partition.
@@ -99,6 +110,14 @@ fn precedes(file: &StateFile, point: Stamp) -> bool {
     match file.stamp.tick.zip(point.tick) {
         Some((tick, last)) => tick <= last,
         None => file.stamp.time_ms <= point.time_ms,
+    }
+}
+
+/// Whether the head of a broker's file, or a later head of that broker, was seen. Other files have no head that could say so.
+fn was_seen(file: &StateFile, seen_ticks: &SeenTicks) -> bool {
+    match (file.writer, file.stamp.tick) {
+        (Writer::Broker(broker), Some(tick)) => seen_ticks.get(&broker).is_some_and(|seen| tick <= *seen),
+        _ => true,
     }
 }
 
@@ -147,7 +166,10 @@ impl Backup {
         backup.point_ms = point.time_ms.min(choice.until_ms.unwrap_or(i64::MAX));
         // If no catalog is as old as `--until`, every position may be ahead of the records that remain.
         let has_positions = is_past || choice.until_ms.is_none();
-        let earlier = files.iter().filter(|it| has_positions && precedes(it, point));
+        let seen_ticks = backup.seen_ticks();
+        let is_earlier =
+            |file: &StateFile| precedes(file, point) && seen_ticks.iter().all(|seen| was_seen(file, seen));
+        let earlier = files.iter().filter(|file| has_positions && is_earlier(file));
         backup.positions = backup.read_positions(&mut reader, earlier).await?;
         if is_past {
             backup.find_past(&mut reader, &files, file).await?;
@@ -193,12 +215,12 @@ impl Backup {
                 Content::Broker(state) => {
                     newest_missing_peer.get_or_insert(state.missing_peer);
                     for (group, entry) in &state.partitions {
-                        self.known.entry(*group).and_modify(|known| known.note(entry));
+                        self.known.entry(*group).and_modify(|known| known.note(entry, &state));
                     }
                 }
                 Content::Catalog(older) if file.stamp < chosen.stamp => {
                     for (_, known) in self.known.iter_mut().filter(|(group, _)| older.predates(**group)) {
-                        known.absent.get_or_insert(point_of(&file, &older));
+                        known.note_absent(&file, &older);
                     }
                 }
                 Content::Catalog(_) => {}
@@ -220,6 +242,12 @@ impl Backup {
             tick: one.tick.min(other.tick),
         };
         Ok(self.known.values().filter_map(Known::complete).fold(point_of(&chosen, &self.catalog), earlier))
+    }
+
+    /// The heads that were seen before the recovery points of the catalog and of each partition.
+    fn seen_ticks(&self) -> BTreeSet<&SeenTicks> {
+        let of_partitions = self.known.values().filter_map(|known| known.seen_ticks.as_ref());
+        of_partitions.chain(&self.catalog.seen_ticks).collect()
     }
 
     /// Reads each partition as it was at the chosen catalog, and how far it had come just after the time of `--until`.

@@ -12,6 +12,10 @@ use uuid::Uuid;
 /// Values by name.
 pub type Configs = BTreeMap<String, String>;
 
+/// For each broker, the greatest tick among the heads that the writer had seen. A list may omit a head, so a broker can take a
+/// tick that is too low. Only a head of that broker itself proves that its files up to a tick were read earlier.
+pub type SeenTicks = BTreeMap<u64, u64>;
+
 /// What one broker leads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerState {
@@ -27,6 +31,9 @@ pub struct BrokerState {
     /// A live broker whose heads did not advance in this bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_peer: Option<u64>,
+    /// What the broker had seen at each `complete_tick` of its partitions.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub seen_ticks: BTreeMap<u64, SeenTicks>,
 }
 
 /// A partition, as its leader sees it.
@@ -40,7 +47,8 @@ pub struct PartitionEntry {
     pub end: Offset,
     /// The objects contain every record that was acknowledged before this time, in milliseconds since 1970.
     pub complete_ms: Option<i64>,
-    /// They also contain every record that was acknowledged before a state file up to this tick was read.
+    /// They also contain every record that was acknowledged before a state file up to this tick was read, if the broker had
+    /// [seen](BrokerState::seen_ticks) that file's head.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub complete_tick: Option<u64>,
     /// The offset after the last acknowledged record.
@@ -94,9 +102,12 @@ pub struct Catalog {
     /// The catalog contains every change from before this time, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub complete_ms: Option<i64>,
-    /// The catalog was read after all state files up to this tick.
+    /// The catalog was read after all state files up to this tick whose heads the broker had seen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub complete_tick: Option<u64>,
+    /// What the broker had seen at that tick.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seen_ticks: Option<SeenTicks>,
     /// The greatest number of a Raft group in any topic, backed up or not. A partition with a greater number did not exist yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_group: Option<u32>,

@@ -10,6 +10,7 @@ mod timelines;
 
 pub use content::{
     BrokerState, Catalog, CatalogTopic, Committed, Configs, CoordinatorEntry, PartitionEntry, Quota,
+    SeenTicks,
 };
 pub(crate) use expiry::CLOCK_SLACK_MS;
 pub use expiry::Keep;

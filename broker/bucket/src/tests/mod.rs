@@ -444,7 +444,7 @@ impl Leader {
     }
 
     fn entry(&self) -> PartitionEntry {
-        self.uploader.as_ref().unwrap().entry(self.moment())
+        self.uploader.as_ref().unwrap().entry(self.moment()).0
     }
 
     fn restored(&self, entry: PartitionEntry) -> Result<String, ReplayError> {

@@ -138,6 +138,22 @@ fn an_object_that_a_list_omits_is_not_lost() {
 }
 
 #[test]
+fn a_coordinator_whose_list_omits_a_head_makes_no_group_skip_work() {
+    let mut leader = Leader::new();
+    let mut coordinator = leader.with_peer();
+    (0..3).for_each(|_| leader.back_up(""));
+    leader.write("a=1");
+
+    coordinator.faulty.faults().unlisted = Some("heads/broker-1".to_owned());
+    coordinator.committed = Some(1);
+    coordinator.round();
+
+    let backup = leader.backup(TimelineId::FIRST, &Choice::default()).unwrap();
+    assert_eq!(leader.restore(&Choice::default()).unwrap(), "");
+    assert_eq!(backup.positions.committed["billing"][0].offset, Offset::ZERO);
+}
+
+#[test]
 fn the_garbage_stays_while_the_object_that_has_replaced_it_is_lost() {
     let mut leader = Leader::new();
     leader.policy.local_retention = EMPTY_DISKS;

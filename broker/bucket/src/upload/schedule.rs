@@ -1,5 +1,7 @@
 //! Decides which job the leader of a partition runs next. Nothing here is replicated.
 
+use std::sync::Arc;
+
 use broker_core::partition::{ObjectName, Tiers, Uploaded};
 use broker_core::record::{LeaderEpoch, Offset};
 use raft_net::Recovery;
@@ -9,6 +11,7 @@ use super::sweep::{Flaws, Sweep};
 use super::tuning::{Policy, Spans, Tuning};
 use super::vouch::{Sample, Samples};
 use crate::moment::Moment;
+use crate::publish::Seen;
 
 /// A confirmation is fresh for one interval, and at least for so many pauses between retries. The drop follows within seconds.
 const CONFIRMED_RETRIES: u64 = 15;
@@ -86,8 +89,8 @@ impl Schedule {
         }
     }
 
-    /// Looks at the partition. `tick` is the greatest tick that the broker has seen in the bucket.
-    pub(super) fn observe(&mut self, tiers: Tiers<'_>, tick: u64, now: Moment) {
+    /// Looks at the partition. The broker must have `seen` the heads before it has read the partition.
+    pub(super) fn observe(&mut self, tiers: Tiers<'_>, seen: Arc<Seen>, now: Moment) {
         let uploaded_end = tiers.uploaded_end();
         if uploaded_end >= tiers.last_stable() {
             self.fresh_at = Some(now);
@@ -109,11 +112,11 @@ impl Schedule {
         let is_sound =
             self.flaws.as_ref().is_some_and(Flaws::is_complete) && tiers.cleaned_end() <= uploaded_end;
         self.samples
-            .note(Sample { at: now, tick, end: tiers.high_watermark() }, is_sound.then_some(uploaded_end));
+            .note(Sample { at: now, seen, end: tiers.high_watermark() }, is_sound.then_some(uploaded_end));
     }
 
     /// The objects contain every record that was acknowledged before this sample.
-    pub(super) fn vouched(&self) -> Option<Sample> {
+    pub(super) fn vouched(&self) -> Option<&Sample> {
         self.samples.vouched()
     }
 

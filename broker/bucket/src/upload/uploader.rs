@@ -17,7 +17,7 @@ use super::sweep::{Sweep, Swept};
 use super::tuning::{Policy, Tuning};
 use crate::lock;
 use crate::moment::Moment;
-use crate::publish::Session;
+use crate::publish::{Seen, Session};
 use crate::state::PartitionEntry;
 use crate::store::StoreError;
 
@@ -111,10 +111,10 @@ impl Uploader {
     /// Looks at the partition, which must have served in the epoch after `now`. Call it many times within the margin. Returns
     /// whether a job is due.
     pub fn observe(&self, policy: Policy, now: Moment) -> bool {
-        // The tick comes first, so the high watermark is later than the content of all files up to that tick.
-        let tick = self.session.tick();
+        // The ticks come first, so the high watermark is later than the content of all files up to those ticks.
+        let seen = self.session.seen();
         self.scheduled(|schedule, tiers| {
-            schedule.observe(tiers, tick, now);
+            schedule.observe(tiers, seen, now);
             schedule.due(tiers, policy, now).is_some()
         })
     }
@@ -141,8 +141,8 @@ impl Uploader {
         }
     }
 
-    /// The partition for a state file, without its share groups.
-    pub(crate) fn entry(&self, now: Moment) -> PartitionEntry {
+    /// The partition for a state file, without its share groups, and what the broker had seen at its recovery point.
+    pub(crate) fn entry(&self, now: Moment) -> (PartitionEntry, Option<Arc<Seen>>) {
         self.scheduled(|schedule, tiers| {
             let mut inherited = BTreeMap::new();
             for name in tiers.objects().map(|row| row.name) {
@@ -152,18 +152,19 @@ impl Uploader {
                 }
             }
 
-            PartitionEntry {
+            let entry = PartitionEntry {
                 epoch: self.epoch,
                 start: tiers.log_start(),
                 end: tiers.uploaded_end(),
                 complete_ms: schedule.vouched().map(|sample| sample.at.label(now)),
-                complete_tick: schedule.vouched().map(|sample| sample.tick),
+                complete_tick: schedule.vouched().map(|sample| sample.seen.tick),
                 high_watermark: Some(tiers.high_watermark()),
                 version: Some(tiers.version()),
                 last_object: tiers.last_id(),
                 inherited,
                 share_starts: BTreeMap::new(),
-            }
+            };
+            (entry, schedule.vouched().map(|sample| sample.seen.clone()))
         })
     }
 

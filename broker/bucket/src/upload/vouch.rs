@@ -1,20 +1,22 @@
 //! The recovery point of one partition: the last moment up to which the objects contain every acknowledged record.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use broker_core::record::Offset;
 
 use crate::moment::Moment;
+use crate::publish::Seen;
 
 /// With more samples than this, every second sample is dropped.
 const SAMPLES_MAX: usize = 64;
 
 /// The high watermark at one moment.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Sample {
     pub(super) at: Moment,
-    /// The greatest tick that the broker had seen in the bucket before.
-    pub(super) tick: u64,
+    /// The heads that the broker had seen before.
+    pub(super) seen: Arc<Seen>,
     pub(super) end: Offset,
 }
 
@@ -45,7 +47,7 @@ impl Samples {
             self.pending.retain(|it| before.since(it.at) >= self.margin_ms);
         }
         if self.pending.len() >= SAMPLES_MAX {
-            self.pending = self.pending.iter().copied().step_by(2).collect();
+            self.pending = self.pending.iter().step_by(2).cloned().collect();
         }
         self.pending.push_back(sample);
 
@@ -56,8 +58,8 @@ impl Samples {
         }
     }
 
-    pub(super) fn vouched(&self) -> Option<Sample> {
-        self.vouched
+    pub(super) fn vouched(&self) -> Option<&Sample> {
+        self.vouched.as_ref()
     }
 
     pub(super) fn retract(&mut self) {
