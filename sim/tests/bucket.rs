@@ -86,3 +86,8 @@ fn a_head_that_strays_in_from_another_bucket_is_no_sign_of_a_shared_bucket() {
 fn a_tick_that_is_too_low_after_a_partial_list_makes_no_group_skip_work() {
     assert_healthy(&[293]);
 }
+
+#[test]
+fn a_copy_without_a_sign_does_not_continue_a_pruned_timeline() {
+    assert_healthy(&[482, 691]);
+}

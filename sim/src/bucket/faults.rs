@@ -244,7 +244,6 @@ impl State {
         }
 
         deleted.iter().for_each(|key| self.buckets[MAIN].remove(key, self.now_ms));
-        self.pruned = Some(id);
         self.marks.hit_if(prune.spared_bytes > 0, Mark::Pruned);
         self.events.push(format!("the timeline {id} is pruned"));
     }

@@ -53,10 +53,6 @@ pub(super) struct Restores {
 
 impl Restores {
     pub(super) fn sometimes_restore(&mut self, state: &mut State) {
-        // A copy without a sign can start in a pruned timeline, and nothing there distinguishes it from the original.
-        if let Some(pruned) = state.pruned.take() {
-            self.unfinished.retain(|_, (origin, _)| *origin != pruned);
-        }
         if !state.rng.chance(if state.has_faults() { 80 } else { 5 }) {
             return;
         }

@@ -149,6 +149,12 @@ impl Prune {
     /// # Errors
     /// See [`PruneError`]. A new prune deletes the rest.
     pub async fn run(&self) -> Result<(), PruneError> {
+        // The heads and state files are what reveals a rollback. Without them, a snapshot of the old disks would continue the
+        // timeline, and take the spared objects for its own.
+        if let Some(timeline) = self.timeline {
+            self.cluster.of(timeline).mark_pruned().await?;
+        }
+
         for (folder, names) in self.folders.iter().filter(|(_, names)| !names.is_empty()) {
             let deletes = stream::iter(names)
                 .map(async |name| self.cluster.store.delete(&format!("{folder}{name}")).await);

@@ -218,7 +218,9 @@ impl Publisher {
         let is_shared = cluster.is_recovered
             || self.checkpoint.is_copy
             || heads.iter().any(|head| self.is_foreign(head))
-            || self.has_later_file(&folder).await?;
+            || self.has_later_file(&folder).await?
+            // A prune writes its file before it deletes the evidence above, so this check comes last.
+            || folder.is_pruned().await.map_err(failed("GET"))?;
         if is_shared {
             return self.branch(host, cluster).await;
         }

@@ -237,3 +237,24 @@ fn a_prune_refuses_a_living_timeline_and_spares_what_another_one_needs() {
     at_once(at_once(Prune::plan(&own, None)).unwrap().run()).unwrap();
     assert!(copy.store.objects().is_empty());
 }
+
+#[test]
+fn a_snapshot_of_the_disks_does_not_continue_a_pruned_timeline() {
+    let mut original = Leader::new();
+    original.back_up("a=before");
+    let mut snapshot = original.copy();
+    original.back_up("a=later");
+
+    let mut moved = original.copy();
+    moved.checkpoint.is_copy = true;
+    moved.start();
+    moved.back_up("");
+    at_once(at_once(Prune::plan(&moved.folder, Some(TimelineId::FIRST))).unwrap().run()).unwrap();
+    let spared = first_files(&moved);
+
+    snapshot.start();
+    snapshot.back_up("a=new");
+    assert_eq!(first_files(&moved), spared);
+    assert_eq!(snapshot.restore(&Choice::default()).unwrap(), "0:a=before 1:a=new");
+    assert_eq!(moved.restore(&Choice::default()).unwrap(), "0:a=before 1:a=later");
+}
