@@ -73,7 +73,9 @@ def judge_promotion(drill: Drill, outcome: Outcome, topic: str | None = None) ->
 def require_verified(drill: Drill, law: str) -> None:
     if "verify" not in drill.lacking:
         outcome = Outcome.of(drill.link, "verify", *drill.accept_flags)
-        drill.report.require(law, outcome.code == 0 and outcome.said["equal"], str(outcome))
+        # With an accepted difference, `verify` succeeds without calling the clusters equal.
+        is_verified = outcome.code == 0 and outcome.said["equal"] == (not outcome.said["differences"])
+        drill.report.require(law, is_verified and not outcome.objections, str(outcome))
 
 
 def snapshots(drill: Drill) -> tuple[Snapshot, Snapshot]:
