@@ -255,6 +255,28 @@ fn the_way_back_keeps_each_record_once_and_moves_the_groups() {
 }
 
 #[test]
+fn a_record_that_was_compacted_after_it_went_back_is_not_foreign() {
+    let [source, destination] = [(); 2].map(|()| Shell::start());
+    source.ok("topic create orders -p 1 -c cleanup.policy=compact");
+    source.ok("produce orders -K : ann:1");
+    copy(&source, &destination, "1\n");
+    destination.ok(&promote(&source));
+    destination.ok("produce orders -K : bob:2 bob:3");
+    let back = link("copy-back", &source);
+    destination.ok(&back);
+
+    destination.ok("topic alter orders -c segment.ms=1 -c min.cleanable.dirty.ratio=0 --yes");
+    until("the destination cluster compacts the topic", || {
+        (destination.ok("consume orders --from-beginning") == "1\n3\n").then_some(())
+    });
+    assert_eq!(destination.json(&back)["topics"], json!([{"topic": "orders", "records": 0}]));
+    assert_eq!(source.ok("consume orders --from-beginning"), "1\n2\n3\n");
+
+    source.ok("produce orders -K : bob:4");
+    assert_eq!(refusal(&destination, &back), ["foreign:orders"]);
+}
+
+#[test]
 fn producer_ids_are_far_from_those_of_kafka_and_of_other_clusters() {
     let clusters = clusters();
     let [old, new] = clusters.each_ref().map(|cluster| Producer::new(&cluster.0.kafka(1)));

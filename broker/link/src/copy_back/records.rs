@@ -11,6 +11,7 @@ use manager_metadata::configs::table::MAX_MESSAGE_BYTES;
 
 use super::topics::Returning;
 use crate::link::Link;
+use crate::origin::Origin;
 use crate::pacer::Pacer;
 use crate::reader::{LEADER_RETRY, Reader};
 
@@ -44,11 +45,18 @@ pub(super) struct Matched {
     pub(super) translated: BTreeMap<i64, i64>,
 }
 
+/// A record, and the producer id of its batch.
+#[derive(Clone, Copy)]
+struct Written {
+    record: RecordDigest,
+    producer_id: i64,
+}
+
 /// The committed records of a range, one at a time.
 struct Records {
     reader: Reader,
     unread: Range<Offset>,
-    ahead: VecDeque<RecordDigest>,
+    ahead: VecDeque<Written>,
 }
 
 impl Records {
@@ -57,13 +65,15 @@ impl Records {
     }
 
     /// The record that comes after `skipped` others.
-    async fn peek(&mut self, skipped: usize) -> Result<Option<RecordDigest>, Error> {
+    async fn peek(&mut self, skipped: usize) -> Result<Option<Written>, Error> {
         while self.ahead.len() <= skipped && !self.unread.is_empty() {
             let from = self.unread.start;
             let (batches, end) = self.reader.batches(from).await?;
             for batch in &batches {
                 let records = RecordDigest::of_batch(batch).map_err(|why| self.reader.damaged(from, why))?;
-                self.ahead.extend(records.into_iter().filter(|record| record.offset < self.unread.end));
+                let producer_id = batch.header().producer_id;
+                let in_range = records.into_iter().filter(|record| record.offset < self.unread.end);
+                self.ahead.extend(in_range.map(|record| Written { record, producer_id }));
             }
             self.unread.start = end;
         }
@@ -75,12 +85,12 @@ impl Records {
         &mut self,
         most: usize,
         is_wanted: impl Fn(&RecordDigest) -> bool,
-    ) -> Result<Option<RecordDigest>, Error> {
+    ) -> Result<Option<Written>, Error> {
         for skipped in 0..most {
-            let Some(record) = self.peek(skipped).await? else { break };
-            if is_wanted(&record) {
+            let Some(written) = self.peek(skipped).await? else { break };
+            if is_wanted(&written.record) {
                 self.ahead.drain(..=skipped);
-                return Ok(Some(record));
+                return Ok(Some(written));
             }
         }
         Ok(None)
@@ -106,9 +116,11 @@ impl Link {
         matched.translated.extend(offsets.into_iter().map(|offset| (offset, offset)));
 
         let mut expected = it.cutover;
+        let mut unmatched: BTreeMap<i64, (i64, u64)> = BTreeMap::new();
+        let mut own_producers = BTreeSet::new();
         if let Some(mut theirs) = self.since_cutover(it).await? {
             let end = theirs.unread.end.as_i64();
-            while let Some(record) = theirs.find(1, |_| true).await? {
+            while let Some(Written { record, producer_id }) = theirs.find(1, |_| true).await? {
                 let removed =
                     usize::try_from(record.offset.as_i64() - expected).unwrap_or(0).min(MAX_REMOVED);
                 expected = record.offset.as_i64() + 1;
@@ -117,10 +129,11 @@ impl Link {
                         && (ours.timestamp_ms == record.timestamp_ms || it.loses_timestamps())
                 };
 
-                let Some(same) = ours.find(1 + removed, is_same).await? else {
-                    matched.foreign.get_or_insert((record.offset.as_i64(), 0)).1 += 1;
+                let Some(Written { record: same, .. }) = ours.find(1 + removed, is_same).await? else {
+                    unmatched.entry(producer_id).or_insert((record.offset.as_i64(), 0)).1 += 1;
                     continue;
                 };
+                own_producers.insert(producer_id);
                 matched.next = same.offset.plus(1);
                 while let Some(offset) =
                     later.first().copied().filter(|offset| *offset <= same.offset.as_i64())
@@ -132,6 +145,12 @@ impl Link {
             expected = end;
         }
         matched.translated.extend(later.into_iter().map(|offset| (offset, expected)));
+
+        // The destination's cleaner may remove a record after it has gone back. Its producer id shows that this command wrote it.
+        if it.topic.is_compacted() {
+            unmatched.retain(|producer, _| *producer < 0 || !own_producers.contains(producer));
+        }
+        matched.foreign = unmatched.into_values().reduce(|one, other| (one.0.min(other.0), one.1 + other.1));
 
         // No group has read the records that only the source has.
         if let Some((first, _)) = matched.foreign {
@@ -219,7 +238,7 @@ impl Link {
         }
 
         // Without an origin, only the records show that this is the topic that was copied.
-        if crate::origin::Origin::recorded(&it.topic).is_none() {
+        if Origin::recorded(&it.topic).is_none() {
             let logs = self.logs(&it.partition, [topic.id, it.topic.id]);
             if let Some(offset) =
                 logs.last_mismatch(it.cutover, topic.is_compacted() || it.topic.is_compacted()).await?
