@@ -20,7 +20,7 @@ def play(observer: Observer, cluster: Cluster) -> None:
     link = Link(cluster.stage, source, cluster.kafka(1))
     running = link.start()
     link.wait_same("copied")
-    observer.command("broker link verify", "--from", source, *at, filled=".topics[]")
+    observer.command("broker link verify", "--from", source, *at, filled=".topics")
     flotilla(source, "topic", "delete", "copied", "--yes")
     running.kill()
     running.start()

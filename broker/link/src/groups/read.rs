@@ -36,6 +36,11 @@ impl Group {
         all.filter_map(|(partition, position)| Some((partition, position.as_ref().ok()?)))
     }
 
+    /// False only if the cluster has confirmed that the group has neither members nor positions.
+    pub(crate) fn may_exist(&self) -> bool {
+        self.has_members || !self.positions.as_ref().is_ok_and(Positions::is_empty)
+    }
+
     /// `Ok(None)` if the group is known to have no position in the partition.
     pub(crate) fn position(&self, partition: &TopicPartition) -> Result<Option<&Position>, &Error> {
         self.positions.as_ref()?.get(partition).map(Result::as_ref).transpose()

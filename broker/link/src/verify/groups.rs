@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use broker_client::TopicPartition;
 use broker_client::groups::Position;
+use broker_client::{Error, ErrorKind, TopicPartition};
+use broker_core::service::group::GroupType;
 use tokio::time::{Instant, sleep};
 
 use super::POLL;
@@ -58,13 +59,8 @@ impl Link {
         source.add_unlisted(&self.source, self.groups.literal_groups(), is_stable).await;
 
         // A source without share groups cannot have this one.
-        let is_unsupported =
-            |error: &broker_client::Error| matches!(error.kind, broker_client::ErrorKind::Unsupported { .. });
-        for group in source
-            .all
-            .values_mut()
-            .filter(|group| group.group_type == broker_core::service::group::GroupType::Share)
-        {
+        let is_unsupported = |error: &Error| matches!(error.kind, ErrorKind::Unsupported { .. });
+        for group in source.all.values_mut().filter(|group| group.group_type == GroupType::Share) {
             if group.protocol_type.is_empty() && group.positions.as_ref().is_err_and(is_unsupported) {
                 group.positions = Ok(Default::default());
             }
@@ -122,8 +118,7 @@ impl Link {
         report.extend(findings.differences);
         report.warnings.extend(findings.warnings);
 
-        let existing =
-            source.all.iter().filter(|(_, group)| group.has_members || group.known().next().is_some());
+        let existing = source.all.iter().filter(|(_, group)| group.may_exist());
         for pattern in self.groups.unmatched(&existing.map(|(name, _)| name.as_str()).collect()) {
             report.warnings.push(format!("--groups '{pattern}' matches no group with offsets at the source"));
         }
@@ -200,7 +195,17 @@ impl GroupCheck<'_> {
             let text = format!("group '{name}' differs ({}). {remedy}", list(different));
             findings.differences.push(Difference::new(Kind::Group, name, text));
         }
-        if !moved.is_empty() {
+        if moved.is_empty() {
+            return;
+        }
+
+        // The position of a share group does not show whether a link or a worker has set it.
+        if !members[1] && groups[1].is_some_and(|group| group.group_type == GroupType::Share) {
+            findings.warnings.push(format!(
+                "share group '{name}' has moved already, or was reset at the source while the link was down. It keeps its offsets in the destination cluster ({}). To take over the offsets of the source, delete the group in the destination cluster",
+                list(moved)
+            ));
+        } else {
             findings.warnings.push(format!(
                 "group '{name}' has moved already, and keeps its offsets in the destination cluster ({}). If a rehearsal has left them, delete the group there",
                 list(moved)

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use broker_client::{CoordinatorType, Error};
+use broker_client::{Client, CoordinatorType, Error};
 use broker_core::protocol::acl::Acl;
 use broker_core::service::group::GroupType;
 use kafka_protocol::ResponseError;
@@ -15,7 +15,7 @@ use manager_metadata::access::{AclBinding, Effect, Operation, Resource};
 use crate::diff::{TopicDiff, topic_errors};
 use crate::filter::{Filter, Probe};
 use crate::inventory::chosen;
-use crate::link::Link;
+use crate::link::{LOOKUP_RETRY, Link};
 use crate::report::{Difference, Kind, Report};
 
 /// Kafka's pattern type of an ACL for all names with a prefix.
@@ -104,9 +104,7 @@ impl Link {
         let mut others = BTreeSet::new();
         for broker in self.source.brokers() {
             // The other checks name a broker that is down, if it leads anything.
-            if let Ok(metadata) =
-                self.source.call(broker, &broker_client::Client::metadata_request(None)).await
-            {
+            if let Ok(metadata) = self.source.call(broker, &Client::metadata_request(None)).await {
                 let names = chosen(&metadata, &self.topics).map(|(name, _)| name);
                 others.extend(names.filter(|name| !listed.contains(name)).map(str::to_owned));
             }
@@ -155,7 +153,7 @@ impl Link {
         {
             let name = probe.name() + &suffix;
             let find = || self.source.find_coordinator(CoordinatorType::Group, &name);
-            if !brokers.contains(&crate::link::LOOKUP_RETRY.run_idempotent(find).await?) {
+            if !brokers.contains(&LOOKUP_RETRY.run_idempotent(find).await?) {
                 return Err(ResponseError::CoordinatorNotAvailable.into());
             }
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::offsets::{Bounds, Found, OffsetSpec};
+use broker_client::offsets::{Bounds, Found, OffsetSpec, Target};
 use broker_client::{Error, TopicPartition};
 use broker_core::link::{LinkState, LinkStop};
 use broker_core::record::Isolation;
@@ -164,7 +164,7 @@ impl Link {
     }
 
     fn names_offset(&self, partition: &TopicPartition, start: i64) -> bool {
-        matches!(self.start_of(partition), Some(broker_client::offsets::Target::Offset(chosen)) if chosen >= start)
+        matches!(self.start_of(partition), Some(Target::Offset(chosen)) if chosen >= start)
     }
 }
 

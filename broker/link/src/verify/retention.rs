@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_client::groups::Position;
 use broker_client::offsets::{Bounds, OffsetSpec};
 use broker_client::retention::Limits;
 use broker_client::{Client, TopicPartition};
@@ -64,7 +65,7 @@ pub(crate) async fn due_records<'a>(
 
     let warning = |(name, kept): (String, Ends)| {
         let due: i64 = kept.iter().map(|(partition, first)| first - bounds[partition].start).sum();
-        let has_not_read = |(partition, position): (&TopicPartition, &broker_client::groups::Position)| {
+        let has_not_read = |(partition, position): (&TopicPartition, &Position)| {
             kept.get(partition).is_some_and(|first| position.offset < *first)
         };
         let behind = groups.all.iter().filter(|(_, group)| group.known().any(has_not_read));

@@ -33,7 +33,7 @@ impl<'a> Linked<'a> {
             let name = topic.name.as_str();
             let configs = metadata.topic_configs(topic);
             if let Some(value) = configs.get(&LINK_PROBLEMS)
-                && topic.partitions.iter().next().is_some_and(|first| led(first.group).is_some())
+                && topic.partitions.first().is_some_and(|first| led(first.group).is_some())
             {
                 reported.extend(problems::decode(value).map(|problem| (name, problem)));
             }

@@ -1,9 +1,9 @@
 //! Partitions whose records come from a link.
 
 use super::*;
-use crate::link::{CheckedCopy, CopyStep, Fetched, LinkState, LinkStop};
+use crate::link::{CheckedCopy, CopyStep, EpochEnd, Fetched, LinkState, LinkStop};
 use crate::partition::{Answer, BatchRefusal, Keep};
-use crate::record::{BatchHeader, Visibility};
+use crate::record::{BatchHeader, LeaderEpoch, Visibility};
 
 const FAR: i64 = 5_000_000_000;
 
@@ -175,14 +175,16 @@ fn a_source_that_has_other_records_at_the_same_offsets_stops_the_link() {
     assert_eq!(state.has_last_batch(batch.clone()), Some(true));
     assert_eq!(state.has_last_batch(batch.slice(..70)), None);
     assert_eq!(state.has_last_batch(other), Some(false));
-    let ends = [Some(end), Some(Offset::new(2)), None].map(|epoch_end| {
-        state
-            .check_epoch(
-                epoch_end.zip(state.source_epoch).map(|(end, epoch)| crate::link::EpochEnd { epoch, end }),
-            )
-            .err()
-    });
-    assert_eq!(ends, [None, Some(LinkStop::Diverged { from: Offset::new(2) }), Some(LinkStop::SourceBehind)]);
+
+    let state = LinkState { source_epoch: LeaderEpoch::from_wire(5), ..state };
+    let check = |epoch, end| {
+        let epoch = LeaderEpoch::from_wire(epoch).unwrap();
+        state.check_epoch(Some(EpochEnd { epoch, end: Offset::new(end) }))
+    };
+    assert_eq!(check(5, 3), Ok(()));
+    assert_eq!(check(5, 2), Err(LinkStop::Diverged { from: Offset::new(2) }));
+    assert_eq!(check(4, 9), Err(LinkStop::Diverged { from: Offset::new(2) }));
+    assert_eq!(state.check_epoch(None), Err(LinkStop::SourceBehind));
 }
 
 #[test]
