@@ -116,12 +116,20 @@ class Drill:
         wanted = self.source.ends((name, number) for name in names for number in range(counts[name]))
 
         def is_copied() -> bool:
+            self._restart_link_if_asked()
             copies = self.destination.topics()
             if any(number >= copies.get(name, 0) for name, number in wanted):
                 return False
             return all(end >= wanted[place] for place, end in self.destination.ends(wanted).items())
 
         until(f"the link copies {sorted(names)}", is_copied, WITHIN, every=0.2)
+
+    def _restart_link_if_asked(self) -> None:
+        """A running link does not bring back a promoted topic that was deleted."""
+        if "Restart the link" in self._link_process.log_since().rpartition("--- start:")[2]:
+            self.tell("the link is restarted, as it advises")
+            self.kill_link()
+            self.start_link()
 
     def quiesce(self) -> None:
         """Stops the applications, and waits for their last records. If they have stopped already, a link stays down."""
