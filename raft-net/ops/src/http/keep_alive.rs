@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use hyper::HeaderMap;
-use hyper::header::CONNECTION;
+use hyper::header::{CONNECTION, USER_AGENT};
+use hyper::{HeaderMap, Version};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
@@ -14,10 +14,18 @@ const IDLE_TIME: Duration = Duration::from_secs(75);
 /// node.
 const MAX_AGE: Duration = Duration::from_secs(300);
 
-/// Whether a request asks for a persistent connection. A client that does not may read its response until the connection ends.
-pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
-    let values = headers.get_all(CONNECTION).iter().filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).any(|option| option.trim().eq_ignore_ascii_case("keep-alive"))
+/// Whether the client of a request expects its connection to stay open.
+///
+/// That is the default of HTTP/1.1, and HTTP libraries rely on it. But a hand-written client may read its response until the
+/// connection ends. Such a client rarely sends a `User-Agent`, so without one it must ask with `Connection: keep-alive`.
+pub(super) fn is_wanted(version: Version, headers: &HeaderMap) -> bool {
+    let asks_for = |wanted: &str| {
+        let values = headers.get_all(CONNECTION).iter().filter_map(|value| value.to_str().ok());
+        values.flat_map(|value| value.split(',')).any(|option| option.trim().eq_ignore_ascii_case(wanted))
+    };
+    let is_default = version == Version::HTTP_11 && headers.contains_key(USER_AGENT);
+
+    !asks_for("close") && (is_default || asks_for("keep-alive"))
 }
 
 /// The deadline of one connection.
@@ -94,6 +102,27 @@ mod tests {
         let begun = Instant::now();
         let was_idle = connection.expired().await;
         (begun.elapsed().as_secs(), was_idle)
+    }
+
+    #[test]
+    fn a_library_gets_a_persistent_connection_and_a_hand_written_client_must_ask() {
+        let cases = [
+            (Version::HTTP_11, Some("curl/8"), None, true),
+            (Version::HTTP_11, Some("curl/8"), Some("TE"), true),
+            (Version::HTTP_11, Some("curl/8"), Some("TE, Close"), false),
+            (Version::HTTP_11, None, None, false),
+            (Version::HTTP_11, None, Some("keep-alive"), true),
+            (Version::HTTP_11, None, Some("keep-alive, close"), false),
+            (Version::HTTP_10, Some("ab/2"), None, false),
+            (Version::HTTP_10, Some("ab/2"), Some("Keep-Alive"), true),
+        ];
+
+        for (version, agent, connection, expected) in cases {
+            let given = [(USER_AGENT, agent), (CONNECTION, connection)].into_iter();
+            let headers: HeaderMap =
+                given.filter_map(|(name, value)| Some((name, value?.parse().unwrap()))).collect();
+            assert_eq!(is_wanted(version, &headers), expected, "{version:?} {headers:?}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -214,7 +214,7 @@ impl Site {
                 request.extensions_mut().insert(from);
                 request.extensions_mut().insert(peer.clone());
                 alive.begin();
-                let is_wanted = keep_alive::is_wanted(request.headers());
+                let is_wanted = keep_alive::is_wanted(request.version(), request.headers());
                 let (alive, response) = (alive.clone(), routes.call(request.map(|body| linger.watch(body))));
                 async move {
                     let Ok(mut response) = response.await;
@@ -351,6 +351,31 @@ mod tests {
             }
             assert!(exchange(server.address(), request).await.contains("connection: close"));
         }
+    }
+
+    #[tokio::test]
+    async fn clients_that_keep_their_connections_leave_room_for_others() {
+        let limits =
+            ConnectionLimits { connections: 3, per_address: 3, idle: 2, ..ConnectionLimits::default() };
+        let server = HttpServer::serve(([127, 0, 0, 1], 0).into(), routes(), limits, None).await.unwrap();
+        let request = b"GET /healthz HTTP/1.1\r\nHost: h\r\nUser-Agent: Go-http-client/1.1\r\n\r\n";
+        let stays_open = async |stream: &mut TcpStream| {
+            stream.write_all(request).await.unwrap();
+            let mut answer = Vec::new();
+            while !answer.ends_with(b"\r\n\r\nok") {
+                answer.push(stream.read_u8().await.unwrap());
+            }
+            !String::from_utf8(answer).unwrap().contains("connection: close")
+        };
+
+        // No client hangs up, and there are more clients than connections.
+        let mut streams = Vec::new();
+        for nth in 0..10 {
+            let mut stream = TcpStream::connect(server.address()).await.unwrap();
+            assert_eq!(stays_open(&mut stream).await, nth < limits.idle);
+            streams.push(stream);
+        }
+        assert!(stays_open(&mut streams[0]).await);
     }
 
     #[tokio::test]
