@@ -369,7 +369,9 @@ mod tests {
     #[test]
     fn each_record_must_lie_within_the_timestamp_limits() {
         let rules = RecordRules { before_max_ms: 10, after_max_ms: 20, ..RecordRules::default() };
-        let invalid = |timestamp| RecordError::Timestamp { timestamp, earliest: NOW - 10, latest: NOW + 20 };
+        let limit_ms = |timestamp| if timestamp > NOW { 20 } else { 10 };
+        let invalid =
+            |timestamp| RecordError::Timestamp { timestamp, now: NOW, limit_ms: limit_ms(timestamp) };
         for codec in 0..=4 {
             assert!(validated(with_times(codec, &[NOW - 10, -1, NOW + 20]), rules).is_ok());
             for timestamp in [NOW - 11, NOW + 21, 0, -2] {

@@ -1,6 +1,7 @@
 //! Errors in the bytes of a record batch.
 
 use super::compression::Compression;
+use super::timestamp::refusal;
 
 /// Why bytes are not a valid record batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -155,16 +156,13 @@ pub enum RecordError {
     #[error("a compacted topic accepts no record without a key")]
     NoKey,
     /// The timestamp is too far from the broker's clock.
-    #[error(
-        "the timestamp {timestamp} is outside {earliest}..={latest}, the range that the topic's \
-         message.timestamp.before.max.ms and message.timestamp.after.max.ms allow"
-    )]
+    #[error("{}", refusal(*.timestamp, *.now, *.limit_ms))]
     Timestamp {
         /// The record's timestamp, in milliseconds since 1970.
         timestamp: i64,
-        /// The smallest valid one.
-        earliest: i64,
-        /// The largest valid one.
-        latest: i64,
+        /// The broker's time.
+        now: i64,
+        /// The largest distance from `now` that the topic accepts in this direction.
+        limit_ms: u64,
     },
 }

@@ -41,6 +41,7 @@ mod rewrite;
 mod rules;
 mod run;
 mod scan;
+pub mod timestamp;
 mod walk;
 
 pub use checked::CheckedBatch;

@@ -43,10 +43,10 @@ impl RecordRules {
         if self.needs_key && !has_key {
             return Some(RecordError::NoKey);
         }
-        let (earliest, latest) =
-            (now.saturating_sub_unsigned(self.before_max_ms), now.saturating_add_unsigned(self.after_max_ms));
-        let is_valid = timestamp == NO_TIMESTAMP || (earliest..=latest).contains(&timestamp);
-        (!is_valid).then_some(RecordError::Timestamp { timestamp, earliest, latest })
+
+        let limit_ms = if timestamp > now { self.after_max_ms } else { self.before_max_ms };
+        let is_valid = timestamp == NO_TIMESTAMP || timestamp.abs_diff(now) <= limit_ms;
+        (!is_valid).then_some(RecordError::Timestamp { timestamp, now, limit_ms })
     }
 
     /// Whether all records of a batch follow the rules.
