@@ -79,6 +79,9 @@ struct Found {
     unavailable: Vec<i32>,
     /// The offsets of the topic, or of the wanted partition, that wait behind open transactions. Only a first request counts them.
     held_back: Option<i64>,
+    /// How the filter was read, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    understood: Option<String>,
     #[serde(skip)]
     bytes: usize,
 }
@@ -112,11 +115,13 @@ pub(crate) async fn search(
         return Err(HttpError::invalid(format!("invalid max {most}: use 1 to {MAX_MESSAGES}")));
     }
     gateway.check(&principal, Operation::Read, Resource::Topic(&name))?;
+    let filter = Filter::new(&wanted.filter, wanted.fields)?;
     let (topic, client) = (gateway.topic(&name).await?, principal.client());
     let mut turn = gateway.reading.acquire(&client, 1).await;
     let mut found = gateway.begin(&topic, &wanted).await?;
     let reading = Reading { client: &client, topic: &topic, isolation: Isolation::ReadCommitted, most };
-    let (filter, deadline) = (Filter::new(&wanted.filter, wanted.fields), Instant::now() + STEP);
+    found.understood = (!wanted.filter.is_empty()).then(|| filter.to_string());
+    let deadline = Instant::now() + STEP;
     let mut scanner = Scanner { filter, decoder: gateway.schemas.clone().map(Decoder::new), most };
     loop {
         let unread = found
@@ -248,8 +253,9 @@ impl Found {
                     if offset < next {
                         continue;
                     }
-                    // A lookup can wait for the registry, and a few bytes can decode to much.
-                    if self.look_at(fetched.partition_index, record, scanner) && Instant::now() >= deadline {
+                    self.look_at(fetched.partition_index, record, scanner);
+                    // One record can take long: it may wait for the registry, or meet many conditions with a long list.
+                    if Instant::now() >= deadline {
                         return offset + 1;
                     }
                 }
@@ -259,8 +265,8 @@ impl Found {
         next
     }
 
-    /// Takes a record if it matches. Returns whether it names a schema.
-    fn look_at(&mut self, partition: i32, content: Content, scanner: &mut Scanner) -> bool {
+    /// Takes a record if it matches.
+    fn look_at(&mut self, partition: i32, content: Content, scanner: &mut Scanner) {
         let decoded =
             scanner.decoder.as_mut().map(|it| it.decode(content.key.as_deref(), content.value.as_deref()));
         let decoded = decoded.unwrap_or_default();
@@ -272,6 +278,5 @@ impl Found {
             self.bytes += shown.size();
             self.messages.push(shown);
         }
-        decoded.parts().next().is_some()
     }
 }

@@ -6,7 +6,7 @@ import { waiting } from "./held.js";
 import { count, make, show, write } from "./page.js";
 import { makeRecord, recordHeads } from "./record.js";
 import { identity, Search } from "./search.js";
-import { button, field, input, notice, select } from "./widgets.js";
+import { button, field, hint, input, notice, select } from "./widgets.js";
 
 /** @import { View } from "./tabs.js" */
 /** @import { Topic } from "./topic.js" */
@@ -122,6 +122,7 @@ export function recordsTab(signal, { name, partitions }, sent) {
   const form = searchForm(begin);
   const problem = notice();
   const words = make("span", { role: "status" });
+  const reading = hint("");
   const progress = make("progress", { ariaLabel: "Offsets read" });
   const stop = button("Cancel", halt, { name: "stop" });
   const resume = button("Continue", run, { name: "resume" });
@@ -134,6 +135,8 @@ export function recordsTab(signal, { name, partitions }, sent) {
     const isRunning = state === "searching" || state === "live";
     const read = partitions.filter(({ partition }) => partition === (wanted.partition ?? partition));
     write(words, status(search, state, read));
+    write(reading, search.understood ? `The filter finds ${printable(search.understood)}.` : "");
+    reading.hidden = !search.understood;
     write(stop, state === "live" ? "Pause" : "Cancel");
     words.dataset.state = state;
     stop.hidden = !isRunning;
@@ -188,7 +191,7 @@ export function recordsTab(signal, { name, partitions }, sent) {
   begin();
   const line = make("div", { className: "progress" }, words, progress, stop, resume, save);
   return {
-    content: [form.element, problem.element, line, heads, list, more],
+    content: [form.element, problem.element, reading, line, heads, list, more],
     update(topic) {
       latest = topic.partitions;
       // A search that has ended must not call itself complete once the records that it could not read are committed.

@@ -39,6 +39,8 @@ export class Search {
   skipped = 0;
   /** Why the first value that names a schema was not decoded. @type {string | undefined} */
   undecoded;
+  /** How the broker has read the filter. @type {string | undefined} */
+  understood;
   /** The offsets that a tail has left out to keep up. */
   passed = 0;
   /** The partitions without a leader. @type {Set<number>} */
@@ -80,6 +82,7 @@ export class Search {
     signal.throwIfAborted();
     this.scanned += found.scanned;
     this.skipped += found.skipped;
+    this.understood = found.understood;
     this.undecoded ??= found.undecoded?.reason;
     for (const partition of this.unavailable) if (partition in found.next) this.unavailable.delete(partition);
     for (const partition of found.unavailable) {
