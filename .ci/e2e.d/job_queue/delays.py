@@ -3,6 +3,8 @@
 import json
 import time
 
+from points.monitored import Metrics
+from report import Report
 from until import until
 
 from .operators import Operator
@@ -14,7 +16,7 @@ MINUTE_MS = 60_000
 
 def play(report, cluster):
     operator = Operator(cluster)
-    for part in (_backoff, _scheduled, _bound, _dropped, _consume):
+    for part in (_backoff, _scheduled, _bound, _dropped, _deleted, _expired_lock, _consume):
         part(report, operator)
 
 
@@ -55,6 +57,12 @@ def _scheduled(report, operator):
     for topic, delay_ms, config in ((plain, 1, DELAY), (stamped, 1, "timestamp.type"), (queue, 2**62, "after.max.ms")):
         status, answer = topic.post("job", f"delay_ms={delay_ms}")
         report.check(f"a refused delay names {config}", status == 400 and config in answer["error"], answer)
+
+    soon_ms = _now_ms() + 10 * MINUTE_MS
+    for unit, timestamp in (("seconds", soon_ms // 1000), ("microseconds", soon_ms * 1000), ("a duration", 600_000)):
+        status, answer = queue.post("job", f"timestamp_ms={timestamp}")
+        report.check(f"a timestamp in {unit} is refused", status == 400 and f"like {unit}" in answer["error"], answer)
+    same(report, "a topic without delays stores it", plain.post("old", f"timestamp_ms={soon_ms // 1000}")[0], 201)
 
     queue.register()
     begun = _now_ms()
@@ -101,7 +109,7 @@ def _bound(report, operator):
     )
     soon(report, "and the status says so", lambda: "share.partition.max.delayed.records" in _notices(operator), True)
     queue.send("PATCH", f"/topics/{queue.topic}", configs={"retention.bytes": 0})
-    soon(report, "retention ends the delays", lambda: "deleted while they were delayed" in _notices(operator), True)
+    soon(report, "retention ends the delays", lambda: "retention or a trim deleted them" in _notices(operator), True)
 
 
 def _dropped(report, operator):
@@ -113,6 +121,34 @@ def _dropped(report, operator):
     soon(report, "jobs without a dead letter are a notice", lambda: notice in _notices(operator), True)
     lines = (line for broker in operator.cluster.brokers.values() for line in broker.log_since().splitlines())
     report.check("and a log line", any("drop records of a share group" in it and queue.consumer in it for it in lines))
+
+
+def _deleted(report: Report, operator: Operator) -> None:
+    """No worker runs, and the group has never fetched."""
+    queue = Queue(operator.cluster, "idle", "idle")
+    same(report, "one request creates a queue", queue.send("POST", "/queues", name="idle", retention_ms=60_000)[0], 201)
+    for _ in range(3):
+        queue.post("old", f"timestamp_ms={_now_ms() - 49_000}")
+
+    warning = "will soon delete 3 unfinished jobs of share group 'idle'"
+    soon(report, "the status warns of jobs near their retention", lambda: warning in _notices(operator), True)
+    operator.run("topic", "trim", "idle", "--to", 2, "--yes")
+    notice = "records of share group 'idle'"
+    soon(report, "deleted jobs are a notice", lambda: notice in _notices(operator), True)
+    soon(report, "and all are counted", lambda: f"has dropped 3 {notice}" in _notices(operator), True)
+
+
+def _expired_lock(report: Report, operator: Operator) -> None:
+    def expired() -> float:
+        samples = Metrics(operator.cluster.queue_port.values(), headers={}).samples
+        return float(sum(it.value for it in samples if it.name == "flotilla_share_expired_locks_total"))
+
+    queue = Queue(operator.cluster, "slow", "slow")
+    queue.send("POST", "/queues", name="slow", lock_ms=1000, backoff_ms=0)
+    queue.add(["a", "b"])
+    before = expired()
+    same(report, "a queue limits a lease", values(queue.lease(10)), ["a"])
+    soon(report, "an expired lock is counted", lambda: expired() - before, 1)
 
 
 def _consume(report, operator):

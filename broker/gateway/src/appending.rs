@@ -1,16 +1,23 @@
 //! Appends messages to partitions. Those without a sequence that wait for the same partition share a batch.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::body::Bytes;
+use axum::http::StatusCode;
 use broker_core::record::builder::{self, NewRecord, Sequence};
+use broker_core::record::timestamp::with_topic_name;
+use broker_core::service::TopicInfo;
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use kafka_protocol::protocol::StrBytes;
+use manager_metadata::access::{Operation, Resource};
 use raft_core::NodeId;
 
+use crate::auth::Principal;
 use crate::coalescing::Part;
-use crate::failed::{Failed, RETRY_TIMEOUT};
+use crate::error::HttpError;
+use crate::failed::{Failed, RETRY_TIMEOUT, retry};
 use crate::gateway::{Gateway, SMALL_BYTES};
 
 /// The batch of a producer without an id.
@@ -18,7 +25,7 @@ pub(crate) const UNNUMBERED: Sequence = Sequence { producer: -1, epoch: -1, firs
 /// The most bytes of messages in a shared batch. A worker that leases one of them makes the leader read all.
 const SHARED_BYTES: usize = 128 << 10;
 /// More than the header of a batch.
-pub(crate) const HEADER_ROOM: usize = 100;
+const HEADER_ROOM: usize = 100;
 
 /// A message that waits for a batch.
 pub(crate) struct Append(NewRecord);
@@ -31,20 +38,32 @@ pub(crate) struct Target {
     leader: NodeId,
 }
 
+impl Target {
+    fn of(topic: &TopicInfo, partition: i32) -> Option<Self> {
+        Some(Self { topic: topic.name.clone(), partition, leader: reachable_leader(topic, partition)? })
+    }
+}
+
+fn reachable_leader(topic: &TopicInfo, partition: i32) -> Option<NodeId> {
+    let found = topic.partitions.get(usize::try_from(partition).ok()?)?;
+    found.leader.map(|(leader, _)| leader).filter(|leader| !found.offline.contains(leader))
+}
+
 impl Part for Append {
     type Key = Target;
     /// `None` if the batch was refused, perhaps because of another message.
     type Outcome = Option<Result<i64, Failed>>;
     /// Batches replicate side by side. With one, a message would often wait for two commits.
     const IN_FLIGHT: usize = 2;
+    /// A batch costs every replica far more than a message in it does.
+    const GATHERS: bool = true;
 
     fn size(&self) -> usize {
         self.0.size()
     }
 
     fn room(gateway: &Gateway, target: &Target) -> usize {
-        let limit = gateway.backend.batch_rules((*target.topic).into()).max_bytes;
-        limit.saturating_sub(HEADER_ROOM).min(SHARED_BYTES)
+        gateway.batch_room(&target.topic)
     }
 
     fn call<'a>(
@@ -64,16 +83,74 @@ impl Part for Append {
 }
 
 impl Gateway {
-    /// Appends a message without a sequence. Returns its offset once it is committed.
+    /// The topic with this name. It is created on first use if the broker and the user's ACLs allow that.
+    pub(crate) async fn topic_to_write(
+        &self,
+        principal: &Principal,
+        name: &str,
+    ) -> Result<Arc<TopicInfo>, HttpError> {
+        let may_create = |resource| self.may(principal, Operation::Create, &resource);
+
+        match self.topic(name).await {
+            Err(error)
+                if error.status == StatusCode::NOT_FOUND
+                    && (may_create(Resource::Cluster) || may_create(Resource::Topic(name))) =>
+            {
+                self.topic_for_messages(name).await
+            }
+            found => found,
+        }
+    }
+
+    /// The partition for a message without a key. The partitions take turns, but messages that arrive together go to the
+    /// same one, so that they fill one batch and not one for each partition (like the sticky partitioner of KIP-480).
+    pub(crate) fn next_partition(&self, topic: &TopicInfo) -> i32 {
+        let led: Vec<_> =
+            (0..topic.partitions.len() as i32).filter(|at| reachable_leader(topic, *at).is_some()).collect();
+        let target_of = |turn: usize| Target::of(topic, *led.get(turn % led.len().max(1))?);
+
+        let previous = target_of(self.turn.load(Ordering::Relaxed).wrapping_sub(1));
+        let gathering = previous.filter(|target| self.appends.is_gathering(target));
+        let target = gathering.or_else(|| target_of(self.turn.fetch_add(1, Ordering::Relaxed)));
+
+        target.map_or(0, |target| target.partition)
+    }
+
+    /// How many bytes of messages may share a batch of this topic.
+    pub(crate) fn batch_room(&self, topic: &str) -> usize {
+        let limit = self.backend.batch_rules(topic.into()).max_bytes;
+        limit.saturating_sub(HEADER_ROOM).min(SHARED_BYTES)
+    }
+
+    /// Appends a message without a sequence, and retries while that is safe. Returns its offset once it is committed.
     pub(crate) async fn append_message(
+        self: &Arc<Self>,
+        topic: &TopicInfo,
+        partition: i32,
+        record: &NewRecord,
+    ) -> Result<i64, HttpError> {
+        // A look-up describes all partitions of the topic, so the first attempt uses the request's own.
+        let is_first = AtomicBool::new(true);
+        retry(|| {
+            let known = Target::of(topic, partition).filter(|_| is_first.swap(false, Ordering::Relaxed));
+            self.append_message_once(&topic.name, partition, known, record)
+        })
+        .await
+    }
+
+    async fn append_message_once(
         self: &Arc<Self>,
         topic: &str,
         partition: i32,
+        known: Option<Target>,
         record: &NewRecord,
     ) -> Result<i64, Failed> {
         // A large one stays with its request, which holds the permit for its memory.
         if record.size() <= SMALL_BYTES {
-            let target = Target { topic: topic.into(), partition, leader: self.leader(topic, partition)? };
+            let target = match known {
+                Some(target) => target,
+                None => Target { topic: topic.into(), partition, leader: self.leader(topic, partition)? },
+            };
             let outcome = self.appends.run(self, target, Append(record.clone())).await;
             if let Some(outcome) =
                 outcome.ok_or_else(|| Failed::Unknown("its batch has failed".to_owned()))?
@@ -99,9 +176,29 @@ impl Gateway {
         let answered = response.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
         let answered =
             answered.ok_or_else(|| Failed::Unknown("the leader's response is empty".to_owned()))?;
-        match Failed::from_code(answered.error_code, answered.error_message.as_deref()) {
+        let message = answered.error_message.map(|message| with_topic_name(&message, topic));
+        match Failed::from_code(answered.error_code, message.as_deref()) {
             Some(failed) => Err(failed),
             None => Ok(answered.base_offset),
         }
     }
+}
+
+/// Refuses a message that exceeds the topic's `limit` even in a batch of its own.
+pub(crate) fn check_size(record: &NewRecord, topic: &str, limit: usize) -> Result<(), HttpError> {
+    let exact_size = || builder::encode(UNNUMBERED, std::slice::from_ref(record)).len();
+
+    if record.size() + HEADER_ROOM > limit && exact_size() > limit {
+        Err(too_large(topic, limit))
+    } else {
+        Ok(())
+    }
+}
+
+pub(crate) fn too_large(topic: &str, limit: usize) -> HttpError {
+    let message = format!(
+        "the message exceeds the length limit of topic '{topic}': max.message.bytes={limit}, which includes the key, the \
+         headers and about 70 bytes of overhead"
+    );
+    HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
 }

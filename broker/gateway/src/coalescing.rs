@@ -20,6 +20,8 @@ pub(crate) trait Part: Sized + Send + 'static {
     type Outcome: Send;
     /// The most calls for one key.
     const IN_FLIGHT: usize = 1;
+    /// Whether a new caller first lets the runtime serve the requests that have arrived already, so that they join its call.
+    const GATHERS: bool = false;
 
     /// The share of a call that it takes, of `room` in all. One part always fits.
     fn size(&self) -> usize;
@@ -38,6 +40,8 @@ pub(crate) struct Coalescer<P: Part>(Mutex<HashMap<P::Key, Line<P>>>);
 struct Line<P: Part> {
     waiting: VecDeque<(P, oneshot::Sender<P::Outcome>)>,
     callers: usize,
+    /// Whether a caller has started, and has not taken its first parts yet.
+    is_gathering: bool,
 }
 
 impl<P: Part> Default for Coalescer<P> {
@@ -50,10 +54,12 @@ impl<P: Part> Coalescer<P> {
     /// Queues a part. Returns whether another caller must start.
     fn push(&self, key: &P::Key, part: P, sender: oneshot::Sender<P::Outcome>) -> bool {
         let mut lines = self.lock();
-        let line = lines.entry(key.clone()).or_insert_with(|| Line { waiting: VecDeque::new(), callers: 0 });
+        let empty = || Line { waiting: VecDeque::new(), callers: 0, is_gathering: false };
+        let line = lines.entry(key.clone()).or_insert_with(empty);
         // A caller that has not taken its parts yet takes this one too.
         let starts = line.callers < P::IN_FLIGHT && (line.waiting.is_empty() || line.callers == 0);
         line.callers += usize::from(starts);
+        line.is_gathering |= starts;
         line.waiting.push_back((part, sender));
         starts
     }
@@ -62,6 +68,7 @@ impl<P: Part> Coalescer<P> {
     fn take(&self, key: &P::Key, mut room: usize) -> (Vec<P>, Vec<oneshot::Sender<P::Outcome>>) {
         let (mut lines, mut parts, mut senders) = (self.lock(), Vec::new(), Vec::new());
         let Some(line) = lines.get_mut(key) else { return (parts, senders) };
+        line.is_gathering = false;
         line.waiting.retain(|(_, sender)| !sender.is_closed());
         while line.waiting.front().is_some_and(|(part, _)| parts.is_empty() || part.size() <= room)
             && let Some((part, sender)) = line.waiting.pop_front()
@@ -75,6 +82,11 @@ impl<P: Part> Coalescer<P> {
             lines.remove(key);
         }
         (parts, senders)
+    }
+
+    /// Whether a call for this key is about to leave. A part that joins it waits for no other call.
+    pub(crate) fn is_gathering(&self, key: &P::Key) -> bool {
+        self.lock().get(key).is_some_and(|line| line.is_gathering)
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<P::Key, Line<P>>> {
@@ -110,6 +122,10 @@ impl<P: Part> Coalescer<P> {
 
     async fn call_for_all(self: Arc<Self>, gateway: Arc<Gateway>, key: P::Key) {
         let _caller = Caller(&self, &key);
+        if P::GATHERS {
+            tokio::task::yield_now().await;
+        }
+
         loop {
             let (parts, senders) = self.take(&key, P::room(&gateway, &key));
             if parts.is_empty() {
@@ -156,11 +172,12 @@ mod tests {
             coalescer.push(&(), part, sender)
         };
         let take = || coalescer.take(&(), 10).0;
-        assert!(push(1) && !push(2));
+        assert!(push(1) && !push(2) && coalescer.is_gathering(&()));
         assert_eq!(take(), [1, 2]);
         assert!(push(99), "a second caller");
         assert_eq!(take(), [99]);
         assert_eq!([4, 5, 6, 7].map(&mut push), [false; 4]);
+        assert!(!coalescer.is_gathering(&()), "these wait for a call to return");
         assert_eq!([take(), take(), take()], [vec![4, 6], vec![7], vec![]]);
         assert!(!coalescer.lock().is_empty() && take().is_empty() && coalescer.lock().is_empty());
     }

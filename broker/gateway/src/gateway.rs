@@ -144,6 +144,10 @@ impl Gateway {
 
     /// Waits until this broker knows the topics. Otherwise it would deny that they exist.
     pub async fn ready(&self) -> Result<(), HttpError> {
+        if self.is_ready() {
+            return Ok(());
+        }
+
         let mut is_serving = self.is_serving.clone();
         match timeout_at(Instant::now() + RETRY_TIMEOUT, is_serving.wait_for(|serving| *serving)).await {
             Ok(Ok(_)) => Ok(()),

@@ -7,7 +7,7 @@
 //! A consumer is a consumer group without members. Its position in the topic is the group's committed offset. A GET does
 //! not move it. The consumer confirms messages with the `ack` of their answer, so a lost answer loses no message.
 //!
-//! - `producing`, `consuming`, `search`: the endpoints for records. `openapi.yaml` describes all endpoints.
+//! - `producing`, `batch`, `consuming`, `search`: the endpoints for records. `openapi.yaml` describes all endpoints.
 //! - `leases`: the same topics as a job queue, through share groups. Its idle workers queue in `waiters`.
 //! - The crate in `admin/` has the endpoints that no record passes.
 //! - `appending`, `coalescing`: let requests share a batch.
@@ -19,6 +19,7 @@
 mod ack;
 mod appending;
 pub mod auth;
+mod batch;
 mod body;
 mod coalescing;
 mod consuming;
@@ -35,6 +36,7 @@ mod permits;
 mod producing;
 pub mod query;
 mod response;
+mod scheduling;
 mod search;
 mod shown;
 mod unsent_lists;
@@ -67,6 +69,7 @@ GET    /topics
 POST   /topics                       {\"name\": \"lines\", \"partitions\": 6, \"replicas\": 3}
 DELETE /topics/TOPIC
 POST   /topics/TOPIC/messages        ?key=  ?header=NAME=VALUE  ?partition=  ?partition=&producer=&sequence=
+POST   /topics/TOPIC/batch           {\"messages\": [{\"value\": \"a\"}, {\"key\": \"k\", \"value\": \"b\"}]}
 POST   /consumers                    {\"topic\": \"lines\", \"consumer\": \"reader\"}
 GET    /topics/TOPIC/messages        ?consumer=  &ack=  &wait_ms=  &partition=  &max=
 GET    /topics/TOPIC/size            ?consumer=
@@ -77,9 +80,13 @@ As a job queue, with any number of workers:
 
 POST   /consumers                    {\"topic\": \"jobs\", \"consumer\": \"workers\", \"shared\": true}
 POST   /topics/TOPIC/leases          ?consumer=  &max=  &wait_ms=
-POST   /topics/TOPIC/acks            ?consumer=  {\"accept\": [\"RECEIPT\"]}, or release, reject, renew
+POST   /topics/TOPIC/acks            ?consumer=  &lease=  &wait_ms=  {\"accept\": [\"RECEIPT\"]}, or release, postpone, reject, renew
+GET    /topics/TOPIC/jobs            ?consumer=  &state=  &max=
+POST   /topics/TOPIC/cancel          ?consumer=  &partition=  &offset=
+POST   /queues                       {\"name\": \"jobs\"}
 POST   /topics/TOPIC/messages        ?delay_ms=  or  ?timestamp_ms=
-POST   /topics/TOPIC/redrive         ?consumer=  sends dead letters again
+GET    /topics/TOPIC/dead-letters    ?consumer=  &max=  the failed jobs that await a redrive
+POST   /topics/TOPIC/redrive         ?consumer=  sends them again, or only one: &partition=  &offset=
 
 For operators:
 
@@ -128,6 +135,7 @@ fn routes(gateway: Arc<Gateway>, admin: Router) -> Router {
     Router::new()
         .route("/topics/{topic}/search", post(search::search))
         .route("/topics/{topic}/messages", get(consuming::messages).post(producing::produce))
+        .route("/topics/{topic}/batch", post(batch::produce))
         .route("/topics/{topic}/size", get(consuming::size))
         .route("/topics/{topic}/leases", post(leases::lease::lease).with_state(shared.clone()))
         .route("/topics/{topic}/acks", post(leases::acks::acknowledge).with_state(shared))

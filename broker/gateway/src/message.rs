@@ -1,10 +1,12 @@
 //! Messages as JSON.
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use broker_core::record::Content;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
+
+use crate::error::HttpError;
 
 /// A message of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,6 +75,13 @@ fn key_and_value<M: SerializeMap>(
         }
     }
     Ok(())
+}
+
+/// Decodes either alphabet, with or without padding. A `+` that was not escaped in a URL arrives as a space.
+pub(crate) fn from_base64(encoded: &[u8]) -> Result<Vec<u8>, HttpError> {
+    let typed = String::from_utf8_lossy(encoded);
+    let standard = typed.trim_end_matches('=').replace([' ', '-'], "+").replace('_', "/");
+    STANDARD_NO_PAD.decode(standard).map_err(|_| HttpError::invalid(format!("'{typed:.100}' is not base64")))
 }
 
 #[cfg(test)]

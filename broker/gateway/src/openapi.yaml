@@ -184,13 +184,14 @@ paths:
                   name: {type: string}
                   understood: {$ref: '#/components/schemas/Understood'}
                   deletes:
-                    description: What a shorter retention deletes. Null for other configs, or without `describe`
+                    description: What a shorter retention or compaction deletes. Null for other changes, or without `describe`
                     type: [object, 'null']
                     required: [records, of, uncounted]
                     properties:
                       records: {type: integer, description: An upper bound}
                       of: {type: integer, description: All records of the partitions that were counted}
                       uncounted: {type: integer, description: The partitions whose leaders do not respond}
+                      compacts: {type: boolean, description: Only if the change starts compaction}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -220,7 +221,7 @@ paths:
         - name: partition
           in: query
           schema: {type: integer, minimum: 0}
-          description: "Default: the key's partition, or else each in turn. Required with `sequence`"
+          description: "Default: the key's partition, or else each in turn; messages that arrive together share a turn. Required with `sequence`"
         - {name: key, in: query, schema: {type: string}, description: 'The key, percent-encoded'}
         - {name: key_base64, in: query, schema: {type: string}, description: The key in base64}
         - name: header
@@ -309,6 +310,69 @@ paths:
         '413': {$ref: '#/components/responses/TooLarge'}
         '503': {$ref: '#/components/responses/Unavailable'}
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /topics/{topic}/batch:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    post:
+      operationId: produceBatch
+      summary: Writes up to 1000 messages, and returns a result for each
+      x-access: '`write` on the topic'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [messages]
+              properties:
+                messages:
+                  type: array
+                  maxItems: 1000
+                  description: >-
+                    Objects with a `value` or `value_base64`, and optionally `key`, `key_base64`, `headers`, `partition`,
+                    `timestamp_ms` and `delay_ms`
+                  items:
+                    type: object
+                    additionalProperties: false
+                    properties:
+                      value: {description: 'A string is stored as its text, null as a tombstone, and other JSON as written'}
+                      value_base64: {type: string}
+                      key: {type: [string, 'null']}
+                      key_base64: {type: string}
+                      headers:
+                        type: array
+                        items:
+                          type: object
+                          additionalProperties: false
+                          required: [key]
+                          properties: {key: {type: string}, value: {type: [string, 'null']}, value_base64: {type: string}}
+                      partition:
+                        type: integer
+                        minimum: 0
+                        description: "Default: the key's partition. All messages without a key go to one partition"
+                      timestamp_ms: {type: integer, minimum: 0, description: Milliseconds since 1970}
+                      delay_ms: {type: integer, minimum: 0, description: Share groups get the message this much later}
+      responses:
+        '201':
+          description: All messages are written
+          content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
+        '400':
+          description: No message was written. The error is plain text if the path is not UTF-8
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}
+            text/plain: {schema: {type: string}}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '413':
+          description: The body or one message is too large. No message was written
+          content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
+        '503':
+          description: No message was written. Retry later, preferably on another broker
+          content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
+        '504':
+          description: Some outcomes are unknown, or only some messages are written
+          content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
   /topics/{topic}/size:
     parameters: [{$ref: '#/components/parameters/topic'}]
     get:
@@ -376,10 +440,18 @@ paths:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
       operationId: acknowledge
-      summary: Accepts, releases, rejects or renews up to 1000 leased messages. 409 if a lock is lost
+      summary: Accepts, releases, postpones, rejects or renews up to 1000 leased messages. 409 if a lock is lost
       x-access: '`read` on the topic and the group'
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
+        - name: lease
+          in: query
+          schema: {type: integer, minimum: 0, maximum: 1000}
+          description: Leases up to this many messages afterwards, if all acknowledgements are done
+        - name: wait_ms
+          in: query
+          schema: {type: integer, minimum: 0, maximum: 30000, default: 0}
+          description: How long that lease waits if no message is available, up to 30000
       requestBody:
         required: true
         content:
@@ -390,14 +462,15 @@ paths:
               properties:
                 accept: {type: array, items: {type: string}, description: The receipts of messages that are done}
                 release: {type: array, items: {type: string}, description: Those to deliver again}
+                postpone: {type: array, items: {type: string}, description: 'Those to deliver again after `delay_ms`, without a failure'}
                 reject: {type: array, items: {type: string}, description: Those never to deliver again}
                 renew: {type: array, items: {type: string}, description: Those whose locks start anew}
                 delay_ms:
                   type: integer
                   minimum: 0
                   maximum: 604800000
-                  description: How long the released messages wait, in place of the group's backoff
-                reason: {type: string, description: For the dead letters of the rejected messages. 512 bytes of it are kept}
+                  description: How long the released and the postponed messages wait, in place of the group's backoff
+                reason: {type: string, description: For the dead letters of the rejected and the released messages. 512 bytes of it are kept}
       responses:
         '200':
           description: All are done
@@ -420,6 +493,154 @@ paths:
         '504':
           description: Some outcomes are unknown, or only some acknowledgements are done
           content: {application/json: {schema: {$ref: '#/components/schemas/Acks'}}}
+  /topics/{topic}/jobs:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    get:
+      operationId: listJobs
+      summary: Lists the unfinished jobs of a share group, by partition and offset. It locks nothing
+      x-access: '`read` on the topic and the group'
+      parameters:
+        - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
+        - name: state
+          in: query
+          schema: {type: string, enum: [waiting, scheduled, retrying, running, failing]}
+          description: Lists only the jobs in this state
+        - name: max
+          in: query
+          schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+          description: The most jobs to list, up to 1000
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [jobs, more]
+                properties:
+                  more: {type: boolean, description: 'Whether the list has ended early, at `max` or after 10 seconds'}
+                  jobs:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        partition: {type: integer}
+                        offset: {type: integer}
+                        state: {type: string}
+                        attempts: {type: integer, description: The deliveries that count so far}
+                        due_ms: {description: 'When the job is due, or null if it waits for no time'}
+                        timestamp_ms: {type: integer}
+                        key: {description: 'The first 200 bytes as text, or null'}
+                        value: {description: 'The first 200 bytes as text, or null'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /topics/{topic}/cancel:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    post:
+      operationId: cancelJob
+      summary: Cancels a job that is waiting, scheduled or retrying. 409 if it is running or finished
+      x-access: '`read` on the topic and the group'
+      parameters:
+        - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
+        - {name: partition, in: query, required: true, schema: {type: integer}, description: The job's partition}
+        - {name: offset, in: query, required: true, schema: {type: integer}, description: The job's offset}
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, properties: {cancelled: {type: boolean}}}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /queues:
+    post:
+      operationId: createQueue
+      summary: Creates a job queue, or changes the named settings of an existing queue
+      x-access: >-
+        `create` on the topics `NAME` and `NAME.dead`, `read` and `describe-configs` on `NAME`, `write` on `NAME.dead`, and
+        `read` and `alter-configs` on the group `NAME`
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/QueueSettings'}}}
+      responses:
+        '200':
+          description: The queue existed
+          content: {application/json: {schema: {$ref: '#/components/schemas/QueueSettings'}}}
+        '201':
+          description: Created
+          content: {application/json: {schema: {$ref: '#/components/schemas/QueueSettings'}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /topics/{topic}/dead-letters:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    get:
+      operationId: listDeadLetters
+      summary: Lists the failed jobs of a share group and this topic that await a redrive, with reasons and attempts
+      x-access: '`read` on the topic, the dead-letter topic and the group'
+      parameters:
+        - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
+        - name: max
+          in: query
+          schema: {type: integer, minimum: 1, maximum: 1000}
+          description: 'The most dead letters to list. Default: 100'
+        - {name: partition, in: query, schema: {type: integer}, description: 'Where the list begins: `next.partition`'}
+        - {name: offset, in: query, schema: {type: integer}, description: 'Where the list begins: `next.offset`'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [dead_letter_topic, dead_letters, next]
+                properties:
+                  dead_letter_topic: {type: string}
+                  dead_letters:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        [partition, offset, timestamp_ms, job_partition, job_offset, attempts, reason, message, status,
+                         key, value]
+                      properties:
+                        partition: {type: integer, description: The partition of the dead-letter topic}
+                        offset: {type: integer, description: The offset of the dead letter}
+                        timestamp_ms: {type: integer, description: When the dead letter was written}
+                        job_partition: {type: integer}
+                        job_offset: {type: integer}
+                        attempts: {type: [integer, 'null'], description: How often the job was delivered}
+                        reason: {type: [string, 'null'], description: The reason that the worker has given}
+                        message: {type: [string, 'null'], description: Whether it was rejected or ran out of deliveries}
+                        status:
+                          type: string
+                          enum: [ready, uncertain, missing]
+                          description: Whether a redrive can send the job
+                        key: {type: [string, 'null'], description: 'The first 512 bytes of the key, as text'}
+                        value: {type: [string, 'null'], description: 'The first 512 bytes of the value, as text'}
+                  next:
+                    type: [object, 'null']
+                    required: [partition, offset]
+                    properties: {partition: {type: integer}, offset: {type: integer}}
+                    description: Where the list continues. Null at its end
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /topics/{topic}/redrive:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
@@ -439,6 +660,15 @@ paths:
           in: query
           schema: {type: boolean}
           description: Sends them although other groups read the topic, and will get them too
+        - name: partition
+          in: query
+          schema: {type: integer}
+          description: With `offset`, sends only the job of the dead letter in this partition of the dead-letter topic
+        - {name: offset, in: query, schema: {type: integer}, description: The offset of that dead letter}
+        - name: include_uncertain
+          in: query
+          schema: {type: boolean}
+          description: Also sends a record that the dead letter cannot prove to be its job
       responses:
         '200':
           description: OK
@@ -446,10 +676,12 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [redriven, missing, skipped, remaining]
+                required: [redriven, missing, uncertain, skipped, remaining, delay_ms]
                 properties:
                   redriven: {type: integer, description: The jobs that were sent}
                   missing: {type: integer, description: 'Dead letters without a copy of their job, which is deleted'}
+                  uncertain: {type: integer, description: 'Dead letters that were kept, because their job is uncertain'}
+                  delay_ms: {type: integer, description: How long the topic delays the jobs that were sent}
                   skipped: {type: integer, description: 'Repeated dead letters, and those of other groups or topics'}
                   remaining: {type: integer, description: The offsets of the dead-letter topic that are not read yet}
         '400': {$ref: '#/components/responses/Invalid'}
@@ -486,7 +718,8 @@ paths:
                   description: Only messages whose key, value or headers contain this text, in any letter case
                 fields:
                   type: boolean
-                  description: The filter also finds JSON by its fields, as in `status = PAID and total > 100`
+                  description: >-
+                    The filter also finds JSON by its fields, as in `status = PAID and not (total < 100 or gift = true)`
                 max:
                   type: integer
                   minimum: 1
@@ -544,6 +777,7 @@ paths:
                     type: array
                     items: {type: integer}
                     description: The partitions for which no leader responds
+                  understood: {type: string, description: How the filter was read. Absent without a filter}
                   held_back:
                     type: [integer, 'null']
                     description: The offsets behind open transactions, which are not read. Null with `next`
@@ -638,7 +872,8 @@ paths:
                     type: array
                     items:
                       type: object
-                      required: [group, group_type, state, members, lag, topics, records]
+                      required:
+                        [group, group_type, state, members, lag, topics, records, awaiting_redrive, redrive_position]
                       properties:
                         group: {type: string}
                         group_type: {$ref: '#/components/schemas/GroupType'}
@@ -654,6 +889,12 @@ paths:
                           additionalProperties: {type: [integer, 'null']}
                           description: The lag in each topic in which the group has offsets or assignments
                         records: {$ref: '#/components/schemas/Records'}
+                        awaiting_redrive:
+                          type: [integer, 'null']
+                          description: The dead letters that await a redrive. Null if unknown, or for a consumer group
+                        redrive_position:
+                          type: boolean
+                          description: Whether the group only records the position of a redrive, and so has no lag
                   complete: {type: boolean, description: False if some groups may be missing}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -678,6 +919,14 @@ paths:
                   group_type: {$ref: '#/components/schemas/GroupType'}
                   state: {type: string}
                   assignor: {type: string}
+                  awaiting_redrive:
+                    type: [integer, 'null']
+                    description: The dead letters that await a redrive. Null if unknown, or for a consumer group
+                  awaiting_redrive_complete: {type: [boolean, 'null'], description: False if there may be more}
+                  awaiting_redrive_by_topic: {type: object, additionalProperties: {type: [integer, 'null']}}
+                  redrive_position:
+                    type: boolean
+                    description: Whether the group only records the position of a redrive, and so has no lag
                   members:
                     type: array
                     items:
@@ -740,7 +989,10 @@ paths:
               schema:
                 type: object
                 required: [group, understood]
-                properties: {group: {type: string}, understood: {$ref: '#/components/schemas/Understood'}}
+                properties:
+                  group: {type: string}
+                  understood: {$ref: '#/components/schemas/Understood'}
+                  warning: {type: string, description: Why the dead-letter topic cannot take dead letters yet}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -754,7 +1006,14 @@ paths:
       responses:
         '200':
           description: OK
-          content: {application/json: {schema: {type: object, required: [group], properties: {group: {type: string}}}}}
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [group]
+                properties:
+                  group: {type: string}
+                  warning: {type: string, description: Only if the group was the position of a redrive}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -1138,6 +1397,21 @@ components:
         name: {type: string}
         partitions: {type: integer}
         replicas: {type: integer}
+    BatchResults:
+      type: object
+      properties:
+        results:
+          type: array
+          description: One for each message, in the order of the request. Absent if the request is refused as a whole
+          items:
+            type: object
+            required: [result, partition]
+            properties:
+              result: {type: string, enum: [done, refused, unknown]}
+              partition: {type: integer}
+              offset: {type: integer, description: Present if the result is `done`}
+              error: {type: string, description: Present for any other result}
+        error: {type: string, description: Present unless all messages are written}
     Configs: {type: object, additionalProperties: {type: [string, number, boolean, 'null']}}
     Understood:
       description: The durations and sizes among the configs of the request, in words, such as `7 days`
@@ -1174,6 +1448,31 @@ components:
             The outcome for each receipt. `lost` and `refused` have changed nothing. Absent if the request was refused
             as a whole
         error: {type: string, description: 'What went wrong, unless all are done'}
+        messages:
+          type: array
+          description: With `lease`, the next messages
+          items:
+            allOf: [{$ref: '#/components/schemas/Message'}]
+            required: [receipt, deliveries]
+            properties:
+              receipt: {type: string}
+              deliveries: {type: integer}
+        lock_ms: {type: integer, description: How long their locks last}
+        lease_error: {type: string, description: Why no message was leased although the acknowledgements are done}
+    QueueSettings:
+      type: object
+      required: [name]
+      properties:
+        name: {type: string, description: The name of the topic and of the share group}
+        partitions: {type: integer, description: 'Default: 1'}
+        retention_ms: {type: [integer, 'null'], description: 'How long jobs and dead letters are kept. Default: 14 days'}
+        lock_ms: {type: integer, description: 'How long a worker holds a job. Default: 30 seconds'}
+        attempts: {type: integer, description: 'How often a job runs at most. Default: 5'}
+        backoff_ms: {type: integer, description: 'The wait after the first failure. Default: 5 seconds'}
+        max_backoff_ms: {type: integer, description: 'Where the doubling of that wait stops. Default: 15 minutes'}
+        max_fetch: {type: integer, description: 'How many jobs one lease locks at most, or 0 for no limit. Default: 1'}
+        replicas: {type: integer, writeOnly: true}
+        dead_letter_topic: {type: string, readOnly: true}
     Message:
       description: A key or value that is not UTF-8 comes as `key_base64` or `value_base64`, also in a header
       type: object

@@ -4,29 +4,25 @@
 //! can repeat a request until it is answered, and its message is there once (KIP-98).
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD_NO_PAD;
 use broker_core::record::builder::{self, Header, NewRecord, Sequence};
-use broker_core::record::now_ms;
 use broker_core::record::partitioner::partition_of;
-use broker_core::service::PartitionInfo;
 use manager_metadata::access::{Operation, Resource};
-use manager_metadata::{Setting, TimestampType};
 use serde::Serialize;
 
-use crate::appending::{HEADER_ROOM, UNNUMBERED};
+use crate::appending::{check_size, too_large};
 use crate::auth::Principal;
 use crate::error::{HttpError, json};
-use crate::failed::{retry, retry_idempotent};
+use crate::failed::retry_idempotent;
 use crate::gateway::Gateway;
+use crate::message::from_base64;
 use crate::query::Query;
+use crate::scheduling::{Scheduling, Time};
 
 /// Who sends a message, and its number among those that the producer has sent to the partition.
 #[derive(Clone, Copy)]
@@ -42,13 +38,6 @@ struct Options {
     key: Option<Bytes>,
     headers: Vec<Header>,
     time: Option<Time>,
-}
-
-/// The timestamp of a message, in milliseconds.
-#[derive(Clone, Copy)]
-enum Time {
-    At(i64),
-    FromNow(i64),
 }
 
 impl Options {
@@ -84,12 +73,7 @@ impl Options {
         let headers =
             headers.map(|(name, pair)| header(pair, name == "header_base64")).collect::<Result<_, _>>()?;
         let time =
-            match (query.number("timestamp_ms", 0..=i64::MAX)?, query.number("delay_ms", 0..=i64::MAX)?) {
-                (Some(_), Some(_)) => {
-                    return Err(HttpError::invalid("use delay_ms or timestamp_ms, not both"));
-                }
-                (at, delay) => at.map(Time::At).or(delay.filter(|millis| *millis > 0).map(Time::FromNow)),
-            };
+            Time::of(query.number("timestamp_ms", 0..=i64::MAX)?, query.number("delay_ms", 0..=i64::MAX)?)?;
         Ok(Self { query, numbered, key, headers, time })
     }
 }
@@ -104,13 +88,6 @@ fn header(pair: &[u8], is_base64: bool) -> Result<Header, HttpError> {
         .ok_or_else(|| HttpError::invalid("invalid header: write header=NAME=VALUE, with a name in UTF-8"))?;
     let value = value.map(|value| if is_base64 { from_base64(value) } else { Ok(value.to_vec()) });
     Ok((name.to_owned(), value.transpose()?))
-}
-
-/// Decodes either alphabet, with or without padding. A `+` that was not escaped in the URL arrives as a space.
-fn from_base64(encoded: &[u8]) -> Result<Vec<u8>, HttpError> {
-    let typed = String::from_utf8_lossy(encoded);
-    let standard = typed.trim_end_matches('=').replace([' ', '-'], "+").replace('_', "/");
-    STANDARD_NO_PAD.decode(standard).map_err(|_| HttpError::invalid(format!("'{typed}' is not base64")))
 }
 
 pub(crate) async fn register(
@@ -151,76 +128,35 @@ pub(crate) async fn produce(
         .ok_or_else(|| too_large(&name, limit))?;
     // The ACLs may have changed while the body arrived.
     authorize()?;
-    let may_create = gateway.may(&principal, Operation::Create, &Resource::Cluster)
-        || gateway.may(&principal, Operation::Create, &Resource::Topic(&name));
-    let topic =
-        if may_create { gateway.topic_for_messages(&name).await? } else { gateway.topic(&name).await? };
-    let count = topic.partitions.len().max(1);
-    let is_reached =
-        |found: &PartitionInfo| found.leader.is_some_and(|(leader, _)| !found.offline.contains(&leader));
-    let led: Vec<usize> = (0..count).filter(|at| topic.partitions.get(*at).is_some_and(is_reached)).collect();
-    let partition = match (query.number("partition", 0..=count - 1)?, numbered) {
-        (Some(partition), _) => partition,
+
+    let topic = gateway.topic_to_write(&principal, &name).await?;
+    let count = topic.partitions.len().max(1) as i32;
+    let partition = match (query.number("partition", 0..=count - 1)?, numbered, &key) {
+        (Some(partition), ..) => partition,
         // Only the partition that has a message knows its sequence. A default could change when the topic grows.
-        (None, Some(_)) => {
+        (None, Some(_), _) => {
             return Err(HttpError::invalid(
                 "each partition counts the messages of a producer: add partition",
             ));
         }
-        (None, None) => match &key {
-            Some(key) => partition_of(key, count as u32) as usize,
-            None => {
-                let turn = gateway.turn.fetch_add(1, Ordering::Relaxed);
-                led.get(turn % led.len().max(1)).copied().unwrap_or(0)
-            }
-        },
-    } as i32;
-    let timestamp_ms = time.map(|time| gateway.timestamp(&name, time)).transpose()?;
+        (None, None, Some(key)) => partition_of(key, count as u32),
+        (None, None, None) => gateway.next_partition(&topic),
+    };
+
+    let timestamp_ms =
+        time.map(|time| Scheduling::of(&*gateway.backend, &name).timestamp(time)).transpose()?;
     let record = NewRecord { key, headers, timestamp_ms, ..NewRecord::of(value) };
-    let encode = |sequence| builder::encode(sequence, std::slice::from_ref(&record));
-    if record.size() + HEADER_ROOM > limit && encode(UNNUMBERED).len() > limit {
-        return Err(too_large(&name, limit));
-    }
+    check_size(&record, &name, limit)?;
+
     let written = match numbered {
         Some(Numbered { producer, sequence }) => {
-            let batch = encode(Sequence { producer, epoch: 0, first: sequence });
+            let batch = builder::encode(Sequence { producer, epoch: 0, first: sequence }, &[record]);
             retry_idempotent(|| gateway.append(&name, partition, batch.clone())).await
         }
-        None => retry(|| gateway.append_message(&name, partition, &record)).await,
+        None => gateway.append_message(&topic, partition, &record).await,
     };
     let offset = written.map_err(|error| explained(error, numbered))?;
     Ok(json(StatusCode::CREATED, &Written { partition, offset }))
-}
-
-impl Gateway {
-    /// Refuses a time that the topic would ignore.
-    fn timestamp(&self, topic: &str, time: Time) -> Result<i64, HttpError> {
-        let configs = self.backend.topic_configs(topic).map(|configs| configs.set).unwrap_or_default();
-        let refused = |why| Err(HttpError::invalid(format!("topic '{topic}' {why}")));
-        if configs.iter().any(|it| *it == Setting::TimestampType(TimestampType::LogAppendTime)) {
-            return refused(
-                "would replace the timestamp: set its config message.timestamp.type to CreateTime",
-            );
-        }
-        match time {
-            Time::At(timestamp_ms) => Ok(timestamp_ms),
-            // The clock has dropped the fraction of the present millisecond.
-            Time::FromNow(millis) if configs.delivery_delay().is_some() => {
-                Ok(millis.saturating_add(now_ms() + 1))
-            }
-            Time::FromNow(_) => refused(
-                "would deliver a delayed message at once: set its config share.delivery.delay.ms to 0",
-            ),
-        }
-    }
-}
-
-fn too_large(topic: &str, limit: usize) -> HttpError {
-    let message = format!(
-        "the message exceeds the length limit of topic '{topic}': max.message.bytes={limit}, which includes the key, the \
-         headers and about 70 bytes of overhead"
-    );
-    HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
 }
 
 /// Adds what to do after an unknown outcome.

@@ -43,7 +43,7 @@ def _search(request: Request) -> None:
     search = partial(request, "POST /topics/{topic}/search")
     first = json.loads(search(b'{"from": "1h", "partition": 0, "max": 1}', filled=".messages[] .next."))
     search(json.dumps({"next": first["next"], "follow": True}).encode(), filled=".messages[].value_base64")
-    search(b'{"filter": "status = PAID", "fields": true}')
+    search(b'{"filter": "status = PAID", "fields": true}', filled=".understood")
     search(b'{"max": 0}', case="invalid", status=400)
 
 
@@ -77,6 +77,9 @@ def _topic(request: Request) -> None:
     request("PATCH /topics/{topic}", b'{"configs": {"retention.ms": null, "max.message.bytes": 1000}}')
     request("PATCH /topics/{topic}", b'{"configs": {"retention.ms": "1h"}, "dry_run": true}')
     request("POST /topics/{topic}/messages", bytes(2000), case="too large", status=413)
+    batch = partial(request, "POST /topics/{topic}/batch")
+    batch(b'{"messages": [{"key": "k", "value": "v", "headers": [{"key": "h"}]}]}', status=201, filled=".results[]")
+    batch(b'{"messages": [{"key": "k", "value": "v", "timestamp_ms": 9000000000000}]}', case="refused", status=400)
     request("GET /topics/{topic}", filled=".partitions[] .configs[]")
     request("DELETE /topics/{topic}")
     for method in ("GET", "DELETE"):

@@ -1,5 +1,6 @@
 //! Tests the HTTP pages over TCP, with a broker in memory behind them and behind its Kafka port.
 
+mod batch;
 mod jobs;
 mod limits;
 mod records;
@@ -496,6 +497,8 @@ async fn once_clients_must_log_in_a_user_does_only_what_it_may() {
         (ann, "DELETE", "/topics/lines", "", 403),
         (bob, "POST", "/topics/lines/messages", "b", 403),
         (bob, "POST", "/topics/absent/messages", "b", 403),
+        (ann, "POST", "/topics/lines/batch", r#"{"messages": []}"#, 201),
+        (bob, "POST", "/topics/lines/batch", r#"{"messages": [{"value": "b"}]}"#, 403),
         (ann, "POST", "/producers", "", 201),
         (bob, "POST", "/producers", "", 403),
         (bob, "POST", "/consumers", consumer, 403),

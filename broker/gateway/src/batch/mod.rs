@@ -1,0 +1,163 @@
+//! `POST /topics/T/batch`: writes many messages with one request.
+//!
+//! All messages are checked first, so a request with an invalid one writes nothing. After that, each partition succeeds
+//! or fails by itself, and the response has a result for each message.
+
+mod body;
+mod sending;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use broker_core::record::RecordError;
+use broker_core::record::builder::NewRecord;
+use broker_core::record::partitioner::partition_of;
+use broker_core::service::TopicInfo;
+use manager_metadata::access::{Operation, Resource};
+use serde::Serialize;
+
+use self::body::{BODY_BYTES_MAX, NewMessage, in_message};
+use self::sending::Outcome;
+use crate::appending::check_size;
+use crate::auth::Principal;
+use crate::error::{HttpError, json};
+use crate::gateway::Gateway;
+use crate::query::Query;
+use crate::scheduling::Scheduling;
+
+#[derive(Serialize)]
+struct Results<'a> {
+    results: Vec<MessageResult<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(tag = "result", rename_all = "lowercase")]
+enum MessageResult<'a> {
+    Done { partition: i32, offset: i64 },
+    Refused { partition: i32, error: &'a str },
+    Unknown { partition: i32, error: &'a str },
+}
+
+pub(crate) async fn produce(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+    request: Request,
+) -> Result<Response, HttpError> {
+    let authorize = || gateway.check(&principal, Operation::Write, Resource::Topic(&name));
+    Query::parse(&uri, &[])?;
+    authorize()?;
+
+    let received = gateway.receive(&principal, request.into_body(), BODY_BYTES_MAX).await?;
+    let (bytes, _permit) = received.ok_or_else(body::too_large)?;
+    // The ACLs may have changed while the body arrived.
+    authorize()?;
+
+    let messages = body::parse(&bytes)?;
+    drop(bytes);
+    let topic = gateway.topic_to_write(&principal, &name).await?;
+    let placed = place(&gateway, &topic, messages)?;
+
+    Ok(respond(&sending::send(&gateway, &name, placed).await))
+}
+
+/// Checks each message against the topic's rules, and sorts the messages by partition. Each keeps its index in the request.
+fn place(
+    gateway: &Gateway,
+    topic: &TopicInfo,
+    messages: Vec<NewMessage>,
+) -> Result<BTreeMap<i32, Vec<(usize, NewRecord)>>, HttpError> {
+    let name = &*topic.name;
+    let partitions = topic.partitions.len().max(1) as i32;
+    let size_limit = gateway.backend.batch_rules(name.into()).max_bytes;
+    let needs_key = gateway.backend.record_rules(name.into()).needs_key;
+    let scheduling = Scheduling::of(&*gateway.backend, name);
+    // Messages without a key share one partition, so they keep their order.
+    let keyless_partition = gateway.next_partition(topic);
+
+    let check = |NewMessage { mut record, partition, time }| {
+        record.timestamp_ms = time.map(|time| scheduling.timestamp(time)).transpose()?;
+        check_size(&record, name, size_limit)?;
+        if needs_key && record.key.is_none() {
+            return Err(HttpError::invalid(RecordError::NoKey));
+        }
+
+        let by_key = || record.key.as_ref().map(|key| partition_of(key, partitions as u32));
+        let partition = partition.or_else(by_key).unwrap_or(keyless_partition);
+        if !(0..partitions).contains(&partition) {
+            let last = partitions - 1;
+            return Err(HttpError::invalid(format!("invalid partition {partition}: use 0 to {last}")));
+        }
+        Ok((partition, record))
+    };
+
+    let mut placed = BTreeMap::<_, Vec<_>>::new();
+    for (index, message) in messages.into_iter().enumerate() {
+        let (partition, record) = check(message).map_err(|error| in_message(index, error))?;
+        placed.entry(partition).or_default().push((index, record));
+    }
+    Ok(placed)
+}
+
+/// As everywhere in this API, an error status other than 504 promises that nothing was written.
+fn respond(outcomes: &[Outcome]) -> Response {
+    let results: Vec<_> = outcomes.iter().map(result_of).collect();
+    let mut errors = outcomes.iter().filter_map(|outcome| outcome.offset.as_ref().err());
+    let Some(first) = errors.next() else {
+        return json(StatusCode::CREATED, &Results { results, error: None });
+    };
+
+    let is_unchanged = results.iter().all(|result| matches!(result, MessageResult::Refused { .. }));
+    let (status, error) = if is_unchanged {
+        (first.status, format!("no message was written: {}", first.message))
+    } else {
+        let error = format!(
+            "{} of {} messages are refused or have an unknown outcome, so check each result before you send a message \
+             again. The first error is: {}",
+            1 + errors.count(),
+            results.len(),
+            first.message
+        );
+        (StatusCode::GATEWAY_TIMEOUT, error)
+    };
+
+    json(status, &Results { results, error: Some(error) })
+}
+
+fn result_of(outcome: &Outcome) -> MessageResult<'_> {
+    let partition = outcome.partition;
+    match &outcome.offset {
+        Ok(offset) => MessageResult::Done { partition, offset: *offset },
+        Err(error) if error.status == StatusCode::GATEWAY_TIMEOUT => {
+            MessageResult::Unknown { partition, error: &error.message }
+        }
+        Err(error) => MessageResult::Refused { partition, error: &error.message },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_request_that_has_written_nothing_gets_a_status_that_says_so() {
+        let outcome = |status: u16| {
+            let error = HttpError::new(StatusCode::from_u16(status).unwrap(), "why");
+            Outcome { partition: 0, offset: if status == 201 { Ok(7) } else { Err(error) } }
+        };
+
+        for (statuses, expected) in
+            [([201, 201], 201), ([503, 400], 503), ([201, 503], 504), ([400, 504], 504)]
+        {
+            assert_eq!(respond(&statuses.map(outcome)).status(), expected, "{statuses:?}");
+        }
+        assert!(matches!(result_of(&outcome(504)), MessageResult::Unknown { .. }));
+    }
+}
