@@ -90,7 +90,12 @@ def _fields(visitor, fill):
     visitor.reads("that id", ".record h3", "Value, schema 258")
     search(visitor, filter="status = PAID")
     visitor.sees("the records with a field", visitor.values, [paid, framed])
+    search(visitor, filter=f"status = UNPAID or not (total = 7 or note = '{MARKUP}') and status = x")
+    visitor.sees("the records that meet one of two conditions", visitor.values, [values[1]])
+    visitor.reads("how the filter was read", ".panel .hint", 'status = "UNPAID" or (not (total = 7 or note')
     visitor.check_no_markup("fields")
+    search(visitor, filter="status = PAID or NEW")
+    visitor.reads("that a filter is not understood", ".panel .notice", "not understood at character 21")
 
 
 def _order(visitor, fill):
@@ -139,6 +144,15 @@ def _send_and_tail(visitor, api, fill):
     headers = [{"key": "h", "value": MARKUP}, {"key": "sum", "value": "1+1=2"}]
     stored = [text["key"], text["value"], text["headers"], binary["key"], binary["value_base64"]]
     visitor.report.check("both are stored as typed", stored == [fields["key"], JSON, headers, None, "AP8="], stored)
+
+    api("POST", "/topics", name="delayed", partitions=1, configs={"share.delivery.delay.ms": 0})
+    visitor.visit("#/topics/delayed")
+    visitor.click("Send a record")
+    visitor.is_refused("that a delay is too long", "at most 1 hour ahead", value="job", delay=90)
+    visitor.completes("that a job was delayed", "Its delay is 10", delay=10)
+    (job,) = api("POST", "/topics/delayed/search", max=1)["messages"]
+    visitor.report.check("the job is due later", 300 < job["timestamp_ms"] / 1000 - time.time() < 601, job)
+    api("DELETE", "/topics/delayed")
 
     visitor.visit("#/topics/live/records?from=live&filter=keep", "watch.js")
     visitor.sees("a tail that has begun", lambda: visitor.browser.run("return watch.answered > 0"))

@@ -14,7 +14,9 @@ use broker_client::producer::{Outcome, Producer};
 use broker_client::{ErrorKind, IfAbsent};
 use broker_core::record::builder::{MAX_BATCH_SIZE, NewRecord};
 use broker_core::record::partitioner::partition_of;
+use broker_core::record::timestamp::{unit_mistake, with_topic_name};
 use broker_core::record::{MAX_BATCH_BYTES, now_ms};
+use flotilla_ops::input::time;
 use flotilla_ops::note;
 use flotilla_ops::table::count;
 use kafka_protocol::ResponseError;
@@ -25,6 +27,7 @@ use super::connect::{Wait, check_partition, check_topic_name, client, find_topic
 use super::expiring;
 use super::failure::Failure;
 use super::lines::{Line, LineError, Lines, Syntax};
+use super::schedule::{Schedule, delays_delivery};
 use super::topic::{configs, max_message_bytes, request_partitions};
 
 /// How many batches may wait to be sent.
@@ -42,7 +45,10 @@ pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Fai
         found.is_err_and(|error| matches!(error.kind, ErrorKind::UnknownTopic { .. }))
     };
     let may_grow = args.json_lines && !args.by_key && args.partition.is_none() && is_absent();
-    let topic = find_topic(&args.topic, IfAbsent::Create, &args.at)?;
+    // A topic that is created on first use would not delay the records.
+    let if_absent = if Schedule::is_wanted(&args) { IfAbsent::Fail } else { IfAbsent::Create };
+    let topic = find_topic(&args.topic, if_absent, &args.at)?;
+    let schedule = Schedule::of(&args, topic.client())?;
     args.partition.map_or(Ok(()), |partition| check_partition(&topic, partition))?;
     let mut chunks = read(take(&mut args.records), syntax);
     let mut sender = Sender {
@@ -54,6 +60,9 @@ pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Fai
         may_grow,
         retention_ms: OnceCell::new(),
         has_warned: false,
+        schedule,
+        delays_delivery: OnceCell::new(),
+        due_ms: None,
         stored: BTreeMap::new(),
     };
     while let Some(chunk) = chunks.next() {
@@ -73,11 +82,17 @@ pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Fai
     let first = || sender.partition_of(args.key.as_deref().map(str::as_bytes), None);
     let only = (sender.stored.len() <= 1).then(|| sender.stored.keys().copied().next().unwrap_or_else(first));
     if args.at.json {
-        writeln!(out, "{}", json!({"topic": args.topic, "partition": only, "records": records}))?;
+        let mut summary = json!({"topic": args.topic, "partition": only, "records": records});
+        if let Some(due_ms) = sender.due_ms {
+            summary["due-ms"] = due_ms.into();
+        }
+        writeln!(out, "{summary}")?;
     } else {
         let place =
             only.map_or_else(|| count(sender.stored.len(), "partition"), |only| format!("partition {only}"));
-        writeln!(out, "sent {} to {}, {place}", count(records, "record"), args.topic)?;
+        let due = sender.due_ms.map(|due_ms| format!(", due at {}", time::show(due_ms - due_ms % 1000)));
+        let due = due.unwrap_or_default();
+        writeln!(out, "sent {} to {}, {place}{due}", count(records, "record"), args.topic)?;
     }
     Ok(())
 }
@@ -96,6 +111,11 @@ struct Sender<'a> {
     retention_ms: OnceCell<Option<u64>>,
     /// Whether it has warned about a timestamp.
     has_warned: bool,
+    schedule: Option<Schedule>,
+    /// Looked up for the first timestamp that is not in milliseconds.
+    delays_delivery: OnceCell<bool>,
+    /// When the last scheduled record is due.
+    due_ms: Option<i64>,
     /// How many records each partition has acknowledged.
     stored: BTreeMap<i32, usize>,
 }
@@ -140,8 +160,38 @@ impl Sender<'_> {
         }
     }
 
+    /// Sets the timestamps that `--delay` or `--at` ask for. They replace those of JSON lines.
+    fn apply_schedule(&mut self, lines: &mut [Line]) {
+        let Some(schedule) = self.schedule else { return };
+        let timestamp_ms = schedule.timestamp_ms();
+
+        lines.iter_mut().for_each(|line| line.record.timestamp_ms = Some(timestamp_ms));
+        self.due_ms = Some(schedule.due_ms(timestamp_ms));
+    }
+
+    /// Finds the first line that would schedule a job wrongly, because its timestamp is not in milliseconds.
+    fn find_misscheduled(&self, lines: &[Line]) -> Option<(usize, Failure)> {
+        let topic = &self.args.topic;
+        let mistake_of = |line: &Line| unit_mistake(line.record.timestamp_ms?);
+        let (index, mistake) =
+            lines.iter().enumerate().find_map(|(index, line)| Some((index, mistake_of(line)?)))?;
+
+        let is_refused =
+            *self.delays_delivery.get_or_init(|| delays_delivery(topic, self.producer.topic().client()));
+        let number = lines[index].number;
+        let what =
+            format!("line {number}: topic '{topic}' delivers each job at its timestamp, and {mistake}");
+        is_refused.then(|| (index, Failure::new(what)))
+    }
+
     /// Sends lines, with one batch in flight for each partition.
-    fn send(&mut self, lines: Vec<Line>) -> Result<(), Failure> {
+    fn send(&mut self, mut lines: Vec<Line>) -> Result<(), Failure> {
+        self.apply_schedule(&mut lines);
+        if let Some((index, failure)) = self.find_misscheduled(&lines) {
+            lines.truncate(index);
+            return self.send(lines).and(Err(failure));
+        }
+
         self.grow(&lines)?;
         self.check_timestamps(&lines);
         let (mut unsent, mut ended) = (BTreeMap::<i32, VecDeque<Line>>::new(), Ok(()));
@@ -227,7 +277,10 @@ fn refusal(why: ResponseError, message: Option<&str>, line: u64, args: &ProduceA
                  flotilla acl allow {user} write --topic {topic}"
             )
         }
-        _ => format!("the brokers refuse line {line} for topic '{topic}': {}", reason(why, message)),
+        _ => format!(
+            "the brokers refuse line {line} for topic '{topic}': {}",
+            with_topic_name(&reason(why, message), topic)
+        ),
     };
     Failure::new(what)
 }

@@ -1,9 +1,11 @@
 //! The flags of the commands that send and read records.
 
+use std::time::Duration;
+
 use broker_client::offsets::Target;
 use broker_core::record::builder::Header;
 use clap::Args;
-use flotilla_ops::input::{time, trim};
+use flotilla_ops::input::{time, trim, units};
 
 use super::Bootstrap;
 use super::groups::target;
@@ -13,7 +15,7 @@ use crate::cli::format::{Format, unescape};
 /// The flags of `flotilla produce`.
 #[derive(Clone, Debug, Args)]
 pub struct ProduceArgs {
-    /// The topic. If it does not exist, the broker creates it, unless it runs without --auto-create-topics.
+    /// The topic. If it does not exist, the broker creates it, unless automatic creation is turned off.
     pub topic: String,
     /// The records. Without any, each line of standard input is a record. A byte order mark, the carriage returns of CRLF and empty
     /// lines are dropped.
@@ -42,6 +44,13 @@ pub struct ProduceArgs {
     /// The partition. Default: that of the key. Records without a key all go to one partition, so they keep their order.
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
+    /// Workers of share groups get the records only after this delay, such as 30s or 2h. The topic needs the config
+    /// share.delivery.delay.ms, which `flotilla queue create` sets.
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| units::duration(text, None))]
+    pub delay: Option<Duration>,
+    /// Like --delay, but until this time: 2026-03-01T14:30 (UTC), 2026-03-01T14:30+01:00, or a Unix time.
+    #[arg(long = "at", value_name = "TIME", conflicts_with = "delay", value_parser = due_time)]
+    pub due_ms: Option<i64>,
     /// Each value is JSON, and is encoded in the latest schema of this subject, such as TOPIC-value.
     #[arg(long, value_name = "SUBJECT", conflicts_with = "raw")]
     pub schema: Option<String>,
@@ -132,6 +141,18 @@ fn start(text: &str) -> Result<Target, &'static str> {
         Ok(number) if number < 0 => Ok(Target::BeforeEnd(number.saturating_neg())),
         _ => target(text).map_err(|_| "use an offset, start, end, -N, or @TIME"),
     }
+}
+
+/// Reads the time at which a job is due. Other flags read `1h` as an hour ago, which no sender of a job means.
+fn due_time(text: &str) -> Result<i64, &'static str> {
+    let words = trim(text).to_ascii_lowercase();
+    if units::duration(words.trim_start_matches(['@', '+', '-']).trim_end_matches("ago"), None).is_ok() {
+        return Err("this is a duration: use --delay");
+    }
+
+    time::parse(text).map_err(|_| {
+        "use a time such as 2026-03-01T14:30 (UTC) or 2026-03-01T14:30+01:00, or a Unix time of 10 or 13 digits"
+    })
 }
 
 /// Splits `NAME=VALUE`, or rpk's `NAME:VALUE`. A name alone has a null value.
