@@ -51,6 +51,7 @@ POINTS = {
     "share-groups": "share_groups",
     "group-expiry": "group_expiry",
     "job-queue-http": "job_queue_http",
+    "example-workers": "example_workers",
     "job-faults": "job_faults",
     "follower-fetch": "follower_fetch",
     "faults": "faults",

@@ -12,6 +12,7 @@ import os
 import re
 import shutil
 import sys
+from collections.abc import Iterator
 from html import unescape
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
@@ -48,6 +49,7 @@ def main():
     report.check_none("SUMMARY.md lists every page of docs/", unlisted)
     report.check_none("links reach their files and headings", list(broken_links(home / "html")))
     report.check_none("each block of Rust is a part of an example", list(untested_rust()))
+    report.check_none("job-workers.md shows the tested workers", list(workers_not_shown()))
     if checks_commands:
         check_commands(report)
     report.note("the site", home / "html/index.html")
@@ -158,6 +160,11 @@ def untested_rust():
         for language, code in pages.blocks(pages.read(path)):
             if language == "rust" and " ".join(code.split()) not in examples:
                 yield f"{path}: {code.splitlines()[0]}"
+
+
+def workers_not_shown() -> Iterator[str]:
+    shown = {code for _, code in pages.blocks(pages.read(DOCS / "job-workers.md"))}
+    return (str(path) for path in pages.files("docs/workers/*") if pages.read(path) not in shown)
 
 
 def check_commands(report):

@@ -4,6 +4,7 @@ import json
 import socket
 import struct
 import urllib.request
+from typing import Any
 
 import wire
 from stage import Stage, binary, http_get, run
@@ -71,6 +72,9 @@ class SingleNode:
     def post(self, path: str, body: bytes) -> None:
         with urllib.request.urlopen(f"http://127.0.0.1:{self.ports['http']}{path}", body, 60):
             pass
+
+    def get(self, path: str) -> Any:
+        return json.loads(http_get(f"http://127.0.0.1:{self.ports['http']}{path}", 30)[1])
 
     def metric(self, series: str) -> float:
         page = http_get(f"http://127.0.0.1:{self.ports['http']}/metrics", 30)[1]
