@@ -1,4 +1,4 @@
-"""Compares producing over HTTP with the Kafka port. Both have 64 connections, each with one record in flight."""
+"""Compares producing over HTTP with the Kafka port. Both have 64 requests in flight, each with one record."""
 
 import os
 import re
@@ -16,6 +16,8 @@ from stage import Stage
 from . import loads, side, traffic
 
 CONNECTIONS = 64
+SMALL_BYTES = 100
+PARTITIONS = 6
 LENGTH = re.compile(rb"content-length: (\d+)\r\n")
 
 
@@ -29,11 +31,12 @@ class Connection(traffic.Connection):
             yield head
 
 
-def post(address: str, topic: str, tls: ssl.SSLContext | None, seconds: float) -> flow.Load:
-    """Like `traffic.closed_loop`. A connection that the broker closes is opened again."""
-    head = f"POST /topics/{topic}/messages HTTP/1.1\r\nHost: h\r\nConnection: keep-alive\r\n"
-    head += f"Content-Length: {loads.RECORD_BYTES}\r\n\r\n"
-    request = head.encode() + os.urandom(loads.RECORD_BYTES)
+def post(
+    address: str, topic: str, tls: ssl.SSLContext | None, seconds: float, size: int = loads.RECORD_BYTES
+) -> flow.Load:
+    """Like `traffic.closed_loop`. As Go and curl do, it sends no `Connection` header, and reconnects when it must."""
+    head = f"POST /topics/{topic}/messages HTTP/1.1\r\nHost: h\r\nUser-Agent: bench\r\nContent-Length: {size}\r\n\r\n"
+    request = head.encode() + os.urandom(size)
     with ExitStack() as stack:
         ready, records, waiting = stack.enter_context(selectors.DefaultSelector()), 0, CONNECTIONS
 
@@ -73,13 +76,33 @@ def ways(one: side.Side) -> dict[str, Callable[[float], flow.Load]]:
     }
 
 
+def small_ways(one: side.Side) -> dict[str, Callable[[float], flow.Load]]:
+    """Small records without a key, for a new topic whose partitions have different leaders."""
+    topic = one.create_topic(PARTITIONS)
+    batch = flow.Batch(os.urandom(SMALL_BYTES), 1)
+    address = next(iter(one.http.values()))
+    return {
+        "the Kafka port, pipelined": lambda seconds: traffic.pipelined(topic, batch, CONNECTIONS, seconds, one.tls),
+        "HTTP, at one broker": lambda seconds: post(address, topic.name, one.tls, seconds, SMALL_BYTES),
+    }
+
+
 def measure(seconds: float, rounds: int) -> str:
+    tables = {
+        f"{SMALL_BYTES} bytes to {PARTITIONS} partitions. Target without TLS: at least 0.5": small_ways,
+        f"{loads.RECORD_BYTES} bytes to one partition": ways,
+    }
+    return "\n\n".join(f"{title}\n\n{compare(make, seconds, rounds)}" for title, make in tables.items())
+
+
+def compare(make: Callable[[side.Side], dict[str, Callable[[float], flow.Load]]], seconds: float, rounds: int) -> str:
+    """The first load that `make` returns is that of the Kafka port."""
     lines = ["| | TLS | records/s | of the Kafka port's | the servers' CPU for a record |", "|---|---|---|---|---|"]
     peak = 0
     for is_encrypted in (False, True):
         with Stage("bench") as stage:
             one = side.flotilla("Flotilla", stage, is_encrypted=is_encrypted)
-            runs = ways(one)
+            runs = make(one)
             samples: dict[str, list[loads.Sample]] = {name: [] for name in runs}
             for run in runs.values():
                 run(seconds / 10)
@@ -90,6 +113,6 @@ def measure(seconds: float, rounds: int) -> str:
             peak = max(peak, one.peak_memory_bytes())
         rates = {name: median(sample.rate for sample in taken) for name, taken in samples.items()}
         for name, rate in rates.items():
-            share, cpu = rate / rates["the Kafka port"], median(sample.server_us for sample in samples[name])
+            share, cpu = rate / next(iter(rates.values())), median(sample.server_us for sample in samples[name])
             lines.append(f"| {name} | {'yes' if is_encrypted else 'no'} | {rate:,.0f} | {share:.2f} | {cpu:.0f} µs |")
     return "\n".join([*lines, "", f"The most memory of a server: {peak / 1e6:.0f} MB"])

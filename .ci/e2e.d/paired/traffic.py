@@ -10,6 +10,7 @@ import time
 from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing
+from itertools import cycle, islice
 
 import flow
 import wire
@@ -123,6 +124,38 @@ def closed_loop(
                     else:
                         waiting -= 1
         return flow.Load(records, time.monotonic() - begin, [])
+
+
+def pipelined(
+    topic: flow.Topic, batch: flow.Batch, in_flight: int, seconds: float, tls: ssl.SSLContext | None = None
+) -> flow.Load:
+    """Keeps `in_flight` requests in flight, on one connection to each leader. Each has the batch for one partition."""
+    partitions = sorted(partition for led in topic.leaders.values() for partition in led)
+    window = [partitions[nth % len(partitions)] for nth in range(in_flight)]
+    with ExitStack() as stack:
+        ready = stack.enter_context(selectors.DefaultSelector())
+        for address, led in topic.leaders.items():
+            connection = stack.enter_context(closing(Connection(address, topic.name, tls)))
+            requests = [wire.produce_request(topic.name, {one: batch.bytes}) for one in window if one in led]
+            ready.register(connection.socket, selectors.EVENT_READ, (connection, requests, cycle(requests)))
+
+        begin = time.monotonic()
+        for key in ready.get_map().values():
+            key.fileobj.sendall(b"".join(key.data[1]))
+
+        sent = in_flight
+        answered = 0
+        while answered < sent:
+            for key, _ in ready.select():
+                connection, _, requests = key.data
+                answers = list(connection.answers())
+                for answer in answers:
+                    connection.check_produced(answer, 1)
+                answered += len(answers)
+                if time.monotonic() < begin + seconds:
+                    connection.socket.sendall(b"".join(islice(requests, len(answers))))
+                    sent += len(answers)
+        return flow.Load(answered * batch.records, time.monotonic() - begin, [])
 
 
 def scattered(topic: flow.Topic, producers: int, batches: int) -> list[Sender]:

@@ -21,6 +21,8 @@ type httpWorker struct {
 	socket    net.Conn
 	responses *bufio.Reader
 	failures  int
+	// The receipts of the jobs that the next request accepts.
+	held []string
 }
 
 func (q *httpQueue) newWorker() worker {
@@ -34,7 +36,7 @@ func (w *httpWorker) post(path, body string) []byte {
 		w.socket = must(net.Dial("tcp", w.queue.address))
 		w.responses = bufio.NewReader(w.socket)
 	}
-	const request = "POST %s HTTP/1.1\r\nHost: h\r\nConnection: keep-alive\r\nContent-Length: %d\r\n\r\n%s"
+	const request = "POST %s HTTP/1.1\r\nHost: h\r\nUser-Agent: jobs\r\nContent-Length: %d\r\n\r\n%s"
 	must(fmt.Fprintf(w.socket, request, path, len(body), body))
 	response := must(http.ReadResponse(w.responses, nil))
 	content := must(io.ReadAll(response.Body))
@@ -49,23 +51,37 @@ func (w *httpWorker) post(path, body string) []byte {
 	return content
 }
 
-// take leases jobs with one request, and accepts them with another.
+// take accepts the previous jobs and leases the next ones with one request.
 func (w *httpWorker) take() int {
-	var leased struct{ Messages []struct{ Receipt string } }
-	for name := w.queue.name; len(leased.Messages) == 0; {
-		path := fmt.Sprintf("/topics/%s/leases?consumer=%[1]s&max=%d&wait_ms=1000", name, w.queue.held)
-		check(json.Unmarshal(w.post(path, ""), &leased))
+	for {
+		var leased struct{ Messages []struct{ Receipt string } }
+		if len(w.held) > 0 {
+			check(json.Unmarshal(w.accept(fmt.Sprintf("&lease=%d&wait_ms=1000", w.queue.held)), &leased))
+		} else {
+			path := fmt.Sprintf("/topics/%s/leases?consumer=%[1]s&max=%d&wait_ms=1000", w.queue.name, w.queue.held)
+			check(json.Unmarshal(w.post(path, ""), &leased))
+		}
+
+		for _, job := range leased.Messages {
+			w.held = append(w.held, job.Receipt)
+		}
+		if len(w.held) > 0 {
+			return len(w.held)
+		}
 	}
-	var receipts []string
-	for _, job := range leased.Messages {
-		receipts = append(receipts, job.Receipt)
-	}
-	path := fmt.Sprintf("/topics/%s/acks?consumer=%[1]s", w.queue.name)
-	w.post(path, fmt.Sprintf(`{"accept": %s}`, must(json.Marshal(receipts))))
-	return len(receipts)
+}
+
+func (w *httpWorker) accept(query string) []byte {
+	body := fmt.Sprintf(`{"accept": %s}`, must(json.Marshal(w.held)))
+	w.held = w.held[:0]
+	return w.post(fmt.Sprintf("/topics/%s/acks?consumer=%[1]s%s", w.queue.name, query), body)
 }
 
 func (w *httpWorker) flush() int {
+	if len(w.held) > 0 {
+		w.accept("")
+	}
+
 	failures := w.failures
 	w.failures = 0
 	return failures
