@@ -86,8 +86,8 @@ pub enum ConfigError {
 #[non_exhaustive]
 pub enum RunError {
     /// The node did not start.
-    #[error(transparent)]
-    Start(#[from] StartError),
+    #[error("{}", flotilla_ops::explain::start(.0))]
+    Start(StartError),
     /// The control socket could not be opened.
     #[error(transparent)]
     Control(#[from] BindError),
@@ -100,6 +100,13 @@ pub enum RunError {
     /// The node stopped because of an error, which it has logged.
     #[error("the ATM's Raft node stopped because of an error: see the log above")]
     NodeStopped,
+}
+
+/// Not with `#[from]`, which would also print the library's message as the cause.
+impl From<StartError> for RunError {
+    fn from(error: StartError) -> Self {
+        Self::Start(error)
+    }
 }
 
 impl Config {

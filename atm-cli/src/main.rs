@@ -187,7 +187,11 @@ fn main() -> ExitCode {
             let (lost, groups) = (lost.into_iter().map(NodeId::new).collect(), group.into_iter().collect());
             let recovery = Recovery { lost, groups, keeps_disks: keep_disks, moved, yes, follower: None };
             let then = "Start this ATM. Then start each lost one with an empty data directory, and type here: replace N";
-            return raft_net::recover_log_with(&data_dir, &recovery, then, flotilla_ops::words::in_our_words);
+            return raft_net::recover_log_in(
+                &data_dir,
+                &recovery,
+                &flotilla_ops::explain::recovery_terms(then),
+            );
         }
         Some(Action::Demo { auto }) => runtime().and_then(|runtime| {
             let told = runtime.block_on(demo::play(Pace::new(auto)));
@@ -222,7 +226,7 @@ impl Flags {
         let listen = self.listen.unwrap_or_else(|| NodeConfig::founder(id, &data, self.peers.clone()).listen);
         let trust = match self.certs.map(|dir| Certificates::load(&dir, NodeId::new(id))) {
             Some(Ok(certificates)) => Trust::Certificates(Arc::new(certificates)),
-            Some(Err(why)) => refuse(&why),
+            Some(Err(why)) => refuse(&flotilla_ops::explain::certificates(&why)),
             None if self.insecure_listen => Trust::Network,
             None => Trust::Machine,
         };

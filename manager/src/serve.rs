@@ -103,8 +103,8 @@ pub enum ServeError {
         managers: Founders,
     },
     /// The node did not start.
-    #[error(transparent)]
-    Node(#[from] raft_net::StartError),
+    #[error("{}", flotilla_ops::explain::start(.0))]
+    Node(raft_net::StartError),
     /// It cannot use the file with the token for changes.
     #[error("cannot use the token in {}: {why}", .file.display())]
     Token {
@@ -132,6 +132,13 @@ pub enum ServeError {
         /// The system's reason.
         why: io::Error,
     },
+}
+
+/// Not with `#[from]`, which would also print the library's message as the cause.
+impl From<raft_net::StartError> for ServeError {
+    fn from(error: raft_net::StartError) -> Self {
+        Self::Node(error)
+    }
 }
 
 impl ServeError {
@@ -237,7 +244,9 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
         hosts,
         certificates.clone(),
     );
-    let http = match HttpServer::serve(http, routes, ConnectionLimits::default(), certificates).await {
+    // A browser keeps up to 6 connections open.
+    let limits = ConnectionLimits { idle: 8, ..ConnectionLimits::default() };
+    let http = match HttpServer::serve(http, routes, limits, certificates).await {
         Ok(server) => server,
         Err(why) => {
             handle.stop().await;

@@ -149,7 +149,7 @@ pub use outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason};
 pub use places::{Place, Places};
 pub use progress::Progress;
 pub use raft_wal::{DiskRoom, Space, open_files};
-pub use recover::{Recovery, recover_log, recover_log_with};
+pub use recover::{Recovery, RecoveryTerms, recover_log, recover_log_in, recover_log_with};
 pub use runtime::{
     CallError, ClusterRole, Cut, DiskFailure, DiskGroup, DiskHooks, FoundLog, Group, Heard, IncomingCall,
     Leadership, NodeBuilder, NodeConfig, NodeHandle, Proposal, ProposeOptions, Remote, ResolveError,

@@ -264,7 +264,7 @@ fn loopback(host: &str) -> Option<IpAddr> {
 
 /// Loads a node's certificate, and checks that the node may listen on these addresses.
 fn check_trust(settings: &Settings, id: NodeId, listeners: &[SocketAddr]) -> Result<raft_net::Trust, String> {
-    let trust = settings.trust.load(id).map_err(|why| why.to_string())?;
+    let trust = settings.trust.load(id)?;
     match listeners.iter().find(|address| !trust.allows(**address)) {
         Some(address) => Err(format!(
             "anyone who reaches {address} could change everything: set certs (see `flotilla certs --help`). On a network that \

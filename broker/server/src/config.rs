@@ -158,6 +158,13 @@ pub enum StartBrokerError {
         address: SocketAddr,
     },
     /// The node did not start.
-    #[error(transparent)]
-    Node(#[from] StartError),
+    #[error("{}", flotilla_ops::explain::start(.0))]
+    Node(StartError),
+}
+
+/// Not with `#[from]`, which would also print the library's message as the cause.
+impl From<StartError> for StartBrokerError {
+    fn from(error: StartError) -> Self {
+        Self::Node(error)
+    }
 }

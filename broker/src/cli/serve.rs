@@ -48,7 +48,7 @@ pub(super) async fn run(args: ServeArgs) -> Result<(), Failure> {
 /// If a file cannot be read, or the broker does not start.
 pub async fn start(args: ServeArgs, wal: raft_wal::Options) -> Result<Broker, Failure> {
     let data = args.data.display().to_string();
-    let trust = args.trust.load(NodeId::new(args.id)).map_err(|why| Failure::new(why.to_string()))?;
+    let trust = args.trust.load(NodeId::new(args.id)).map_err(Failure::new)?;
     let tokens = args.options.tokens.load().map_err(|why| Failure::new(why.to_string()))?;
     let backup = args.options.bucket.load().map_err(Failure::new)?;
     let schemas = args.options.schemas.load().map_err(Failure::new)?;

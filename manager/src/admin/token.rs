@@ -71,9 +71,7 @@ fn draw(file: &Path) -> io::Result<()> {
 /// # Errors
 /// If it cannot be read, or holds no token.
 pub fn read(file: &Path) -> io::Result<String> {
-    let size = fs::metadata(file)?.len();
-    let bytes = if size <= MAX_BYTES { fs::read(file)? } else { Vec::new() };
-    let text = input::decode(&bytes).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
+    let text = input::read_text(file, MAX_BYTES)?;
     let token = text.trim();
     if token.len() < MIN_LENGTH || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         let why = format!("it must hold one word of at least {MIN_LENGTH} letters and digits");
@@ -138,6 +136,11 @@ mod tests {
         }
         fs::write(&file, "  a-chosen-secret-word\n").unwrap();
         assert_eq!(*AdminToken::open(&file).unwrap().token, *"a-chosen-secret-word");
+    }
+
+    #[test]
+    fn an_endless_file_is_refused() {
+        assert_eq!(read(Path::new("/dev/zero")).unwrap_err().to_string(), "it has more than 4096 bytes");
     }
 
     #[test]

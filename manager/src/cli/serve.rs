@@ -106,7 +106,8 @@ async fn run(flags: Serve) -> anyhow::Result<()> {
         log_level: _,
         trust,
     } = flags;
-    let (trust, scheme) = (trust.load(id)?, if trust.certs.is_some() { "https" } else { "http" });
+    let (trust, scheme) =
+        (trust.load(id).map_err(anyhow::Error::msg)?, if trust.certs.is_some() { "https" } else { "http" });
     let raft = raft_core::Options::default();
     let config = ManagerConfig {
         id,

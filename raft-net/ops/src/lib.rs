@@ -5,6 +5,7 @@
 
 pub mod confirm;
 pub mod expiry;
+pub mod explain;
 pub mod flags;
 #[cfg(feature = "http")]
 pub mod http;
@@ -22,4 +23,3 @@ pub mod rounds;
 pub mod table;
 pub mod task;
 pub mod unlisted;
-pub mod words;

@@ -6,8 +6,6 @@ use std::fmt::{Arguments, Display};
 use std::io::{self, ErrorKind, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::words::in_our_words;
-
 /// The target of notes in a log.
 pub(crate) const NOTES: &str = "flotilla::note";
 
@@ -37,8 +35,6 @@ pub(crate) fn are_notes_logged() -> bool {
 /// See [`note!`](crate::note).
 pub fn note(line: Arguments<'_>) {
     let line = line.to_string();
-    let is_error = ["Error: ", "error: "].iter().any(|label| line.starts_with(label));
-    let line = if is_error { in_our_words(&line) } else { line };
     if !are_notes_logged() {
         let _ = io::stderr().write_all((line + "\n").as_bytes());
     } else if let Some(error) = ["Error: ", "error: "].iter().find_map(|label| line.strip_prefix(label)) {

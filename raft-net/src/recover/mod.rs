@@ -34,7 +34,7 @@ use uuid::Uuid;
 pub use catch_up::CatchUpError;
 pub(crate) use copy::membership_at_start;
 pub use copy::{Need, StoredCopy};
-pub use print::{recover_log, recover_log_with};
+pub use print::{RecoveryTerms, recover_log, recover_log_in, recover_log_with};
 
 use crate::older_copy::{self, LOST};
 use catch_up::{OtherCopy, catch_up, copy_state, read_other};

@@ -26,20 +26,61 @@ pub fn recover_log_with(
     then: &str,
     reword: fn(&str) -> String,
 ) -> ExitCode {
+    run(data_dir, recovery, &RecoveryTerms::of_library(then), reword)
+}
+
+/// Like [`recover_log`], in the terms of your program. Unlike [`recover_log_with`], it cannot alter a path in a message.
+pub fn recover_log_in(data_dir: &Path, recovery: &Recovery, terms: &RecoveryTerms<'_>) -> ExitCode {
+    run(data_dir, recovery, terms, str::to_owned)
+}
+
+/// What a program calls the things that [`recover_log_in`] mentions.
+#[derive(Clone, Copy, Debug)]
+pub struct RecoveryTerms<'a> {
+    /// The flag for [`Recovery::yes`].
+    pub yes: &'a str,
+    /// How to set [`Recovery::groups`]. It stands between "name it there" and a group, for example ": --group".
+    pub groups: &'a str,
+    /// The command that runs [`verify_log`](crate::verify_log).
+    pub verify: &'a str,
+    /// What to do after a recovery.
+    pub then: &'a str,
+    /// How nodes that keep their disks get their votes back, as a sentence without a full stop.
+    pub return_votes: &'a str,
+    /// The message for an error.
+    pub explain: fn(&RecoverError) -> String,
+}
+
+impl<'a> RecoveryTerms<'a> {
+    fn of_library(then: &'a str) -> Self {
+        Self {
+            yes: "`Recovery::yes`",
+            groups: " in `Recovery::groups`:",
+            verify: "`verify_log`",
+            then,
+            return_votes: "Then give them their votes back with `add_voter`",
+            explain: RecoverError::to_string,
+        }
+    }
+}
+
+fn run(
+    data_dir: &Path,
+    recovery: &Recovery,
+    terms: &RecoveryTerms<'_>,
+    reword: fn(&str) -> String,
+) -> ExitCode {
     let fs: Arc<dyn Fs> = Arc::new(RealFs::new());
     match recover(&fs, data_dir, recovery) {
         Ok(recovered) => {
+            let page = Page { recovered: &recovered, recovery, terms }.to_string();
             // The reader of a pipe may have gone. The exit code still says what was done.
-            let _ = write!(
-                io::stdout(),
-                "{}",
-                reword(&Page { recovered: &recovered, recovery, then }.to_string())
-            );
+            let _ = write!(io::stdout(), "{}", reword(&page));
             let is_complete = recovered.without_snapshot.is_empty();
             ExitCode::from(if is_complete { u8::from(recovered.groups.is_empty()) } else { 2 })
         }
         Err(error) => {
-            let _ = writeln!(io::stderr(), "error: {}", reword(&error.to_string()));
+            let _ = writeln!(io::stderr(), "error: {}", reword(&(terms.explain)(&error)));
             ExitCode::from(if matches!(error, RecoverError::NotNeeded(_)) { 1 } else { 2 })
         }
     }
@@ -48,7 +89,7 @@ pub fn recover_log_with(
 struct Page<'a> {
     recovered: &'a Recovered,
     recovery: &'a Recovery,
-    then: &'a str,
+    terms: &'a RecoveryTerms<'a>,
 }
 
 impl Page<'_> {
@@ -77,6 +118,7 @@ impl Page<'_> {
         if *replaces_snapshots {
             writeln!(f, "\nAll snapshots of the metadata are damaged on this disk.")?;
         }
+        let yes = self.terms.yes;
         let result = match (
             *last > own.last || damaged_entry.is_some() || *replaces_snapshots,
             self.recovery.yes,
@@ -84,11 +126,11 @@ impl Page<'_> {
             (_, true) if *goes_back => {
                 "An earlier recovery left that out. This disk has taken it over, and given up all changes since then"
             }
-            (_, false) if *goes_back => {
-                "An earlier recovery left that out. With `Recovery::yes`, this disk takes it over, and gives up all changes since then"
-            }
+            (_, false) if *goes_back => &format!(
+                "An earlier recovery left that out. With {yes}, this disk takes it over, and gives up all changes since then"
+            ),
             (true, true) => "This disk has taken over what it lacked",
-            (true, false) => "With `Recovery::yes`, this disk takes over what it lacks",
+            (true, false) => &format!("With {yes}, this disk takes over what it lacks"),
             (false, _) => "This disk is at least as far",
         };
         writeln!(
@@ -103,7 +145,8 @@ impl Page<'_> {
 
 impl Display for Page<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { recovered: Recovered { copies, groups, .. }, recovery, then } = self;
+        let Self { recovered: Recovered { copies, groups, .. }, recovery, terms } = self;
+        let RecoveryTerms { yes, verify, .. } = terms;
         let lost = list(recovery.lost.iter().copied());
         let stopped: Vec<&StoredCopy> = copies.iter().filter(|copy| copy.can_go_on()).collect();
         if stopped.is_empty() {
@@ -141,8 +184,8 @@ impl Display for Page<'_> {
                 f,
                 "\nOther disks have copies, too: see OTHERS. Run this command on each of them. The copy with the highest \
                  TERM is the newest;\nif the terms are equal, the one with the highest LAST ENTRY. Recover a group only on \
-                 that disk, and name it there in `Recovery::groups`: {}\n",
-                open.group
+                 that disk, and name it there{} {}\n",
+                terms.groups, open.group
             )?;
         }
         if groups.is_empty() {
@@ -157,13 +200,13 @@ impl Display for Page<'_> {
         };
         let (then, others) = match recovery.keeps_disks {
             true => (
-                "Start this node, while the others run. Then give them their votes back with `add_voter`",
+                format!("Start this node, while the others run. {}", terms.return_votes),
                 format!(
                     "The copies on {lost} are replaced. They must be damaged: sound ones could elect a second leader."
                 ),
             ),
             false => (
-                *then,
+                terms.then.to_owned(),
                 format!(
                     "The disks of {lost} can never return. If one of them can still be read, start it instead."
                 ),
@@ -174,10 +217,10 @@ impl Display for Page<'_> {
         }
         writeln!(
             f,
-            "\nWith `Recovery::yes`, {count} on with this copy alone:\n\
+            "\nWith {yes}, {count} on with this copy alone:\n\
              - Entries that only the lost disks had are gone, also acknowledged ones.\n\
              - Entries may appear that were never acknowledged.\n\
-             - Damage on this disk may stay. `verify_log` shows it.\n\
+             - Damage on this disk may stay. {verify} shows it.\n\
              - {others}\n\
              No group has changed yet."
         )
@@ -243,7 +286,7 @@ mod tests {
             without_snapshot: Vec::new(),
         };
         let recovery = Recovery { groups: named.iter().copied().collect(), ..Recovery::default() };
-        Page { recovered: &recovered, recovery: &recovery, then: "" }.to_string()
+        Page { recovered: &recovered, recovery: &recovery, terms: &RecoveryTerms::of_library("") }.to_string()
     }
 
     /// The table listed every group without a majority, and "1 group goes on" did not say which.

@@ -19,7 +19,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::address::HostPort;
-use crate::tls::certificates::{AUTHORITY_FILE, NODES, node_files, node_name, without_boms};
+use crate::tls::certificates::{AUTHORITY_FILE, NODES, node_files, node_name, read_pem, without_boms};
 
 /// The file with the private key of the authority.
 pub const AUTHORITY_KEY_FILE: &str = "ca.key";
@@ -95,7 +95,8 @@ impl Authority {
     pub fn open(dir: &Path) -> Result<Self, AuthorityError> {
         let read = |name| {
             let file = dir.join(name);
-            fs::read_to_string(&file).map_err(|why| AuthorityError::File { file, why })
+            let text = read_pem(&file).and_then(|bytes| String::from_utf8(bytes).map_err(io::Error::other));
+            text.map_err(|why| AuthorityError::File { file, why })
         };
         let invalid = |why: String| AuthorityError::Invalid { dir: dir.to_owned(), why };
         let (certificates, key) = (read(AUTHORITY_FILE)?, read(AUTHORITY_KEY_FILE)?);

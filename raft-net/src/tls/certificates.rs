@@ -3,7 +3,7 @@
 //! All nodes of a cluster have certificates of one authority. That of a node names the node's id, so it proves who is at the
 //! other end, whatever its address is. Certificates of clients name no node.
 
-use std::io;
+use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -255,7 +255,7 @@ impl Certificates {
 /// See [`CertificateError`].
 pub fn client_config(dir: &Path) -> Result<Arc<ClientConfig>, CertificateError> {
     let file = dir.join(AUTHORITY_FILE);
-    let pem = std::fs::read(&file).map_err(|why| CertificateError::Read { file: file.clone(), why })?;
+    let pem = read_pem(&file).map_err(|why| CertificateError::Read { file: file.clone(), why })?;
     let unusable = |_| CertificateError::Format { file: file.clone(), expected: "certificate" };
     let roots = authorities(&pem, &file)?;
     let config = ClientConfig::builder_with_provider(provider())
@@ -290,9 +290,20 @@ fn read(dir: &Path, node: NodeId) -> Result<[Vec<u8>; 3], CertificateError> {
     let [certificate, key] = node_files(node);
     let read = |name: &str| {
         let file = dir.join(name);
-        std::fs::read(&file).map_err(|why| CertificateError::Read { file, why })
+        read_pem(&file).map_err(|why| CertificateError::Read { file, why })
     };
     Ok([read(AUTHORITY_FILE)?, read(&certificate)?, read(&key)?])
+}
+
+/// Reads a file of certificates or a key. The limit ends a link to a device.
+pub(crate) fn read_pem(file: &Path) -> io::Result<Vec<u8>> {
+    const MAX_BYTES: u64 = 16 << 20;
+    let mut bytes = Vec::new();
+    std::fs::File::open(file)?.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_BYTES {
+        return Err(io::Error::other(format!("it has more than {MAX_BYTES} bytes")));
+    }
+    Ok(bytes)
 }
 
 /// Removes the UTF-8 byte order mark that some editors write. A file that was joined from several may have one at the

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use broker_client::security::{Credentials, Login, Security};
 use clap::Args;
 use flotilla_ops::flags::login;
-use flotilla_ops::input;
 use flotilla_ops::input::address::{self, AddressError, KAFKA_PORT};
+use flotilla_ops::{explain, input};
 use manager_metadata::access::UserName;
-use raft_net::{CertificateError, HostPort, client_config};
+use raft_net::{HostPort, client_config};
 use tokio_rustls::rustls::ClientConfig;
 
 const MAX_TOKEN_BYTES: u64 = 64 << 10;
@@ -55,8 +55,8 @@ impl Bootstrap {
 }
 
 /// Reads the certificate of an authority.
-fn authority(dir: &str) -> Result<Arc<ClientConfig>, CertificateError> {
-    client_config(Path::new(dir))
+fn authority(dir: &str) -> Result<Arc<ClientConfig>, String> {
+    client_config(Path::new(dir)).map_err(|why| explain::certificates(&why))
 }
 
 pub(super) fn token_file(path: &str) -> io::Result<PathBuf> {

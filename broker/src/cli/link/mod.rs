@@ -97,6 +97,10 @@ fn filter(patterns: &TopicPatterns) -> Filter {
 }
 
 fn security(source: &SourceArgs) -> Result<Security, Failure> {
+    if let Some(file) = source.from_certs.as_ref().filter(|given| given.is_file()) {
+        let failure = Failure::new(format!("{} is a file, but --from-certs takes a folder", file.display()));
+        return Err(failure.hint("give the folder that contains ca.pem"));
+    }
     let authorities = source.from_certs.as_ref().map(|dir| dir.join("ca.pem"));
     let identity = source.from_cert.clone().zip(source.from_key.clone());
     let is_encrypted = source.from_tls || authorities.is_some() || identity.is_some();

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 use raft_core::{GroupId, NodeId};
-use raft_net::{Recovery, recover_log_with};
+use raft_net::{Recovery, recover_log_in};
 
 use super::data_dir;
-use crate::words::in_our_words;
+use crate::explain;
 
 const THEN: &str = "Start this node. Then start each lost one with an empty data directory, and run: flotilla cluster replace ID";
 
@@ -42,6 +42,6 @@ impl RecoverArgs {
         let (lost, groups) = (lost.into_iter().collect(), group.into_iter().collect());
         let follower = follower.map(|dir| data_dir::of(&dir, data_dir::BROKER));
         let recovery = Recovery { lost, groups, follower, keeps_disks: keep_disks, moved, yes };
-        recover_log_with(&data_dir::of(&data_dir, role), &recovery, THEN, in_our_words)
+        recover_log_in(&data_dir::of(&data_dir, role), &recovery, &explain::recovery_terms(THEN))
     }
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use clap::Args;
 use raft_core::NodeId;
-use raft_net::{CertificateError, Certificates, Trust};
+use raft_net::{Certificates, Trust};
+
+use crate::explain;
 
 /// Whom a node takes for a node of its cluster.
 #[derive(Args, Clone, Debug, Default)]
@@ -25,10 +27,14 @@ impl TrustArgs {
     /// Reads the certificate of a node, if there should be one. Blocks on the disk.
     ///
     /// # Errors
-    /// See [`CertificateError`].
-    pub fn load(&self, node: NodeId) -> Result<Trust, CertificateError> {
+    /// A message that says why the certificates cannot be used.
+    pub fn load(&self, node: NodeId) -> Result<Trust, String> {
         Ok(match &self.certs {
-            Some(dir) => Trust::Certificates(Arc::new(Certificates::load(dir, node)?)),
+            Some(dir) => {
+                let certificates =
+                    Certificates::load(dir, node).map_err(|why| explain::certificates(&why))?;
+                Trust::Certificates(Arc::new(certificates))
+            }
             None if self.insecure_listen => Trust::Network,
             None => Trust::Machine,
         })

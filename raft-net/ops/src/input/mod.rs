@@ -3,6 +3,7 @@
 //! Nothing here applies to stored names or to requests of Kafka clients, which are always taken as they are.
 
 pub mod address;
+pub mod key_format;
 #[cfg(feature = "tls")]
 pub mod pem;
 pub mod time;
@@ -99,12 +100,17 @@ pub fn check_user(name: &str) -> Result<(), AmbiguousName> {
 /// # Errors
 /// If it cannot be read, is longer, or is not text.
 pub fn read_text(file: &Path, limit: u64) -> io::Result<String> {
+    decode(&read_bytes(file, limit)?).map_err(io::Error::other)
+}
+
+/// Reads a file of at most `limit` bytes. The limit also ends a device or a pipe that has no size.
+fn read_bytes(file: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     std::fs::File::open(file)?.take(limit + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > limit {
         return Err(io::Error::other(format!("it has more than {limit} bytes")));
     }
-    decode(&bytes).map_err(io::Error::other)
+    Ok(bytes)
 }
 
 /// The known word that is most like `typed`, with the number of edits between the two.

@@ -8,10 +8,11 @@ use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::read_text;
+use super::{decode, key_format, read_bytes};
 
 /// A system's bundle of authorities has about 200 kB.
 const MAX_BYTES: u64 = 16 << 20;
+const PRIVATE_KEY: &str = "private key";
 
 /// All certificates of a file.
 ///
@@ -29,7 +30,7 @@ pub fn certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
 /// # Errors
 /// If it cannot be read, or has none.
 pub fn private_key(file: &Path) -> io::Result<PrivateKeyDer<'static>> {
-    read(file, "private key", PrivateKeyDer::from_pem_slice)
+    read(file, PRIVATE_KEY, PrivateKeyDer::from_pem_slice)
 }
 
 /// The cryptography that loads and uses them.
@@ -42,7 +43,13 @@ pub fn provider() -> Arc<CryptoProvider> {
 }
 
 fn read<T>(file: &Path, what: &str, parse: impl Fn(&[u8]) -> Result<T, pem::Error>) -> io::Result<T> {
-    parse(read_text(file, MAX_BYTES)?.as_bytes()).map_err(|why| match why {
+    let bytes = read_bytes(file, MAX_BYTES)?;
+    if let Some(format) = key_format::of(&bytes).filter(|format| what == PRIVATE_KEY || !format.is_pem()) {
+        return Err(io::Error::other(format));
+    }
+
+    let text = decode(&bytes).map_err(io::Error::other)?;
+    parse(text.as_bytes()).map_err(|why| match why {
         pem::Error::NoItemsFound => io::Error::other(format!("it has no {what} in PEM")),
         why => io::Error::other(why),
     })
