@@ -147,10 +147,7 @@ fn a_shorter_retention_says_what_it_means_and_what_it_deletes() {
     assert_eq!(deletes("--reset retention.ms"), of_five(3));
     assert_eq!(deletes("-c retention.bytes=150k"), of_five(1));
     assert_eq!(deletes("-c retention.bytes=1G"), of_five(0));
-    assert_eq!(
-        [deletes("-c retention.ms=2y"), deletes("-c cleanup.policy=compact -c retention.ms=1s")],
-        [Value::Null, Value::Null]
-    );
+    assert_eq!(deletes("-c retention.ms=2y"), Value::Null);
     assert_eq!(shell.json("topic describe audit")["settings"], json!({"retention.ms": "31536000000"}));
 
     for line in ["topic alter audit -c retention.ms=6M", "group alter g -c share.session.timeout.ms=1M"] {
@@ -168,6 +165,34 @@ fn a_shorter_retention_says_what_it_means_and_what_it_deletes() {
     // Without a terminal, nothing is asked.
     shell.warns("topic alter audit -c retention.ms=1mo", "deletes up to 2 of 5 records.");
     assert_eq!(shell.json("topic describe audit")["settings"], json!({"retention.ms": "2592000000"}));
+}
+
+#[test]
+fn a_change_to_compaction_counts_the_records_without_a_key_and_the_replaced_ones() {
+    let shell = Shell::start();
+    shell.ok("topic create prices -p 2");
+    shell.ok("produce prices -p 0 -K : tea:1 coffee:2");
+    shell.ok("produce prices -p 1 -K : tea:3");
+    let alter = "topic alter prices --dry-run -c cleanup.policy=compact";
+    shell.warns(alter, "Compaction deletes no record now.");
+
+    shell.ok("produce prices -p 0 -K : tea:4 tea:5");
+    shell.ok("produce prices -p 1 keyless");
+    assert_eq!(
+        shell.json(alter)["deletes"],
+        json!({"records": 3, "of": 6, "uncounted": 0, "compacts": true})
+    );
+    shell.warns(&format!("{alter},delete -c retention.ms=0"), "deletes up to 6 of 6 records.");
+    shell.warns(&format!("{alter} -c retention.ms=1s"), "retention.ms has no effect while");
+
+    // The local start is a lookup of its own.
+    let dropped = shell.json("topic alter prices --dry-run -c remote.log.delete.on.disable=true");
+    assert_eq!(dropped["deletes"], json!({"records": 0, "of": 6, "uncounted": 0}));
+}
+
+#[test]
+fn an_error_repeats_a_name_unchanged() {
+    Shell::start().fails("group describe following~node~7", "'following node 7'");
 }
 
 #[test]

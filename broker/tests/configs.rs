@@ -1,6 +1,6 @@
 //! Configs and the managers' quorum, as the clients of a whole cluster see them.
 
-use crate::support::{Cluster, client, until};
+use crate::support::{Cluster, Shell, client, until};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -8,6 +8,8 @@ use kafka_protocol::messages::describe_quorum_response::ReplicaState;
 use kafka_protocol::messages::{
     CreateTopicsRequest, DescribeConfigsRequest, DescribeQuorumRequest, TopicName,
 };
+use manager::admin::client::Managers;
+use serde_json::{Value, json};
 
 /// The value of one config. `None` while the resource is unknown.
 fn described(address: &str, kind: i8, name: &'static str, config: &'static str) -> Option<String> {
@@ -63,4 +65,69 @@ fn a_broker_describes_the_managers_as_the_voters_of_the_quorum() {
     assert_eq!(responding(&quorum.current_voters), [101, 102, 103]);
     assert_eq!(responding(&quorum.observers), [1, 2, 3]);
     assert!((101..=103).contains(&quorum.leader_id.0) && quorum.high_watermark > 0, "{quorum:?}");
+}
+
+/// A request to the first manager.
+fn ask(cluster: &Cluster, request: &str) -> Result<Value, String> {
+    let answer = Managers::from(cluster.manager_http()).ask(request).map_err(|why| why.to_string())?;
+    Ok(serde_json::from_str(&answer).expect("JSON"))
+}
+
+/// Waits for a text in a page of the first manager.
+fn await_text(cluster: &Cluster, page: &str, text: &str) {
+    until(text, || ask(cluster, &format!("GET {page}")).ok().filter(|page| page.to_string().contains(text)));
+}
+
+fn file(pairs: &[(&str, &str)]) -> manager_metadata::configs::ConfigValues {
+    pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+}
+
+#[test]
+fn a_config_file_that_deletes_records_waits_for_a_confirmation() {
+    let shell = Shell::start();
+    let cluster = &shell.0;
+    shell.ok("topic create audit -p 1");
+    shell.ok("produce audit a b c");
+    let reload = |pairs| cluster.on_broker(1, async |broker| broker.set_config_file(file(pairs)));
+    let config = |name| described(&cluster.kafka(1), 2, "audit", name).expect("a value");
+
+    reload(&[("log.cleanup.policy", "compact")]);
+    await_text(
+        cluster,
+        "/v1/status",
+        "(log.cleanup.policy=compact), which deletes up to 3 records in 1 topic.",
+    );
+    reload(&[("log.retention.ms", "30"), ("message.max.bytes", "5000")]);
+    await_text(cluster, "/v1/status", "30 milliseconds), which deletes up to 3 records in 1 topic.");
+    assert_eq!(
+        ["retention.ms", "cleanup.policy", "max.message.bytes"].map(config),
+        ["604800000", "delete", "5000"]
+    );
+
+    let waiting = ask(cluster, "POST /v1/configs/confirm?dry_run").expect("a dry run");
+    assert_eq!(waiting["files"], json!({"1": {"log.retention.ms": "30"}}));
+    assert_eq!(waiting["affected"]["retention.ms"]["topics"], json!(["audit"]));
+    assert!(
+        ask(cluster, "POST /v1/configs/confirm?expect=%7B%7D").unwrap_err().contains("nothing was confirmed")
+    );
+    assert_eq!(config("retention.ms"), "604800000");
+
+    ask(cluster, "POST /v1/configs/confirm").expect("a confirmation");
+    until("the retention applies", || (config("retention.ms") == "30").then_some(()));
+    await_text(cluster, "/v1/events", "confirmed the config file of broker 1: log.retention.ms=30");
+    until("the notice ends", || ask(cluster, "GET /v1/status").ok().filter(|it| it["notices"] == json!([])));
+}
+
+#[test]
+fn a_restart_does_not_apply_a_config_file_that_deletes_records() {
+    let mut shell = Shell::start();
+    shell.ok("topic create audit -p 1");
+    shell.ok("produce audit a b c");
+    shell.0.stop_broker(1);
+
+    let cluster_configs = file(&[("log.retention.ms", "30")]);
+    let config = broker_server::BrokerConfig { cluster_configs, ..shell.0.broker_config(1) };
+    let _broker = shell.0.start_with_config(config);
+    await_text(&shell.0, "/v1/status", "which deletes up to 3 records in 1 topic.");
+    assert_eq!(shell.ok("consume audit --from-beginning"), "a\nb\nc\n");
 }

@@ -5,6 +5,7 @@ import signal
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource
 
 from cluster import NOT_YET
+from report import Report
 from stage import binary
 from until import until
 
@@ -50,6 +51,7 @@ def play(stage, report):
     from_files(cluster, report)
     at_run_time(cluster, report)
     reloaded(cluster, report)
+    confirmed(cluster, report)
     log_level(cluster, report)
     stage.kill_all()
     behind_nat(stage, report)
@@ -111,6 +113,24 @@ def reloaded(cluster, report):
         cluster.reload(node)
     cluster.wait_config("log.retention.ms", HOUR_MS)
     report.check("once they agree, it changes", not notices())
+
+
+def confirmed(cluster: Cluster, report: Report) -> None:
+    cluster.run("produce", "orders", "precious")
+    for node in cluster.hosts:
+        cluster.configure_node(node, "log.retention.hours = 1\nlog.retention.ms = 30")
+        cluster.reload(node, "deletes up to 1 record in 1 topic")
+
+    def waiting() -> bool:
+        return sum("config confirm" in notice for notice in cluster.json("cluster", "status")["notices"]) == 3
+
+    until("the status has a notice for each file", waiting, WITHIN, ignoring=NOT_YET)
+    kept = cluster.run("consume", "orders", "-o", "start").stdout
+    report.check("a reload that would delete records waits", kept == "precious\n", kept)
+
+    said = cluster.run("cluster", "config", "confirm").stderr
+    report.check("the confirmation counts the records", "deletes up to 1 record in 1 topic" in said, said)
+    cluster.wait_config("log.retention.ms", 30)
 
 
 def log_level(cluster, report):

@@ -120,9 +120,13 @@ impl Api for ProduceRequest {
 impl Api for ListOffsetsRequest {
     const IS_READ: bool = true;
 
-    /// From version 4 on, a response has leader epochs, for which a leader reads its log. Tagged fields need version 6.
+    /// From version 4 on, a response has leader epochs, for which a leader reads its log. Tagged fields need version 6,
+    /// and the local start (timestamp -4) needs version 8.
     fn versions(&self) -> RangeInclusive<i16> {
         let mut partitions = self.topics.iter().flat_map(|topic| &topic.partitions);
+        if partitions.clone().any(|partition| partition.timestamp == -4) {
+            return 8..=8;
+        }
         if partitions.any(|partition| !partition.unknown_tagged_fields.is_empty()) { 6..=6 } else { 2..=3 }
     }
 }

@@ -26,6 +26,8 @@ const DEBUGGING: BrokerId = BrokerId(-2);
 pub enum OffsetSpec {
     /// That of the first record.
     Start,
+    /// That of the first record on the leader's disk. Only the bucket stores earlier records.
+    LocalStart,
     /// The one after the last record.
     End,
     /// That of the first record of the oldest open transaction, or else the end.
@@ -48,6 +50,7 @@ impl OffsetSpec {
         let wanted = ListOffsetsPartition::default().with_partition_index(partition);
         match self {
             Self::Start => wanted.with_timestamp(-2),
+            Self::LocalStart => wanted.with_timestamp(-4),
             Self::End | Self::LastStable => wanted.with_timestamp(-1),
             Self::Link => wanted.with_timestamp(-1).with_unknown_tagged_field(LINK_TAG, Bytes::new()),
             Self::Time(time) => wanted.with_timestamp(time),

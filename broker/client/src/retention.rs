@@ -1,4 +1,5 @@
-//! How many records a change of a topic's configs deletes. The gateway and the commands both tell it before the change.
+//! How many records a change of a topic's configs deletes. The commands, the gateway and the guard of config files all tell it
+//! before the change.
 //!
 //! The result is an upper bound, because it counts offsets, and retention deletes whole blocks.
 
@@ -12,20 +13,42 @@ use crate::client::Client;
 use crate::offsets::{Bounds, OffsetSpec, partitions};
 
 impl Client {
-    /// What a topic loses if its limits change. `None` if no limit becomes lower.
+    /// What a topic loses if its limits change. `None` if the topic keeps at least as much as before.
     pub async fn deletion(&self, topic: &str, before: Limits, after: Limits) -> Option<Deletion> {
-        let specs = after.first_kept(before, now_ms());
-        if specs.is_empty() {
+        self.deletion_at(topic, before, after, now_ms()).await
+    }
+
+    /// Like [`Client::deletion`], for the present records at a later time.
+    pub async fn deletion_at(
+        &self,
+        topic: &str,
+        before: Limits,
+        after: Limits,
+        time_ms: i64,
+    ) -> Option<Deletion> {
+        let before = before.until(after);
+        let specs = after.first_kept(before, time_ms);
+        let compacts = after.compacts && !before.compacts;
+        if specs.is_empty() && !compacts {
             return None;
         }
+
         let all = self.partitions_of(topic);
         let bounds = self.bounds(&all, Isolation::ReadUncommitted).await.by_number();
-        let (known, mut kept) = (partitions(topic, bounds.keys().copied()), Vec::new());
+        let known = partitions(topic, bounds.keys().copied());
+        let mut answers = Vec::new();
         for spec in specs {
-            kept.push(self.offsets(&known, spec).await.by_number());
+            answers.push(self.offsets(&known, spec).await.by_number());
         }
+
         // A user who may not describe the topic sees none of its partitions.
-        Some(Deletion::count(all.len().max(1), &bounds, &kept))
+        let kept = kept_bounds(&bounds, &answers);
+        let mut deletion = Deletion::count(all.len().max(1), &bounds, &kept);
+        if compacts {
+            deletion.records += self.removed_by_compaction(topic, &kept).await;
+            deletion.compacts = true;
+        }
+        Some(deletion)
     }
 }
 
@@ -34,19 +57,36 @@ impl Client {
 pub struct Limits {
     ms: Option<u64>,
     bytes: Option<u64>,
+    compacts: bool,
+    /// Whether it deletes the records that only the bucket stores.
+    drops_remote: bool,
+    is_linked: bool,
 }
 
 impl Limits {
     /// The limits of a topic with these configs.
     pub fn of(config: impl Fn(&str) -> Option<String>) -> Self {
-        let deletes = config("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+        let policy = config("cleanup.policy");
+        let deletes = policy.as_ref().is_none_or(|policy| policy.contains("delete"));
         let limit = |name| config(name).filter(|_| deletes)?.trim().parse().ok();
-        Self { ms: limit("retention.ms"), bytes: limit("retention.bytes") }
+        let is_on = |name| config(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        Self {
+            ms: limit("retention.ms"),
+            bytes: limit("retention.bytes"),
+            compacts: policy.is_some_and(|policy| policy.contains("compact")),
+            drops_remote: is_on("remote.log.delete.on.disable") && !is_on("remote.storage.enable"),
+            is_linked: config("flotilla.link.source").is_some_and(|source| !source.is_empty()),
+        }
     }
 
     /// How old a record may become.
     pub fn ms(self) -> Option<u64> {
         self.ms
+    }
+
+    /// The limits that apply until a change to `after`. A linked topic has no retention, so the end of its link starts one.
+    fn until(self, after: Self) -> Self {
+        if self.is_linked && !after.is_linked { Self { ms: None, bytes: None, ..self } } else { self }
     }
 
     /// For each limit that is lower than `before`, the first offset that it keeps. Empty if none is.
@@ -55,8 +95,24 @@ impl Limits {
         let by_time =
             lowered(self.ms, before.ms).map(|ms| OffsetSpec::Time(now_ms.saturating_sub_unsigned(ms).max(0)));
         let by_size = lowered(self.bytes, before.bytes).map(OffsetSpec::KeepingBytes);
-        by_time.into_iter().chain(by_size).collect()
+        let by_tier = (self.drops_remote && !before.drops_remote).then_some(OffsetSpec::LocalStart);
+        [by_time, by_size, by_tier].into_iter().flatten().collect()
     }
+}
+
+/// The offsets that the strictest limit keeps in each partition. `answers` has the offsets for each of [`Limits::first_kept`].
+/// A partition that lacks an answer is left out.
+fn kept_bounds(bounds: &BTreeMap<i32, Bounds>, answers: &[BTreeMap<i32, i64>]) -> BTreeMap<i32, Bounds> {
+    let kept = bounds.iter().filter_map(|(number, bounds)| {
+        let mut start = bounds.start;
+        for answer in answers {
+            // -1 says that no record is new enough.
+            let first = *answer.get(number)?;
+            start = start.max(if first < 0 { bounds.end } else { bounds.nearest(first) });
+        }
+        Some((*number, Bounds { start, end: bounds.end }))
+    });
+    kept.collect()
 }
 
 /// What a change deletes. The field names are those in JSON.
@@ -68,23 +124,22 @@ pub struct Deletion {
     pub of: i64,
     /// The partitions that were not counted, because their leaders did not answer.
     pub uncounted: usize,
+    /// Whether the change starts compaction.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub compacts: bool,
 }
 
 impl Deletion {
-    /// Counts in a topic with this many partitions. `answers` has the offsets for each of [`Limits::first_kept`].
-    fn count(partitions: usize, bounds: &BTreeMap<i32, Bounds>, answers: &[BTreeMap<i32, i64>]) -> Self {
-        let mut deletion = Self { uncounted: partitions, ..Self::default() };
-        for (number, bounds) in bounds {
-            // -1 says that no record is new enough.
-            let kept = |offset: &i64| if *offset < 0 { 0 } else { bounds.lag(*offset) };
-            let kept: Option<Vec<i64>> = answers.iter().map(|answer| answer.get(number).map(kept)).collect();
-            if let Some(kept) = kept.into_iter().flatten().min() {
-                deletion.records += bounds.records() - kept;
-                deletion.of += bounds.records();
-                deletion.uncounted = deletion.uncounted.saturating_sub(1);
-            }
+    /// Counts what retention deletes in a topic with this many partitions.
+    fn count(partitions: usize, bounds: &BTreeMap<i32, Bounds>, kept: &BTreeMap<i32, Bounds>) -> Self {
+        let of = kept.keys().map(|number| bounds[number].records()).sum();
+        let kept_records: i64 = kept.values().map(Bounds::records).sum();
+        Self {
+            records: of - kept_records,
+            of,
+            uncounted: partitions.saturating_sub(kept.len()),
+            compacts: false,
         }
-        deletion
     }
 
     /// Whether it is known that no record goes now.
@@ -127,11 +182,28 @@ mod tests {
     }
 
     #[test]
+    fn the_end_of_a_link_or_of_tiering_can_delete_records() {
+        let with = |configs: &[(&str, &str)]| {
+            Limits::of(|name| configs.iter().find(|it| it.0 == name).map(|it| it.1.to_owned()))
+        };
+        let asked = |before: Limits, after: Limits| after.first_kept(before.until(after), 1000);
+
+        let linked = with(&[("retention.ms", "60"), ("flotilla.link.source", "a,b")]);
+        assert_eq!(asked(linked, with(&[("retention.ms", "60")])), [OffsetSpec::Time(940)]);
+        assert!(asked(linked, linked).is_empty());
+
+        let drops = ("remote.log.delete.on.disable", "True");
+        let tiered = with(&[drops, ("remote.storage.enable", "true")]);
+        assert_eq!(asked(tiered, with(&[drops])), [OffsetSpec::LocalStart]);
+        assert!(asked(with(&[]), tiered).is_empty());
+    }
+
+    #[test]
     fn the_stricter_limit_counts_in_each_partition() {
         let bounds = (0..4).map(|number| (number, Bounds { start: 10, end: 110 })).collect();
         let by_time = [(0, 30), (1, -1), (2, 10), (3, 10)].into();
         let by_size = [(0, 50), (1, 10), (2, 10)].into();
-        let deletion = Deletion::count(5, &bounds, &[by_time, by_size]);
+        let deletion = Deletion::count(5, &bounds, &kept_bounds(&bounds, &[by_time, by_size]));
         assert_eq!(
             deletion.to_string(),
             "140 of 300 records, and an unknown number in partitions that could not be counted"

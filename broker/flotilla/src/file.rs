@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use flotilla_ops::input;
+use manager::admin::kafka_keys;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -93,7 +94,12 @@ pub(crate) fn read(file: &Path, dots: Dots) -> Result<Vec<Entry>, String> {
     let source =
         Source { file, text: &text, line_ends: text.match_indices('\n').map(|(at, _)| at).collect() };
     let table = DeTable::parse(&text).map_err(|why| {
-        format!("{}: {}", source.place(why.span().map_or(0, |span| span.start)), why.message().trim_end())
+        let place = source.place(why.span().map_or(0, |span| span.start));
+        // Kafka's server.properties has no quotes around its values, so it fails before its keys are looked up.
+        let key = text.lines().nth(place.line - 1).and_then(|line| line.split_once('='));
+        let of_kafka = key.and_then(|(key, _)| kafka_keys::explain(key.trim().trim_matches('"')));
+        let of_kafka = of_kafka.map(|explained| format!(". Also, {explained}")).unwrap_or_default();
+        format!("{place}: {}{of_kafka}", why.message().trim_end())
     })?;
     source.entries(table.get_ref())
 }

@@ -11,10 +11,13 @@ use clap::builder::Resettable;
 use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use flotilla_ops::confirm::say_in_words;
 use flotilla_ops::memory::Memory;
 use flotilla_ops::{input, note};
 use manager::admin::configs::parse_value;
-use manager_metadata::configs::{ClusterConfigs, ConfigDef, cluster};
+use manager::admin::kafka_keys;
+use manager_metadata::configs::deleting::can_delete_records;
+use manager_metadata::configs::{ClusterConfigs, ConfigChange, ConfigDef, cluster};
 use serde_json::{Map, Value, json};
 
 use crate::file::{self, Dots, Place};
@@ -128,6 +131,8 @@ impl Layers {
                 values.insert(key.clone(), (text, source))
             } else if let Some(config) = cluster::find_typed(&key) {
                 cluster_configs.insert(config.name, parsed(config, entry.text()?, source)?)
+            } else if let Some(explained) = kafka_keys::explain(&entry.key) {
+                return Err(format!("{}: unknown key: {explained}", entry.place));
             } else {
                 return Err(entry.unknown(unknown::nearest(&key, keys.keys().copied())));
             };
@@ -145,6 +150,7 @@ impl Layers {
                 let nearest =
                     unknown::nearest(key, keys.keys().copied()).filter(|(_, distance)| *distance <= 2);
                 let hint = nearest.map(|(nearest, _)| format!(" Did you mean {}?", variable(nearest)));
+                let hint = kafka_keys::explain(&key.replace('-', ".")).map(|why| format!(" {why}.")).or(hint);
                 note!("Warning: {} is no setting.{}", variable(key).escape_debug(), hint.unwrap_or_default());
             }
         }
@@ -235,6 +241,31 @@ impl Layers {
     pub(crate) fn add_memory(&mut self, memory: Memory) {
         let source = Source::System(memory.source.to_string());
         self.values.entry("memory".to_owned()).or_insert((memory.as_setting(), source));
+    }
+
+    /// Says on standard error what the cluster configs mean, which have no effect, and which can delete records.
+    pub(crate) fn explain_cluster_configs(&self) {
+        let values = self.cluster_configs.iter().map(|(name, (value, _))| (name.to_string(), value.clone()));
+        let values: Vec<_> = values.collect();
+        say_in_words(&values);
+
+        let changes: Vec<_> = values.iter().map(|(name, value)| ConfigChange::set(name, value)).collect();
+        let configs = ClusterConfigs::default().altered(None, &changes).unwrap_or_default();
+        for (name, _) in &values {
+            if let Some(other) = cluster::find(name).and_then(|config| configs.overriding(config)) {
+                note!("Warning: {name} has no effect while {}={} is set.", other.name, other.value);
+            }
+        }
+
+        let deleting = values.iter().filter(|(name, value)| can_delete_records(name) && value != "-1");
+        let deleting: Vec<_> = deleting.map(|(name, value)| format!("{name}={value}")).collect();
+        if !deleting.is_empty() {
+            note!(
+                "Existing topics inherit {0} too. To count the records that a running cluster would delete: flotilla cluster \
+                 config set {0} --dry-run",
+                deleting.join(" ")
+            );
+        }
     }
 
     /// A config file with the same effect, and the source of each value as a comment.
@@ -360,6 +391,11 @@ pub(crate) mod tests {
                 "line 1: unknown key 'log.retension.ms'. The nearest one is 'log.retention.ms'",
             ),
             ("advertised.listeners = 'a'", "The nearest one is 'advertise'"),
+            (
+                "num.network.threads = 3",
+                "line 1: unknown key: 'num.network.threads' is a key of Apache Kafka, and",
+            ),
+            ("\nlog.dirs=/tmp/kafka-logs", "'log.dirs' is a key of Apache Kafka. The nearest one is 'data'"),
             ("\nnum.partitions = 0", "line 2: invalid value '0' for num.partitions: use 1 to 10000"),
             ("num.partitions = 2\nNUM_PARTITIONS = 3", "line 2: 'num-partitions' is also set in"),
             ("plain-kafka = true", "other settings need certs"),

@@ -3,24 +3,8 @@
 use flotilla_ops::input;
 use manager_metadata::configs::cluster;
 
-/// Kafka's broker configs that are settings of a node here, under another name.
-const RENAMED: [(&str, &str); 9] = [
-    ("advertised-listeners", "advertise"),
-    ("broker-id", "id"),
-    ("broker-rack", "rack"),
-    ("controller-quorum-voters", "managers"),
-    ("listeners", "kafka"),
-    ("log-dir", "data"),
-    ("log-dirs", "data"),
-    ("node-id", "id"),
-    ("process-roles", "role"),
-];
-
 /// The setting or cluster config that an unknown key is closest to, and the distance. `key` has `-` between its words.
 pub(crate) fn nearest<'a>(key: &str, settings: impl Iterator<Item = &'a str>) -> Option<(&'a str, usize)> {
-    if let Some((_, ours)) = RENAMED.iter().find(|(kafkas, _)| *kafkas == key) {
-        return Some((ours, 0));
-    }
     let config = input::nearest(&key.replace('-', "."), cluster::all().map(|config| config.name));
     [input::nearest(key, settings), config].into_iter().flatten().min_by_key(|(_, distance)| *distance)
 }

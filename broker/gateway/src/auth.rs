@@ -18,6 +18,7 @@ use flotilla_ops::http::Peer;
 use flotilla_ops::http::relay::Caller;
 use manager_metadata::access::{Operation, Resource, UserName};
 use manager_metadata::auth::{Audit, Decoys, FAILED_LOGIN, LoginError, PlainLogin};
+use manager_metadata::configs::Author;
 use raft_net::Owner;
 use tokio::time::{Instant, sleep_until};
 
@@ -55,6 +56,14 @@ impl Principal {
             session.log_in(user);
         }
         Self::Client(Arc::new(session))
+    }
+
+    /// Who sends the request, for the record of a change.
+    pub fn author(&self) -> Author {
+        match self {
+            Self::Node => Author::Node,
+            Self::Client(session) => session.author(),
+        }
     }
 
     /// Whose share of the limits the request uses.

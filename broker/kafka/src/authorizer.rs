@@ -8,6 +8,7 @@ use std::sync::Arc;
 use broker_core::service::Denied;
 use manager_metadata::access::{Access, Operation, Resource};
 use manager_metadata::auth::Audit;
+use manager_metadata::configs::Author;
 
 use crate::acl;
 use crate::need::Need;
@@ -51,6 +52,11 @@ impl<'a> Authorizer<'a> {
             session,
             audit,
         }
+    }
+
+    /// Who the client is, for the record of a change.
+    pub(crate) fn author(&self) -> Author {
+        self.session.author()
     }
 
     /// Whether everyone may do everything.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use broker_core::service::BrokerAddress;
 use manager_metadata::access::UserName;
+use manager_metadata::configs::Author;
 use raft_net::Owner;
 use tokio::time::Instant;
 
@@ -181,6 +182,15 @@ impl Session {
         match &self.certified {
             Certified::User(user) => Some(self.user.get().unwrap_or(user)),
             _ => self.user.get(),
+        }
+    }
+
+    /// Who the client is, for the record of a change.
+    pub fn author(&self) -> Author {
+        match self.user() {
+            Some(user) => Author::User(user.clone()),
+            None if self.is_node() => Author::Node,
+            None => Author::Anonymous(self.peer.ip()),
         }
     }
 

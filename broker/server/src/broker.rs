@@ -111,6 +111,13 @@ impl Broker {
             capacity.http(),
         );
         let gateway = Arc::new(gateway.with_schemas(config.schemas));
+        let reporter = config_file::Reporter {
+            managers: client.clone(),
+            brokers: gateway.display.clone(),
+            is_serving: is_serving.clone(),
+            unconfirmed: watch::Sender::new(None),
+        };
+        let unconfirmed = reporter.unconfirmed.subscribe();
         let groups = Arc::new(GroupMonitor::new(gateway.clone()));
         let cleaner =
             Arc::new(Cleaner::new(client.clone(), registry.clone()).with_map_keys(capacity.cleaner_keys()));
@@ -161,7 +168,15 @@ impl Broker {
         tasks.spawn("uncommitted groups", groups.clone().run());
         tasks.spawn(
             "alerts",
-            health::send_alerts(backend.clone(), port.clone(), cleaner.clone(), gateway, groups, capacity),
+            health::send_alerts(
+                backend.clone(),
+                port.clone(),
+                cleaner.clone(),
+                gateway,
+                groups,
+                capacity,
+                unconfirmed,
+            ),
         );
         tasks.spawn("network configs", port.clone().follow_configs(client.view().clone()));
         tasks.spawn(
@@ -174,7 +189,7 @@ impl Broker {
         tasks.spawn("daily snapshots", manager_metadata::snapshots::take_daily(client.clone()));
         tasks.spawn("recoveries", join::confirm_recoveries(client.clone()));
         let (config_file, values) = watch::channel(config.cluster_configs);
-        tasks.spawn("config file", config_file::report(client.clone(), values));
+        tasks.spawn("config file", reporter.run(values));
         tasks.spawn("log level", follow_log_level(client.view().clone(), log_level::set_for_cluster));
         tasks.spawn("registration", join(client.clone(), registration, refused_sender));
         let serving = AbortOnDropHandle::new(task::spawn("Kafka listener", serving));

@@ -25,6 +25,7 @@ use tokio::sync::watch;
 
 use crate::backend::ClusterBackend;
 use crate::capacity::Capacity;
+use crate::config_file::Unconfirmed;
 use crate::findings::Findings;
 use crate::replicas::cleaner::Cleaner;
 use crate::replicas::linked::Linked;
@@ -97,6 +98,7 @@ pub(super) async fn send_alerts(
     gateway: Arc<Gateway>,
     groups: Arc<GroupMonitor>,
     capacity: Capacity,
+    unconfirmed: watch::Receiver<Option<Unconfirmed>>,
 ) {
     let (mut ticks, mut was_empty) = (rounds::every(Duration::from_secs(1)), true);
     loop {
@@ -108,9 +110,13 @@ pub(super) async fn send_alerts(
         let Findings { problems, mut notices, .. } =
             Findings::gather(&backend, &port, &cleaner, &gateway, &groups);
         notices.extend(flotilla_ops::memory::resident().and_then(|bytes| capacity.notice(bytes)));
+        let unconfirmed = unconfirmed.borrow().clone();
+        // First, because a long report loses its last notices.
+        notices.splice(..0, unconfirmed.as_ref().map(Unconfirmed::notice));
         let mut alerts =
             Alerts::new(port.offenders(), stopped, cleaner.uncleanable()).with_texts(problems, notices);
         alerts.has_expired_certificate = CertificateFindings::of(backend.handle()).expired.is_some();
+        alerts.unconfirmed_configs = unconfirmed.map(|it| it.values);
         backend.registry().backups.add_alerts(&mut alerts);
         let is_empty = alerts == Alerts::default();
         if !(is_empty && was_empty) && backend.metadata().level() >= FeatureLevel::KAFKA_PARITY {

@@ -7,7 +7,7 @@ use broker_client::admin::ConfigEntry;
 use broker_client::retention::{Deletion, Limits};
 use broker_client::retry::RetryPolicy;
 use broker_core::protocol::{ConfigResource, ConfigSource};
-use flotilla_ops::confirm::{confirmed, say_in_words};
+use flotilla_ops::confirm::{WHAT_COMPACTION_KEEPS, confirmed, say_in_words};
 use flotilla_ops::input::units::config_value;
 use flotilla_ops::note;
 use serde_json::json;
@@ -38,9 +38,16 @@ impl Alteration<'_> {
         say_in_words(config);
         let deletion = self.deletion()?;
         match deletion {
+            Some(deletion) if deletion.is_harmless() && deletion.compacts => {
+                note!("Compaction deletes no record now.");
+            }
             Some(deletion) if deletion.is_harmless() => note!("The shorter retention deletes no record now."),
             Some(deletion) => {
-                note!("Warning: the shorter retention deletes up to {deletion}.");
+                if deletion.compacts {
+                    note!("Warning: compaction deletes up to {deletion}. {WHAT_COMPACTION_KEEPS}");
+                } else {
+                    note!("Warning: the shorter retention deletes up to {deletion}.");
+                }
                 if !dry_run && !yes && std::io::stdin().is_terminal() && !confirmed("them")? {
                     return Err(Failure::new("nothing was changed"));
                 }
@@ -65,7 +72,7 @@ impl Alteration<'_> {
         )?)
     }
 
-    /// What the changes delete. `None` if they shorten no retention.
+    /// What the changes delete. `None` if the topic keeps at least as much as before.
     fn deletion(&self) -> Result<Option<Deletion>, Failure> {
         let client = connect(self.at)?;
         let current = configs(self.name, &client)?;
@@ -76,9 +83,23 @@ impl Alteration<'_> {
             None if self.reset.iter().any(|reset| reset == name) => default_of(config(name)?),
             None => before(name),
         };
+        self.name_overridden(after("cleanup.policy"));
         Ok(for_offsets(&client, RetryPolicy::ONCE)
             .deletion(self.name, Limits::of(before), Limits::of(after))
             .wait())
+    }
+
+    /// Warns of a retention that the topic's policy turns off.
+    fn name_overridden(&self, policy: Option<String>) {
+        let Some(policy) = policy.filter(|policy| !policy.contains("delete")) else { return };
+        let limits =
+            self.config.iter().filter(|(name, value)| name.starts_with("retention.") && value != "-1");
+        for (name, _) in limits {
+            note!(
+                "Warning: {name} has no effect while the topic has cleanup.policy={policy}. To apply retention as well, \
+                 set cleanup.policy=compact,delete."
+            );
+        }
     }
 }
 

@@ -173,6 +173,11 @@ impl Cluster {
         self.running.as_ref().and_then(|running| running.manager(0)).expect("a manager").client()
     }
 
+    /// The HTTP address of the first manager.
+    pub fn manager_http(&self) -> raft_net::HostPort {
+        raft_net::HostPort::new("127.0.0.1", self.config.ports.managers[0].http).expect("an address")
+    }
+
     /// The value of `--managers`.
     pub fn manager_list(&self) -> String {
         let managers = (101..).zip(self.config.ports.managers);

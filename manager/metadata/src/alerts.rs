@@ -9,6 +9,7 @@ use raft_core::GroupId;
 use raft_net::NodeHandle;
 use serde::{Deserialize, Serialize};
 
+use crate::state::configs::ConfigValues;
 use crate::state::{BrokerId, Metadata};
 
 /// With these bounds, a report is smaller than the 64 KiB that managers accept.
@@ -39,6 +40,8 @@ pub struct Alerts {
     pub backup_coverage: Option<Coverage>,
     /// The size of the other timelines and clusters in the bucket. Only the broker that writes the catalog measures it.
     pub other_backup_bytes: Option<u64>,
+    /// While its config file waits for a confirmation: the values of that file that can delete records.
+    pub unconfirmed_configs: Option<ConfigValues>,
 }
 
 /// A checksum of a set of Raft groups. The coverages of all brokers add up to that of the cluster only if exactly one broker

@@ -20,7 +20,7 @@ use raft_net::{Consistency, NodeHandle, Outcome, Refusal, UnknownReason};
 use crate::machine::{MetadataView, Query};
 use crate::placement::{PlacementError, forget_loads, place};
 use crate::state::access::AccessChange;
-use crate::state::configs::{ConfigChange, ConfigResource, ConfigValues};
+use crate::state::configs::{Author, ConfigChange, ConfigResource, ConfigValues};
 use crate::state::groups::{GroupChange, GroupRefused};
 use crate::state::{
     AccessRefused, AddPartitionsRefused, AllocateProducerIdsRefused, AlterSettingsRefused, AssignmentChange,
@@ -56,6 +56,7 @@ pub struct ManagerClient {
     handle: NodeHandle,
     view: MetadataView,
     timeout: Duration,
+    author: Option<Author>,
 }
 
 /// Why a change was not confirmed. `R` is the reason that the managers give for a refusal.
@@ -123,13 +124,19 @@ pub enum ReadError {
 impl ManagerClient {
     /// A client for the node of `handle`. The view is that of the machine which the node runs as [`GroupId::ROOT`].
     pub fn new(handle: NodeHandle, view: MetadataView) -> Self {
-        Self { handle, view, timeout: DEFAULT_TIMEOUT }
+        Self { handle, view, timeout: DEFAULT_TIMEOUT, author: None }
     }
 
     /// The same client with another timeout, at most [`MAX_TIMEOUT`].
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { timeout: timeout.min(MAX_TIMEOUT), ..self.clone() }
+    }
+
+    /// The same client, whose changes of configs record this author. Below feature level 11 they record none.
+    #[must_use]
+    pub fn on_behalf_of(&self, author: Author) -> Self {
+        Self { author: Some(author), ..self.clone() }
     }
 
     /// The timeout of its requests.
@@ -311,16 +318,16 @@ impl ManagerClient {
         self.submit(Command::AlterConfigs { resource, changes }, pick!(AlterSettings)).await
     }
 
-    /// Says which cluster configs this broker has in its config file and its variables.
+    /// Says which cluster configs a broker has in its config file and its variables.
     ///
     /// # Errors
     /// [`RequestError`]. It is safe to repeat the call.
     pub async fn report_config_file(
         &self,
+        broker: BrokerId,
         values: ConfigValues,
     ) -> Result<(), RequestError<AlterSettingsRefused>> {
-        self.submit(Command::ReportConfigFile { broker: self.handle.id(), values }, pick!(AlterSettings))
-            .await
+        self.submit(Command::ReportConfigFile { broker, values }, pick!(AlterSettings)).await
     }
 
     /// Says which brokers should hold a partition from now on: see [`Command::SetReplicas`]. Returns the new epoch.
@@ -492,9 +499,18 @@ impl ManagerClient {
     ) -> Result<T, RequestError<R>> {
         let begun = tokio::time::Instant::now();
         self.await_level(command.preferred_level()).await;
+        let command = self.with_author(command);
         let timeout = self.timeout.saturating_sub(begun.elapsed());
         let outcome = self.handle.submit(GroupId::ROOT, command.encode(), timeout).await;
         settle(outcome, command.name(), pick)
+    }
+
+    fn with_author(&self, command: Command) -> Command {
+        let author = self.author.clone().filter(|_| self.view.current().level() >= FeatureLevel::TIMELINES);
+        match author.zip(command.config_edit()) {
+            Some((author, edit)) => Command::Authored { author, edit },
+            None => command,
+        }
     }
 
     /// Waits a moment for a feature level that all brokers know. A new cluster takes a second or two to reach it, and its

@@ -16,6 +16,7 @@ use raft_net::{Body, CannotApply, LogMachine, WriteState};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use crate::config_history::{ConfigHistory, ConfigRecord};
 use crate::state::command::{from_bytes, to_bytes};
 use crate::state::{Command, CommandError, Metadata, Unreadable};
 
@@ -24,6 +25,7 @@ pub struct MetadataMachine {
     state: Arc<Metadata>,
     view: watch::Sender<Arc<Metadata>>,
     unreadable: Arc<OnceLock<LogIndex>>,
+    config_history: Arc<ConfigHistory>,
 }
 
 /// The metadata that this node has applied, and notice of its changes. The leader may have newer metadata. Cheap to
@@ -32,6 +34,7 @@ pub struct MetadataMachine {
 pub struct MetadataView {
     versions: watch::Receiver<Arc<Metadata>>,
     unreadable: Arc<OnceLock<LogIndex>>,
+    config_history: Arc<ConfigHistory>,
 }
 
 /// The node has stopped, so the view will not change any more.
@@ -56,8 +59,10 @@ impl MetadataMachine {
         let state = Arc::new(Metadata::default());
         let (view, versions) = watch::channel(state.clone());
         let unreadable = Arc::new(OnceLock::new());
-        let machine = Self { state, view, unreadable: unreadable.clone() };
-        (machine, MetadataView { versions, unreadable })
+        let config_history = Arc::<ConfigHistory>::default();
+        let machine =
+            Self { state, view, unreadable: unreadable.clone(), config_history: config_history.clone() };
+        (machine, MetadataView { versions, unreadable, config_history })
     }
 
     fn apply_entry(&mut self, id: LogId, body: &Body) -> Result<Bytes, Unreadable> {
@@ -69,6 +74,11 @@ impl MetadataMachine {
         };
         next.end_entry(id);
         if next.changed_at() != self.state.changed_at() {
+            if let Body::Command(command) = body
+                && let Ok(command) = Command::decode(command, self.state.level())
+            {
+                self.config_history.note(&command, &self.state, &next);
+            }
             self.state = Arc::new(next);
             self.view.send_replace(self.state.clone());
         }
@@ -124,6 +134,11 @@ impl MetadataView {
     /// The newest version that this node has applied.
     pub fn current(&self) -> Arc<Metadata> {
         self.versions.borrow().clone()
+    }
+
+    /// The changes of configs between two versions, the oldest first. This node remembers the last 256.
+    pub fn config_changes(&self, before: &Metadata, after: &Metadata) -> Vec<ConfigRecord> {
+        self.config_history.between(before, after)
     }
 
     /// The entry at which this node stopped, because a newer version wrote it. Later changes are missing here until the

@@ -5,6 +5,9 @@
 //! | while clients need not log in | sees, changes | | sees |
 //! | once they must | sees, changes | sees with `describe` on the cluster, changes with `alter` | |
 //!
+//! For cluster configs, `describe-configs` and `alter-configs` are enough too, and an ACL that denies them counts, as it does in
+//! Kafka's protocol.
+//!
 //! Who must log in, and who may do everything, is for superusers and the token only.
 //!
 //! A wrong login is answered late, and the audit log has a line about it, as it has about a user without the right. Nodes with
@@ -21,6 +24,7 @@ use axum::response::{IntoResponse, Response};
 use flotilla_ops::http::Peer;
 use manager_metadata::access::{Access, Operation, Resource, UserName};
 use manager_metadata::auth::{Audit, Decoys, FAILED_LOGIN, LoginError, Passwords, PlainLogin};
+use manager_metadata::configs::Author;
 use manager_metadata::machine::MetadataView;
 use raft_net::Owner;
 use tokio::sync::watch;
@@ -53,6 +57,17 @@ pub(super) enum Principal {
     Anyone,
 }
 
+impl Principal {
+    /// Who sends a request from this address, for the record of a change.
+    pub(super) fn author(self, from: SocketAddr) -> Author {
+        match self {
+            Self::Admin => Author::AdminToken(from.ip()),
+            Self::User(user) => Author::User(user),
+            Self::Anyone => Author::Anonymous(from.ip()),
+        }
+    }
+}
+
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Denied {
@@ -60,6 +75,8 @@ enum Denied {
     Unauthenticated,
     /// Its user is known, but not authorized: status 403.
     Forbidden(UserName),
+    /// An ACL denies its user this operation on the cluster: status 403.
+    ByAcl(UserName, Operation),
 }
 
 /// Decides about each request.
@@ -73,17 +90,32 @@ pub(crate) struct AdminAuth {
     is_current: watch::Receiver<bool>,
     /// What all requests need, whatever their method.
     need: Option<Need>,
+    /// Whether the requests are about cluster configs.
+    is_for_configs: bool,
 }
 
 impl AdminAuth {
     /// Until `is_current` holds true, strangers see nothing.
     pub(crate) fn new(token: AdminToken, view: MetadataView, is_current: watch::Receiver<bool>) -> Self {
-        Self { token, view, passwords: Passwords::default(), audit: Arc::default(), is_current, need: None }
+        Self {
+            token,
+            view,
+            passwords: Passwords::default(),
+            audit: Arc::default(),
+            is_current,
+            need: None,
+            is_for_configs: false,
+        }
     }
 
     /// The same gate, for requests that change who may do what.
     pub(super) fn for_rules(&self) -> Self {
         Self { need: Some(Need::AclBinding), ..self.clone() }
+    }
+
+    /// The same gate, for requests about cluster configs.
+    pub(super) fn for_configs(&self) -> Self {
+        Self { is_for_configs: true, ..self.clone() }
     }
 
     /// The same gate, for requests that a broker authorizes.
@@ -112,6 +144,18 @@ impl AdminAuth {
             return Err(Denied::Unauthenticated);
         }
         let user = self.user(headers, from, peer, &access).await.ok_or(Denied::Unauthenticated)?;
+        if self.is_for_configs {
+            let operation =
+                if need == Need::See { Operation::DescribeConfigs } else { Operation::AlterConfigs };
+            if access.allows(&user, from.ip(), operation, &Resource::Cluster) {
+                return Ok(Principal::User(user));
+            }
+            if access.denies(&user, from.ip(), operation, &Resource::Cluster) {
+                self.audit.denied(Some(&user), from, operation, &Resource::Cluster);
+                return Err(Denied::ByAcl(user, operation));
+            }
+        }
+
         let operation = if need == Need::See { Operation::Describe } else { Operation::Alter };
         let is_allowed = match need {
             Need::AclBinding => access.is_superuser(user.as_str()),
@@ -206,6 +250,12 @@ pub(crate) async fn check(
             next.run(request).await
         }
         Err(Denied::Unauthenticated) => auth.refusal(request.headers(), from, &peer),
+        Err(Denied::ByAcl(user, operation)) => {
+            let denied =
+                if operation == Operation::AlterConfigs { "alter-configs" } else { "describe-configs" };
+            let why = format!("user {user} is not authorized: an ACL denies {denied} on the cluster\n");
+            (StatusCode::FORBIDDEN, why).into_response()
+        }
         Err(Denied::Forbidden(user)) => {
             let needed = match need {
                 Need::See => "an ACL that allows describe on the cluster",
@@ -232,6 +282,7 @@ mod tests {
     const HERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
     /// Gates before and after clients must log in. `root` may do everything, `bob` alter the cluster, and `ann` nothing.
+    /// `bob` is denied to alter configs, and `cy` may only alter configs.
     fn gates() -> [AdminAuth; 2] {
         let dir = tempfile::tempdir().unwrap();
         let token = AdminToken::open(&dir.path().join(TOKEN_FILE)).unwrap();
@@ -253,11 +304,21 @@ mod tests {
                 from: None,
                 effect: Effect::Allow,
             };
+            let bob_keeps_configs =
+                AclBinding { operation: Operation::AlterConfigs, effect: Effect::Deny, ..bob_alters.clone() };
+            let cy_configures = AclBinding {
+                who: Who::User(UserName::new("cy").unwrap()),
+                operation: Operation::AlterConfigs,
+                ..bob_alters.clone()
+            };
             let changes = [
                 password("root"),
                 password("ann"),
                 password("bob"),
-                AccessChange::Rules { add: vec![bob_alters.clone()], remove: Vec::new() },
+                AccessChange::Rules {
+                    add: vec![bob_alters, bob_keeps_configs, cy_configures],
+                    remove: Vec::new(),
+                },
                 AccessChange::Superuser { user: root, is_superuser: true },
                 AccessChange::Required(closed),
             ];
@@ -305,6 +366,25 @@ mod tests {
             let seen = auth.authorize(need, headers, HERE, peer.clone()).await.is_ok();
             assert_eq!(seen, is_allowed, "{need:?} with {headers:?} and {peer:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn the_acls_for_configs_count_as_in_the_protocol_of_kafka() {
+        let [_, closed] = gates();
+        let may = async |auth: &AdminAuth, need, user: &str| {
+            let peer = Peer { is_encrypted: true, owner: Some(Owner::Client(user.to_owned())) };
+            auth.authorize(need, &HeaderMap::new(), HERE, peer).await.is_ok()
+        };
+        let configs = closed.for_configs();
+
+        for (user, changes_configs, drains) in
+            [("root", true, true), ("bob", false, true), ("cy", true, false)]
+        {
+            assert_eq!(may(&configs, Need::Change, user).await, changes_configs, "{user}");
+            assert_eq!(may(&closed, Need::Change, user).await, drains, "{user}");
+            assert!(may(&configs, Need::See, user).await, "{user}");
+        }
+        assert!(!may(&configs, Need::See, "ann").await);
     }
 
     /// Strangers could read its pages until it had found the other managers.

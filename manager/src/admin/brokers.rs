@@ -8,7 +8,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use flotilla_ops::table;
 use manager_metadata::client::{ReadError, RequestError};
-use manager_metadata::{BrokerId, BrokerRefused, BrokerState, ManagerClient, Partition};
+use manager_metadata::configs::ConfigValues;
+use manager_metadata::configs::deleting::with_deleting_configs;
+use manager_metadata::{BrokerId, BrokerRefused, BrokerState, ManagerClient, Metadata, Partition};
 use raft_core::{GroupId, NodeId, RoleKind};
 use raft_net::Progress;
 
@@ -44,8 +46,27 @@ pub(super) async fn decommission(State(client): State<ManagerClient>, Path(id): 
         }
         Err(why) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
     }
+    if let Some(why) = loses_retention(&client.view().current(), NodeId::new(id)) {
+        return (StatusCode::CONFLICT, why).into_response();
+    }
     let done = client.decommission_broker(NodeId::new(id)).await;
     answer(done, format!("broker {id} is no longer part of the cluster: stop it, and delete its data\n"))
+}
+
+/// Why a broker must stay, if topics would keep fewer records without its config file.
+fn loses_retention(metadata: &Metadata, broker: BrokerId) -> Option<String> {
+    let configs = metadata.cluster_configs();
+    let topics = metadata.topics_keeping_less(&configs.with_file(broker, ConfigValues::new())).len();
+    let file = with_deleting_configs(&ConfigValues::new(), &configs.file_of(broker));
+    let values: Vec<String> = file.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let values = values.join(" ");
+    (topics > 0).then(|| {
+        format!(
+            "without the config file of broker {broker} ({values}), {} would keep fewer records. First add these configs to the \
+             files of the other brokers, or run: flotilla cluster config set {values}\n",
+            table::count(topics, "topic")
+        )
+    })
 }
 
 /// For how many partitions a broker may be needed: those that it should hold, and those that have moved and are not known to

@@ -1,7 +1,9 @@
 //! `GET` and `PATCH /v1/configs`: the cluster configs, for `flotilla cluster config`.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
@@ -9,12 +11,17 @@ use flotilla_ops::http::query;
 use flotilla_ops::input::{self, units};
 use manager_metadata::client::RequestError;
 use manager_metadata::configs::table::TOPIC_CONFIGS;
-use manager_metadata::configs::{ClusterConfigs, ConfigChange, ConfigDef, ConfigResource, Origin, cluster};
-use manager_metadata::{ManagerClient, Metadata};
+use manager_metadata::configs::{
+    Author, ClusterConfigs, ConfigChange, ConfigDef, ConfigResource, Origin, cluster,
+};
+use manager_metadata::{AlterSettingsRefused, ManagerClient, Metadata};
 use serde::{Deserialize, Serialize};
 
+use super::auth::Principal;
+use super::kafka_keys;
+
 /// A status, and the reason for it.
-type Refusal = (StatusCode, String);
+pub(super) type Refusal = (StatusCode, String);
 
 /// Cluster configs. The names of the fields are a contract.
 #[derive(Debug, Serialize, Deserialize)]
@@ -33,6 +40,17 @@ pub(crate) struct Config {
     /// `dynamic`, `file` or `default`.
     pub(crate) source: String,
     pub(crate) documentation: String,
+    /// The config that applies instead of the value that was set for this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) overridden_by: Option<Overriding>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Overriding {
+    pub(crate) name: String,
+    pub(crate) value: String,
+    /// `dynamic` or `file`.
+    pub(crate) source: String,
 }
 
 /// The new value of a topic config, and the topics that get it.
@@ -52,11 +70,18 @@ pub(super) async fn list(State(client): State<ManagerClient>) -> Response {
 }
 
 /// The query has `set=NAME=VALUE` for each config to set, `reset=NAME` for each to reset, and perhaps `dry_run`.
-pub(super) async fn alter(State(client): State<ManagerClient>, uri: Uri) -> Response {
-    try_alter(&client, &uri).await.map_or_else(refused, |altered| super::json(&altered))
+pub(super) async fn alter(
+    State(client): State<ManagerClient>,
+    Extension(principal): Extension<Principal>,
+    Extension(from): Extension<SocketAddr>,
+    uri: Uri,
+) -> Response {
+    try_alter(&client, principal.author(from), &uri)
+        .await
+        .map_or_else(refused, |altered| super::json(&altered))
 }
 
-async fn try_alter(client: &ManagerClient, uri: &Uri) -> Result<Configs, Refusal> {
+async fn try_alter(client: &ManagerClient, author: Author, uri: &Uri) -> Result<Configs, Refusal> {
     let invalid = |why: String| (StatusCode::BAD_REQUEST, why);
     let (changes, is_dry_run) = parse(uri).map_err(invalid)?;
     let metadata = current(client).await?;
@@ -69,13 +94,18 @@ async fn try_alter(client: &ManagerClient, uri: &Uri) -> Result<Configs, Refusal
     };
     if !is_dry_run && after != **before {
         let listed = changes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        client.alter_configs(ConfigResource::Broker(None), changes).await.map_err(|why| match why {
-            RequestError::Refused(_) | RequestError::TooNew { .. } => (StatusCode::CONFLICT, why.to_string()),
-            _ => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
-        })?;
-        tracing::info!(of = "the cluster", changes = %listed, "change configs");
+        let client = client.on_behalf_of(author.clone());
+        client.alter_configs(ConfigResource::Broker(None), changes).await.map_err(not_changed)?;
+        tracing::info!(of = "the cluster", changes = %listed, by = %author, "change configs");
     }
     Ok(result)
+}
+
+pub(super) fn not_changed(why: RequestError<AlterSettingsRefused>) -> Refusal {
+    match why {
+        RequestError::Refused(_) | RequestError::TooNew { .. } => (StatusCode::CONFLICT, why.to_string()),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
+    }
 }
 
 fn parse(uri: &Uri) -> Result<(Vec<ConfigChange>, bool), String> {
@@ -124,6 +154,9 @@ pub(crate) fn find(typed: &str) -> Result<&'static ConfigDef, String> {
     cluster::find_typed(typed).ok_or_else(|| {
         let of_topics =
             TOPIC_CONFIGS.iter().find(|config| config.name == typed).and_then(|config| config.broker_synonym);
+        if let Some(explained) = kafka_keys::explain(typed).filter(|_| of_topics.is_none()) {
+            return explained;
+        }
         let nearest =
             || input::nearest(typed, cluster::all().map(|config| config.name)).map(|(name, _)| name);
         let hint = of_topics.or_else(nearest).unwrap_or_default();
@@ -137,20 +170,30 @@ fn shown(configs: &ClusterConfigs, config: &ConfigDef) -> Config {
         Some(of_topics) => (configs.assigned_defaults(of_topics), configs.default_of(of_topics)),
         None => (configs.assigned(config), configs.get(config.name).map(str::to_owned)),
     };
-    let source = match assigned.first().map(|first| first.origin) {
+    let overridden_by = configs.overriding(config).map(|other| Overriding {
+        name: other.name.to_owned(),
+        value: other.value.to_owned(),
+        source: source(Some(other.origin)),
+    });
+    Config {
+        name: config.name.to_owned(),
+        value: value.unwrap_or_else(|| config.default_value()),
+        source: source(assigned.first().map(|first| first.origin)),
+        documentation: config.documentation.to_owned(),
+        overridden_by,
+    }
+}
+
+fn source(origin: Option<Origin>) -> String {
+    let source = match origin {
         Some(Origin::Broker | Origin::Cluster) => "dynamic",
         Some(Origin::File) => "file",
         None => "default",
     };
-    Config {
-        name: config.name.to_owned(),
-        value: value.unwrap_or_else(|| config.default_value()),
-        source: source.to_owned(),
-        documentation: config.documentation.to_owned(),
-    }
+    source.to_owned()
 }
 
-fn affected(metadata: &Metadata, after: &ClusterConfigs) -> BTreeMap<String, Affected> {
+pub(super) fn affected(metadata: &Metadata, after: &ClusterConfigs) -> BTreeMap<String, Affected> {
     let changed = TOPIC_CONFIGS.iter().filter_map(|config| {
         let default =
             |configs: &ClusterConfigs| configs.default_of(config).unwrap_or_else(|| config.default_value());
@@ -166,11 +209,11 @@ fn affected(metadata: &Metadata, after: &ClusterConfigs) -> BTreeMap<String, Aff
     changed.collect()
 }
 
-async fn current(client: &ManagerClient) -> Result<std::sync::Arc<Metadata>, Refusal> {
+pub(super) async fn current(client: &ManagerClient) -> Result<std::sync::Arc<Metadata>, Refusal> {
     client.read_current().await.map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, why.to_string()))
 }
 
-fn refused((status, why): Refusal) -> Response {
+pub(super) fn refused((status, why): Refusal) -> Response {
     (status, why + "\n").into_response()
 }
 
@@ -195,6 +238,7 @@ mod tests {
         for (query, expected) in [
             ("", "name a config"),
             ("set=retention.ms=1", "The nearest one is log.retention.ms"),
+            ("set=num.network.threads=3", "Flotilla does not need it"),
             ("set=num.partitions=0", "use 1 to 10000"),
             ("set=message.max.bytes=1GiB", "use 0 to 15728640"),
             ("set=num.partitions=2&reset=num-partitions", "named twice"),

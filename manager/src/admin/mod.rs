@@ -8,8 +8,10 @@ pub(crate) mod auth;
 mod brokers;
 pub mod client;
 pub mod configs;
+pub(crate) mod confirm;
 mod current;
 pub mod dev;
+pub mod kafka_keys;
 mod lists;
 pub(crate) mod managers;
 pub mod partition;
@@ -26,7 +28,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{delete, get, put};
+use axum::routing::{delete, get, post, put};
 use flotilla_ops::http::guard;
 use manager_metadata::ManagerClient;
 
@@ -78,10 +80,14 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .route("/v1/superusers/{name}", put(access::promote).delete(access::demote))
         .with_state(client.clone())
         .layer(from_fn_with_state(auth.for_rules(), auth::check));
+    let configs = Router::new()
+        .route("/v1/configs", get(configs::list).patch(configs::alter))
+        .route("/v1/configs/confirm", post(confirm::confirm))
+        .with_state(client.clone())
+        .layer(from_fn_with_state(auth.for_configs(), auth::check));
     let draining = get(brokers::left).put(brokers::drain).delete(brokers::undrain);
     Router::new()
         .route("/v1/nodes/{id}/disk", put(replace::put_disk))
-        .route("/v1/configs", get(configs::list).patch(configs::alter))
         .route("/v1/managers/{id}", put(managers::add).delete(managers::remove))
         .route("/v1/brokers/{id}", delete(brokers::decommission))
         .route("/v1/brokers/{id}/draining", draining)
@@ -92,6 +98,7 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .merge(partition)
         .layer(from_fn_with_state(auth, auth::check))
         .merge(rights)
+        .merge(configs)
         .merge(data)
         .merge(dev::routes(control))
         .layer(from_fn(refuse_foreign))

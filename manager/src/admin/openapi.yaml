@@ -519,6 +519,44 @@ paths:
         '403': {$ref: '#/components/responses/Forbidden'}
         '409': {$ref: '#/components/responses/Conflict'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/configs/confirm:
+    post:
+      operationId: confirmConfigFiles
+      summary: Applies the config files that wait because they delete records (`flotilla cluster config confirm`)
+      x-access: operator
+      parameters:
+        - {name: dry_run, in: query, description: Changes nothing, allowEmptyValue: true, schema: {type: string}}
+        - name: expect
+          in: query
+          description: The `files` of a dry run, as JSON. If other files wait by now, the status is 409
+          schema: {type: string}
+      responses:
+        '200':
+          description: The files that have waited
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [files, affected]
+                properties:
+                  files:
+                    description: By broker id, the values of its file that can delete records
+                    type: object
+                    additionalProperties: {type: object, additionalProperties: {type: string}}
+                  affected:
+                    description: By the name of a topic config, its new default and the topics that inherit it
+                    type: object
+                    additionalProperties:
+                      type: object
+                      required: [value, topics]
+                      properties:
+                        value: {type: string}
+                        topics: {type: array, items: {type: string}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /v1/access:
     put:
       operationId: turnAccessOn
@@ -781,6 +819,14 @@ components:
                     value: {type: string}
                     source: {type: string, enum: [dynamic, file, default]}
                     documentation: {type: string}
+                    overridden_by:
+                      type: object
+                      description: The config that applies instead, such as the same default in a smaller unit
+                      required: [name, value, source]
+                      properties:
+                        name: {type: string}
+                        value: {type: string}
+                        source: {type: string, enum: [dynamic, file]}
               affected:
                 type: object
                 description: After a change, the topic configs whose default is new, with the topics that inherit it

@@ -1,18 +1,22 @@
 //! `flotilla cluster config`: shows and changes the cluster configs.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, bail};
 use clap::{Args, Subcommand};
-use flotilla_ops::confirm::{confirmed, say_in_words};
+use flotilla_ops::confirm::{WHAT_COMPACTION_KEEPS, confirmed, say_in_words};
 use flotilla_ops::table::{self, Table};
 use flotilla_ops::{note, output};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::retention::Deletions;
 use crate::admin::client::Managers;
-use crate::admin::configs::{self, Configs};
+use crate::admin::configs::{self, Affected, Configs, Overriding};
+use crate::admin::confirm::WaitingFiles;
 
 /// What to do with the cluster configs.
 #[derive(Subcommand)]
@@ -47,6 +51,13 @@ pub enum ConfigAction {
         #[command(flatten)]
         how: How,
     },
+    /// Apply the config files that brokers hold back because they would delete records.
+    ///
+    /// Without this command, such a file applies one hour after the broker has read it.
+    Confirm {
+        #[command(flatten)]
+        how: How,
+    },
 }
 
 /// The flags of a change.
@@ -55,7 +66,7 @@ pub struct How {
     /// Only say what would change.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask in the terminal, although a shorter retention deletes records.
+    /// Do not ask in the terminal, although a shorter retention or compaction deletes records.
     #[arg(long, short)]
     yes: bool,
 }
@@ -67,7 +78,7 @@ fn assignment(text: &str) -> Result<String, &'static str> {
 pub(super) fn run(action: Option<ConfigAction>, managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
     match action.unwrap_or(ConfigAction::List { all: false }) {
         ConfigAction::List { all } => {
-            let mut listed = ask(managers, "GET /v1/configs")?;
+            let mut listed: Configs = ask(managers, "GET /v1/configs")?;
             listed.configs.retain(|config| all || config.source != "default");
             if listed.configs.is_empty() && !json {
                 note!(
@@ -79,15 +90,17 @@ pub(super) fn run(action: Option<ConfigAction>, managers: &Managers, json: bool)
         }
         ConfigAction::Get { name } => {
             let name = configs::find(&name).map_err(|why| anyhow!(why))?.name;
-            let listed = ask(managers, "GET /v1/configs")?.configs;
+            let listed = ask::<Configs>(managers, "GET /v1/configs")?.configs;
             let config = listed
                 .iter()
                 .find(|config| config.name == name)
                 .context("the manager runs an older version")?;
+            name_overriding(config);
             output::print(if json { serde_json::to_string(config)? } else { config.value.clone() } + "\n")?;
         }
         ConfigAction::Set { configs, how } => alter(managers, "set", &configs, &how, json)?,
         ConfigAction::Reset { names, how } => alter(managers, "reset", &names, &how, json)?,
+        ConfigAction::Confirm { how } => confirm(managers, &how, json)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -104,28 +117,87 @@ fn alter(
         .map(|value| format!("{parameter}={}", utf8_percent_encode(value, NON_ALPHANUMERIC)))
         .collect();
     let request = format!("PATCH /v1/configs?{}", query.join("&"));
-    let altered = ask(managers, &format!("{request}&dry_run"))?;
+    let altered: Configs = ask(managers, &format!("{request}&dry_run"))?;
     say_in_words(&altered.configs.iter().map(|it| (it.name.clone(), it.value.clone())).collect::<Vec<_>>());
-    for (name, affected) in altered.affected.iter().filter(|(_, affected)| !affected.topics.is_empty()) {
+    let deletions = guard(managers, &altered.affected, how)?;
+
+    let altered = if how.dry_run { altered } else { ask(managers, &request)? };
+    if json {
+        altered.configs.iter().for_each(name_overriding);
+        return print_change(&altered, &deletions);
+    }
+    print(&altered, json)
+}
+
+fn confirm(managers: &Managers, how: &How, json: bool) -> anyhow::Result<()> {
+    let waiting: WaitingFiles = ask(managers, "POST /v1/configs/confirm?dry_run")?;
+    if waiting.files.is_empty() {
+        bail!(
+            "no config file waits for a confirmation. `flotilla cluster status` has a notice while one does"
+        );
+    }
+    let values = waiting.files.values().flatten().map(|(name, value)| (name.clone(), value.clone()));
+    say_in_words(&Vec::from_iter(BTreeSet::from_iter(values)));
+    let deletions = guard(managers, &waiting.affected, how)?;
+
+    if !how.dry_run {
+        let files = serde_json::to_string(&waiting.files)?;
+        let expected = utf8_percent_encode(&files, NON_ALPHANUMERIC);
+        ask::<WaitingFiles>(managers, &format!("POST /v1/configs/confirm?expect={expected}"))?;
+    }
+    if json {
+        return print_change(&waiting, &deletions);
+    }
+    let verb = if how.dry_run { "would confirm" } else { "confirmed" };
+    for broker in waiting.files.keys() {
+        output::print(format_args!("{verb} the config file of broker {broker}\n"))?;
+    }
+    Ok(())
+}
+
+/// Says what a change deletes, and asks in a terminal. Fails if the person declines.
+fn guard(managers: &Managers, affected: &BTreeMap<String, Affected>, how: &How) -> anyhow::Result<Deletions> {
+    for (name, affected) in affected.iter().filter(|(_, affected)| !affected.topics.is_empty()) {
         note!("This is the {name} of {}.", table::count(affected.topics.len(), "topic"));
     }
-    let deletions = Deletions::count(managers, &altered.affected);
+
+    let deletions = Deletions::count(managers, affected);
     if !deletions.is_harmless() {
-        note!("Warning: the shorter retention deletes up to {deletions}.");
+        if deletions.compacts {
+            note!("Warning: compaction deletes up to {deletions}. {WHAT_COMPACTION_KEEPS}");
+        } else {
+            note!("Warning: the shorter retention deletes up to {deletions}.");
+        }
         if !how.dry_run && !how.yes && std::io::stdin().is_terminal() && !confirmed("them")? {
             bail!("nothing was changed");
         }
     }
     if how.dry_run {
         note!("Nothing was changed, because of --dry-run.");
-        return print(&altered, json);
     }
-    print(&ask(managers, &request)?, json)
+    Ok(deletions)
 }
 
-fn ask(managers: &Managers, request: &str) -> anyhow::Result<Configs> {
+/// Warns if another config applies instead of this one.
+fn name_overriding(config: &configs::Config) {
+    let Some(Overriding { name, value, source }) = &config.overridden_by else { return };
+    let remedy = match source.as_str() {
+        "file" => format!("change {name}, which comes from the config files"),
+        _ => format!("change {name}, or run: flotilla cluster config reset {name}"),
+    };
+    note!("Warning: {} has no effect while {name}={value} is set. To apply it, {remedy}", config.name);
+}
+
+fn ask<T: DeserializeOwned>(managers: &Managers, request: &str) -> anyhow::Result<T> {
     serde_json::from_str(&managers.ask(request)?)
         .context("the manager runs another version: use the program of that version")
+}
+
+/// Prints the result of a change as JSON, with what it deletes.
+fn print_change(result: &impl Serialize, deletions: &Deletions) -> anyhow::Result<()> {
+    let mut shown = serde_json::to_value(result)?;
+    shown["deletes"] = serde_json::to_value(deletions)?;
+    Ok(output::print(format_args!("{shown}\n"))?)
 }
 
 fn print(listed: &Configs, json: bool) -> anyhow::Result<()> {
@@ -134,6 +206,7 @@ fn print(listed: &Configs, json: bool) -> anyhow::Result<()> {
     }
     let mut table = Table::new(["CONFIG", "VALUE", "SOURCE"]);
     for config in &listed.configs {
+        name_overriding(config);
         table.row([config.name.clone(), config.value.clone(), config.source.clone()]);
     }
     Ok(output::print(table)?)

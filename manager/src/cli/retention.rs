@@ -1,5 +1,5 @@
-//! How many records a shorter default retention deletes. Only the brokers can count them, so this asks for each topic through
-//! a manager's relay.
+//! How many records a change of the defaults of topics deletes. Only the brokers can count them, so this asks for each topic
+//! through a manager's relay.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use flotilla_ops::table::count;
 use manager_metadata::configs::table::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::admin::client::Managers;
@@ -16,12 +16,14 @@ use crate::admin::configs::Affected;
 /// The topics that are not counted in this time stay uncounted.
 const COUNTING: Duration = Duration::from_secs(20);
 
-/// What a change deletes from all topics that inherit it.
-#[derive(Debug, Default)]
+/// What a change deletes from all topics that inherit it. The field names are those in JSON.
+#[derive(Debug, Default, Serialize)]
 pub(super) struct Deletions {
     records: u64,
     topics: usize,
     uncounted: usize,
+    /// Whether a topic becomes compacted.
+    pub(super) compacts: bool,
 }
 
 #[derive(Deserialize)]
@@ -33,6 +35,8 @@ struct DryRun {
 struct Deleted {
     records: u64,
     uncounted: usize,
+    #[serde(default)]
+    compacts: bool,
 }
 
 impl Deletions {
@@ -53,8 +57,9 @@ impl Deletions {
                 serde_json::from_str::<DryRun>(&response).ok()
             };
             match (Instant::now() < deadline).then(ask).flatten() {
-                Some(DryRun { deletes: Some(Deleted { records, uncounted }) }) => {
+                Some(DryRun { deletes: Some(Deleted { records, uncounted, compacts }) }) => {
                     all.records += records;
+                    all.compacts |= compacts;
                     all.topics += usize::from(records > 0);
                     all.uncounted += usize::from(uncounted > 0);
                 }

@@ -13,6 +13,8 @@ import { badge, bar, button, field, finder, input } from "./widgets.js";
 
 /** A change of these can delete records. They also come first among the defaults. */
 const DESTRUCTIVE = ["cleanup.policy", "retention.bytes", "retention.ms"];
+/** A change of these can delete the records that only the bucket stores. */
+const TIERING = ["remote.log.delete.on.disable", "remote.storage.enable"];
 
 /** A duration or a size with its unit. Empty for other configs. @param {Config} config */
 export function readable({ name, value }) {
@@ -42,13 +44,14 @@ function typed({ name, value }) {
   return name.endsWith(".ms") ? typedDuration(Number(value)) : name.endsWith(".bytes") ? `${value}B` : value;
 }
 
-/** @param {{records: number, of: number, uncounted: number} | null} deletes */
+/** @param {{records: number, of: number, uncounted: number, compacts?: boolean} | null} deletes */
 function loss(deletes) {
   if (!deletes) return "This shortens no retention.";
   const { records, of, uncounted } = deletes;
   if (!records && !uncounted) return "This deletes no record now.";
   const unknown = uncounted ? `, and an unknown number in ${count(uncounted, "partition")}` : "";
-  return `This deletes up to ${number(records)} of ${count(of, "record")}${unknown}.`;
+  const why = deletes.compacts ? " Compaction keeps only the last record of each key, and none without a key." : "";
+  return `This deletes up to ${number(records)} of ${count(of, "record")}${unknown}.${why}`;
 }
 
 /** The documentation marks names with backticks. @param {string} text */
@@ -112,7 +115,7 @@ function change(kind, owner, config, reload) {
     : name.endsWith(".bytes")
       ? "Such as 1MiB or 2G. "
       : "";
-  const destroys = DESTRUCTIVE.includes(name);
+  const destroys = DESTRUCTIVE.includes(name) || TIERING.includes(name);
   const preview = make("p", { className: "outcome", role: "status" });
 
   /** A change that can delete records takes two steps. @param {string} text Empty before the first. */

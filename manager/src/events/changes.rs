@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use manager_metadata::access::Access;
+use manager_metadata::config_history::{ConfigRecord, Subject};
 use manager_metadata::{Broker, BrokerState, FeatureLevel, Metadata, Topic};
 use raft_core::{GroupId, NodeId, Term};
 
@@ -94,6 +95,11 @@ impl Seen {
         self.managers.iter().copied().chain(self.metadata.brokers().map(|broker| broker.id()))
     }
 
+    /// The metadata at that time.
+    pub fn metadata(&self) -> &Metadata {
+        &self.metadata
+    }
+
     /// Whether every manager and broker is connected.
     pub fn is_complete(&self) -> bool {
         self.nodes().all(|node| self.live.contains(&node))
@@ -124,6 +130,18 @@ impl Changes {
         changes.replicas(before, after);
         changes.leaders(before, after);
         changes
+    }
+
+    /// Adds who has changed which configs. These events are never merged, because a count would lose the authors.
+    pub fn add_configs(&mut self, records: &[ConfigRecord]) {
+        for record in records {
+            // Older programs cannot read a new kind.
+            let kind = match record.subject {
+                Subject::Topic(_) | Subject::Group(_) => Kind::Topic,
+                Subject::Cluster | Subject::File(_) => Kind::Broker,
+            };
+            self.say(kind, record.to_string());
+        }
     }
 
     fn say(&mut self, kind: Kind, text: String) {

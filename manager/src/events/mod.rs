@@ -54,11 +54,11 @@ pub enum Kind {
     Back,
     /// The managers or a partition have a new leader.
     Leader,
-    /// A topic was created, changed or deleted.
+    /// A topic was created, changed or deleted, or the configs of a group were changed.
     Topic,
     /// A partition gets another broker.
     Replicas,
-    /// A broker joined, left, or has a new disk.
+    /// A broker joined, left, or has a new disk, or the cluster configs were changed.
     Broker,
     /// Who must log in, and who may do everything.
     Access,
@@ -184,7 +184,9 @@ async fn look_again_and_again(client: ManagerClient, cluster_view: ViewSource, h
         }
         tokio::time::sleep(GATHER).await;
         let now = seen.next(&cluster_view());
-        history.add(now_us(), Changes::between(&seen, &now));
+        let mut news = Changes::between(&seen, &now);
+        news.add_configs(&view.config_changes(seen.metadata(), now.metadata()));
+        history.add(now_us(), news);
         seen = now;
     }
 }

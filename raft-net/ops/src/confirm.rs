@@ -6,6 +6,10 @@ use crate::input::units::config_in_words;
 use crate::note;
 use crate::table::printable;
 
+/// Follows a warning about the records that compaction deletes.
+pub const WHAT_COMPACTION_KEEPS: &str =
+    "A compacted topic keeps only the last record of each key, and no record without a key.";
+
 /// Says on standard error what the durations and sizes among these configs mean.
 pub fn say_in_words(configs: &[(String, String)]) {
     for (name, value) in configs {

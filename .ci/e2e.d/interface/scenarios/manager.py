@@ -72,6 +72,8 @@ class Scenario:
         self.request("GET /v1/configs", filled=".configs[]")
         self.change("PATCH /v1/configs?set=log.retention.ms%3D8d&dry_run", filled=".affected.")
         self.change("PATCH /v1/configs?reset=nothing", case="unknown", status=400)
+        self.change("POST /v1/configs/confirm?dry_run")
+        self.change("POST /v1/configs/confirm?expect=nothing", case="invalid", status=400)
         self.command("config set", "num.partitions=2", "--json", filled=".configs[]")
         for name in ("config", "config list"):
             self.command(name, "--json", filled=".configs[]")

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use manager_metadata::configs::cluster::nodes::AUTO_CREATE_TOPICS_ENABLE;
-use manager_metadata::configs::{BrokerConfigs, ClusterConfigs, ConfigChange, ConfigDef, table};
+use manager_metadata::configs::{Author, BrokerConfigs, ClusterConfigs, ConfigChange, ConfigDef, table};
 use manager_metadata::groups::{GroupRefused, GroupSettings, MAX_GROUP_NAME_BYTES};
 use manager_metadata::{Rack, TopicName, TopicSettings};
 use raft_core::NodeId;
@@ -128,6 +128,7 @@ pub trait Configs: Catalog {
         &self,
         target: ConfigTarget,
         changes: Vec<ConfigChange>,
+        author: Author,
         intent: Intent,
         timeout: Duration,
     ) -> Result<(), TopicError>;

@@ -5,20 +5,25 @@ use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_client::groups::{GroupView, configs};
+use broker_client::queues::QueueError;
+use broker_core::protocol::ConfigResource;
 use broker_core::service::group::GroupType;
+use broker_core::service::{ConfigTarget, Intent};
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::failed::{retry, retry_idempotent};
 use broker_gateway::offsets::consumer;
 use broker_gateway::query::Query;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use manager_metadata::TopicName;
 use manager_metadata::access::{Operation, Resource};
 use manager_metadata::configs::group_table::{DEAD_LETTER_TOPIC, dead_letter_topic};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::admin::Admin;
-use crate::topics::{CHANGE_WITHIN, Configs, understood};
+use crate::queues::refusal;
+use crate::topics::{CHANGE_WITHIN, Configs, config_change, understood};
 
 impl Admin {
     /// All configs of a group, which need not exist.
@@ -66,7 +71,16 @@ impl Admin {
             self.check(principal, Operation::Write, Resource::Topic(topic))?;
         }
         let client = self.once.with_timeout(CHANGE_WITHIN);
-        retry_idempotent(|| async { Ok(client.alter_group_configs(name, changes).await?) }).await
+        let borrowed: Vec<_> = changes.iter().map(|(config, value)| (*config, value.as_deref())).collect();
+        retry_idempotent(|| async {
+            Ok(client.validate_configs(ConfigResource::Group, name, &borrowed).await?)
+        })
+        .await?;
+
+        // The client acts as this node, so only the backend can record the real author.
+        let target = ConfigTarget::Group(name.to_owned());
+        let changes = changes.iter().map(config_change).collect();
+        Ok(self.backend.alter_configs(target, changes, principal.author(), Intent::Do, CHANGE_WITHIN).await?)
     }
 }
 
@@ -88,6 +102,26 @@ pub(crate) async fn alter(
     gateway.check(&principal, Operation::AlterConfigs, Resource::Group(&name))?;
     gateway.check_share_groups()?;
     let changes = wanted.configs.values()?;
-    gateway.alter_group_configs(&principal, consumer(Some(&name))?, &changes).await?;
-    Ok(json(StatusCode::OK, &json!({"group": name, "understood": understood(&changes)})))
+    let name = consumer(Some(&name))?;
+
+    let mut warning = None;
+    for topic in changes.iter().filter_map(|(config, value)| dead_letter_topic(config, value.as_deref()?)) {
+        // The refusal describes the topic, so only its writers may get one.
+        if gateway.may(&principal, Operation::Write, &Resource::Topic(topic)) && TopicName::new(topic).is_ok()
+        {
+            match gateway.client.check_dead_letter_topic(name, topic).await {
+                Err(error @ QueueError::Invalid(_)) => return Err(refusal(error)),
+                // Programs may configure the group before its topic. Dead letters wait until then.
+                Err(QueueError::Conflict(why)) => warning = Some(why),
+                _ => {}
+            }
+        }
+    }
+
+    gateway.alter_group_configs(&principal, name, &changes).await?;
+    let mut body = json!({"group": name, "understood": understood(&changes)});
+    if let Some(warning) = warning {
+        body["warning"] = warning.into();
+    }
+    Ok(json(StatusCode::OK, &body))
 }

@@ -15,13 +15,12 @@ use broker_gateway::query::Query;
 use broker_kafka::check_promise;
 use manager_metadata::TopicName;
 use manager_metadata::access::{Operation, Resource};
-use manager_metadata::configs::ConfigChange;
 use manager_metadata::configs::table::{PROVENANCE, TOPIC_CONFIGS};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::admin::Admin;
-use crate::topics::{CHANGE_WITHIN, Configs, understood};
+use crate::topics::{CHANGE_WITHIN, Configs, config_change, understood};
 
 pub(crate) async fn describe(
     State(gateway): State<Admin>,
@@ -75,7 +74,7 @@ impl Admin {
         }))
     }
 
-    /// What these changes of its configs would delete from a topic. `None` if they shorten no retention.
+    /// What these changes of its configs would delete from a topic. `None` if the topic keeps at least as much as before.
     async fn deletion(&self, topic: &TopicInfo, changes: &[(&str, Option<String>)]) -> Option<Deletion> {
         let configs = self.backend.topic_configs(&topic.name)?;
         let cluster = self.backend.cluster_configs();
@@ -134,18 +133,18 @@ pub(crate) async fn alter(
             Ok(json(StatusCode::OK, &json!({"name": name})))
         }
         (None, Some(configs)) => {
-            let change = |(name, value): &(&str, Option<String>)| match value {
-                Some(value) => ConfigChange::set(name, value),
-                None => ConfigChange::delete(name),
-            };
             let values = configs.values()?;
-            let changes: Vec<_> = values.iter().map(change).collect();
+            let changes: Vec<_> = values.iter().map(config_change).collect();
             changes.iter().try_for_each(check_promise).map_err(HttpError::invalid)?;
             let deletes = match gateway.may(&principal, Operation::Describe, &Resource::Topic(&name)) {
-                true => gateway.deletion(&info, &values).await,
+                true => {
+                    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+                    gateway.deletion(&info, &values).await
+                }
                 false => None,
             };
-            gateway.backend.alter_configs(ConfigTarget::Topic(topic), changes, intent, CHANGE_WITHIN).await?;
+            let target = ConfigTarget::Topic(topic);
+            gateway.backend.alter_configs(target, changes, principal.author(), intent, CHANGE_WITHIN).await?;
             Ok(json(
                 StatusCode::OK,
                 &json!({"name": name, "understood": understood(&values), "deletes": deletes}),

@@ -17,6 +17,7 @@ use broker_gateway::query::Query;
 use broker_kafka::of_new_topic;
 use flotilla_ops::input::units;
 use manager_metadata::access::{Operation, Resource};
+use manager_metadata::configs::ConfigChange;
 use manager_metadata::configs::table::CLEANUP_POLICY;
 use manager_metadata::{TopicName, TopicRef};
 use serde::{Deserialize, Serialize};
@@ -55,6 +56,14 @@ impl Configs {
             other => Ok((name.as_str(), Some(other.to_string()))),
         });
         values.collect()
+    }
+}
+
+/// The change that sets a config or, without a value, resets it.
+pub(crate) fn config_change((name, value): &(&str, Option<String>)) -> ConfigChange {
+    match value {
+        Some(value) => ConfigChange::set(name, value),
+        None => ConfigChange::delete(name),
     }
 }
 

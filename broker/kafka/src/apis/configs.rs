@@ -143,6 +143,6 @@ impl Alteration<'_> {
             }
         }
         let intent = if validate_only { Intent::Validate } else { Intent::Do };
-        backend.alter_configs(target, changes, intent, ADMIN_TIMEOUT).await
+        backend.alter_configs(target, changes, authorizer.author(), intent, ADMIN_TIMEOUT).await
     }
 }

@@ -52,6 +52,7 @@ impl Configs for FakeBroker {
         &self,
         target: ConfigTarget,
         changes: Vec<ConfigChange>,
+        _author: manager_metadata::configs::Author,
         intent: Intent,
         _timeout: Duration,
     ) -> Result<(), TopicError> {

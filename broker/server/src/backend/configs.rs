@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_core::service::{ConfigTarget, Configs, Intent, TopicConfigs, TopicError};
 use manager_metadata::client::RequestError;
-use manager_metadata::configs::{BrokerConfigs, ClusterConfigs, ConfigChange, ConfigResource};
+use manager_metadata::configs::{Author, BrokerConfigs, ClusterConfigs, ConfigChange, ConfigResource};
 use manager_metadata::groups::{GroupChange, GroupSettings};
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
 use raft_core::NodeId;
@@ -47,12 +47,14 @@ impl Configs for ClusterBackend {
         &self,
         target: ConfigTarget,
         mut changes: Vec<ConfigChange>,
+        author: Author,
         intent: Intent,
         timeout: Duration,
     ) -> Result<(), TopicError> {
         let deadline = Instant::now() + timeout;
         let _turn = self.topic_changes.turn().await;
-        let client = || self.client.with_timeout(deadline.saturating_duration_since(Instant::now()));
+        let authored = self.client.on_behalf_of(author.clone());
+        let client = || authored.with_timeout(deadline.saturating_duration_since(Instant::now()));
         let metadata = client().read_current().await.map_err(|error| read_error(&error))?;
         let is_replacement = matches!(target, ConfigTarget::WholeTopic(_));
         // `of_level_1` is the same change in the form that older nodes understand, if it has one.
@@ -88,7 +90,7 @@ impl Configs for ClusterBackend {
                 (ConfigResource::Broker(broker), name, changes.is_empty(), None)
             }
             ConfigTarget::Group(name) => {
-                alter_group(&client(), &metadata, &name, changes, intent).await?;
+                alter_group(&client(), &metadata, &name, changes, &author, intent).await?;
                 if intent == Intent::Do {
                     self.note_share_use(&name);
                 }
@@ -105,7 +107,7 @@ impl Configs for ClusterBackend {
             None => client().alter_configs(resource, changes).await,
         };
         altered.map_err(|error| settings_error(&name, timeout, error))?;
-        tracing::info!(of = %name, changes = %listed, "change configs");
+        tracing::info!(of = %name, changes = %listed, by = %author, "change configs");
         Ok(())
     }
 }
@@ -116,6 +118,7 @@ async fn alter_group(
     metadata: &Metadata,
     name: &str,
     changes: Vec<ConfigChange>,
+    author: &Author,
     intent: Intent,
 ) -> Result<(), TopicError> {
     let failed = |error| match error {
@@ -129,7 +132,7 @@ async fn alter_group(
     metadata.check_group_change(name, &change)?;
     if intent == Intent::Do && !is_same {
         client.change_group(name, change).await.map_err(failed)?;
-        tracing::info!(group = ?name, changes = %listed, "change configs");
+        tracing::info!(group = ?name, changes = %listed, by = %author, "change configs");
     }
     Ok(())
 }

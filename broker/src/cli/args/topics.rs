@@ -50,10 +50,10 @@ pub enum TopicCommand {
         /// A setting that should have its default again. May be repeated.
         #[arg(long, value_name = "NAME")]
         reset: Vec<String>,
-        /// Change no config, and only say how many records a shorter retention would delete.
+        /// Change no config, and only say how many records a shorter retention or compaction would delete.
         #[arg(long, conflicts_with_all = ["partitions", "replicas"])]
         dry_run: bool,
-        /// Do not ask in a terminal before a shorter retention deletes records.
+        /// Do not ask in a terminal before a shorter retention or compaction deletes records.
         #[arg(long)]
         yes: bool,
         /// The broker to connect to.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{AccessChange, Resource};
 use super::assignments::AssignmentChange;
-use super::configs::{ConfigChange, ConfigResource, ConfigValues, came_with_timelines};
+use super::configs::{Author, ConfigChange, ConfigEdit, ConfigResource, ConfigValues, came_with_timelines};
 use super::groups::{GroupChange, GroupRefused};
 use super::level::FeatureLevel;
 use super::model::{BrokerState, ProducerIdBlock, TopicKind};
@@ -148,6 +148,13 @@ pub enum Command {
         parent: u64,
         /// The id of the new timeline, which the proposer draws.
         id: u64,
+    },
+    /// Changes configs, and tells every node who asked for it. The state does not store the author.
+    Authored {
+        /// Who asked for the change.
+        author: Author,
+        /// The change, with the effect and the response of its own command.
+        edit: ConfigEdit,
     },
 }
 
@@ -294,6 +301,10 @@ impl Command {
             Self::DeleteTopic { .. } => ("delete a topic", FIRST),
             Self::AddPartitions { .. } => ("add partitions", FIRST),
             Self::AlterSettings { .. } => ("change settings", FIRST),
+            Self::Authored { edit, .. } => {
+                let (name, level) = Self::from(edit.clone()).describe();
+                (name, level.max(FeatureLevel::TIMELINES))
+            }
             Self::BeginTimeline { .. } => ("begin a timeline", FeatureLevel::TIMELINES),
             Self::AlterConfigs { changes, .. } if changes.iter().any(ConfigChange::needs_timelines) => {
                 ("use this config of backups", FeatureLevel::TIMELINES)
@@ -307,6 +318,11 @@ impl Command {
                 ("change cluster configs", FeatureLevel::CLUSTER_CONFIGS)
             }
             Self::ReportConfigFile { .. } => ("change cluster configs", FeatureLevel::CLUSTER_CONFIGS),
+            Self::ChangeGroup { change: GroupChange::Configs(changes), .. }
+                if changes.iter().any(ConfigChange::needs_queues) =>
+            {
+                ("limit fetches or use jitter", FeatureLevel::QUEUES)
+            }
             Self::AlterConfigs { changes, .. }
             | Self::ChangeGroup { change: GroupChange::Configs(changes), .. }
                 if changes.iter().any(ConfigChange::sets_delay) =>

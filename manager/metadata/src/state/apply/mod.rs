@@ -96,6 +96,7 @@ impl Metadata {
                 self.confirm_recovery(at, broker, term);
                 Response::ConfirmRecovery
             }
+            Command::Authored { edit, .. } => self.apply(at, edit.into()),
             Command::BeginTimeline { parent, id } => {
                 self.begin_timeline(at, parent, id);
                 Response::BeginTimeline

@@ -140,7 +140,7 @@ impl ClusterConfigs {
     }
 
     /// The configs after a broker has reported its file, which [`Self::check_file`] has returned.
-    pub(in crate::state) fn with_file(&self, broker: BrokerId, values: ConfigValues) -> Self {
+    pub fn with_file(&self, broker: BrokerId, values: ConfigValues) -> Self {
         let mut stored = self.stored.clone();
         stored.files.insert(broker, values);
         stored.files.retain(|_, values| !values.is_empty());
@@ -153,6 +153,37 @@ impl ClusterConfigs {
         });
         stored.agreed = agreed.collect();
         stored.into()
+    }
+
+    /// The configs once the files of all brokers have the changes that `values` makes to the file of this broker.
+    pub fn with_agreed_file(&self, broker: BrokerId, values: &ConfigValues) -> Self {
+        let reported = self.file_of(broker);
+        let mut stored = self.stored.clone();
+        stored.agreed.retain(|name, _| values.contains_key(name) || !reported.contains_key(name));
+
+        let changed = values.iter().filter(|(name, value)| reported.get(*name) != Some(value));
+        stored.agreed.extend(changed.map(|(name, value)| (name.clone(), value.clone())));
+        stored.into()
+    }
+
+    /// The config that applies instead of the value that was set for `config`: the same default in another unit, or a bound
+    /// that the value exceeds.
+    pub fn overriding(&self, config: &ConfigDef) -> Option<Assigned<'_>> {
+        let own = *self.assigned(config).first()?;
+        let is_default_of = |of: &ConfigDef| defaults::synonyms(of).any(|(name, _)| name == config.name);
+        if let Some(of_topics) = TOPIC_CONFIGS.iter().find(|of| is_default_of(of)) {
+            return self
+                .assigned_defaults(of_topics)
+                .first()
+                .copied()
+                .filter(|first| first.name != config.name);
+        }
+
+        let (_, lower, upper) = defaults::BOUNDED.iter().find(|(of, ..)| is_default_of(of))?;
+        let number = |assigned: &Assigned<'_>| assigned.value.parse::<i64>().ok();
+        let bound = |name| self.assigned_to(std::iter::once(name)).first().copied();
+        let lower = bound(*lower).filter(|lower| number(lower) > number(&own));
+        lower.or_else(|| bound(*upper).filter(|upper| number(upper) < number(&own)))
     }
 
     pub(in crate::state) fn topic_defaults(&self) -> &Arc<BTreeMap<&'static str, String>> {

@@ -4,16 +4,19 @@
 //! change, so the tables are a part of its format: a new config or a wider range needs a new
 //! [`FeatureLevel`](super::FeatureLevel).
 
+mod authored;
 mod change;
 pub mod cluster;
 mod cluster_values;
 mod definition;
+pub mod deleting;
 mod dynamic;
 pub mod group_table;
 mod offset_reset;
 pub mod table;
 mod topic;
 
+pub use authored::{Author, ConfigEdit};
 pub(super) use change::came_with_timelines;
 pub use change::{ConfigChange, ConfigOperation, ConfigResource};
 pub use cluster_values::{Assigned, ClusterConfigs, ConfigValues, Origin};

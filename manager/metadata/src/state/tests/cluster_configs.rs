@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::*;
+use crate::config_history::ConfigHistory;
 use crate::state::configs::cluster::{self, defaults};
-use crate::state::configs::{ConfigChange, ConfigResource, group_table, table};
+use crate::state::configs::{Author, ConfigChange, ConfigResource, ConfigValues, group_table, table};
 use crate::state::groups::GroupChange;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -180,4 +181,99 @@ fn the_cluster_configs_of_level_10_are_read_and_written_alike() {
     written += &format!("{}\n", hex(&metadata.encode()));
     assert_eq!(written, VERSION_10);
     assert_eq!(Metadata::decode(&metadata.encode()), Ok(metadata));
+}
+
+fn values(pairs: &[(&str, &str)]) -> ConfigValues {
+    pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+}
+
+/// For both outcomes of a new file of broker 1: how many topics keep less.
+fn losing(metadata: &Metadata, pairs: &[(&str, &str)]) -> [usize; 2] {
+    let outcomes = metadata.outcomes_of_file(NodeId::new(1), &values(pairs));
+    outcomes.map(|outcome| metadata.topics_keeping_less(&outcome).len())
+}
+
+#[test]
+fn a_file_that_deletes_records_is_noticed_whatever_the_other_files_say() {
+    let mut metadata = with_topics();
+    assert_eq!(losing(&metadata, &[("log.retention.ms", "30")]), [1, 1]);
+    assert_eq!(losing(&metadata, &[("log.retention.bytes", "30")]), [2, 2]);
+    assert_eq!(losing(&metadata, &[("log.cleanup.policy", "compact")]), [2, 2]);
+    assert_eq!(losing(&metadata, &[("log.retention.hours", "999"), ("num.partitions", "2")]), [0, 0]);
+
+    apply(&mut metadata, file(2, &[("log.retention.hours", "-1")]));
+    assert_eq!(losing(&metadata, &[("num.partitions", "2")]), [0, 0], "a file without the config has no say");
+    assert_eq!(losing(&metadata, &[("log.retention.hours", "1")]), [0, 1], "both may reload at once");
+
+    apply(&mut metadata, file(1, &[("log.retention.hours", "-1")]));
+    assert_eq!(losing(&metadata, &[]), [0, 1], "both may remove the line at once");
+    apply(&mut metadata, file(2, &[("log.retention.hours", "1")]));
+    assert_eq!(losing(&metadata, &[]), [1, 1], "the other file decides alone");
+
+    apply(&mut metadata, set(None, &[("log.retention.ms", "-1")]));
+    assert_eq!(losing(&metadata, &[("log.retention.hours", "1")]), [0, 0]);
+}
+
+#[test]
+fn a_config_without_an_effect_names_the_one_that_applies() {
+    let overriding = |commands: &[Command], name| {
+        let mut metadata = with_topics();
+        for command in commands {
+            apply(&mut metadata, command.clone());
+        }
+        metadata.cluster_configs().overriding(cluster::find(name).unwrap()).map(|other| other.name)
+    };
+    let units = [set(None, &[("log.retention.minutes", "5"), ("log.retention.hours", "2")])];
+    assert_eq!(overriding(&units, "log.retention.hours"), Some("log.retention.minutes"));
+    assert_eq!(overriding(&units, "log.retention.minutes"), None);
+    assert_eq!(overriding(&units, "log.retention.ms"), None);
+
+    let layers = [file(1, &[("log.roll.ms", "5")]), set(None, &[("log.roll.hours", "2")])];
+    assert_eq!(overriding(&layers, "log.roll.ms"), Some("log.roll.hours"));
+
+    let (lock, bound) = ("group.share.record.lock.duration.ms", "group.share.max.record.lock.duration.ms");
+    assert_eq!(overriding(&[set(None, &[(lock, "50000"), (bound, "40000")])], lock), Some(bound));
+    assert_eq!(overriding(&[set(None, &[(lock, "40000"), (bound, "40000")])], lock), None);
+}
+
+#[test]
+fn a_change_with_an_author_has_the_effect_of_its_command_and_is_remembered() {
+    let mut before = cluster_at(FeatureLevel::TIMELINES);
+    apply(&mut before, create("plain", 1, &[&[1]]));
+    apply(&mut before, set(None, &[("log.level", "warn"), ("num.partitions", "2")]));
+    let ann = Author::User("ann".parse().unwrap());
+
+    let of_topic = Command::AlterConfigs {
+        resource: ConfigResource::Topic(topic_id(1)),
+        changes: changes(&[("retention.ms", "5"), ("segment.ms", "")]),
+    };
+    let change = GroupChange::Configs(changes(&[("share.delivery.count.limit", "3")]));
+    for (command, told) in [
+        (of_topic, "user ann changed the configs of topic plain: retention.ms=5"),
+        (
+            set(None, &[("log.level", ""), ("num.partitions", "3")]),
+            "user ann changed the cluster configs: log.level reset (was warn), num.partitions=3 (was 2)",
+        ),
+        (
+            Command::ChangeGroup { name: "g".to_owned(), change },
+            "user ann changed the configs of group 'g': share.delivery.count.limit=3",
+        ),
+        (
+            file(1, &[("log.retention.ms", "30")]),
+            "user ann confirmed the config file of broker 1: log.retention.ms=30",
+        ),
+    ] {
+        let authored = Command::Authored { author: ann.clone(), edit: command.config_edit().unwrap() };
+        assert_eq!(authored.level(), FeatureLevel::TIMELINES);
+        assert_eq!(Command::decode(&authored.encode(), FeatureLevel::TIMELINES).as_ref(), Ok(&authored));
+
+        let (mut plain, mut after) = (before.clone(), before.clone());
+        assert_eq!(apply(&mut plain, command), apply(&mut after, authored.clone()));
+        assert_eq!(plain, after);
+
+        let history = ConfigHistory::default();
+        history.note(&authored, &before, &after);
+        assert_eq!(history.between(&before, &after)[0].to_string(), told);
+        assert_eq!(history.between(&after, &after), []);
+    }
 }

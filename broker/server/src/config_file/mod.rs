@@ -1,0 +1,128 @@
+//! Tells the managers which cluster configs this broker has in its config file and its variables.
+//!
+//! The broker never acts on them directly. They count once they are in the metadata, and so for all brokers alike. Values that
+//! would delete records are reported only after a delay, unless an operator confirms them: see [`guard`].
+
+mod guard;
+
+use std::time::Duration;
+
+use broker_client::Client;
+use manager_metadata::configs::{ConfigValues, Origin, cluster};
+use manager_metadata::join::until_decided;
+use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use self::guard::Guard;
+pub(crate) use self::guard::Unconfirmed;
+
+/// How long a starting broker keeps its clients waiting for the report.
+const FIRST_REPORT: Duration = Duration::from_secs(3);
+/// The pause before the managers are asked again for the current metadata.
+const RETRY: Duration = Duration::from_millis(200);
+
+/// The task that reports the config file.
+pub(crate) struct Reporter {
+    pub(crate) managers: ManagerClient,
+    /// Counts records, once `is_serving` holds true.
+    pub(crate) brokers: Client,
+    pub(crate) is_serving: watch::Receiver<bool>,
+    /// Tells the status about values that wait.
+    pub(crate) unconfirmed: watch::Sender<Option<Unconfirmed>>,
+}
+
+impl Reporter {
+    /// Reports `values` whenever the metadata has others, until the node stops.
+    pub(crate) async fn run(self, mut values: watch::Receiver<ConfigValues>) {
+        let mut guard = Guard::new(&self);
+        loop {
+            let wanted = values.borrow_and_update().clone();
+            tokio::select! {
+                changed = values.changed() => if changed.is_err() { return },
+                _ = self.keep_reported(&wanted, &mut guard) => {
+                    if values.changed().await.is_err() {
+                        return;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns only if the node stops, or the managers refuse the values.
+    async fn keep_reported(&self, wanted: &ConfigValues, guard: &mut Guard<'_>) -> Option<()> {
+        let mut view = self.managers.view().clone();
+        loop {
+            if !is_due(&self.managers, &view.current(), wanted) {
+                guard.release();
+                view.wait_for(|metadata| is_due(&self.managers, metadata, wanted)).await.ok()?;
+            }
+
+            // A broker that starts sees old metadata first, which may lack the topics that the file would empty.
+            let Ok(metadata) = self.managers.read_current().await else {
+                sleep(RETRY).await;
+                continue;
+            };
+            let harmless = guard::harmless_part(&self.managers, &metadata, wanted);
+            if is_due(&self.managers, &metadata, &harmless) {
+                self.report(&harmless).await?;
+            } else if is_due(&self.managers, &metadata, wanted) && guard.permits(&metadata, wanted).await {
+                self.report(wanted).await?;
+            }
+        }
+    }
+
+    async fn report(&self, values: &ConfigValues) -> Option<()> {
+        let request = |client: ManagerClient| {
+            let values = values.clone();
+            async move { client.report_config_file(client.handle().id(), values).await }
+        };
+        if let Err(why) = until_decided(&self.managers, request).await? {
+            tracing::error!(%why, "config file: the managers refuse its cluster configs");
+            return None;
+        }
+
+        tracing::info!(configs = ?values, "config file: the managers have its cluster configs");
+        warn_of_overridden(&self.managers.view().current(), values);
+        Some(())
+    }
+}
+
+/// Waits a moment for the first report, so that the first topics already get the defaults of the file.
+pub(super) async fn await_report(client: &ManagerClient, values: &ConfigValues) {
+    let mut view = client.view().clone();
+    let harmless = |metadata: &Metadata| guard::harmless_part(client, metadata, values);
+    let reported = view.wait_for(|metadata| !is_due(client, metadata, &harmless(metadata)));
+    let _ = tokio::time::timeout(FIRST_REPORT, reported).await;
+
+    let metadata = view.current();
+    if metadata.cluster_configs().file_of(client.handle().id()) != harmless(&metadata) {
+        tracing::warn!(
+            "config file: its cluster configs count once most managers run and all nodes are upgraded"
+        );
+    }
+}
+
+fn is_due(client: &ManagerClient, metadata: &Metadata, values: &ConfigValues) -> bool {
+    let me = client.handle().replica();
+    metadata.level() >= FeatureLevel::CLUSTER_CONFIGS
+        && metadata.broker(me.node).is_some_and(|known| known.replica == me)
+        && metadata.cluster_configs().file_of(me.node) != *values
+}
+
+fn warn_of_overridden(metadata: &Metadata, values: &ConfigValues) {
+    let configs = metadata.cluster_configs();
+    for (name, value) in values {
+        let Some(config) = cluster::find(name) else { continue };
+        let at_run_time = configs.assigned(config).first().copied();
+        let at_run_time = at_run_time.filter(|it| it.origin != Origin::File && it.value != value);
+        if let Some(other) = configs.overriding(config).or(at_run_time) {
+            let origin = if other.origin == Origin::File { "in a config file" } else { "at run time" };
+            tracing::warn!(
+                "config file: {name}={value} has no effect while {}={} is set {origin}",
+                other.name,
+                other.value
+            );
+        }
+    }
+}
