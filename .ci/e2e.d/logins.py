@@ -43,7 +43,7 @@ def check(report: Report, cluster: Cluster, certs: Path, secret: Path, token: st
         outcome("and changes nothing, even beside the token's file", f"cluster drain 1 {login}", 1, "allows alter")
     outcome("a user without describe does not", f"cluster status --user ann {password}", 1, "allows describe")
     outcome("a superuser changes the cluster", f"cluster drain 1 --undo --user root {password}", 0, "")
-    outcome("a profile's user leaves the token on this machine usable", "cluster brokers --profile ann", 0, "")
+    outcome("a profile's user counts beside the token's file", "cluster brokers --profile ann", 1, "allows describe")
     outcome("a certificate serves the Kafka commands too", f"acl list {certificate}", 0, "oncall")
     outcome("a key of another certificate is named", f"acl list {certificate[:-17]}ca.key", 2, "no usable key")
     secret.with_name("token").write_text(f"\ufeff{token}\r\n", encoding="utf-8")

@@ -9,7 +9,7 @@
 //! | [`layers`] | file, environment and flags, in this order |
 //! | [`plan`] | the nodes that the settings describe, with all derived defaults |
 //! | [`serve`], [`reload`] | runs them, and reads the settings again at SIGHUP |
-//! | [`profile`] | addresses and credentials for the commands that are clients |
+//! | [`profile`], [`target`] | addresses and credentials for the commands that are clients |
 //! | [`subject`] | `--topic` and `--group` as Kafka's tools take them |
 #![forbid(unsafe_code)]
 
@@ -21,6 +21,7 @@ mod reload;
 mod serve;
 mod settings;
 mod subject;
+mod target;
 mod unknown;
 
 use std::path::PathBuf;
@@ -134,7 +135,9 @@ fn run() -> Result<ExitCode, String> {
     let program = Cli::command();
     let args = subject::as_argument(&program, std::env::args_os().collect());
     let args = profile::of_source(args, &environment)?;
-    let matches = profile::apply(program, args.iter().cloned(), &environment)?.get_matches_from(args);
+    let (program, doubts) = profile::apply(program, args.iter().cloned(), &environment)?;
+    let matches = program.get_matches_from(args);
+    doubts.check(leaf(&matches))?;
     Ok(match Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command {
         Command::Serve(args) => {
             let read = || Layers::read(&args, leaf(&matches), &environment);
@@ -144,6 +147,7 @@ fn run() -> Result<ExitCode, String> {
         Command::Config(ConfigCommand::Check(Check { config, json })) => {
             let mut layers = Layers::read(&config, leaf(&matches), &environment)?;
             let plan = Plan::new(layers.settings()?)?;
+            layers.explain_cluster_configs();
             layers.add_defaults(plan.derived());
             layers.add_memory(flotilla_ops::memory::Memory::detect());
             output::print(if json { layers.to_json() } else { layers.to_toml() })

@@ -1,6 +1,6 @@
 //! The addresses and credentials of client commands, from a profile and the environment.
 //!
-//! They become the defaults of the commands' flags. So a flag overrides a variable, and that overrides the profile.
+//! They become the defaults of the commands' flags. So a flag overrides them, and [`target`] merges the two.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -10,6 +10,7 @@ use clap::Command;
 
 use crate::file::{self, Value};
 use crate::layers::Environment;
+use crate::target::{self, Choice, Doubts, LOGINS, Values};
 
 /// Each key, and the id of the flag that it stands for.
 const KEYS: [(&str, &str); 11] = [
@@ -25,9 +26,6 @@ const KEYS: [(&str, &str); 11] = [
     ("schema-registry", "schema_registry"),
     ("schema-registry-login-file", "schema_registry_login_file"),
 ];
-/// The keys that say who runs a command, each with those that belong to it.
-const LOGINS: [&[&str]; 3] =
-    [&["user", "password-file"], &["client-cert", "client-key"], &["oauth-token-file"]];
 /// The commands that ask no running cluster, and so work with a broken profile.
 const LOCAL: [&str; 8] = ["serve", "config", "dev", "log", "certs", "completions", "man", "help"];
 
@@ -36,34 +34,39 @@ pub(crate) fn is_key(key: &str) -> bool {
     key == "profile" || key == "profiles" || KEYS.iter().any(|(known, _)| *known == key)
 }
 
-/// Sets the defaults of the command that `args` name.
+/// Sets the defaults of the command that `args` name. Check the doubts once the flags are parsed.
 pub(crate) fn apply(
     program: Command,
     args: impl IntoIterator<Item = OsString>,
     environment: &Environment,
-) -> Result<Command, String> {
+) -> Result<(Command, Doubts), String> {
     // clap cannot parse the flags before it has their defaults.
     let args = args.into_iter().skip(1).map(|arg| arg.to_string_lossy().into_owned());
     let mut args = args.take_while(|arg| arg != "--");
-    let (mut name, mut words) = (environment.get("profile").cloned(), Vec::new());
+    let mut choice = environment.get("profile").cloned().map_or(Choice::Default, Choice::Variable);
+    let mut words = Vec::new();
     while let Some(arg) = args.next() {
         match arg.strip_prefix("--profile") {
-            Some("") => name = args.next(),
-            Some(rest) if rest.starts_with('=') => name = Some(rest[1..].to_owned()),
+            Some("") => choice = args.next().map_or(Choice::Default, Choice::Flag),
+            Some(rest) if rest.starts_with('=') => choice = Choice::Flag(rest[1..].to_owned()),
             _ => words.push(arg),
         }
     }
+
     let is_client =
         |word: &&String| !LOCAL.contains(&word.as_str()) && program.find_subcommand(word).is_some();
-    let Some(subject) = words.first().filter(is_client) else { return Ok(program) };
-    let mut values = read(name.as_deref(), environment)?;
-    values.extend(KEYS.iter().filter_map(|(key, _)| Some((*key, environment.get(*key)?.clone()))));
-    // A login on the command line replaces the default one whole, so that no password goes with another user's name.
+    let Some(subject) = words.first().filter(is_client) else {
+        let doubts =
+            if let Choice::Flag(name) = &choice { Doubts::of_unread(name) } else { Doubts::default() };
+        return Ok((program, doubts));
+    };
+
+    let profile = read(choice.name(), environment)?;
+    let variables = KEYS.iter().filter_map(|(key, _)| Some((*key, environment.get(*key)?.clone()))).collect();
     let is_typed = |key: &str| words.iter().any(|word| word.split('=').next() == Some(&format!("--{key}")));
-    if LOGINS.iter().any(|keys| is_typed(keys[0])) {
-        values.retain(|key, _| *key != "token-file" && !LOGINS.iter().any(|keys| keys.contains(key)));
-    }
-    Ok(program.mut_subcommand(subject, |command| with_defaults(command, &values)))
+    let has_typed_login = LOGINS.iter().any(|keys| is_typed(keys[0]));
+    let (values, doubts) = target::merge(&choice, profile, variables, has_typed_login);
+    Ok((program.mut_subcommand(subject, |command| with_defaults(command, &values)), doubts))
 }
 
 /// Replaces `link ... --from PROFILE` by the flags that the profile stands for, unless they are given. An address has a port.
@@ -82,18 +85,22 @@ pub(crate) fn of_source(mut args: Vec<OsString>, environment: &Environment) -> R
         read(Some(name), environment).map_err(|why| format!("--from takes HOST:PORT or a profile: {why}"))?;
     let addresses =
         values.get("bootstrap").ok_or_else(|| format!("the profile '{name}' has no key 'bootstrap'"))?;
+    let flag_of = |key: &str| format!("--from-{}", key.trim_start_matches("client-"));
+    let has_typed_login = LOGINS.iter().any(|keys| place(&flag_of(keys[0])).is_some());
     let others = ["certs", "user", "password-file", "oauth-token-file", "client-cert", "client-key"]
         .into_iter()
-        .filter_map(|key| {
-            let flag = format!("--from-{}", key.trim_start_matches("client-"));
-            Some(format!("{flag}={}", values.get(key).filter(|_| place(&flag).is_none())?))
-        });
+        .filter(|key| !(has_typed_login && target::is_of_login(key)) && place(&flag_of(key)).is_none())
+        .filter_map(|key| Some(format!("{}={}", flag_of(key), values.get(key)?)));
     args.splice(at..=last, others.chain([format!("--from={addresses}")]).map(OsString::from));
     Ok(args)
 }
 
-fn with_defaults(command: Command, values: &BTreeMap<&str, String>) -> Command {
-    let value_of = |id: &str| KEYS.iter().find(|(_, flag)| *flag == id).and_then(|(key, _)| values.get(key));
+fn with_defaults(command: Command, values: &Values) -> Command {
+    let value_of = |id: &str| match id {
+        // Managers take no OAuth token. The command must not use the admin token in its place.
+        "no_local_token" => values.contains_key("oauth-token-file").then(|| "true".to_owned()),
+        _ => KEYS.iter().find(|(_, flag)| *flag == id).and_then(|(key, _)| values.get(key).cloned()),
+    };
     command.mut_subcommands(|inner| with_defaults(inner, values)).mut_args(|arg| {
         match value_of(arg.get_id().as_str()).filter(|_| !arg.is_positional()) {
             Some(value) => arg.default_value(value),
@@ -103,7 +110,7 @@ fn with_defaults(command: Command, values: &BTreeMap<&str, String>) -> Command {
 }
 
 /// The values of a profile. Only one that was named must exist.
-fn read(name: Option<&str>, environment: &Environment) -> Result<BTreeMap<&'static str, String>, String> {
+fn read(name: Option<&str>, environment: &Environment) -> Result<Values, String> {
     let home = || std::env::home_dir().unwrap_or_default().join(".config");
     let configs =
         std::env::var_os("XDG_CONFIG_HOME").filter(|dir| !dir.is_empty()).map_or_else(home, PathBuf::from);
@@ -157,7 +164,9 @@ mod tests {
         let variables = variables.iter().copied().chain([("profiles", path.to_str().unwrap())]);
         let environment = variables.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let args = || line.split(' ').map(OsString::from);
-        let matches = apply(Cli::command(), args(), &environment)?.try_get_matches_from(args()).unwrap();
+        let (program, doubts) = apply(Cli::command(), args(), &environment)?;
+        let matches = program.try_get_matches_from(args()).unwrap();
+        doubts.check(leaf(&matches))?;
         Ok(leaf(&matches)
             .get_raw(id)
             .unwrap_or_default()
@@ -172,7 +181,7 @@ mod tests {
         assert_eq!(bootstrap(&[], "f topic list"), "a,b:1");
         assert_eq!(bootstrap(&[], "f --profile prod topic list"), "p");
         assert_eq!(bootstrap(&[("profile", "prod")], "f consume t"), "p");
-        assert_eq!(bootstrap(&[("bootstrap", "v")], "f topic list --profile=prod"), "v");
+        assert_eq!(bootstrap(&[("bootstrap", "v"), ("profile", "prod")], "f topic list"), "v");
         assert_eq!(bootstrap(&[("bootstrap", "v")], "f topic list -b x"), "x");
         assert_eq!(flag("http", PROFILES, &[], "f cluster status --profile prod").unwrap(), "m n");
     }
@@ -186,6 +195,52 @@ mod tests {
         for id in ["client_cert", "client_key", "token_file"] {
             assert_eq!(value(id, "f cluster status --user=bob"), "");
         }
+    }
+
+    #[test]
+    fn half_a_profile_does_not_reach_the_cluster_on_this_machine() {
+        let file =
+            "[brokers]\nbootstrap = 'p'\n[managers]\nadmin = 'm'\n[default]\nbootstrap = 'localhost:9092'";
+        let http = |line| flag("http", file, &[], line);
+        for line in ["f --profile brokers cluster config set a=1", "f cluster drain 1 --profile brokers"] {
+            assert!(http(line).unwrap_err().contains("has the key 'bootstrap' but not 'admin'"), "{line}");
+        }
+        assert_eq!(http("f --profile brokers cluster config set a=1 --http x").unwrap(), "x");
+        assert_eq!(http("f --profile brokers cluster config --http x set a=1").unwrap(), "x");
+        assert!(http("f cluster status").unwrap().starts_with("127.0.0.1:8101"));
+        assert!(http("f --profile managers dev kill 1").unwrap_err().contains("reads no profile"));
+
+        let bootstrap = |line| flag("bootstrap", file, &[], line);
+        assert!(
+            bootstrap("f --profile managers topic delete t").unwrap_err().contains("but not 'bootstrap'")
+        );
+        assert_eq!(bootstrap("f --profile managers topic list -b x").unwrap(), "x");
+    }
+
+    #[test]
+    fn a_variable_does_not_take_a_typed_profile_to_another_cluster() {
+        let file = "[prod]\nbootstrap = 'p,q'\n[login]\nuser = 'ann'";
+        let local = [("bootstrap", "v"), ("admin", "w")];
+        for (id, line) in
+            [("bootstrap", "f topic list --profile prod"), ("http", "f cluster status --profile prod")]
+        {
+            assert!(
+                flag(id, file, &local, line).unwrap_err().contains("another address than --profile prod")
+            );
+        }
+        assert_eq!(flag("bootstrap", file, &local, "f topic list --profile prod -b x").unwrap(), "x");
+        assert_eq!(flag("bootstrap", file, &local, "f topic list --profile login").unwrap(), "v");
+        assert!(flag("bootstrap", file, &[("bootstrap", "q:9092")], "f topic list --profile prod").is_ok());
+    }
+
+    #[test]
+    fn a_variable_adds_no_second_identity_to_a_profile() {
+        let file = "[default]\nclient-cert = '/c'\nclient-key = '/k'\n[sso]\noauth-token-file = '/o'";
+        assert_eq!(flag("token_file", file, &[("token-file", "/t")], "f cluster status").unwrap(), "");
+        assert_eq!(flag("client_key", file, &[("user", "bob")], "f cluster status").unwrap(), "");
+        let typed = flag("user", file, &[("user", "bob")], "f cluster status --profile default");
+        assert!(typed.unwrap_err().contains("FLOTILLA_USER would give this command another login"));
+        assert_eq!(flag("no_local_token", file, &[], "f cluster status --profile sso").unwrap(), "true");
     }
 
     #[test]

@@ -66,7 +66,7 @@ impl Managers {
         Self::with_login(addresses, certs, &Login::default())
     }
 
-    /// Like [`Self::new`], for a user. The managers' token goes first, unless the login was typed.
+    /// Like [`Self::new`], for a user. With a login, no request looks for the token of a manager on this machine.
     ///
     /// # Errors
     /// See [`CertificateError`].
@@ -86,13 +86,19 @@ impl Managers {
                 None => client,
             }
         });
-        Ok(Self { addresses, client: client(tls), token: None, logged_in, looks_for_token: !login.is_typed })
+        Ok(Self { addresses, client: client(tls), token: None, logged_in, looks_for_token: !login.is_some() })
     }
 
     /// The same managers, and their token.
     #[must_use]
     pub fn with_token(self, token: &str) -> Self {
         Self { token: Some(token.into()), ..self }
+    }
+
+    /// The same managers, for a person who must not act with the token of a manager on this machine.
+    #[must_use]
+    pub fn without_local_token(self) -> Self {
+        Self { looks_for_token: false, ..self }
     }
 
     /// Each of them alone.
@@ -104,8 +110,8 @@ impl Managers {
     /// manager must do it, or that it cannot tell now, asks the next. Blocks, for some seconds for each of them at most.
     /// Returns the body of the answer.
     ///
-    /// If a manager on this machine wants its [`token`], and this process may read its file, sends the request again with
-    /// it, or else with the login.
+    /// If the manager wants credentials, sends the request again with the token or the login. Without either, it uses the
+    /// [`token`] of a manager on this machine, if this process may read that file.
     ///
     /// # Errors
     /// See [`AskError`]. If all managers fail, the error is that of the last one.

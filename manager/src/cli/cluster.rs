@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::builder::TypedValueParser;
 use clap::{Args, Subcommand};
+use flotilla_ops::explain;
 use flotilla_ops::flags::login::Login;
 use flotilla_ops::input::address::{self, MANAGER_HTTP_PORT};
 use manager_metadata::access::UserName;
@@ -167,10 +168,13 @@ pub struct Managers {
     /// The folder with the certificate of the managers' authority (ca.pem), if they were started with --certs.
     #[arg(long, value_name = "DIR")]
     certs: Option<PathBuf>,
-    /// A copy of the managers' token file, which permits everything. Without it or a login, the command looks for the token of a
-    /// manager on this machine.
+    /// A copy of the managers' token file, which permits everything. If there is neither this flag nor a login, also from
+    /// a profile, the command looks for the token of a manager on this machine.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
+    /// Never look for the token of a manager on this machine. A profile with an OAuth token sets this.
+    #[arg(long, hide = true)]
+    no_local_token: bool,
 }
 
 impl Managers {
@@ -179,7 +183,9 @@ impl Managers {
             self.certs.is_some() || !self.login.is_typed,
             "managers take a password only over TLS: add --certs DIR, or use --token-file in place of --user"
         );
-        let managers = client::Managers::with_login(self.http, self.certs.as_deref(), &self.login)?;
+        let managers = client::Managers::with_login(self.http, self.certs.as_deref(), &self.login)
+            .map_err(|why| anyhow::anyhow!(explain::certificates(&why)))?;
+        let managers = if self.no_local_token { managers.without_local_token() } else { managers };
         let Some(file) = self.token_file else { return Ok(managers) };
         let token = token::read(&file).with_context(|| format!("cannot use {}", file.display()))?;
         Ok(managers.with_token(&token))

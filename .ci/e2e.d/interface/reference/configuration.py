@@ -33,7 +33,8 @@ The file and the variables also take [cluster configs](cluster-configs.md), unde
 `FLOTILLA_LOG_RETENTION_MS`. An unknown variable gets a warning, and quotes around its value are dropped.
 
 SIGHUP reads the file again. It applies the cluster configs, `log-level` and `cleaner-rate`, and logs which other
-changed settings need a restart. If the file has an error, the node logs it and changes nothing.
+changed settings need a restart. If the file has an error, the node logs it and changes nothing. A change that
+would delete records [waits for a confirmation](cluster-configs.md#a-config-file-that-deletes-records).
 
 ## Settings"""
 VALUES = """\
@@ -53,9 +54,9 @@ Units may have any letter case. Numbers may have a decimal point, but no comma.
 
 ## Profiles
 
-The commands that talk to a cluster take their addresses and credentials from a profile. A variable overrides the
-profile, and a flag overrides both. Profiles are the tables of `~/.config/flotilla/profiles.toml`, or of the file that
-`FLOTILLA_PROFILES` names. `XDG_CONFIG_HOME` replaces `~/.config`.
+The commands that talk to a cluster take their addresses and credentials from a profile. Profiles are the tables of
+`~/.config/flotilla/profiles.toml`, or of the file that `FLOTILLA_PROFILES` names. `XDG_CONFIG_HOME` replaces
+`~/.config`.
 
 ```toml
 [production]
@@ -67,12 +68,23 @@ password-file = "~/flotilla/ann.password"
 ```
 
 `--profile production` or `FLOTILLA_PROFILE=production` selects this one. Otherwise the table `default` applies, if
-there is one. The programs `broker` and `manager` read neither profiles nor these variables."""  # noqa: E501
+there is one. The programs `broker` and `manager` read neither profiles nor these variables.
+
+A flag overrides the variables and the profile, and a variable overrides the profile. But a profile stands for one
+cluster and one identity, so these rules apply:
+
+- If a profile has `bootstrap` but not `admin`, `flotilla cluster` exits with 2 instead of asking 127.0.0.1. If it has
+  only `admin`, the other commands do the same. A profile for the default port on 127.0.0.1 needs only one of the keys.
+- If a variable would give a command another address or another login than `--profile NAME`, the command exits with 2.
+  With `FLOTILLA_PROFILE`, the variable applies, and the command prints a warning.
+- A login from a flag or a variable replaces the whole login of the profile.
+- If a profile has a login, commands ignore `FLOTILLA_TOKEN_FILE`, and do not look for the admin token on this machine.
+  If that profile also has `token-file`, `flotilla cluster` uses this token, and the other commands use the login."""  # noqa: E501
 PROFILE_KEYS = {
     "bootstrap": "`--bootstrap`, the Kafka addresses of brokers",
     "admin": "`--http` of `flotilla cluster`, the HTTP addresses of managers",
     "certs": "`--certs`",
-    "user": "`--user`. It needs `password-file`",
+    "user": "`--user`. Without `password-file`, the command asks for the password",
     "password-file": "`--password-file`",
     "client-cert": "`--client-cert`",
     "client-key": "`--client-key`",
