@@ -1,5 +1,9 @@
 """Dead letters on their way back to the queue."""
 
+import time
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
 from .operators import Operator
 from .queue import Queue, same, soon, values
 
@@ -14,6 +18,7 @@ def play(report, cluster):
     _round_trip(report, operator, queue, letters)
     _refusals(report, operator, queue, letters)
     _without_originals(report, operator, queue, letters)
+    _awaiting(report, cluster)
 
 
 def _redrive(queue, query=""):
@@ -86,3 +91,35 @@ def _without_originals(report, operator, queue, letters):
         queue.add(["innocent"] * 5, partition)
     same(report, "in a topic that was created again, only copies count", _redrive(queue), {"redriven": 2, "missing": 1})
     same(report, "and no other job is sent", values(queue.messages()), ["innocent"] * 15 + copied)
+
+
+def _awaiting(report: Any, cluster: Any) -> None:
+    """Two queues share a dead-letter topic. Their letters have no copies, and their producer's clock is ahead."""
+    letters = Queue(cluster, "shared-letters").create(partitions=1, **TAKES_LETTERS)
+    mail, images = (Queue(cluster, name, f"{name}-workers").create(partitions=1) for name in ("outbox", "thumbnails"))
+    for queue, jobs in ((mail, 8), (images, 3)):
+        queue.register(dead_letter_topic=letters.topic)
+        Operator(cluster).json("alter", queue.consumer, "-c", "errors.deadletterqueue.copy.record.enable=false")
+        for number in range(jobs):
+            queue.post(f"job {number}", f"timestamp_ms={time.time_ns() // 10**6 + 600_000}")
+        _fail(report, queue, letters, reason="no route")
+
+    def counts() -> list[int]:
+        groups = {it["group"]: it for it in mail.send("GET", "/groups")[1]["groups"]}
+        return [groups[queue.consumer]["awaiting_redrive"] for queue in (mail, images)]
+
+    def listed(query: str) -> Any:
+        return mail.send("GET", f"/topics/{mail.topic}/dead-letters?consumer={mail.consumer}{query}")[1]
+
+    soon(report, "each queue counts its own dead letters", counts, [8, 3])
+    page = listed("&max=1&partition=0&offset=2")
+    found = [(it["value"], it["reason"], it["attempts"]) for it in page["dead_letters"]], page["next"]
+    same(report, "the list has each job", found, ([("job 2", "no route", 1)], {"partition": 0, "offset": 3}))
+
+    with ThreadPoolExecutor() as pool:
+        sent = list(pool.map(lambda offset: _redrive(mail, f"&partition=0&offset={offset}"), (1, 3, 5, 6)))
+    same(report, "several brokers redrive single jobs at the same time", sent, [{"redriven": 1}] * 4)
+    soon(report, "those jobs no longer count", counts, [4, 3])
+    same(report, "and are not listed", [it["offset"] for it in listed("")["dead_letters"]], [0, 2, 4, 7])
+    same(report, "a whole redrive sends only the others", _redrive(mail), {"redriven": 4, "skipped": 3})
+    soon(report, "the other queue keeps its count", counts, [0, 3])

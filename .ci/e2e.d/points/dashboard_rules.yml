@@ -61,6 +61,20 @@ tests:
           - { labels: '{alertname="FlotillaStatusNotice"}', value: 1 }
           - { labels: '{alertname="FlotillaGroupsOmitted"}', value: 1 }
 
+  - name: queues whose jobs have failed, were redriven, wait for hours, or wait briefly
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_share_group_awaiting_redrive_records{group="failed", topic="t"}', values: 700x30 }
+      - { series: 'flotilla_share_group_awaiting_redrive_records{group="redriven", topic="t"}', values: 700x20 0x9 }
+      - { series: 'flotilla_share_group_oldest_waiting_seconds{group="stopped", topic="t"}', values: 0+60x30 }
+      - { series: 'flotilla_share_group_oldest_waiting_seconds{group="busy", topic="t"}', values: 120x30 }
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="FlotillaJobsFailed", group="failed"}', value: 1 }
+          - { labels: '{alertname="FlotillaJobWaitingLong", group="stopped"}', value: 1 }
+
   - name: backups and links that keep up, fall behind and stop
     interval: 1m
     input_series:

@@ -11,12 +11,14 @@ use crate::api::{Api, TopicPartition, text};
 use crate::cluster::bootstrap::Bootstrapped;
 use crate::cluster::peers::{OwnBroker, Peers};
 use crate::cluster::{Cluster, CoordinatorType, IfAbsent, Leaders};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::pool::Call;
+use crate::redrive::Shared;
 use crate::retry::{Retriable, Retry, RetryPolicy};
 use crate::security::{CLIENT_ID, Security};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_TEXT_BYTES: usize = i16::MAX as usize;
 
 /// A client of one cluster. Its clones share the connections and the metadata, and each has its own settings.
 #[derive(Clone)]
@@ -26,6 +28,7 @@ pub struct Client {
     timeout: Duration,
     pub(crate) allows_stale_offsets: bool,
     controller: Option<BrokerId>,
+    pub(crate) redrives: Arc<Shared>,
 }
 
 impl Client {
@@ -47,7 +50,14 @@ impl Client {
 
     fn of(cluster: Arc<dyn Cluster>) -> Self {
         let retry = RetryPolicy::within(DEFAULT_TIMEOUT);
-        Self { cluster, retry, timeout: DEFAULT_TIMEOUT, allows_stale_offsets: false, controller: None }
+        Self {
+            cluster,
+            retry,
+            timeout: DEFAULT_TIMEOUT,
+            allows_stale_offsets: false,
+            controller: None,
+            redrives: Arc::default(),
+        }
     }
 
     /// A clone that looks for leaders and coordinators as `retry` says. The default is for 30 seconds.
@@ -110,6 +120,13 @@ impl Client {
     /// # Errors
     /// Also if there is no coordinator at the moment.
     pub async fn find_coordinator(&self, of: CoordinatorType, key: &str) -> Result<BrokerId, Error> {
+        // A broker closes the connection at a longer text, which would look like a reason to try again.
+        if key.len() > MAX_TEXT_BYTES {
+            let why =
+                format!("the name has {} bytes, and Kafka's protocol allows {MAX_TEXT_BYTES}", key.len());
+            return Err(ErrorKind::InvalidRequest(why).into());
+        }
+
         self.cluster.coordinator(of, key, self.timeout).await
     }
 
@@ -218,9 +235,11 @@ impl Client {
         (0..).take(count).map(|number| (topic.to_owned(), number)).collect()
     }
 
-    /// Closes the connections that were idle for five minutes. A program that runs for long calls this now and then.
+    /// Closes the connections that were idle for five minutes, and frees unused counts of dead letters. A program that runs for long
+    /// calls this now and then.
     pub fn close_idle(&self) {
         self.cluster.close_idle();
+        self.redrives.forget_idle();
     }
 
     fn call_of<'a, R: Api>(&self, request: &'a R) -> Call<'a> {

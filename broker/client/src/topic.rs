@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{BrokerId, TopicName};
+use uuid::Uuid;
 
 use crate::api::{Api, text};
 use crate::client::Client;
@@ -25,6 +26,7 @@ const ASKED_FOR_ABSENT: u32 = 6;
 #[derive(Clone)]
 pub struct Topic {
     name: String,
+    id: Uuid,
     pub(crate) client: Client,
     /// The partitions that count. Empty for all.
     selected: Vec<i32>,
@@ -42,18 +44,12 @@ impl Client {
         let (mut attempts, mut absent) = (self.retry.begin(), 0);
         loop {
             let found = client.metadata_of(Some(&[name]), if_absent).await?.topics.pop();
-            let error = match found.map(|found| ResponseError::try_from_code(found.error_code)) {
-                Some(None) => {
-                    return Ok(Topic {
-                        name: topic,
-                        client,
-                        selected: Vec::new(),
-                        failures: BTreeMap::new(),
-                    });
-                }
-                Some(Some(error)) => error,
-                None => ResponseError::UnknownTopicOrPartition,
-            };
+            let error =
+                match found.map(|found| (ResponseError::try_from_code(found.error_code), found.topic_id)) {
+                    Some((None, id)) => return Ok(Topic::found(self, name, id)),
+                    Some((Some(error), _)) => error,
+                    None => ResponseError::UnknownTopicOrPartition,
+                };
             let is_absent = error == ResponseError::UnknownTopicOrPartition;
             absent += u32::from(is_absent);
             if absent == ASKED_FOR_ABSENT || !error.is_retriable() || !attempts.again_after(None).await {
@@ -70,6 +66,17 @@ impl Client {
 }
 
 impl Topic {
+    /// A topic that a Metadata response has just listed.
+    pub(crate) fn found(client: &Client, name: &str, id: Uuid) -> Self {
+        let client = client.with_timeout(TIMEOUT);
+        Self { name: name.to_owned(), id, client, selected: Vec::new(), failures: BTreeMap::new() }
+    }
+
+    /// The id that it had when it was found. Nil before Kafka 2.8.
+    pub(crate) fn id(&self) -> Uuid {
+        self.id
+    }
+
     /// Its name.
     pub fn name(&self) -> &str {
         &self.name

@@ -2,6 +2,8 @@
 //!
 //! A group reads a topic if it has an offset or an assignment in any of its partitions. Where it has committed nothing, all
 //! records count. Otherwise a consumer that hangs before its first commit would look as if it had read everything.
+//!
+//! The position of a redrive has no lag: the letters after it may belong to any queue, and no consumer waits for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,7 +51,9 @@ impl Client {
     pub async fn lags(&self, groups: &[GroupSummary]) -> Vec<GroupLag> {
         let mut topics = BTreeSet::new();
         for group in groups {
-            if let Some(GroupOffsets::Committed(committed)) = &group.offsets {
+            if let Some(GroupOffsets::Committed(committed)) = &group.offsets
+                && !group.is_redrive_position()
+            {
                 topics.extend(committed.keys().map(String::as_str));
             }
         }
@@ -60,10 +64,11 @@ impl Client {
             (all[0].0.as_str(), TopicBounds::new(all.iter().map(|it| (it.1, known.get(it).copied()))))
         });
         let bounds = bounds.collect();
-        groups
-            .iter()
-            .map(|group| group.offsets.as_ref().map(|it| GroupLag::of(it, &bounds)).unwrap_or_default())
-            .collect()
+        let lag = |group: &GroupSummary| match group.is_redrive_position() {
+            true => GroupLag { total: Some(0), ..GroupLag::default() },
+            false => group.offsets.as_ref().map(|it| GroupLag::of(it, &bounds)).unwrap_or_default(),
+        };
+        groups.iter().map(lag).collect()
     }
 
     /// The partitions in which a group has an offset or a member, and for a consumer group also the others of their topics.
@@ -93,6 +98,7 @@ impl Client {
             let records = shared.and_then(|progress| *progress.get(&partition)?);
             let lag = match shared {
                 Some(_) => records.map(|records| records.lag as i64),
+                None if group.is_redrive_position() => Some(0),
                 None => bounds.map(|bounds| bounds.lag(committed.unwrap_or(0))),
             };
             let (end, members) =

@@ -6,9 +6,30 @@ use std::str::FromStr;
 use broker_core::record::builder::NewRecord;
 use broker_core::record::{Content, MAX_BATCH_BYTES};
 use broker_core::share::LETTER_HEADERS;
+use uuid::Uuid;
 
 /// The header that counts how often a job was redriven.
 const REDRIVES: &str = "__dlq.redrives";
+
+/// Whose job a dead letter stands for, and where that job was.
+pub(super) struct Envelope<'a> {
+    pub(super) group: &'a str,
+    pub(super) topic: &'a str,
+    partition: i32,
+    offset: i64,
+}
+
+impl<'a> Envelope<'a> {
+    /// `None` if the record is no dead letter.
+    pub(super) fn of(record: &'a Content) -> Option<Self> {
+        Some(Self {
+            group: own_header(record, "group")?,
+            topic: own_header(record, "topic")?,
+            partition: own_header(record, "partition")?.parse().ok().filter(|number| *number >= 0)?,
+            offset: own_header(record, "offset")?.parse().ok()?,
+        })
+    }
+}
 
 /// A dead letter of the group and the topic that are redriven.
 #[derive(Debug)]
@@ -16,51 +37,93 @@ pub(super) struct Letter {
     /// Where its job was.
     pub(super) partition: i32,
     pub(super) offset: i64,
-    content: Content,
+    pub(super) content: Content,
 }
 
-fn header<T: FromStr>(record: &Content, name: &str) -> Option<T> {
-    let (_, value) = record.headers().filter(|(found, _)| *found == name.as_bytes()).last()?;
-    std::str::from_utf8(value?).ok()?.parse().ok()
+/// Where the job of a dead letter can be found.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum JobSource<'a> {
+    /// In this record of its topic.
+    Original(&'a Content),
+    /// Only in the letter.
+    Copy,
+    /// This record is at the job's offset, but it may belong to another topic of the same name.
+    Uncertain(&'a Content),
+    /// Nowhere.
+    Missing,
+}
+
+/// The last header whose name is wanted. A letter's own headers follow those of its job.
+fn header(record: &Content, is_wanted: impl Fn(&[u8]) -> bool) -> Option<&str> {
+    let (_, value) = record.headers().filter(|(name, _)| is_wanted(name)).last()?;
+    std::str::from_utf8(value?).ok()
+}
+
+fn own_header<'a>(record: &'a Content, name: &str) -> Option<&'a str> {
+    header(record, |found| found.strip_prefix(LETTER_HEADERS.as_bytes()) == Some(name.as_bytes()))
 }
 
 impl Letter {
     /// `None` unless the record is a letter of this group and topic.
     pub(super) fn of(content: Content, group: &str, topic: &str) -> Option<Self> {
-        let own = |name| header::<String>(&content, &format!("{LETTER_HEADERS}{name}"));
-        let is_wanted = own("group")? == group && own("topic")? == topic;
-        let (partition, offset) = (own("partition")?.parse().ok()?, own("offset")?.parse().ok()?);
-        (is_wanted && partition >= 0).then_some(Self { partition, offset, content })
+        let Envelope { partition, offset, .. } =
+            Envelope::of(&content).filter(|it| it.group == group && it.topic == topic)?;
+        Some(Self { partition, offset, content })
     }
 
-    /// Whether the record at its offset is its job. If the topic was created again, that one is newer than the letter. So is a job
-    /// whose producer's clock is ahead, which only a copy can prove.
-    pub(super) fn is_of(&self, record: &Content) -> bool {
-        let Content { timestamp_ms, key, value, .. } = &self.content;
-        record.timestamp_ms <= *timestamp_ms
-            || self.has_copy() && (key, value) == (&record.key, &record.value)
+    /// The value of the header `__dlq.errors.NAME`.
+    pub(super) fn field<T: FromStr>(&self, name: &str) -> Option<T> {
+        own_header(&self.content, name)?.parse().ok()
+    }
+
+    /// Decides whether `record`, which is now at the job's offset, is the job. `topic_ids` identify the topic of that record.
+    pub(super) fn source<'a>(&self, record: Option<&'a Content>, topic_ids: &[Uuid]) -> JobSource<'a> {
+        let without_record = if self.has_copy() { JobSource::Copy } else { JobSource::Missing };
+        let Some(record) = record else { return without_record };
+        let is_same_topic = self.field("topic.id").map(|id| topic_ids.contains(&id));
+
+        if is_same_topic == Some(true) {
+            return JobSource::Original(record);
+        }
+        if self.has_copy() {
+            let is_equal = (&self.content.key, &self.content.value) == (&record.key, &record.value);
+            return if is_equal { JobSource::Original(record) } else { JobSource::Copy };
+        }
+
+        // The records of a topic that was created again are newer than the letter, but so is a job whose producer's clock is
+        // ahead. And a topic that was copied twice has the job under an id that it does not know.
+        let is_newer = record.timestamp_ms > self.content.timestamp_ms;
+        match (is_same_topic, is_newer) {
+            (None, false) => JobSource::Original(record),
+            (Some(_), true) => JobSource::Missing,
+            _ => JobSource::Uncertain(record),
+        }
     }
 
     /// The same for two letters of one job.
     pub(super) fn identity(&self, has_original: bool) -> u64 {
+        // `None` stands for the present topic.
+        let topic = (!has_original).then(|| own_header(&self.content, "topic.id"));
         let mut hasher = DefaultHasher::new();
-        (self.partition, self.offset, has_original, &self.content.key, &self.content.value).hash(&mut hasher);
+        (self.partition, self.offset, topic, &self.content.key, &self.content.value).hash(&mut hasher);
         hasher.finish()
     }
 
-    /// The job to send: its original, or else the copy in the letter. `None` if there is neither.
+    /// The job to send: its original, or else the copy in the letter. `None` if it is larger than any batch.
     pub(super) fn job(&self, original: Option<&Content>) -> Option<NewRecord> {
-        let source = original.or(self.has_copy().then_some(&self.content))?;
+        let source = original.unwrap_or(&self.content);
         let mut job = NewRecord::copy_of(source, MAX_BATCH_BYTES)?;
         job.headers.retain(|(name, _)| {
             name != REDRIVES && (original.is_some() || !name.starts_with(LETTER_HEADERS))
         });
-        let redrives = header::<u64>(source, REDRIVES).unwrap_or(0).saturating_add(1);
+
+        let before = header(source, |name| name == REDRIVES.as_bytes()).and_then(|it| it.parse::<u64>().ok());
+        let redrives = before.unwrap_or(0).saturating_add(1);
         job.headers.push((REDRIVES.to_owned(), Some(redrives.to_string().into_bytes())));
         Some(job)
     }
 
-    fn has_copy(&self) -> bool {
+    pub(super) fn has_copy(&self) -> bool {
         self.content.key.is_some() || self.content.value.is_some()
     }
 }
@@ -107,11 +170,39 @@ mod tests {
         );
     }
 
+    /// What a letter of time 100 makes of the record "job" at its offset, in the topic with id 1.
+    fn verdict(topic_id: Option<u128>, copy: Option<&'static str>, record_time: i64) -> &'static str {
+        let id = topic_id.map(|id| Uuid::from_u128(id).to_string());
+        let headers: Vec<_> = id.iter().map(|id| ("__dlq.errors.topic.id", id.as_str())).collect();
+        let record = record(record_time, Some("job"), &[]);
+
+        match letter(copy, &headers).source(Some(&record), &[Uuid::from_u128(1)]) {
+            JobSource::Original(_) => "original",
+            JobSource::Copy => "copy",
+            JobSource::Uncertain(_) => "uncertain",
+            JobSource::Missing => "missing",
+        }
+    }
+
     #[test]
-    fn a_record_that_is_newer_than_the_letter_is_its_job_only_if_the_copy_proves_that() {
-        let (older, newer) = (record(100, Some("job"), &[]), record(101, Some("job"), &[]));
-        assert!(letter(None, &[]).is_of(&older) && letter(Some("job"), &[]).is_of(&newer));
-        assert!(!letter(None, &[]).is_of(&newer) && !letter(Some("other"), &[]).is_of(&newer));
+    fn the_id_of_the_topic_identifies_the_job_whatever_the_clocks_say() {
+        assert_eq!(verdict(Some(1), None, 10_100), "original");
+        assert_eq!(verdict(Some(2), None, 101), "missing");
+        assert_eq!(verdict(Some(2), None, 99), "uncertain", "the topic may be a copy of a copy");
+    }
+
+    #[test]
+    fn without_an_id_a_newer_record_is_neither_sent_nor_given_up() {
+        assert_eq!(verdict(None, None, 100), "original");
+        assert_eq!(verdict(None, None, 101), "uncertain");
+    }
+
+    #[test]
+    fn a_copy_decides_if_the_id_does_not() {
+        for (id, time) in [(None, 99), (None, 101), (Some(2), 99), (Some(2), 101)] {
+            assert_eq!(verdict(id, Some("job"), time), "original");
+            assert_eq!(verdict(id, Some("other"), time), "copy");
+        }
     }
 
     #[test]
@@ -123,6 +214,6 @@ mod tests {
             Some(new_record(Some("job"), &[("trace", "a"), (REDRIVES, "3")]))
         );
         assert_eq!(copied.job(None), Some(new_record(Some("copy"), &[("trace", "b"), (REDRIVES, "1")])));
-        assert_eq!(letter(None, &[]).job(None), None);
+        assert!(matches!(letter(None, &[]).source(None, &[]), JobSource::Missing));
     }
 }

@@ -1,21 +1,41 @@
-//! Sends the jobs of a share group's dead letters again.
+//! Counts and lists the dead letters of a share group, and sends their jobs again.
 //!
-//! It reads the dead-letter topic as the consumer group `GROUP.redrive.TOPIC`, appends a copy of each job, and then commits. So a
-//! job may come twice, but is never lost.
+//! A redrive reads the dead-letter topic as the consumer group `GROUP.redrive.TOPIC`, appends a copy of each job, and then commits.
+//! So a job may come twice, but is never lost. A dead letter *awaits a redrive* until that group has passed it.
 //!
-//! - `plan`: finds the topics and the positions, and refuses what would do harm.
-//! - `letter`: which job a letter stands for. No I/O.
-//! - `steps`: reads, sends and commits.
+//! - `letter`: which job a letter stands for. `cursor`: which letters are done. `index`: whose letters are where. No I/O.
+//! - `mailbox`: finds the topics and the cursors of a group. `read`: reads letters and their originals.
+//! - `plan`: refuses a redrive that would do harm. `steps`, `outbox`: send and commit.
+//! - `count`, `list`: the letters that await a redrive.
+//! - `shared`: what the clones of a client keep between calls.
 
+mod count;
+mod cursor;
+mod index;
 mod letter;
+mod list;
+mod mailbox;
+mod outbox;
 mod plan;
+mod read;
+mod shared;
 mod steps;
 
+use broker_core::service::group::{GroupType, NAME_BYTES_MAX};
 use broker_core::service::share::REDRIVE_INFIX;
 use serde::Serialize;
 
+pub use self::count::{Awaiting, LetterOwner};
+pub use self::list::{FailedJob, FailedJobs, JobStatus};
+pub use self::mailbox::Mailbox;
+pub(crate) use self::shared::Shared;
 pub use self::steps::Redrive;
 use crate::error::Error;
+use crate::groups::{GroupSummary, GroupView};
+
+/// What to tell a person who deletes the position of a redrive.
+pub const POSITION_WARNING: &str = "this group is no consumer: it records which dead letters were redriven. Without it, the \
+                                    next redrive repeats the jobs of all dead letters that are still stored";
 
 /// Whose dead letters to send where.
 #[derive(Clone, Copy, Debug)]
@@ -28,12 +48,62 @@ pub struct RedriveRequest<'a> {
     pub target: &'a str,
     /// Whether other groups may get them too.
     pub force: bool,
+    /// The only dead letter to send. `None` sends all that await a redrive.
+    pub letter: Option<LetterId>,
+    /// Whether to send a record that may not be the job of its letter. See [`RedriveCounts::uncertain`].
+    pub includes_uncertain: bool,
 }
 
 impl RedriveRequest<'_> {
     /// The consumer group that keeps the position in the dead-letter topic.
     pub fn position_group(&self) -> String {
-        format!("{}{REDRIVE_INFIX}{}", self.group, self.topic)
+        position_group(self.group, self.topic)
+    }
+}
+
+fn position_group(group: &str, topic: &str) -> String {
+    format!("{group}{REDRIVE_INFIX}{topic}")
+}
+
+/// Checks that the dead letters of a group and a topic can have a position.
+///
+/// # Errors
+/// [`RedriveError::LongName`]
+pub fn check_names(group: &str, topic: &str) -> Result<(), RedriveError> {
+    let bytes = group.len() + REDRIVE_INFIX.len() + topic.len();
+    if bytes > NAME_BYTES_MAX { Err(RedriveError::LongName { bytes: group.len() }) } else { Ok(()) }
+}
+
+impl GroupSummary {
+    /// Whether it is the group `GROUP.redrive.TOPIC` of a redrive. Consumers that have chosen such a name are not.
+    pub fn is_redrive_position(&self) -> bool {
+        has_position_name(&self.name, self.group_type) && self.protocol_type.is_empty()
+    }
+}
+
+impl GroupView {
+    /// See [`GroupSummary::is_redrive_position`].
+    pub fn is_redrive_position(&self) -> bool {
+        has_position_name(&self.name, self.group_type) && self.members.is_empty()
+    }
+}
+
+fn has_position_name(name: &str, group_type: GroupType) -> bool {
+    group_type == GroupType::Classic && name.contains(REDRIVE_INFIX)
+}
+
+/// Where a dead letter is in the dead-letter topic. The field names are those in JSON.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct LetterId {
+    /// Its partition.
+    pub partition: i32,
+    /// Its offset.
+    pub offset: i64,
+}
+
+impl std::fmt::Display for LetterId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "partition {}, offset {}", self.partition, self.offset)
     }
 }
 
@@ -44,10 +114,14 @@ pub struct RedriveCounts {
     pub redriven: u64,
     /// Their jobs are deleted, and they have no copy.
     pub missing: u64,
+    /// They have no copy, and do not prove that the record at their job's offset is that job. They still await a redrive.
+    pub uncertain: u64,
     /// They are repeats, or belong to another group or topic.
     pub skipped: u64,
     /// The offsets that are not read yet, up to the end that the dead-letter topic had at first.
     pub remaining: u64,
+    /// How long the jobs that were sent wait for a share group, because their topic has `share.delivery.delay.ms`.
+    pub delay_ms: u64,
 }
 
 /// Why dead letters were not sent.
@@ -56,6 +130,11 @@ pub struct RedriveCounts {
 pub enum RedriveError {
     #[error(transparent)]
     Client(#[from] Error),
+    #[error(
+        "the group's name has {bytes} bytes, but a redrive keeps its position in the group GROUP.redrive.TOPIC, whose name \
+         may have at most {NAME_BYTES_MAX} bytes"
+    )]
+    LongName { bytes: usize },
     #[error("group '{}' has no dead-letter topic: see its config errors.deadletterqueue.topic.name", .group.escape_debug())]
     NoDeadLetters { group: String },
     #[error("topic '{topic}' is the dead-letter topic itself")]
@@ -64,10 +143,40 @@ pub enum RedriveError {
         "topic '{topic}' is compacted, so an old job would replace a newer value: send the jobs to another topic"
     )]
     Compacted { topic: String },
-    #[error("other groups read topic '{topic}', and would get the jobs too")]
-    OtherReaders { topic: String },
+    #[error("other groups read topic '{topic}'{}, and would get the jobs too", in_brackets(.groups))]
+    OtherReaders { topic: String, groups: Vec<String> },
     #[error("a coordinator does not say whether other groups read topic '{topic}': try again")]
     UnknownReaders { topic: String },
     #[error("topic '{topic}' has not taken some jobs: {why}")]
     NotTaken { topic: String, why: String },
+    #[error("topic '{topic}' has no dead letter of this group and topic at {letter}")]
+    NoSuchLetter { topic: String, letter: LetterId },
+    #[error("the dead letter at {letter} was already redriven or skipped")]
+    AlreadyRedriven { letter: LetterId },
+    #[error(
+        "the job of the dead letter at {letter} is deleted from its topic, and the dead letter has no copy of the job"
+    )]
+    JobMissing { letter: LetterId },
+    #[error(
+        "the dead letter at {letter} has no copy of its job, and the record at the job's offset may belong to another topic \
+         of the same name"
+    )]
+    JobUncertain { letter: LetterId },
+    #[error(
+        "the redrive position cannot record more gaps in partition {partition} of the dead-letter topic: redrive all its \
+         dead letters, including uncertain ones, or skip them by resetting the offsets of group '{}'", .group.escape_debug()
+    )]
+    TooManyGaps { group: String, partition: i32 },
+}
+
+/// The first names, such as ` ('audit', 'billing' and 2 more)`. Empty without names.
+fn in_brackets(groups: &[String]) -> String {
+    const NAMED: usize = 3;
+    let named: Vec<_> = groups.iter().take(NAMED).map(|name| format!("'{}'", name.escape_debug())).collect();
+
+    match groups.len() {
+        0 => String::new(),
+        1..=NAMED => format!(" ({})", named.join(", ")),
+        all => format!(" ({} and {} more)", named.join(", "), all - NAMED),
+    }
 }

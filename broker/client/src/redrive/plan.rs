@@ -1,94 +1,93 @@
-//! Finds the topics and the positions of a redrive, and refuses one that would do harm. It changes nothing.
+//! Prepares a redrive, and refuses one that would do harm. It changes nothing.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::Duration;
 
 use broker_core::protocol::ConfigResource;
+use broker_core::record::HEADER_BYTES;
 use broker_core::record::builder::MAX_BATCH_SIZE;
-use broker_core::record::{HEADER_BYTES, Isolation};
-use broker_core::service::share::REDRIVE_INFIX;
-use manager_metadata::configs::ConfigDef;
-use manager_metadata::configs::group_table::DEAD_LETTER_TOPIC;
-use manager_metadata::configs::table::{CLEANUP_POLICY, MAX_MESSAGE_BYTES};
+use manager_metadata::configs::table::{CLEANUP_POLICY, MAX_MESSAGE_BYTES, SHARE_DELIVERY_DELAY_MS};
 use tokio::time::Instant;
 
-use super::steps::{Outbox, Redrive};
-use super::{RedriveError, RedriveRequest};
-use crate::admin::{ConfigEntry, Detail};
+use super::mailbox::{Mailbox, value};
+use super::outbox::Outbox;
+use super::steps::Redrive;
+use super::{LetterId, RedriveError, RedriveRequest};
+use crate::admin::Detail;
 use crate::client::Client;
 use crate::cluster::IfAbsent;
-use crate::offsets::{by_number, partitions};
-use crate::topic::Topic;
 
 /// How long the coordinators may take to list their groups.
 const LIST_WITHIN: Duration = Duration::from_secs(10);
 
-fn value<'a>(configs: &'a [ConfigEntry], wanted: &ConfigDef) -> &'a str {
-    configs
-        .iter()
-        .find(|it| it.name.as_str() == wanted.name)
-        .and_then(|it| it.value.as_deref())
-        .unwrap_or_default()
-}
-
 impl Client {
-    /// Prepares to send the dead letters that exist now, and were not sent before.
+    /// Prepares to send the dead letters that exist now, and were not sent before. It first waits until this client's other
+    /// [`Redrive`] of the group and the topic is dropped.
     ///
     /// # Errors
     /// See [`RedriveError`].
     pub async fn plan_redrive(&self, wanted: RedriveRequest<'_>) -> Result<Redrive, RedriveError> {
-        let RedriveRequest { group, topic, target, force } = wanted;
-        let configs = self.group_configs(group).await?;
-        let letters = match value(&configs, &DEAD_LETTER_TOPIC) {
-            "" => return Err(RedriveError::NoDeadLetters { group: group.to_owned() }),
-            name if name == target => return Err(RedriveError::Circular { topic: name.to_owned() }),
-            name => self.topic(name, IfAbsent::Fail).await?,
-        };
-        let (jobs, outbox) = (self.topic(topic, IfAbsent::Fail).await?, self.outbox(target).await?);
+        let RedriveRequest { group, topic, target, force, .. } = wanted;
+        let turn = self.redrives.lock_position(&wanted.position_group()).await;
+        let mailbox = self.mailbox(group, topic).await?;
+
+        if mailbox.dead_letter_topic() == target {
+            return Err(RedriveError::Circular { topic: target.to_owned() });
+        }
+        if let Some(letter) = wanted.letter {
+            check_awaits(&mailbox, letter).await?;
+        }
+
+        let (outbox, delay_ms) = self.outbox(target).await?;
         if target == topic && !force {
             self.check_only_reader(group, topic).await?;
         }
-        let position_group = wanted.position_group();
-        let unread = self.unread(&letters, &position_group).await?;
-        Ok(Redrive::new(group.to_owned(), position_group, [letters, jobs], unread, outbox))
+        Ok(Redrive::new(wanted, mailbox, outbox, delay_ms, turn))
     }
 
-    async fn outbox(&self, name: &str) -> Result<Outbox, RedriveError> {
-        let (topic, configs) = (
-            self.topic(name, IfAbsent::Fail).await?,
-            self.configs(ConfigResource::Topic, name, Detail::Values).await?,
-        );
+    /// Also returns how long the topic delays its jobs, in milliseconds.
+    async fn outbox(&self, name: &str) -> Result<(Outbox, u64), RedriveError> {
+        let topic = self.topic(name, IfAbsent::Fail).await?;
+        let configs = self.configs(ConfigResource::Topic, name, Detail::Values).await?;
         if value(&configs, &CLEANUP_POLICY).contains("compact") {
             return Err(RedriveError::Compacted { topic: name.to_owned() });
         }
+
         let max_bytes: usize = value(&configs, &MAX_MESSAGE_BYTES).parse().unwrap_or(usize::MAX);
-        Ok(Outbox::new(topic, max_bytes.saturating_sub(HEADER_BYTES).min(MAX_BATCH_SIZE)))
+        let outbox = Outbox::new(topic, max_bytes.saturating_sub(HEADER_BYTES).min(MAX_BATCH_SIZE));
+        Ok((outbox, value(&configs, &SHARE_DELIVERY_DELAY_MS).parse().unwrap_or(0)))
     }
 
     async fn check_only_reader(&self, group: &str, topic: &str) -> Result<(), RedriveError> {
-        let is_other = |name: &str| name != group && !name.contains(REDRIVE_INFIX);
-        let list = self.list_groups(is_other, usize::MAX, Instant::now() + LIST_WITHIN).await?;
-        let (mut is_known, topic) = (list.gaps.is_empty(), topic.to_owned());
-        for other in list.groups {
-            match other.offsets {
-                Some(offsets) if offsets.reads(&topic) => return Err(RedriveError::OtherReaders { topic }),
-                offsets => is_known &= offsets.is_some(),
-            }
+        let list = self.list_groups(|name| name != group, usize::MAX, Instant::now() + LIST_WITHIN).await?;
+        let others = || list.groups.iter().filter(|other| !other.is_redrive_position());
+
+        let readers = others().filter(|other| other.offsets.as_ref().is_some_and(|it| it.reads(topic)));
+        let groups: Vec<_> = readers.map(|reader| reader.name.clone()).collect();
+        if !groups.is_empty() {
+            return Err(RedriveError::OtherReaders { topic: topic.to_owned(), groups });
         }
-        if is_known { Ok(()) } else { Err(RedriveError::UnknownReaders { topic }) }
+
+        let is_known = list.gaps.is_empty() && others().all(|other| other.offsets.is_some());
+        if is_known { Ok(()) } else { Err(RedriveError::UnknownReaders { topic: topic.to_owned() }) }
+    }
+}
+
+/// Checks that a single letter awaits a redrive, and that the position can record it.
+async fn check_awaits(mailbox: &Mailbox, letter: LetterId) -> Result<(), RedriveError> {
+    let LetterId { partition, offset } = letter;
+    let absent = || RedriveError::NoSuchLetter { topic: mailbox.dead_letter_topic().to_owned(), letter };
+
+    let slot = mailbox.slots.get(&partition).filter(|it| (it.bounds.start..it.bounds.end).contains(&offset));
+    let slot = slot.ok_or_else(absent)?;
+    if mailbox.read_letters(partition, vec![offset]).await?.letters.is_empty() {
+        return Err(absent());
+    }
+    if slot.cursor.pending(&(offset..offset + 1)).is_empty() {
+        return Err(RedriveError::AlreadyRedriven { letter });
     }
 
-    /// The offsets of each partition that the group has not committed.
-    async fn unread(&self, letters: &Topic, group: &str) -> Result<BTreeMap<i32, Range<i64>>, RedriveError> {
-        let committed = self.committed(group).await?.remove(letters.name()).unwrap_or_default();
-        let all = partitions(letters.name(), letters.partitions());
-        let mut unread = BTreeMap::new();
-        for (number, bounds) in by_number(self.bounds(&all, Isolation::ReadCommitted).await.complete()?) {
-            let position =
-                committed.get(&number).filter(|offset| (bounds.start..=bounds.end).contains(offset));
-            unread.insert(number, *position.unwrap_or(&bounds.start)..bounds.end);
-        }
-        Ok(unread)
-    }
+    let mut after = slot.cursor.clone();
+    after.finish(offset..offset + 1);
+    let too_many = || RedriveError::TooManyGaps { group: mailbox.position_group.clone(), partition };
+    after.position().map(drop).ok_or_else(too_many)
 }

@@ -4,65 +4,76 @@ use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use broker_core::record::builder::NewRecord;
-use broker_core::record::{Content, Isolation};
-use broker_core::service::group::GroupType;
-use tokio::time::Instant;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::{Instant, sleep};
 
-use super::letter::Letter;
-use super::{RedriveCounts, RedriveError};
-use crate::consumer::{Consumer, Fetched};
-use crate::error::Error;
-use crate::offsets::{by_number, partitions};
-use crate::producer::{Outcome, Producer};
-use crate::topic::Topic;
+use super::letter::{JobSource, Letter};
+use super::mailbox::{Mailbox, committed_in};
+use super::outbox::Outbox;
+use super::{LetterId, RedriveCounts, RedriveError, RedriveRequest};
 
 /// The most letters of one step, and how many jobs a redrive remembers to skip their repeats.
 const STEP_LETTERS: u64 = 1_000;
 const REMEMBERED_MAX: usize = 100_000;
-/// The bytes of one read, as they are stored. It keeps records until they have `KEPT_BYTES`, and decompresses `PLAIN_BYTES` of a
-/// batch.
-const READ_BYTES: usize = 128 << 10;
-const KEPT_BYTES: usize = 4 << 20;
-const PLAIN_BYTES: u64 = 64 << 20;
-const READ_WITHIN: Duration = Duration::from_secs(60);
+/// How often the commit of a single letter is made at most, and the least pause before it is checked.
+const COMMITS_MAX: usize = 8;
+const CHECK_AFTER: Duration = Duration::from_millis(50);
 
 /// A redrive that [was planned](crate::Client::plan_redrive).
 pub struct Redrive {
-    group: String,
-    position_group: String,
-    letters: Topic,
-    jobs: Topic,
+    mailbox: Mailbox,
+    /// The only letter to send.
+    single: Option<LetterId>,
+    includes_uncertain: bool,
     /// By partition of the dead-letter topic. The ends stay, so that it stops although jobs fail again meanwhile.
     unread: BTreeMap<i32, Range<i64>>,
     has_begun: bool,
     outbox: Outbox,
+    delay_ms: u64,
     /// The [identities](Letter::identity) of the last letters.
     seen: HashSet<u64>,
     counts: RedriveCounts,
+    _turn: OwnedMutexGuard<()>,
 }
 
 impl Redrive {
     pub(super) fn new(
-        group: String,
-        position_group: String,
-        [letters, jobs]: [Topic; 2],
-        unread: BTreeMap<i32, Range<i64>>,
+        wanted: RedriveRequest<'_>,
+        mailbox: Mailbox,
         outbox: Outbox,
+        delay_ms: u64,
+        turn: OwnedMutexGuard<()>,
     ) -> Self {
-        let (seen, counts) = Default::default();
-        Self { group, position_group, letters, jobs, unread, has_begun: false, outbox, seen, counts }
+        let unread = match wanted.letter {
+            Some(LetterId { partition, offset }) => [(partition, offset..offset + 1)].into(),
+            None => mailbox.slots.iter().map(|(partition, slot)| (*partition, 0..slot.bounds.end)).collect(),
+        };
+
+        Self {
+            mailbox,
+            single: wanted.letter,
+            includes_uncertain: wanted.includes_uncertain,
+            unread,
+            has_begun: false,
+            outbox,
+            delay_ms,
+            seen: HashSet::new(),
+            counts: RedriveCounts::default(),
+            _turn: turn,
+        }
     }
 
     /// The topic that it reads the letters from.
     pub fn dead_letter_topic(&self) -> &str {
-        self.letters.name()
+        self.mailbox.dead_letter_topic()
     }
 
     /// What the steps have done that have succeeded.
     pub fn counts(&self) -> RedriveCounts {
-        let remaining = self.unread.values().map(|it| (it.end - it.start).max(0).unsigned_abs()).sum();
-        RedriveCounts { remaining, ..self.counts }
+        let pending = self.pending().flat_map(|(_, ranges)| ranges);
+        let remaining = pending.map(|range| range.end.abs_diff(range.start)).sum();
+        let delay_ms = if self.counts.redriven > 0 { self.delay_ms } else { 0 };
+        RedriveCounts { remaining, delay_ms, ..self.counts }
     }
 
     /// Whether a job may have reached its topic.
@@ -70,179 +81,142 @@ impl Redrive {
         self.outbox.may_have_sent
     }
 
-    /// Sends the jobs of the next letters. Returns `false` once none is left, or it has read `most` letters in all.
+    /// Sends the jobs of the next letters. Returns `false` once none is left, or it is done with `most` letters in all.
     ///
     /// # Errors
     /// Take no further step then. The next redrive repeats the letters of this one.
     pub async fn step(&mut self, most: u64) -> Result<bool, RedriveError> {
+        // Uncertain letters do not count, because every redrive reads them again.
         let mut counts = self.counts;
         let most = most.saturating_sub(counts.redriven + counts.missing + counts.skipped).min(STEP_LETTERS);
-        let next = self.unread.iter().find(|(_, offsets)| most > 0 && !offsets.is_empty());
-        let Some((partition, offsets)) = next.map(|(partition, offsets)| (*partition, offsets.clone()))
+        let Some((partition, pending)) = self.pending().find(|(_, pending)| most > 0 && !pending.is_empty())
         else {
             return Ok(false);
         };
+
         // Without the right to commit, each attempt would send the same jobs.
         if !std::mem::replace(&mut self.has_begun, true) {
-            self.commit(self.unread.iter().map(|(partition, offsets)| (*partition, offsets.start))).await?;
+            self.commit().await?;
         }
-        let wanted = offsets.start..offsets.end.min(offsets.start.saturating_add_unsigned(most));
-        let (records, end) =
-            read(&self.letters, partition, Isolation::ReadCommitted, wanted.collect()).await?;
-        counts.skipped += records.len() as u64;
-        let mut letters: Vec<_> =
-            records.into_iter().filter_map(|it| Letter::of(it, &self.group, self.jobs.name())).collect();
-        counts.skipped -= letters.len() as u64;
-        letters.sort_by_key(|letter| (letter.partition, letter.offset));
-        for of_partition in letters.chunk_by(|one, next| one.partition == next.partition) {
-            self.send(of_partition, &mut counts).await?;
-        }
+
+        let first = pending[0].start;
+        let wanted = pending.into_iter().flatten().take(most as usize).collect();
+        let found = self.mailbox.read_letters(partition, wanted).await?;
+        counts.skipped += found.others;
+        let uncertain = self.send(found.letters, &mut counts).await?;
         self.outbox.flush().await?;
-        self.commit([(partition, end)].into_iter()).await?;
-        self.unread.insert(partition, end..offsets.end);
+
+        if let Some(slot) = self.mailbox.slots.get_mut(&partition) {
+            slot.cursor.finish(first..found.end);
+            uncertain.into_iter().for_each(|offset| slot.cursor.reopen(offset..offset + 1));
+        }
+        if self.single.is_some() {
+            self.commit_until_kept().await?;
+        } else {
+            self.commit().await?;
+        }
+
+        self.unread.entry(partition).and_modify(|unread| unread.start = found.end);
         self.counts = counts;
         Ok(true)
     }
 
-    /// Puts the jobs of sorted letters of one partition into the outbox.
-    async fn send(&mut self, mut letters: &[Letter], counts: &mut RedriveCounts) -> Result<(), RedriveError> {
-        let partition = letters[0].partition;
-        let existing = partitions(self.jobs.name(), self.jobs.partitions().filter(|it| *it == partition));
-        let bounds =
-            by_number(self.jobs.client.bounds(&existing, Isolation::ReadUncommitted).await.complete()?);
-        let kept = bounds.get(&partition).map_or(0..0, |bounds| bounds.start..bounds.end);
-        while let Some(first) = letters.first() {
-            let wanted =
-                letters.iter().map(|it| it.offset).take_while(|offset| kept.contains(offset)).collect();
-            let (originals, end) = match kept.contains(&first.offset) {
-                true => read(&self.jobs, partition, Isolation::ReadUncommitted, wanted).await?,
-                false => (Vec::new(), first.offset),
-            };
-            let passed = letters.partition_point(|letter| letter.offset < end).max(1);
-            for letter in letters.split_off(..passed).unwrap_or_default() {
-                let original =
-                    originals.iter().find(|it| it.offset.as_i64() == letter.offset && letter.is_of(it));
+    /// The offsets of each partition that this redrive has yet to read.
+    fn pending(&self) -> impl Iterator<Item = (i32, Vec<Range<i64>>)> {
+        self.unread.iter().filter_map(|(partition, unread)| {
+            Some((*partition, self.mailbox.slots.get(partition)?.cursor.pending(unread)))
+        })
+    }
+
+    /// Puts the jobs of these letters into the outbox. Returns the offsets of the letters that still await a redrive.
+    async fn send(
+        &mut self,
+        mut letters: Vec<Letter>,
+        counts: &mut RedriveCounts,
+    ) -> Result<Vec<i64>, RedriveError> {
+        letters.sort_by_key(|letter| (letter.partition, letter.offset));
+        let mut rest = &letters[..];
+        let mut uncertain = Vec::new();
+
+        while let Some((letters, originals)) = self.mailbox.read_originals(&mut rest).await? {
+            for letter in letters {
+                let source = originals.source_of(letter);
+                let original = match (source, self.single) {
+                    (JobSource::Original(record), _) => Some(record),
+                    (JobSource::Uncertain(record), _) if self.includes_uncertain => Some(record),
+                    (JobSource::Uncertain(_), Some(letter)) => {
+                        return Err(RedriveError::JobUncertain { letter });
+                    }
+                    (JobSource::Uncertain(_), None) => {
+                        uncertain.push(letter.content.offset.as_i64());
+                        continue;
+                    }
+                    (JobSource::Missing, Some(letter)) => return Err(RedriveError::JobMissing { letter }),
+                    (JobSource::Copy | JobSource::Missing, _) => None,
+                };
+
                 if self.seen.len() >= REMEMBERED_MAX {
                     self.seen.clear();
                 }
                 if !self.seen.insert(letter.identity(original.is_some())) {
                     counts.skipped += 1;
-                } else if let Some(job) = letter.job(original) {
-                    self.outbox.push(partition, job).await?;
-                    counts.redriven += 1;
-                } else {
+                } else if matches!(source, JobSource::Missing) {
                     counts.missing += 1;
+                } else {
+                    let job = letter.job(original).ok_or_else(|| too_large(self.outbox.topic(), letter))?;
+                    self.outbox.push(letter.partition, job).await?;
+                    counts.redriven += 1;
                 }
             }
+        }
+
+        counts.uncertain += uncertain.len() as u64;
+        Ok(uncertain)
+    }
+
+    /// Kafka has no conditional commit, so another program that redrives a single letter at the same moment can overwrite this
+    /// one's. Its commit arrives within about the time that a commit takes. Each program then adds its own letter again.
+    async fn commit_until_kept(&mut self) -> Result<(), RedriveError> {
+        for _ in 0..COMMITS_MAX {
+            let begun = Instant::now();
+            if !self.commit().await? {
+                break;
+            }
+            sleep(CHECK_AFTER + begun.elapsed()).await;
         }
         Ok(())
     }
 
-    async fn commit(&self, positions: impl Iterator<Item = (i32, i64)>) -> Result<(), Error> {
-        let offsets = positions
-            .map(|(partition, offset)| ((self.letters.name().to_owned(), partition), offset))
-            .collect();
-        self.letters.client.set_offsets(&self.position_group, GroupType::Consumer, &offsets).await
-    }
-}
+    /// Commits the cursors that have changed, and returns whether there were any. Until a job is sent it commits all of them, which
+    /// checks the right to commit.
+    async fn commit(&mut self) -> Result<bool, RedriveError> {
+        let Mailbox { letters, position_group, slots, .. } = &mut self.mailbox;
+        let latest = committed_in(letters, position_group).await?;
+        let is_check = !self.outbox.may_have_sent;
 
-/// Reads the records at the first of these offsets, which are sorted and not beyond the partition's end. Also returns the offset
-/// before which it has found all that exist.
-async fn read(
-    topic: &Topic,
-    partition: i32,
-    isolation: Isolation,
-    wanted: Vec<i64>,
-) -> Result<(Vec<Content>, i64), Error> {
-    let mut consumer =
-        Consumer::new(topic.clone(), [(partition, wanted[0])].into()).with_isolation(isolation);
-    consumer.partition_bytes = READ_BYTES;
-    let deadline = Instant::now() + READ_WITHIN;
-    while Instant::now() < deadline {
-        let fetched = consumer.poll().await?;
-        if !fetched.is_empty() {
-            let picking = tokio::task::spawn_blocking(move || pick(fetched, &wanted));
-            return picking.await.unwrap_or_else(|_| Err(topic.leaderless(partition)));
-        }
-    }
-    Err(topic.leaderless(partition))
-}
-
-/// The part of [`read`] that decompresses.
-fn pick(fetched: Vec<Fetched>, wanted: &[i64]) -> Result<(Vec<Content>, i64), Error> {
-    let (mut records, mut bytes, mut end, last) = (Vec::new(), 0, wanted[0], wanted[wanted.len() - 1]);
-    for fetched in fetched {
-        let batch = match fetched {
-            Fetched::Batch(batch) => batch,
-            Fetched::Deleted { offsets, .. } => return Ok((records, offsets.end.min(last + 1))),
-        };
-        for record in batch.records_within(PLAIN_BYTES)? {
-            let record = record?;
-            let offset = record.offset.as_i64();
-            if wanted.binary_search(&offset).is_ok() {
-                bytes += record.size();
-                records.push(record);
+        let mut positions = BTreeMap::new();
+        for (&partition, slot) in slots {
+            // Another program has redriven letters meanwhile. Overwriting its commit would repeat their jobs.
+            let latest = latest.get(&partition);
+            if let Some(foreign) = latest.filter(|latest| slot.committed.as_ref() != Some(latest)) {
+                slot.cursor.merge(foreign);
             }
-            if offset >= last || bytes >= KEPT_BYTES {
-                return Ok((records, offset.min(last) + 1));
+
+            let too_many = || RedriveError::TooManyGaps { group: position_group.clone(), partition };
+            let position = slot.cursor.position().ok_or_else(too_many)?;
+            if is_check || latest != Some(&position) {
+                positions.insert((letters.name().to_owned(), partition), position.clone());
             }
+            slot.committed = Some(position);
         }
-        end = batch.end().min(last + 1);
+
+        letters.client.alter_consumer_group_offsets(position_group, &positions).await?;
+        Ok(!positions.is_empty())
     }
-    Ok((records, end))
 }
 
-/// The jobs that wait to be sent.
-pub(super) struct Outbox {
-    producer: Producer,
-    batches: BTreeMap<i32, Vec<NewRecord>>,
-    bytes: usize,
-    /// The most bytes of records in a batch.
-    max_bytes: usize,
-    may_have_sent: bool,
-}
-
-impl Outbox {
-    pub(super) fn new(topic: Topic, max_bytes: usize) -> Self {
-        Self {
-            producer: Producer::new(topic),
-            batches: BTreeMap::new(),
-            bytes: 0,
-            max_bytes,
-            may_have_sent: false,
-        }
-    }
-
-    /// Adds a job for the partition with this number, modulo the number of partitions.
-    async fn push(&mut self, partition: i32, job: NewRecord) -> Result<(), RedriveError> {
-        if self.bytes + job.size() > self.max_bytes {
-            self.flush().await?;
-        }
-        let partitions = self.producer.topic().partitions().last().map_or(1, |last| last + 1);
-        self.bytes += job.size();
-        self.batches.entry(partition % partitions).or_default().push(job);
-        Ok(())
-    }
-
-    async fn flush(&mut self) -> Result<(), RedriveError> {
-        if self.batches.is_empty() {
-            return Ok(());
-        }
-        self.bytes = 0;
-        let mut failure = None;
-        for delivery in self.producer.send(std::mem::take(&mut self.batches)).await {
-            self.may_have_sent |= !matches!(delivery.outcome, Outcome::Refused(_));
-            match delivery.outcome {
-                Outcome::Acknowledged { .. } => {}
-                Outcome::Refused(error) => {
-                    failure = Some(self.producer.refusal().map_or(error.to_string(), str::to_owned))
-                }
-                Outcome::Unknown => {
-                    failure = Some(format!("partition {} does not answer", delivery.partition))
-                }
-            }
-        }
-        let topic = self.producer.topic().name().to_owned();
-        failure.map_or(Ok(()), |why| Err(RedriveError::NotTaken { topic, why }))
-    }
+fn too_large(topic: &str, letter: &Letter) -> RedriveError {
+    let Letter { partition, offset, .. } = letter;
+    let why = format!("the job at partition {partition}, offset {offset} is larger than a batch may be");
+    RedriveError::NotTaken { topic: topic.to_owned(), why }
 }

@@ -8,9 +8,11 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_client::groups::{GroupView, Move, PartitionLag, Reset, ResetError, share};
 use broker_client::offsets::by_number;
+use broker_client::redrive::POSITION_WARNING;
 use broker_client::{Error, TopicPartition};
 use broker_core::service::TopicInfo;
 use broker_core::service::group::GroupType;
+use broker_core::service::share::REDRIVE_INFIX;
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::failed::{Failed, RETRY_TIMEOUT, retry};
@@ -90,6 +92,16 @@ pub(crate) async fn describe(
     let configs = gateway.shown_configs(&principal, &group).await?;
     let may_see = |topic: &str| gateway.may(&principal, Operation::Describe, &Resource::Topic(topic));
     let partitions = gateway.display.partition_lags(&group, &offsets, may_see).await.known;
+
+    let is_share = group.group_type == GroupType::Share;
+    let mut pairs: Vec<_> =
+        partitions.keys().filter(|_| is_share).map(|(topic, _)| (&*name, &**topic)).collect();
+    pairs.dedup();
+    let awaiting = gateway.awaiting(&pairs).await;
+    let by_topic: Value =
+        pairs.iter().map(|(group, topic)| (*topic, awaiting.of(group, topic).known())).collect();
+    let total = is_share.then(|| awaiting.total(&name));
+
     let partitions = partitions.into_iter().map(|((topic, number), lag)| {
         let PartitionLag { committed, end, lag, members, records } = lag;
         let member = members.last().filter(|_| group.group_type != GroupType::Share);
@@ -104,6 +116,8 @@ pub(crate) async fn describe(
     let described = json!({
         "group": name, "group_type": group.group_type.as_str(), "state": group.state, "assignor": group.assignor,
         "members": group.members, "partitions": partitions, "configs": configs,
+        "awaiting_redrive": total.and_then(|it| it.known()), "awaiting_redrive_complete": total.map(|it| it.is_complete),
+        "awaiting_redrive_by_topic": by_topic, "redrive_position": group.is_redrive_position(),
     });
     Ok(json(StatusCode::OK, &described))
 }
@@ -117,6 +131,12 @@ pub(crate) async fn delete(
     Query::parse(&uri, &[])?;
     gateway.check(&principal, Operation::Delete, Resource::Group(&name))?;
     let (group, client) = (consumer(Some(&name))?, gateway.once.with_timeout(RETRY_TIMEOUT));
+    let before = match group.contains(REDRIVE_INFIX) {
+        true => gateway.group_view(group).await?,
+        false => None,
+    };
+    let warning = before.filter(GroupView::is_redrive_position).map(|_| POSITION_WARNING);
+
     retry(|| async {
         client.delete_group(group).await.map_err(|error| match error.code() {
             Some(ResponseError::GroupIdNotFound) => Failed::Refused(absent(group)),
@@ -124,7 +144,12 @@ pub(crate) async fn delete(
         })
     })
     .await?;
-    Ok(json(StatusCode::OK, &json!({"group": name})))
+
+    let mut deleted = json!({"group": name});
+    if let Some(warning) = warning {
+        deleted["warning"] = warning.into();
+    }
+    Ok(json(StatusCode::OK, &deleted))
 }
 
 #[derive(Deserialize)]

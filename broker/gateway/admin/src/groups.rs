@@ -9,6 +9,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_client::broker_id;
 use broker_client::groups::{GroupLag, GroupList, GroupSummary, share};
+use broker_core::service::group::GroupType;
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::query::Query;
@@ -17,6 +18,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::admin::Admin;
+use crate::dead_letters::AwaitingCounts;
 
 /// The most groups of one broker in an answer. A search by name finds the others.
 const MAX_GROUPS: usize = 5_000;
@@ -32,12 +34,17 @@ struct Group {
     lag: Option<i64>,
     topics: BTreeMap<String, Option<i64>>,
     records: Option<BTreeMap<String, u64>>,
+    awaiting_redrive: Option<u64>,
+    redrive_position: bool,
 }
 
 impl Group {
     /// `None` if its coordinator has not described it in time.
-    fn of((group, lag): (GroupSummary, GroupLag)) -> Option<Self> {
+    fn of((group, lag): (GroupSummary, GroupLag), awaiting: &AwaitingCounts) -> Option<Self> {
+        let has_topics = group.group_type == GroupType::Share && group.offsets.is_some();
         Some(Self {
+            awaiting_redrive: awaiting.total(&group.name).known().filter(|_| has_topics),
+            redrive_position: group.is_redrive_position(),
             group: group.name,
             group_type: group.group_type.as_str(),
             state: group.state,
@@ -74,7 +81,9 @@ pub(crate) async fn list(
     }
     let complete = gaps.is_empty() && groups.iter().all(|group| group.members.is_some());
     let lags = gateway.display.lags(&groups).await;
-    let groups = groups.into_iter().zip(lags).filter_map(Group::of).collect();
+    let groups: Vec<_> = groups.into_iter().zip(lags).collect();
+    let awaiting = gateway.awaiting_in(&groups).await;
+    let groups = groups.into_iter().filter_map(|group| Group::of(group, &awaiting)).collect();
     Ok(json(StatusCode::OK, &Groups { groups, complete }))
 }
 

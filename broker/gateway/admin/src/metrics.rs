@@ -21,13 +21,14 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::admin::Admin;
+use crate::dead_letters::AwaitingCounts;
 
 /// The most pairs of a group and a topic that a broker reports, those with the largest lags. They take about 10 MB.
 const MAX_LAG_SERIES: usize = 100_000;
 /// The same for share groups. Each pair has several series.
 const MAX_SHARE_SERIES: usize = 20_000;
-/// How long a scrape waits for the offsets of the groups. The ends of their partitions take 1.5 s more if a leader hangs, and
-/// Prometheus waits 10 s in all.
+/// How long a scrape waits for the offsets of the groups. The ends of their partitions take 1.5 s more if a leader hangs, dead
+/// letters 1 s, and Prometheus waits 10 s in all.
 const WITHIN: Duration = Duration::from_secs(5);
 const DISK_WITHIN: Duration = Duration::from_secs(2);
 /// Scrapes within this time share one measurement, so that they cannot keep the other brokers busy.
@@ -107,6 +108,7 @@ impl<Records> Lag<Records> {
 pub(crate) struct Scraped {
     lags: Vec<Lag<TopicLag>>,
     shares: Vec<Lag<ShareProgress>>,
+    awaiting: AwaitingCounts,
     /// The groups that lack some of their series. At least 1 if the groups could not be listed.
     omitted: usize,
 }
@@ -182,6 +184,11 @@ impl Admin {
         for (name, help, value) in SHARE_GAUGES {
             page.labelled_gauges(name, help, shares().map(|it| (it.labels(), value(&it.records))));
         }
+        page.labelled_gauges(
+            "flotilla_share_group_awaiting_redrive_records",
+            "Dead letters of a share group and a topic that are still stored, and that no redrive has sent or skipped.",
+            shares().filter_map(|it| Some((it.labels(), scraped.awaiting.of(&it.group, &it.topic).known()?))),
+        );
         page.gauges(
             ("flotilla_share_group_members", "group"),
             "Members of a share group that has a topic. Workers over HTTP are no members.",
@@ -221,7 +228,9 @@ impl Admin {
             return lags.clone();
         }
         let found = match self.own_groups(|_| true, Instant::now() + WITHIN).await {
-            Some(groups) => Scraped::of(&groups, (MAX_LAG_SERIES, MAX_SHARE_SERIES)),
+            Some(groups) => {
+                Scraped::of(&groups, self.awaiting_in(&groups).await, (MAX_LAG_SERIES, MAX_SHARE_SERIES))
+            }
             None => Scraped { omitted: 1, ..Scraped::default() },
         };
         scraped.insert((Instant::now(), Arc::new(found))).1.clone()
@@ -229,7 +238,11 @@ impl Admin {
 }
 
 impl Scraped {
-    fn of(groups: &[(GroupSummary, GroupLag)], (most_lags, most_shares): (usize, usize)) -> Self {
+    fn of(
+        groups: &[(GroupSummary, GroupLag)],
+        awaiting: AwaitingCounts,
+        (most_lags, most_shares): (usize, usize),
+    ) -> Self {
         let (mut lags, mut shares) = (Vec::new(), Vec::new());
         for (group, lag) in groups {
             if group.group_type == GroupType::Share {
@@ -239,13 +252,17 @@ impl Scraped {
                 lags.extend(lag.topics.iter().filter_map(|(topic, it)| Some(Lag::new(group, topic, (*it)?))));
             }
         }
-        let unmeasured = groups.iter().filter(|(_, lag)| lag.total.is_none());
+        let unmeasured = groups.iter().filter(|(group, lag)| {
+            lag.total.is_none() || awaiting.topics(&group.name).any(|(_, count)| count.known().is_none())
+        });
         let mut incomplete: BTreeSet<String> = unmeasured.map(|(group, _)| group.name.clone()).collect();
         lags.sort_by_key(|lag| Reverse(lag.records.records));
         incomplete.extend(lags.drain(most_lags.min(lags.len())..).map(|lag| lag.group));
-        shares.sort_by_key(|lag| Reverse(lag.records.lag));
+        shares.sort_by_key(|lag| {
+            Reverse(lag.records.lag.saturating_add(awaiting.of(&lag.group, &lag.topic).letters))
+        });
         incomplete.extend(shares.drain(most_shares.min(shares.len())..).map(|lag| lag.group));
-        Self { lags, shares, omitted: incomplete.len() }
+        Self { lags, shares, awaiting, omitted: incomplete.len() }
     }
 }
 
@@ -269,9 +286,9 @@ mod tests {
                 [("lines".to_owned(), total.map(|records| TopicLag { records, uncommitted: 0 }))].into();
             (group, GroupLag { total, topics, ..GroupLag::default() })
         });
-        let scraped = Scraped::of(&groups, (1, 1));
+        let scraped = Scraped::of(&groups, AwaitingCounts::default(), (1, 1));
         assert_eq!(scraped.lags.iter().map(|it| &*it.group).collect::<Vec<_>>(), ["late"]);
         assert_eq!(scraped.omitted, 2, "one has no lag, and one is beyond the bound");
-        assert_eq!(Scraped::of(&groups[..2], (2, 1)).omitted, 0);
+        assert_eq!(Scraped::of(&groups[..2], AwaitingCounts::default(), (2, 1)).omitted, 0);
     }
 }

@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_client::ErrorKind;
-use broker_client::redrive::{RedriveError, RedriveRequest};
+use broker_client::redrive::{LetterId, RedriveError, RedriveRequest};
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::offsets::consumer;
@@ -28,23 +28,35 @@ pub(crate) async fn redrive(
     Path(topic): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["consumer", "max", "to", "force"])?;
+    let query =
+        Query::parse(&uri, &["consumer", "max", "to", "force", "partition", "offset", "include_uncertain"])?;
     let most = query.number("max", 1..=LETTERS_MAX)?.unwrap_or(LETTERS_MAX);
-    let force = match query.text("force").map(str::to_ascii_lowercase).as_deref() {
-        None | Some("false" | "0") => false,
-        Some("" | "true" | "1") => true,
-        Some(_) => return Err(HttpError::invalid("invalid force: use true or false")),
+    let group = consumer(query.text("consumer"))?;
+    let target = query.text("to").unwrap_or(&topic);
+    let wanted = RedriveRequest {
+        group,
+        topic: &topic,
+        target,
+        force: flag(&query, "force")?,
+        letter: letter(&query)?,
+        includes_uncertain: flag(&query, "include_uncertain")?,
     };
-    let (group, target) = (consumer(query.text("consumer"))?, query.text("to").unwrap_or(&topic));
-    let wanted = RedriveRequest { group, topic: &topic, target, force };
+
     gateway.check_reader(&principal, &topic, group)?;
     gateway.check(&principal, Operation::Read, Resource::Group(&wanted.position_group()))?;
     gateway.check(&principal, Operation::Write, Resource::Topic(target))?;
+    gateway.check_letter_reader(&principal, group)?;
     gateway.topic(&topic).await?;
     gateway.topic(target).await?;
 
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
-    let mut redrive = gateway.client.plan_redrive(wanted).await.map_err(refusal)?;
+    let may_see = |group: &str| gateway.may(&principal, Operation::Describe, &Resource::Group(group));
+    let mut redrive = gateway.client.plan_redrive(wanted).await.map_err(|mut error| {
+        if let RedriveError::OtherReaders { groups, .. } = &mut error {
+            groups.retain(|group| may_see(group));
+        }
+        refusal(error)
+    })?;
     gateway.check(&principal, Operation::Read, Resource::Topic(redrive.dead_letter_topic()))?;
     let deadline = Instant::now() + STEPS_WITHIN;
     while Instant::now() < deadline {
@@ -61,12 +73,35 @@ pub(crate) async fn redrive(
     Ok(json(StatusCode::OK, &redrive.counts()))
 }
 
-fn refusal(error: RedriveError) -> HttpError {
+fn flag(query: &Query, name: &str) -> Result<bool, HttpError> {
+    match query.text(name).map(str::to_ascii_lowercase).as_deref() {
+        None | Some("false" | "0") => Ok(false),
+        Some("" | "true" | "1") => Ok(true),
+        Some(_) => Err(HttpError::invalid(format!("invalid {name}: use true or false"))),
+    }
+}
+
+/// The dead letter that the parameters `partition` and `offset` name.
+pub(crate) fn letter(query: &Query) -> Result<Option<LetterId>, HttpError> {
+    match (query.number("partition", 0..=i32::MAX)?, query.number("offset", 0..=i64::MAX)?) {
+        (Some(partition), Some(offset)) => Ok(Some(LetterId { partition, offset })),
+        (None, None) => Ok(None),
+        _ => Err(HttpError::invalid("name a dead letter with both partition and offset")),
+    }
+}
+
+pub(crate) fn refusal(error: RedriveError) -> HttpError {
     match error {
         RedriveError::Client(error) if matches!(error.kind, ErrorKind::UnknownTopic { .. }) => {
             HttpError::new(StatusCode::NOT_FOUND, error)
         }
         RedriveError::Client(error) => error.into(),
+        RedriveError::LongName { .. } => HttpError::invalid(error),
+        RedriveError::NoSuchLetter { .. } => HttpError::new(StatusCode::NOT_FOUND, error),
+        RedriveError::JobUncertain { .. } => HttpError::new(
+            StatusCode::CONFLICT,
+            format!("{error}: add include_uncertain=true to send that record"),
+        ),
         RedriveError::UnknownReaders { .. } => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error),
         RedriveError::OtherReaders { .. } => {
             HttpError::new(StatusCode::CONFLICT, format!("{error}: add to=TOPIC, or force=true"))

@@ -2,6 +2,7 @@
 
 use broker_client::groups::Move;
 use broker_client::offsets::Target;
+use broker_client::redrive::LetterId;
 use clap::{ArgGroup, Args, Subcommand};
 use flotilla_ops::input::{time, trim};
 
@@ -18,7 +19,8 @@ pub enum GroupCommand {
         at: Bootstrap,
     },
     /// Show how far a group has read each partition, how many records are left, and which member reads it. For a share
-    /// group, show how many records are waiting, delayed, locked, retried and dead-lettered.
+    /// group, show how many records are waiting, delayed, locked, retried and dead-lettered, and how many dead letters
+    /// await a redrive.
     Describe {
         /// The group's name: the `group.id` of its consumers.
         name: String,
@@ -88,18 +90,45 @@ pub struct RedriveArgs {
     /// Send only the jobs of this topic. Default: those of all topics that the group reads.
     #[arg(long)]
     pub topic: Option<String>,
+    /// Which jobs to send where.
+    #[command(flatten)]
+    pub options: RedriveOptions,
+    /// The broker to connect to.
+    #[command(flatten)]
+    pub at: Bootstrap,
+}
+
+/// The flags that `flotilla group redrive` and `flotilla queue redrive` share.
+#[derive(Debug, Args)]
+pub struct RedriveOptions {
     /// Send them to this topic, and not to the one that they were in.
     #[arg(long, value_name = "TOPIC")]
     pub to: Option<String>,
     /// Send them although other groups read the topic, and will get them too.
     #[arg(long)]
     pub force: bool,
-    /// Read at most this many dead letters for each topic.
+    /// Read at most this many dead letters for each topic. A dry run lists 100 by default.
     #[arg(long, short = 'n', value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub max: Option<u64>,
-    /// The broker to connect to.
-    #[command(flatten)]
-    pub at: Bootstrap,
+    /// Send nothing, and list the failed jobs that await a redrive, with their reasons and attempts.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Send only the job whose dead letter has this offset in the dead-letter topic. A later redrive does not repeat the job.
+    #[arg(long, value_parser = clap::value_parser!(i64).range(0..))]
+    pub offset: Option<i64>,
+    /// The partition of the dead-letter topic to which --offset refers. Default: 0.
+    #[arg(long, short, value_name = "N", requires = "offset", value_parser = clap::value_parser!(i32).range(0..))]
+    pub partition: Option<i32>,
+    /// Also send the record at a job's offset if its dead letter cannot prove that the record is that job.
+    #[arg(long)]
+    pub include_uncertain: bool,
+}
+
+impl RedriveOptions {
+    /// The only dead letter to send.
+    pub fn letter(&self) -> Option<LetterId> {
+        self.offset.map(|offset| LetterId { partition: self.partition.unwrap_or(0), offset })
+    }
 }
 
 /// The flags of `flotilla group reset-offsets`.

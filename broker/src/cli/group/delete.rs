@@ -2,7 +2,11 @@
 
 use std::io::{IsTerminal, Write};
 
+use broker_client::groups::GroupView;
+use broker_client::redrive::POSITION_WARNING;
+use broker_core::service::share::REDRIVE_INFIX;
 use flotilla_ops::confirm::confirmed;
+use flotilla_ops::note;
 use flotilla_ops::table::printable;
 use serde_json::json;
 
@@ -18,7 +22,18 @@ fn confirm(what: &str, yes: bool) -> Result<(), Failure> {
     Ok(())
 }
 
+fn warn_of_redrive_position(group: &GroupView) {
+    if group.is_redrive_position() {
+        note!("Warning: {POSITION_WARNING}.");
+    }
+}
+
 pub(super) fn group(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    if name.contains(REDRIVE_INFIX) {
+        let group = connect(at)?.describe_group(name).wait().map_err(|error| refusal(name, error))?;
+        group.iter().for_each(warn_of_redrive_position);
+    }
+
     confirm(&format!("group {name} and its offsets"), yes)?;
     connect(at)?.delete_group(name).wait().map_err(|error| refusal(name, error))?;
     if at.json {
@@ -37,8 +52,8 @@ pub(super) fn offsets(
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     let (client, refused) = (connect(at)?, |error| refusal(name, error));
-    let group_type =
-        client.describe_group(name).wait().map_err(refused)?.ok_or_else(|| absent(name))?.group_type;
+    let group = client.describe_group(name).wait().map_err(refused)?.ok_or_else(|| absent(name))?;
+    let group_type = group.group_type;
     let known = client.group_offsets(name, group_type).wait().map_err(refused)?.positions().into_keys();
     let partitions: Vec<i32> = known.filter(|(known, _)| known == topic).map(|(_, number)| number).collect();
     if partitions.is_empty() {
@@ -46,6 +61,7 @@ pub(super) fn offsets(
             .hint("`flotilla group describe NAME` shows its topics"));
     }
     let what = format!("the offsets of group {name} in topic {topic}");
+    warn_of_redrive_position(&group);
     confirm(&what, yes)?;
     client.delete_offsets(name, group_type, topic, &partitions).wait().map_err(refused)?;
     if at.json {

@@ -12,6 +12,7 @@ use flotilla_ops::table::{Table, count, printable};
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
+use super::awaiting::AwaitingCounts;
 use super::refusal::{absent, refusal};
 use crate::cli::args::Bootstrap;
 use crate::cli::connect::{Wait, connect, for_display, hint_at_gap};
@@ -59,10 +60,16 @@ pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<()
     let partitions = partitions(&group, &client)?;
     let lag: i64 = partitions.iter().filter_map(|partition| partition.lag).sum();
     let is_complete = partitions.iter().all(|it| if is_share { it.lag.is_some() } else { it.end.is_some() });
+    let topics = partitions.iter().map(|it| it.topic.as_str()).collect();
+    let awaiting = is_share.then(|| AwaitingCounts::find(&client, name, topics));
     if at.json {
+        let total = awaiting.as_ref().map(AwaitingCounts::total);
+        let by_topic = awaiting.as_ref().map(AwaitingCounts::by_topic).unwrap_or_default();
         let shown = json!({"group": name, "group-type": group.group_type.as_str(), "state": group.state,
                            "protocol": group.assignor, "lag": lag, "complete": is_complete, "members": group.members,
-                           "partitions": partitions});
+                           "partitions": partitions, "awaiting-redrive": total.and_then(|it| it.known()),
+                           "awaiting-redrive-complete": total.map(|it| it.is_complete), "awaiting-redrive-by-topic": by_topic,
+                           "redrive-position": group.is_redrive_position()});
         return Ok(writeln!(out, "{shown}")?);
     }
     let members = count(group.members.len(), "member");
@@ -70,6 +77,13 @@ pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<()
     let (name, GroupView { state, group_type, .. }) = (printable(name), &group);
     writeln!(out, "{name}: {state}, {members}, lag {lag}{or_more}, type {group_type}")?;
     write!(out, "{}", if is_share { share_table(&partitions) } else { table(&partitions) })?;
+    if let Some(awaiting) = &awaiting {
+        awaiting.lines().try_for_each(|line| writeln!(out, "{line}"))?;
+        awaiting.hint();
+    }
+    if group.is_redrive_position() {
+        note!("This group is no consumer, so it has no lag. It records which dead letters were redriven.");
+    }
     let uncommitted =
         partitions.iter().filter(|it| !is_share && it.committed.is_none() && it.lag > Some(0)).count();
     if uncommitted > 0 {

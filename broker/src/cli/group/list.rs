@@ -33,7 +33,7 @@ pub(super) fn run(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     if at.json {
         let rows = groups.iter().zip(lags).map(|(group, lag)| {
             json!({"group": group.name, "state": group.state, "type": group.protocol_type,
-                   "group-type": group.group_type.as_str(), "lag": lag.total,
+                   "group-type": group.group_type.as_str(), "lag": lag.total, "redrive-position": group.is_redrive_position(),
                    "records": lag.records.map(|it| share::counts(&it, '-'))})
         });
         return Ok(writeln!(out, "{}", json!(rows.collect::<Vec<_>>()))?);
@@ -44,7 +44,11 @@ pub(super) fn run(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     }
     let mut table = Table::new(["GROUP", "STATE", "TYPE", "PROTOCOL", "LAG"]).aligned_by_column();
     for (group, lag) in groups.iter().zip(lags) {
-        let protocol = if group.protocol_type.is_empty() { "-" } else { &group.protocol_type };
+        let protocol = match group.protocol_type.as_str() {
+            _ if group.is_redrive_position() => "redrive",
+            "" => "-",
+            protocol => protocol,
+        };
         let lag = lag.total.map_or("-".to_owned(), |lag| lag.to_string());
         let cells: [&str; 5] = [&group.name, &group.state, group.group_type.as_str(), protocol, &lag];
         table.row(cells.map(str::to_owned));

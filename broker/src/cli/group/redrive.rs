@@ -4,41 +4,114 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use broker_client::Client;
-use broker_client::redrive::{RedriveCounts, RedriveError, RedriveRequest};
+use broker_client::redrive::{Redrive, RedriveCounts, RedriveError, RedriveRequest, check_names};
 use broker_core::service::group::GroupType;
+use flotilla_ops::input::units::config_in_words;
 use flotilla_ops::note;
 use flotilla_ops::table::count;
 use serde_json::json;
 
+use super::failed_jobs;
 use super::refusal::{absent, refusal};
 use crate::cli::args::RedriveArgs;
-use crate::cli::connect::{Wait, connect};
+use crate::cli::connect::{Wait, check_topic_name, connect};
 use crate::cli::failure::Failure;
 
-pub(super) fn run(args: &RedriveArgs, out: &mut impl Write) -> Result<(), Failure> {
-    let (client, group, mut shown) = (connect(&args.at)?, args.name.as_str(), Vec::new());
-    for topic in args.topic.clone().map_or_else(|| topics_of(&client, group), |topic| Ok([topic].into()))? {
-        let target = args.to.as_deref().unwrap_or(&topic);
-        let wanted = RedriveRequest { group, topic: &topic, target, force: args.force };
-        let RedriveCounts { redriven, missing, skipped, remaining } =
-            redrive(&client, wanted, args.max.unwrap_or(u64::MAX))?;
+const DELAY: &str = "share.delivery.delay.ms";
+
+pub(crate) fn run(args: &RedriveArgs, out: &mut impl Write) -> Result<(), Failure> {
+    let group = args.name.as_str();
+    args.topic.iter().chain(&args.options.to).try_for_each(|topic| check_topic_name(topic))?;
+    check_names(group, args.topic.as_deref().unwrap_or_default())
+        .map_err(|error| Failure::new(error.to_string()))?;
+
+    let client = connect(&args.at)?;
+    let topics = args.topic.clone().map_or_else(|| topics_of(&client, group), |topic| Ok([topic].into()))?;
+    if args.options.dry_run {
+        return list(&client, args, &topics, out);
+    }
+
+    let mut shown = Vec::new();
+    for (place, topic) in topics.iter().enumerate() {
+        let wanted = request(args, topic);
+        let planned = match client.plan_redrive(wanted).wait() {
+            // A single letter belongs to only one of the group's topics.
+            Err(RedriveError::NoSuchLetter { .. }) if place + 1 < topics.len() => continue,
+            planned => planned.map_err(|error| failure(wanted, error))?,
+        };
+
+        let counts = redrive(planned, wanted, args.options.max.unwrap_or(u64::MAX))?;
+        let RedriveCounts { redriven, missing, uncertain, skipped, remaining, delay_ms } = counts;
         if args.at.json {
-            shown.push(json!({"topic": topic, "to": target, "redriven": redriven, "missing": missing, "skipped": skipped,
-                              "remaining": remaining}));
-            continue;
+            shown.push(json!({"topic": topic, "to": wanted.target, "redriven": redriven, "missing": missing, "skipped": skipped,
+                              "remaining": remaining, "uncertain": uncertain, "delay-ms": delay_ms}));
+        } else {
+            report(wanted, counts, out)?;
         }
-        let to = if target == topic { String::new() } else { format!(" to {target}") };
-        let left = if remaining > 0 { format!(", {remaining} to go") } else { String::new() };
-        writeln!(out, "redrove {} of {topic}{to}{left}", count(redriven, "job"))?;
-        if missing > 0 {
-            note!(
-                "Warning: {} had no copy of a job that is deleted. Set the group's errors.deadletterqueue.copy.record.enable",
-                count(missing, "dead letter")
-            );
+        if wanted.letter.is_some() {
+            break;
         }
     }
+
     if args.at.json {
         writeln!(out, "{}", json!({"group": group, "topics": shown}))?;
+    }
+    Ok(())
+}
+
+fn request<'a>(args: &'a RedriveArgs, topic: &'a str) -> RedriveRequest<'a> {
+    RedriveRequest {
+        group: &args.name,
+        topic,
+        target: args.options.to.as_deref().unwrap_or(topic),
+        force: args.options.force,
+        letter: args.options.letter(),
+        includes_uncertain: args.options.include_uncertain,
+    }
+}
+
+fn list(
+    client: &Client,
+    args: &RedriveArgs,
+    topics: &BTreeSet<String>,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let find = |topic: &String| {
+        failed_jobs::find(client, &args.name, topic, args.options.letter(), args.options.max)
+            .map_err(|error| failure(request(args, topic), error))
+    };
+    let listed = topics.iter().map(find).collect::<Result<Vec<_>, _>>()?;
+
+    if args.at.json {
+        failed_jobs::print_json(&args.name, &listed, out)
+    } else {
+        failed_jobs::print(&listed, out)
+    }
+}
+
+fn report(wanted: RedriveRequest<'_>, counts: RedriveCounts, out: &mut impl Write) -> Result<(), Failure> {
+    let RedriveRequest { topic, target, .. } = wanted;
+    let RedriveCounts { redriven, missing, uncertain, remaining, delay_ms, .. } = counts;
+    let to = if target == topic { String::new() } else { format!(" to {target}") };
+    let left = if remaining > 0 { format!(", {remaining} to go") } else { String::new() };
+    writeln!(out, "redrove {} of {topic}{to}{left}", count(redriven, "job"))?;
+
+    if let Some(delay) = config_in_words(DELAY, &delay_ms.to_string()).filter(|_| delay_ms > 0) {
+        note!("Workers get the redriven jobs in {delay}, because topic '{target}' has {DELAY}.");
+    }
+    if missing > 0 {
+        note!(
+            "Warning: {} could not be redriven: the job is deleted from topic '{topic}', and the dead letter has no copy. To \
+             keep copies, set the group's errors.deadletterqueue.copy.record.enable",
+            count(missing, "dead letter")
+        );
+    }
+    if uncertain > 0 {
+        note!(
+            "Warning: kept {} for a later redrive, because the record at the job's offset may belong to another topic named \
+             '{topic}'. Check the records with --dry-run, and send them with --include-uncertain",
+            count(uncertain, "dead letter")
+        );
     }
     Ok(())
 }
@@ -57,8 +130,7 @@ fn topics_of(client: &Client, group: &str) -> Result<BTreeSet<String>, Failure> 
     Ok(topics)
 }
 
-fn redrive(client: &Client, wanted: RedriveRequest<'_>, most: u64) -> Result<RedriveCounts, Failure> {
-    let mut redrive = client.plan_redrive(wanted).wait().map_err(|error| failure(wanted, error))?;
+fn redrive(mut redrive: Redrive, wanted: RedriveRequest<'_>, most: u64) -> Result<RedriveCounts, Failure> {
     loop {
         match redrive.step(most).wait() {
             Ok(true) => {}
@@ -85,6 +157,12 @@ fn failure(wanted: RedriveRequest<'_>, error: RedriveError) -> Failure {
             ))
         }
         RedriveError::OtherReaders { .. } => what.hint("add --to TOPIC, or --force"),
+        RedriveError::JobUncertain { .. } => {
+            what.hint("check the record with --dry-run, and send it with --include-uncertain")
+        }
+        RedriveError::NoSuchLetter { .. } | RedriveError::AlreadyRedriven { .. } => {
+            what.hint("--dry-run lists the dead letters that await a redrive")
+        }
         _ => what,
     }
 }

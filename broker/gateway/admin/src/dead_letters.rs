@@ -1,0 +1,120 @@
+//! The dead letters that await a redrive: their number, and `GET /topics/T/dead-letters`, which lists them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::{Path, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use broker_client::groups::{GroupLag, GroupSummary};
+use broker_client::redrive::{Awaiting, FailedJobs, LetterOwner};
+use broker_gateway::auth::Principal;
+use broker_gateway::error::{HttpError, json};
+use broker_gateway::offsets::consumer;
+use broker_gateway::query::Query;
+use manager_metadata::access::{Operation, Resource};
+use manager_metadata::configs::group_table::DEAD_LETTER_TOPIC;
+use serde::Serialize;
+use tokio::time::Instant;
+
+use crate::admin::Admin;
+use crate::redrive::{letter, refusal};
+
+/// How long one request reads letters to count them. The next request continues there.
+const COUNT_WITHIN: Duration = Duration::from_secs(1);
+/// After this time a list begins no further read. A manager waits 5 s for it.
+const LIST_WITHIN: Duration = Duration::from_secs(2);
+const LISTED_DEFAULT: usize = 100;
+const LISTED_MAX: usize = 1_000;
+
+/// The dead letters that await a redrive, by share group and topic.
+#[derive(Default)]
+pub(crate) struct AwaitingCounts(BTreeMap<String, BTreeMap<String, Awaiting>>);
+
+impl AwaitingCounts {
+    /// Each topic of a group. It has none if the group has no dead-letter topic.
+    pub(crate) fn topics(&self, group: &str) -> impl Iterator<Item = (&str, Awaiting)> {
+        self.0.get(group).into_iter().flatten().map(|(topic, count)| (topic.as_str(), *count))
+    }
+
+    pub(crate) fn of(&self, group: &str, topic: &str) -> Awaiting {
+        self.0.get(group).and_then(|topics| topics.get(topic)).copied().unwrap_or(Awaiting::NONE)
+    }
+
+    pub(crate) fn total(&self, group: &str) -> Awaiting {
+        self.topics(group).map(|(_, count)| count).sum()
+    }
+}
+
+impl Admin {
+    fn dead_letter_topic(&self, group: &str) -> Option<String> {
+        let settings = self.backend.group_settings(group);
+        settings.get(&DEAD_LETTER_TOPIC).filter(|name| !name.is_empty()).map(str::to_owned)
+    }
+
+    /// Checks the right to read a group's dead letters.
+    pub(crate) fn check_letter_reader(&self, principal: &Principal, group: &str) -> Result<(), HttpError> {
+        let Some(letters) = self.dead_letter_topic(group) else { return Ok(()) };
+        self.check(principal, Operation::Read, Resource::Topic(&letters))
+    }
+
+    /// The counts of the share groups in a list.
+    pub(crate) async fn awaiting_in(&self, groups: &[(GroupSummary, GroupLag)]) -> AwaitingCounts {
+        let mut pairs = Vec::new();
+        for (group, lag) in groups {
+            pairs.extend(lag.shared.keys().map(|topic| (group.name.as_str(), topic.as_str())));
+        }
+        self.awaiting(&pairs).await
+    }
+
+    /// The counts of these pairs of a share group and a topic.
+    pub(crate) async fn awaiting(&self, pairs: &[(&str, &str)]) -> AwaitingCounts {
+        let letter_topics: Vec<_> = pairs.iter().map(|(group, _)| self.dead_letter_topic(group)).collect();
+        let mut owners = Vec::new();
+        for ((group, topic), letters) in pairs.iter().zip(&letter_topics) {
+            owners.extend(letters.as_deref().map(|dead_letter_topic| LetterOwner {
+                group,
+                topic,
+                dead_letter_topic,
+            }));
+        }
+
+        let found = self.display.count_awaiting(&owners, Instant::now() + COUNT_WITHIN).await;
+        let mut counts = AwaitingCounts::default();
+        for (owner, count) in owners.iter().zip(found) {
+            let topics = counts.0.entry(owner.group.to_owned()).or_default();
+            topics.insert(owner.topic.to_owned(), count.unwrap_or(Awaiting::UNKNOWN));
+        }
+        counts
+    }
+}
+
+pub(crate) async fn list(
+    State(gateway): State<Admin>,
+    Extension(principal): Extension<Principal>,
+    Path(topic): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    #[derive(Serialize)]
+    struct Listed<'a> {
+        dead_letter_topic: &'a str,
+        #[serde(flatten)]
+        jobs: FailedJobs,
+    }
+
+    let query = Query::parse(&uri, &["consumer", "max", "partition", "offset"])?;
+    let group = consumer(query.text("consumer"))?;
+    let most = query.number("max", 1..=LISTED_MAX)?.unwrap_or(LISTED_DEFAULT);
+    let from = letter(&query)?.unwrap_or_default();
+
+    gateway.check_reader(&principal, &topic, group)?;
+    gateway.topic(&topic).await?;
+    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+    let mailbox = gateway.client.mailbox(group, &topic).await.map_err(refusal)?;
+    let dead_letter_topic = mailbox.dead_letter_topic();
+    gateway.check(&principal, Operation::Read, Resource::Topic(dead_letter_topic))?;
+
+    let jobs = mailbox.list(from, most, Instant::now() + LIST_WITHIN).await?;
+    Ok(json(StatusCode::OK, &Listed { dead_letter_topic, jobs }))
+}

@@ -1,0 +1,124 @@
+//! `group redrive --dry-run`: lists the failed jobs that await a redrive.
+
+use std::io::Write;
+use std::time::Duration;
+
+use broker_client::Client;
+use broker_client::redrive::{FailedJob, JobStatus, LetterId, RedriveError};
+use flotilla_ops::input::time;
+use flotilla_ops::note;
+use flotilla_ops::table::{Table, count};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::cli::connect::Wait;
+use crate::cli::failure::Failure;
+
+/// How many jobs of a topic are listed without `--max`.
+const LISTED_DEFAULT: u64 = 100;
+const PAGE: u64 = 1_000;
+const PAGE_WITHIN: Duration = Duration::from_secs(10);
+/// How much of a reason or a value the table shows.
+const CELL_CHARS: usize = 60;
+
+/// The first failed jobs of one topic.
+pub(super) struct Listed {
+    topic: String,
+    dead_letter_topic: String,
+    jobs: Vec<FailedJob>,
+    has_more: bool,
+}
+
+/// Reads up to `most` jobs, or only that of `letter`.
+pub(super) fn find(
+    client: &Client,
+    group: &str,
+    topic: &str,
+    letter: Option<LetterId>,
+    most: Option<u64>,
+) -> Result<Listed, RedriveError> {
+    let mailbox = client.mailbox(group, topic).wait()?;
+    let most = if letter.is_some() { 1 } else { most.unwrap_or(LISTED_DEFAULT) };
+
+    // One more than wanted shows whether there are more, because `next` may lead only to letters of other queues.
+    let mut jobs = Vec::new();
+    let mut next = Some(letter.unwrap_or_default());
+    while let Some(from) = next.filter(|_| jobs.len() as u64 <= most) {
+        let room = (most - jobs.len() as u64).saturating_add(1).min(PAGE);
+        let page = mailbox.list(from, room as usize, Instant::now() + PAGE_WITHIN).wait()?;
+        jobs.extend(page.dead_letters);
+        next = page.next;
+    }
+    jobs.retain(|job| letter.is_none_or(|letter| job.letter == letter));
+
+    let has_more = jobs.len() as u64 > most;
+    if has_more {
+        jobs.pop();
+    }
+    Ok(Listed {
+        topic: topic.to_owned(),
+        dead_letter_topic: mailbox.dead_letter_topic().to_owned(),
+        jobs,
+        has_more,
+    })
+}
+
+pub(super) fn print_json(group: &str, topics: &[Listed], out: &mut impl Write) -> Result<(), Failure> {
+    let job = |job: &FailedJob| {
+        json!({"partition": job.letter.partition, "offset": job.letter.offset, "timestamp-ms": job.timestamp_ms,
+               "job-partition": job.job_partition, "job-offset": job.job_offset, "attempts": job.attempts,
+               "reason": job.reason, "message": job.message, "status": job.status, "key": job.key, "value": job.value})
+    };
+    let topic = |it: &Listed| {
+        json!({"topic": it.topic, "dead-letter-topic": it.dead_letter_topic, "more": it.has_more,
+               "dead-letters": it.jobs.iter().map(job).collect::<Value>()})
+    };
+
+    let topics: Value = topics.iter().map(topic).collect();
+    Ok(writeln!(out, "{}", json!({"group": group, "dry-run": true, "topics": topics}))?)
+}
+
+pub(super) fn print(topics: &[Listed], out: &mut impl Write) -> Result<(), Failure> {
+    let jobs = || topics.iter().flat_map(|it| it.jobs.iter().map(move |job| (it, job)));
+    let Some((first, _)) = jobs().next() else {
+        note!("No dead letter awaits a redrive.");
+        return Ok(());
+    };
+
+    let mut table = Table::new(["TOPIC", "PARTITION", "OFFSET", "FAILED", "ATTEMPTS", "REASON", "JOB"]);
+    for (listed, job) in jobs() {
+        table.row([
+            listed.topic.clone(),
+            job.letter.partition.to_string(),
+            job.letter.offset.to_string(),
+            time::show(job.timestamp_ms - job.timestamp_ms % 1_000),
+            job.attempts.map_or_else(|| "-".to_owned(), |attempts| attempts.to_string()),
+            cell(job.reason.as_deref().or(job.message.as_deref())),
+            match job.status {
+                JobStatus::Ready => cell(job.value.as_deref()),
+                JobStatus::Uncertain => format!("(uncertain) {}", cell(job.value.as_deref())),
+                JobStatus::Missing => "(deleted)".to_owned(),
+            },
+        ]);
+    }
+    write!(out, "{table}")?;
+
+    for listed in topics.iter().filter(|it| it.has_more) {
+        let shown = count(listed.jobs.len(), "failed job");
+        note!("Hint: the list ends after {shown} of {}. Raise --max to see more", listed.topic);
+    }
+    note!(
+        "Nothing was sent. PARTITION and OFFSET locate the dead letter in topic '{}': pass them as --partition and --offset \
+         to redrive one job.",
+        first.dead_letter_topic
+    );
+    Ok(())
+}
+
+fn cell(text: Option<&str>) -> String {
+    let text = text.unwrap_or("-").trim();
+    match text.char_indices().nth(CELL_CHARS) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
