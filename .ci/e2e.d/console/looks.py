@@ -10,6 +10,7 @@ PAGES = {
     "#/groups": "#page td",
     f"#/groups/{LONG}": "#page td",
     f"#/groups/{LONG}-shared": "#page td",
+    "#/failed": "#page td",
     "#/brokers": "#page td",
     "#/brokers/1": "#page td",
     "#/users": ".warning:not([hidden])",

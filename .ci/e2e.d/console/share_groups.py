@@ -1,6 +1,7 @@
 """A share group whose name has markup, and a group of KIP-848."""
 
 from contextlib import closing
+from typing import Any
 from urllib.parse import quote
 
 from confluent_kafka import Consumer
@@ -21,6 +22,7 @@ def play(visitor, api, bootstrap):
     for _ in range(10):
         api("POST", f"/topics/{TOPIC}/messages", n=1)
     _share_group(visitor, api)
+    _single_jobs(visitor, api)
     settings = {"group.id": "modern", "client.id": MARKUP, "group.protocol": "consumer"}
     with closing(Consumer({"bootstrap.servers": bootstrap, "max.poll.interval.ms": 900_000, **settings})) as consumer:
         consumer.subscribe([TOPIC])
@@ -46,6 +48,7 @@ def _share_group(visitor, api):
     visitor.click("Dead letters", "#page a")
     visitor.click("failed", ".heading h2")
     visitor.sees("the dead letter", lambda: len(visitor.values()), 1)
+    visitor.reads("its queue and its attempts", ".records .failure", f"Failed in {GROUP} after 1 attempt: Rejected")
     visitor.browser.click(".records summary")
     visitor.click("The original record")
     original = f"#/topics/{TOPIC}/records?from=offset&offset=0&partition=0"
@@ -70,3 +73,30 @@ def _share_group(visitor, api):
     visitor.reads("what a reset of a share group would do", ".preview", "forgets its locks")
     visitor.completes("that a share group is reset", "were reset")
     visitor.sees("that nothing waits any more", lambda: visitor.figure("Lag"), "0")
+
+
+def _single_jobs(visitor: Any, api: Any) -> None:
+    """All jobs of a queue fail. A person redrives one of them, and cancels it."""
+    api("POST", "/topics", name="images", partitions=1)
+    api("POST", "/consumers", topic="images", consumer="resizers", shared=True, dead_letter_topic="failed")
+    for number in range(3):
+        api("POST", "/topics/images/messages", n=number)
+    receipts = [job["receipt"] for job in api("POST", "/topics/images/leases?consumer=resizers&max=3")["messages"]]
+    api("POST", "/topics/images/acks?consumer=resizers", reject=receipts, reason=MARKUP)
+
+    visitor.visit("")
+    visitor.reads("a queue whose jobs have all failed", "#queue-list li", "0 unsettled, 3 failed")
+    visitor.report.check("a redrive's position is no lagging group", "redrive" not in visitor.browser.text("#groups"))
+    visitor.click("Failed jobs")
+    visitor.sees("the failed jobs", lambda: visitor.rows(0, 2, 3), [["resizers", MARKUP, "1"]] * 3)
+    visitor.check_no_markup("the reason of a failure")
+    visitor.click("Redrive", "#page td button")
+    visitor.completes("that one job is redriven", "Redrove 1 job.")
+
+    visitor.visit("#/groups/resizers/failed")
+    visitor.sees("the other two", lambda: [visitor.figure("Awaiting redrive"), len(visitor.rows(0))], ["2", 2])
+    visitor.click("Jobs", ".tabs a")
+    visitor.sees("the redriven job", lambda: visitor.rows(1, 2), [["waiting", "0"]])
+    visitor.click("Cancel job")
+    visitor.completes("that a job is cancelled", "was cancelled")
+    visitor.reads("that no job is left", ".jobs .hint", "No job is unfinished.")

@@ -7,6 +7,7 @@ import { followEvents } from "./events.js";
 import { printable } from "./format.js";
 import { showGroups } from "./groups.js";
 import { logOut } from "./logout.js";
+import { foldNotices, withLinks } from "./notices.js";
 import { chosen, showPartition } from "./partition.js";
 import { ask, count, find, make, pause, show, visible, write } from "./page.js";
 import { isOverview, route, title } from "./router.js";
@@ -77,6 +78,7 @@ function showHealth({ problems, notices = [], manager, brokers, partition_count,
   write(find("source"), `${facts.join(", ")} \u00b7 manager ${manager} answers`);
   showLines(isHealthy ? [whatMayStop(brokers)] : problems);
   showLines(notices, "notices", "warning");
+  foldNotices(notices.length);
   find("others").replaceChildren();
 }
 
@@ -100,18 +102,12 @@ function showLines(lines, list = "problems", className = "") {
   show(find(list), lines.map(parts), {
     key: ([key]) => key,
     create: () => make("li", { className }),
-    update: (item, [, text]) => item.textContent === text || item.replaceChildren(...withCommands(text)),
+    update: (item, [, text]) => item.textContent === text || item.replaceChildren(...withLinks(text)),
   });
 }
 
 /** Numbers in a problem change, such as the seconds since a broker left. Its line stays. */
 const parts = (problem, place) => [`${place} ${problem.replace(/\d+ s\b/, "")}`, problem];
-
-/** Sets the commands in a sentence in another font. */
-function withCommands(text) {
-  const pieces = text.split(/(flotilla cluster (?:log )?[a-z-]+ (?:\d+|--[a-z]+))/);
-  return pieces.map((piece, place) => (place % 2 ? make("code", {}, piece) : piece));
-}
 
 function showBalance({ replicas, leaders, copying, reasons }) {
   const [first, ...others] = [...replicas, ...leaders];

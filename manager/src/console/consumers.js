@@ -14,12 +14,15 @@ import { badge, card, finder, heading, hint, link, links, notice } from "./widge
  * @property {number} members
  * @property {number | null} lag
  * @property {Record<string, number | null>} topics The lag in each.
+ * @property {number | null} [awaiting_redrive] The failed jobs of a share group.
+ * @property {boolean} [redrive_position] Whether it only records which dead letters were redriven.
  */
 
 const INTERVAL_MS = 3000;
 
-/** @param {{group_type?: string}} group */
-export const typeOf = ({ group_type }) => group_type ?? "classic";
+/** @param {{group_type?: string, redrive_position?: boolean}} group */
+export const typeOf = ({ group_type, redrive_position }) =>
+  redrive_position ? "redrive position" : (group_type ?? "classic");
 
 /** @param {string} state As Kafka names it. */
 const stateBadge = (state) => badge(state, state === "Stable" ? "good" : state === "Empty" ? "" : "warn");
@@ -36,8 +39,8 @@ function groupList(signal, isShown, empty, columns, typed = () => "") {
   let groups;
   /** @type {Table<Listed>} */
   const table = new Table("Groups", ({ group }) => group, [
-    { title: "Group", cell: ({ group }) => link("groups", group), order: ({ group }) => group },
-    { title: "Type", cell: typeOf, order: typeOf, className: "minor" },
+    { title: "Group", cell: ({ group }) => link("groups", group), order: ({ group }) => group, className: "long" },
+    { title: "Type", cell: typeOf, order: typeOf, className: "minor word" },
     { title: "State", cell: ({ state }) => stateBadge(state), order: ({ state }) => state },
     ...columns,
   ]);
@@ -71,9 +74,10 @@ export function groupsPage(signal) {
     ({ group, topics }) => [group, ...Object.keys(topics)].some((name) => contains(name, box.value)),
     (all) => (all.length ? "No group has this in its name or its topics." : "There is no group that you may see."),
     [
-      { title: "Topics", cell: ({ topics }) => links("topics", Object.keys(topics)), className: "minor" },
+      { title: "Topics", cell: ({ topics }) => links("topics", Object.keys(topics)), className: "minor long" },
       members,
-      numeric("Lag", ({ lag }) => lag),
+      numeric("Lag", ({ lag, redrive_position }) => (redrive_position ? null : lag)),
+      numeric("To redrive", ({ awaiting_redrive }) => awaiting_redrive),
     ],
     () => box.value.trim(),
   );

@@ -19,6 +19,7 @@ export function toast(text) {
  * @property {string} title
  * @property {(Node | string)[]} content
  * @property {string} action The text of the button that submits.
+ * @property {string} [dismiss] The text of the button that closes it without a change.
  * @property {boolean} [destroys]
  * @property {() => Promise<string | undefined>} submit Returns what it has done, or nothing to keep the dialog open.
  */
@@ -27,10 +28,10 @@ export function toast(text) {
  * Opens a dialog, and returns the button that submits it. Without a field, Cancel has the focus.
  * @param {Question} question
  */
-export function openDialog({ title, content, action, destroys = false, submit }) {
+export function openDialog({ title, content, action, dismiss = "Cancel", destroys = false, submit }) {
   const problem = notice();
   const confirm = make("button", { type: "submit", className: destroys ? "primary danger" : "primary" }, action);
-  const cancel = button("Cancel", () => dialog.close());
+  const cancel = button(dismiss, () => dialog.close());
   const actions = make("div", { className: "actions" }, cancel, confirm);
   const form = make("form", {}, make("h2", {}, printable(title)), ...content, problem.element, actions);
   const dialog = make("dialog", { ariaLabel: title, onclose: () => dialog.remove() }, form);

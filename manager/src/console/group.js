@@ -1,4 +1,4 @@
-// The page of a group: its lag over time, its partitions, its members and its configs.
+// The page of a group: its lag over time, its partitions, its members, its configs and the jobs of a queue.
 
 import { href, recordHref } from "./address.js";
 import { Ages } from "./ages.js";
@@ -7,7 +7,9 @@ import { Chart } from "./chart.js";
 import { configsTab } from "./configs.js";
 import { typeOf } from "./consumers.js";
 import { openDialog, warning } from "./dialog.js";
+import { failedTab } from "./failed.js";
 import { contains, duration, number, printable, runs, total } from "./format.js";
+import { jobsTab } from "./jobs.js";
 import { count, make, write } from "./page.js";
 import { redrive } from "./redrive.js";
 import { resetOffsets } from "./reset.js";
@@ -43,6 +45,10 @@ import { bar, button, figures, finder, heading, link, meter, subject, summary } 
  * @property {Member[]} members
  * @property {Position[]} partitions
  * @property {import("./configs.js").Config[] | null} configs
+ * @property {number | null} [awaiting_redrive]
+ * @property {boolean | null} [awaiting_redrive_complete]
+ * @property {Record<string, number | null>} [awaiting_redrive_by_topic]
+ * @property {boolean} [redrive_position]
  */
 
 /** A member's line names this many of its topics. */
@@ -90,8 +96,13 @@ function times(positions) {
   };
 }
 
+/** @param {Group} group */
+const awaitingRedrive = ({ awaiting_redrive, awaiting_redrive_complete }) =>
+  `${number(awaiting_redrive)}${awaiting_redrive && !awaiting_redrive_complete ? "+" : ""}`;
+
 /** What the figures do not tell. Empty if there is nothing. @param {Group} group */
 function trouble(group) {
+  if (group.redrive_position) return "This group is no consumer, and has no lag. It records which jobs were redriven.";
   if (isShare(group)) {
     const archiving = recordsIn(group.partitions, "archiving");
     if (archiving) {
@@ -115,6 +126,8 @@ export function groupPage(signal, name) {
   const chart = new Chart("Lag", number, signal);
   const views = tabs(signal, [
     { name: "partitions", title: "Partitions", open: (_, group) => positionsTab(group, ages) },
+    { name: "jobs", title: "Jobs", isShown: isShare, open: (signal, it) => jobsTab(signal, it, reload) },
+    { name: "failed", title: "Failed jobs", isShown: isShare, open: (signal, it) => failedTab(signal, it, reload) },
     { name: "members", title: "Members", open: membersTab },
     { name: "configs", title: "Configs", open: () => configsTab("group", name, reload) },
   ]);
@@ -127,6 +140,7 @@ export function groupPage(signal, name) {
     button("Delete group", () => deleteGroup(group), { className: "danger" }),
   ];
   const stuck = warning("");
+  const failedJobs = make("a", { href: href("groups", name, "failed") });
   const page = subject(actions, summary(facts.element, chart.element), views.element);
   const reload = poll(
     signal,
@@ -135,7 +149,7 @@ export function groupPage(signal, name) {
     async () => {
       group = await data(path`/groups/${name}`, { signal });
       const { state, assignor, members, partitions } = group;
-      await ages.look(partitions);
+      await ages.look(group.redrive_position ? [] : partitions);
       page.reveal();
       const lag = lagOf(partitions);
       const records = RECORDS.map(([title, state]) => [title, number(recordsIn(partitions, state))]);
@@ -145,16 +159,24 @@ export function groupPage(signal, name) {
         Partitions: number(partitions.length),
         Assignor: printable(assignor) || "\u2013",
       };
+      const queued = {
+        ...Object.fromEntries(records),
+        "Awaiting redrive": awaitingRedrive(group),
+        ...times(partitions),
+      };
       facts.update({
         Lag: number(lag),
         Members: number(members.length),
         State: isShare(group) && state === "Empty" ? "No Kafka clients" : state.replace(/.*Rebalance/, "Rebalancing"),
         Type: typeOf(group),
-        ...(isShare(group) ? { ...Object.fromEntries(records), ...times(partitions) } : assigned),
+        ...(isShare(group) ? queued : assigned),
       });
       again.hidden = !isShare(group);
       const failed = group.configs?.find((config) => config.name === "errors.deadletterqueue.topic.name")?.value;
       Object.assign(letters, { hidden: !failed, href: href("topics", failed ?? "") });
+      const awaiting = group.awaiting_redrive;
+      const verb = awaiting === 1 ? "awaits" : "await";
+      write(failedJobs, awaiting ? `${count(awaiting, "failed job")} ${verb} a redrive.` : "");
       write(stuck, trouble(group));
       stuck.hidden = !stuck.textContent;
       chart.update(extendLag(name, lag));
@@ -163,7 +185,7 @@ export function groupPage(signal, name) {
   );
   stuck.hidden = true;
   again.hidden = true;
-  return [heading(name, ...actions), stuck, ...page.content];
+  return [heading(name, ...actions), stuck, make("p", { className: "failures" }, failedJobs), ...page.content];
 }
 
 /** The offset at which the group continues. It opens that record. @param {string} title */
@@ -277,9 +299,11 @@ function membersTab(_, group) {
 /** @param {Group} group */
 function deleteGroup(group) {
   const name = group.group;
-  const loss = isShare(group)
-    ? "This deletes which records it has settled. Its consumers then start where share.auto.offset.reset says."
-    : "This deletes its offsets. Its consumers then start where their auto.offset.reset says.";
+  const loss = group.redrive_position
+    ? "Without this group, the next redrive repeats the jobs of all dead letters that are still stored."
+    : isShare(group)
+      ? "This deletes which records it has settled. Its consumers then start where share.auto.offset.reset says."
+      : "This deletes its offsets. Its consumers then start where their auto.offset.reset says.";
   openDialog({
     title: `Delete group ${name}?`,
     content: [warning(loss)],

@@ -1,5 +1,6 @@
 // Consumer groups and queues, and how their lag has changed since the page was opened.
 
+import { href } from "./address.js";
 import { Ages } from "./ages.js";
 import { data, path } from "./api.js";
 import { duration } from "./format.js";
@@ -34,10 +35,13 @@ export async function showGroups() {
     find("groups").hidden = find("queues").hidden = true;
     return error.status !== 404;
   }
+  groups = groups.filter((group) => !group.redrive_position);
   const behind = remembered(groups);
   past = new Map(behind.map(({ group, lag }) => [group, extendLag(group, lag).slice(-SAMPLES)]));
   const isShare = ({ group_type }) => group_type === "share";
-  const [queues, readers] = [behind.filter(isShare), behind.filter((group) => !isShare(group))];
+  const worstFirst = (one, other) => other.awaiting_redrive - one.awaiting_redrive || other.lag - one.lag;
+  const queues = groups.filter(isShare).sort(worstFirst);
+  const readers = behind.filter((group) => !isShare(group));
   const worst = new Set([...queues.slice(0, MAX_SHOWN), ...readers.slice(0, MAX_SHOWN)]);
   write(find("all-groups"), groups.length > worst.size ? `All ${count(groups.length, "group")}` : "");
   const shown = groups.filter((group) => worst.has(group));
@@ -83,7 +87,20 @@ function makeGroup({ group }) {
   return make("li", {}, make("b", { title: group }, link("groups", group)), make("small"), curve, make("span"));
 }
 
-function updateGroup(item, { group, group_type, members, lag, records }) {
+/** What has become of the failed jobs of a queue. Empty if none has failed. */
+function failures({ group, records, awaiting_redrive }) {
+  const some = (number, words) => `${number.toLocaleString("en")} ${words}`;
+  const link = (text) => make("a", { href: href("groups", group, "failed"), className: "name failed" }, text);
+  if (awaiting_redrive) return link(some(awaiting_redrive, "failed"));
+  if (!records?.archived) return "";
+  const dropped = records.archived - records.dead_lettered;
+  if (dropped > 0) return make("span", { className: "failed" }, some(dropped, "dropped"));
+  if (awaiting_redrive === 0) return some(records.archived, "failed earlier");
+  return link(some(records.archived, "failed in all"));
+}
+
+function updateGroup(item, listed) {
+  const { group, group_type, members, lag, records } = listed;
   const [, note, curve, text] = item.children;
   const isShare = group_type === "share";
   // Workers over HTTP are no members, so a queue says how many jobs they hold.
@@ -91,9 +108,12 @@ function updateGroup(item, { group, group_type, members, lag, records }) {
   else write(note, members ? count(members, "member") : "no members");
   const oldest = ages.get(group)?.oldest;
   const age = oldest ? `, ${duration(oldest)}` : "";
-  const [some, none] = isShare ? ["unsettled", "has settled all"] : ["behind", "has read all"];
-  write(text, lag === null ? "lag unknown" : lag ? `${lag.toLocaleString("en")} ${some}${age}` : none);
-  const samples = past.get(group).map(({ value }) => value ?? 0);
+  const failed = failures(listed);
+  const [some, none] = isShare ? ["unsettled", failed ? "0 unsettled" : "has settled all"] : ["behind", "has read all"];
+  const progress = lag === null ? "lag unknown" : lag ? `${lag.toLocaleString("en")} ${some}${age}` : none;
+  const words = make("span", {}, progress, failed && ", ", failed);
+  if (words.textContent !== text.textContent) text.replaceChildren(...words.childNodes);
+  const samples = (past.get(group) ?? []).map(({ value }) => value ?? 0);
   const most = Math.max(1, ...samples);
   const points = samples.map((value, place) => `${SAMPLES - samples.length + place},${19 - (18 * value) / most}`);
   curve.firstElementChild.setAttribute("points", points.join(" "));

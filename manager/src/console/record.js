@@ -3,8 +3,9 @@
 import { href, recordHref } from "./address.js";
 import { bytesOf, hexDump, hexLine, isBinary, isJson, prettyJson, recognize } from "./content.js";
 import { toast } from "./dialog.js";
+import { reasonOf } from "./failed.js";
 import { moment, number, printable, sentence, size } from "./format.js";
-import { make } from "./page.js";
+import { count, make } from "./page.js";
 import { bar, button } from "./widgets.js";
 
 /** @import { Content, Known } from "./content.js" */
@@ -25,6 +26,8 @@ import { bar, button } from "./widgets.js";
 const PREVIEW = 200;
 /** Of the text before a match, a line keeps this much. */
 const BEFORE_MATCH = 30;
+/** A longer name would leave no room for the reason of a dead letter. */
+const QUEUE_CHARS = 40;
 const MAX_HEADERS = 200;
 const COLUMNS = ["Time", "Partition", "Offset", "Key", "Value", "Size"];
 
@@ -71,7 +74,8 @@ export function makeRecord(topic, message, filter, isOpen) {
   const { timestamp_ms, partition, offset, bytes } = message;
   const previews = [preview(partOf(message, "key"), filter), preview(partOf(message, "value"), filter)];
   const cells = columns([moment(timestamp_ms), String(partition), String(offset), ...previews, size(bytes)]);
-  const record = make("details", { open: isOpen }, make("summary", { className: "line" }, ...cells));
+  const line = make("summary", { className: "line" }, ...cells, failure(message.headers ?? []));
+  const record = make("details", { open: isOpen }, line);
   record.addEventListener("toggle", () => record.append(details(topic, message)), { once: true });
   return record;
 }
@@ -89,14 +93,27 @@ function details(topic, message) {
   return make("div", { className: "record" }, ...parts, make("span", { className: "links" }, here, ...origin(headers)));
 }
 
-/** The links of a dead letter. Its own headers follow those of its job. @param {Pair[]} headers */
+/** The own headers of a dead letter, which follow those of its job. @param {Pair[]} headers @param {string[]} names */
+const letterHeaders = (headers, names) =>
+  names.map((name) => headers.filter(({ key }) => key === `__dlq.errors.${name}`).at(-1)?.value);
+
+/** The queue, the attempts and the reason of a dead letter. Empty for other records. @param {Pair[]} headers */
+function failure(headers) {
+  const [group, attempts, reason, message] = letterHeaders(headers, ["group", "delivery.count", "reason", "message"]);
+  if (!group) return "";
+  const after = attempts ? ` after ${count(Number(attempts), "attempt")}` : "";
+  const why = reasonOf({ reason, message }).slice(0, PREVIEW);
+  const queue = group.length > QUEUE_CHARS ? `${group.slice(0, QUEUE_CHARS)}\u2026` : group;
+  return make("span", { className: "failure" }, `Failed in ${printable(queue)}${after}: ${why}`);
+}
+
+/** The links of a dead letter. @param {Pair[]} headers */
 function origin(headers) {
-  const named = (/** @type {string} */ name) =>
-    headers.filter(({ key }) => key === `__dlq.errors.${name}`).at(-1)?.value;
-  const [topic, partition, offset, group] = ["topic", "partition", "offset", "group"].map(named);
+  const [topic, partition, offset, group] = letterHeaders(headers, ["topic", "partition", "offset", "group"]);
   if (!topic || !partition || !offset) return [];
   const original = make("a", { href: recordHref(topic, partition, offset), className: "name" }, "The original record");
-  return group ? [original, make("a", { href: href("groups", group), className: "name" }, "Its queue")] : [original];
+  if (!group) return [original];
+  return [original, make("a", { href: href("groups", group, "failed"), className: "name" }, "Its queue")];
 }
 
 /** @param {Pair[]} headers */

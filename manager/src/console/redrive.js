@@ -1,10 +1,31 @@
-// The dialog that sends the jobs of a share group's dead letters again.
+// The dialogs that send the jobs of a share group's dead letters again: all of a topic, or a single one.
 
+import { recordHref } from "./address.js";
 import { data, path } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
-import { number } from "./format.js";
+import { duration, number } from "./format.js";
+import { jobSummary } from "./jobs.js";
 import { count } from "./page.js";
 import { field, input, row, select } from "./widgets.js";
+
+const forceChoice = () =>
+  select("force", [
+    ["false", "Refuse"],
+    ["true", "Send the jobs to them too"],
+  ]);
+
+/** Returns what it has done, in words. @param {string} topic @param {Record<string, string>} parameters */
+async function send(topic, parameters) {
+  const target = `${path`/topics/${topic}/redrive`}?${new URLSearchParams(parameters)}`;
+  const { redriven, missing, uncertain, remaining, delay_ms } = await data(target, { method: "POST" });
+  return [
+    `Redrove ${count(redriven, "job")}.`,
+    delay_ms ? ` The topic delays jobs by ${duration(delay_ms)}.` : "",
+    missing ? ` ${count(missing, "dead letter")} could not be redriven: the job is deleted, and has no copy.` : "",
+    uncertain ? ` Kept ${count(uncertain, "dead letter")} whose job is uncertain: redrive each one alone.` : "",
+    remaining ? ` ${number(remaining)} to go: redrive again.` : "",
+  ].join("");
+}
 
 /** @param {string} group @param {{topic: string}[]} partitions @param {() => void} reload */
 export function redrive(group, partitions, reload) {
@@ -14,10 +35,7 @@ export function redrive(group, partitions, reload) {
     topics.map((name) => [name, name]),
   );
   const to = input("to", { placeholder: "the same" });
-  const force = select("force", [
-    ["false", "Refuse"],
-    ["true", "Send the jobs to them too"],
-  ]);
+  const force = forceChoice();
   topic.required = true;
   openDialog({
     title: `Redrive the dead letters of ${group}`,
@@ -28,15 +46,35 @@ export function redrive(group, partitions, reload) {
     ],
     action: "Redrive",
     async submit() {
-      const query = new URLSearchParams({ consumer: group, to: to.value.trim() || topic.value, force: force.value });
-      const target = `${path`/topics/${topic.value}/redrive`}?${query}`;
-      const { redriven, missing, remaining } = await data(target, { method: "POST" });
+      const done = await send(topic.value, { consumer: group, to: to.value.trim() || topic.value, force: force.value });
       reload();
-      return [
-        `Redrove ${count(redriven, "job")}.`,
-        missing ? ` ${count(missing, "dead letter")} had no copy of a job that is deleted.` : "",
-        remaining ? ` ${number(remaining)} to go: redrive again.` : "",
-      ].join("");
+      return done;
+    },
+  });
+}
+
+/** @param {import("./failed.js").FailedJob} job @param {() => void} reload */
+export function redriveOne(job, reload) {
+  const { group, topic, partition, offset } = job;
+  const isUncertain = job.status === "uncertain";
+  const effect = isUncertain
+    ? `Check this record first. If topic ${topic} was created again, it is not the job that has failed.`
+    : `This sends the job to topic ${topic} again, as a new record. A later redrive does not repeat it.`;
+  const force = forceChoice();
+
+  openDialog({
+    title: `Redrive a job of ${group}`,
+    content: [
+      jobSummary(job, recordHref(job.dead_letter_topic, partition, offset), `dead letter ${offset}`),
+      warning(effect),
+      field("If other groups read that topic", force),
+    ],
+    action: "Redrive",
+    async submit() {
+      const letter = { partition: String(partition), offset: String(offset), include_uncertain: String(isUncertain) };
+      const done = await send(topic, { consumer: group, force: force.value, ...letter });
+      reload();
+      return done;
     },
   });
 }

@@ -4,6 +4,7 @@ import { aclsPage } from "./acls.js";
 import { address } from "./address.js";
 import { brokerPage, brokersPage } from "./brokers.js";
 import { groupsPage } from "./consumers.js";
+import { failedPage } from "./failed.js";
 import { printable } from "./format.js";
 import { groupPage } from "./group.js";
 import { find } from "./page.js";
@@ -19,6 +20,7 @@ import { heading, hint } from "./widgets.js";
 const SECTIONS = new Map([
   ["topics", [topicsPage, topicPage]],
   ["groups", [groupsPage, groupPage]],
+  ["failed", [failedPage]],
   ["transactions", [transactionsPage]],
   ["brokers", [brokersPage, brokerPage]],
   ["users", [usersPage]],

@@ -10,7 +10,10 @@ import { make } from "./page.js";
 
 /**
  * @template Data
- * @typedef {{name: string, title: string, open: (signal: AbortSignal, data: Data) => View<Data>}} Tab
+ * @typedef {{
+ *   name: string, title: string, isShown?: (data: Data) => boolean,
+ *   open: (signal: AbortSignal, data: Data) => View<Data>
+ * }} Tab
  */
 
 /**
@@ -31,7 +34,8 @@ export function tabs(signal, all) {
 
   function open() {
     if (latest === undefined) return;
-    const chosen = all.find((tab) => tab.name === address().tab) ?? all[0];
+    for (const [at, link] of links.entries()) link.hidden = all[at].isShown?.(latest) === false;
+    const chosen = all.find((tab, at) => tab.name === address().tab && !links[at].hidden) ?? all[0];
     links.forEach((link, at) => (link.ariaCurrent = all[at] === chosen ? "page" : null));
     ending.abort();
     ending = new AbortController();

@@ -1,0 +1,188 @@
+// The failed jobs that await a redrive: those of all queues on a page, and those of one queue in its tab.
+
+import { href, recordHref } from "./address.js";
+import { data, isTransient, path, poll } from "./api.js";
+import { moment, number, printable, sentence } from "./format.js";
+import { jobSummary } from "./jobs.js";
+import { make, write } from "./page.js";
+import { redriveOne } from "./redrive.js";
+import { numeric, Table } from "./table.js";
+import { button, card, heading, hint, notice } from "./widgets.js";
+
+/** @import { Listed } from "./consumers.js" */
+/** @import { Group } from "./group.js" */
+/** @import { View } from "./tabs.js" */
+
+/**
+ * A share group and one of its topics. The list is read again when `awaiting` changes.
+ * @typedef {{group: string, topic: string, awaiting: number | null | undefined}} Queue
+ */
+
+/**
+ * @typedef {object} FailedJob
+ * @property {string} group
+ * @property {string} topic
+ * @property {string} dead_letter_topic
+ * @property {number} partition Of the dead letter.
+ * @property {number} offset
+ * @property {number} timestamp_ms
+ * @property {number} job_partition
+ * @property {number} job_offset
+ * @property {number | null} attempts
+ * @property {string | null} reason
+ * @property {string | null} message
+ * @property {"ready" | "uncertain" | "missing"} status
+ * @property {string | null} key
+ * @property {string | null} value
+ */
+
+const INTERVAL_MS = 3000;
+/** An unchanged count can hide that one job was redriven and another has failed. */
+const STALE_MS = 30_000;
+const MAX_QUEUES = 20;
+/** The jobs of each queue at first, and after "Show more". */
+const FEW = 100;
+const MANY = 1000;
+
+/** Why a job has failed. @param {{reason?: string | null, message?: string | null}} letter */
+export function reasonOf({ reason, message }) {
+  if (reason) return printable(reason);
+  if (message?.includes("delivery count")) return "Ran out of attempts";
+  return message?.includes("rejected") ? "Rejected without a reason" : printable(message ?? "Unknown");
+}
+
+/** @param {Queue} queue @param {number} most @param {AbortSignal} signal */
+async function failedJobs({ group, topic }, most, signal) {
+  const query = new URLSearchParams({ consumer: group, max: String(most) });
+  const target = `${path`/topics/${topic}/dead-letters`}?${query}`;
+  const { dead_letter_topic, dead_letters, next } = await data(target, { signal });
+
+  /** @type {FailedJob[]} */
+  const jobs = dead_letters.map((/** @type {object} */ letter) => ({ ...letter, group, topic, dead_letter_topic }));
+  return { jobs, hasMore: next !== null };
+}
+
+/** @param {boolean} namesGroup @param {() => void} reload @returns {import("./table.js").Column<FailedJob>[]} */
+function columns(namesGroup, reload) {
+  /** @param {FailedJob} job */
+  const queue = ({ group, topic }) =>
+    namesGroup
+      ? make("a", { href: href("groups", group, "failed"), className: "name clamped" }, printable(group))
+      : make("a", { href: href("topics", topic), className: "name clamped" }, topic);
+
+  /** @param {FailedJob} job */
+  function summary(job) {
+    const place = recordHref(job.dead_letter_topic, job.partition, job.offset);
+    return jobSummary(job.status === "missing" ? "The job is deleted" : job, place, `dead letter ${job.offset}`);
+  }
+
+  /** @param {FailedJob} job */
+  const action = (job) => (job.status === "missing" ? "" : button("Redrive", () => redriveOne(job, reload)));
+
+  return [
+    {
+      title: namesGroup ? "Queue" : "Topic",
+      cell: queue,
+      order: ({ group, topic }) => (namesGroup ? group : topic),
+      className: namesGroup ? "queue" : "queue minor",
+    },
+    { title: "Job", cell: summary, className: "job" },
+    {
+      title: "Reason",
+      cell: (job) => make("span", { className: "clamped", title: reasonOf(job) }, reasonOf(job)),
+      order: reasonOf,
+      className: "reason",
+    },
+    numeric("Attempts", ({ attempts }) => attempts, number, "attempts"),
+    numeric("Failed at", ({ timestamp_ms }) => timestamp_ms, (time) => moment(time).slice(0, 19), "minor"),
+    { title: "", cell: action, className: "controls" },
+  ];
+}
+
+/**
+ * @param {AbortSignal} signal
+ * @param {boolean} namesGroup
+ * @param {() => Promise<Queue[]>} findQueues Those that may have failed jobs.
+ * @param {() => void} [onChange]
+ */
+function failedList(signal, namesGroup, findQueues, onChange) {
+  let most = FEW;
+  let shown = { state: "", at: 0 };
+
+  /** @type {Table<FailedJob>} */
+  const table = new Table(
+    "Failed jobs",
+    (job) => `${job.partition}/${job.offset}/${job.dead_letter_topic}/${job.status}`,
+    columns(namesGroup, refresh),
+  );
+  const problem = notice();
+  const unreadable = notice();
+  const partial = hint("");
+  const more = button("Show more", showMore, { className: "more", hidden: true });
+
+  function refresh() {
+    shown = { state: "", at: 0 };
+    reload();
+    onChange?.();
+  }
+
+  function showMore() {
+    most = MANY;
+    refresh();
+  }
+
+  const reload = poll(signal, INTERVAL_MS, problem.report, async () => {
+    const queues = await findQueues();
+    const state = JSON.stringify([queues, most]);
+    if (state === shown.state && Date.now() < shown.at + STALE_MS) return;
+
+    const results = await Promise.allSettled(queues.slice(0, MAX_QUEUES).map((it) => failedJobs(it, most, signal)));
+    signal.throwIfAborted();
+    const lists = results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
+    const errors = results.flatMap((result) => (result.status === "rejected" ? [result.reason] : []));
+    // Each denial is a line in the audit log, so it is not repeated until a count changes.
+    shown = { state: errors.some(isTransient) ? "" : state, at: errors.length ? Infinity : Date.now() };
+
+    const jobs = lists.flatMap((list) => list.jobs);
+    table.update(jobs, errors.length ? "" : "No failed job awaits a redrive.");
+    unreadable.report(errors.length ? `some failed jobs cannot be listed. ${sentence(errors[0])}` : "");
+
+    const hasMore = lists.some((list) => list.hasMore);
+    more.hidden = !hasMore || most === MANY;
+    const limits = [
+      queues.length > MAX_QUEUES ? `Only the ${MAX_QUEUES} queues with the most failed jobs are listed.` : "",
+      hasMore ? `At most ${number(most)} jobs of a topic are listed. flotilla group redrive --dry-run lists more.` : "",
+    ];
+    write(partial, limits.join(" ").trim());
+  });
+
+  table.element.classList.add("jobs");
+  return [problem.element, unreadable.element, table.element, partial, more];
+}
+
+/** @param {AbortSignal} signal */
+export function failedPage(signal) {
+  async function findQueues() {
+    /** @type {{groups: Listed[]}} */
+    const { groups } = await data("/groups", { signal });
+    return groups
+      .filter((it) => it.group_type === "share" && it.awaiting_redrive !== 0)
+      .sort((one, other) => (other.awaiting_redrive ?? 0) - (one.awaiting_redrive ?? 0))
+      .flatMap(({ group, topics, awaiting_redrive }) =>
+        Object.keys(topics).map((topic) => ({ group, topic, awaiting: awaiting_redrive })),
+      );
+  }
+
+  return [heading("Failed jobs"), card(make("div", { className: "panel" }, ...failedList(signal, true, findQueues)))];
+}
+
+/** @param {AbortSignal} signal @param {Group} group @param {() => void} reload @returns {View<Group>} */
+export function failedTab(signal, group, reload) {
+  let latest = group;
+  const findQueues = async () =>
+    Object.entries(latest.awaiting_redrive_by_topic ?? {})
+      .filter(([, awaiting]) => awaiting !== 0)
+      .map(([topic, awaiting]) => ({ group: latest.group, topic, awaiting }));
+
+  return { content: failedList(signal, false, findQueues, reload), update: (group) => (latest = group) };
+}

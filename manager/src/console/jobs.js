@@ -1,0 +1,133 @@
+// The tab with the unfinished jobs of a share group, and the dialog that cancels one.
+
+import { recordHref } from "./address.js";
+import { data, path, poll } from "./api.js";
+import { openDialog, warning } from "./dialog.js";
+import { duration, moment, number, printable } from "./format.js";
+import { make, write } from "./page.js";
+import { numeric, Table } from "./table.js";
+import { badge, bar, button, hint, notice, select } from "./widgets.js";
+
+/** @import { Group } from "./group.js" */
+/** @import { View } from "./tabs.js" */
+
+/**
+ * @typedef {object} Job
+ * @property {string} topic
+ * @property {number} partition
+ * @property {number} offset
+ * @property {keyof typeof STATES} state
+ * @property {number} attempts
+ * @property {number | null} due_ms
+ * @property {number | null} timestamp_ms
+ * @property {string | null} key
+ * @property {string | null} value
+ */
+
+const INTERVAL_MS = 3000;
+const MAX_JOBS = 200;
+/** The states of a job, with the colours of their badges. */
+const STATES = /** @type {const} */ ({ waiting: "", scheduled: "", retrying: "warn", running: "good", failing: "bad" });
+
+/**
+ * The start of a job's value, with its key and a link below.
+ * @param {{key: string | null, value: string | null} | string} job Or why there is none.
+ * @param {string} href @param {string} place The text of the link.
+ */
+export function jobSummary(job, href, place) {
+  const { key, value } = typeof job === "string" ? { key: null, value: null } : job;
+  const content = value
+    ? make("code", { className: "clamped" }, printable(value))
+    : make("i", {}, typeof job === "string" ? job : "No value");
+  const below = [make("a", { href, className: "name" }, place), key ? `, key ${printable(key)}` : ""];
+  return make("div", { className: "stack" }, content, make("small", { className: "clamped" }, ...below));
+}
+
+/** @param {Job} job */
+function summary(job) {
+  const { topic, partition, offset } = job;
+  return jobSummary(job, recordHref(topic, partition, offset), `partition ${partition}, offset ${offset}`);
+}
+
+/** @param {string} group @param {Job} job @param {() => void} reload */
+function cancel(group, job, reload) {
+  const { topic, partition, offset } = job;
+  openDialog({
+    title: `Cancel job ${offset} of ${topic}?`,
+    content: [
+      summary(job),
+      warning(`No worker of ${group} gets this job any more, and it gets no dead letter. Other groups still read it.`),
+    ],
+    action: "Cancel the job",
+    dismiss: "Keep the job",
+    destroys: true,
+    async submit() {
+      const query = new URLSearchParams({ consumer: group, partition: String(partition), offset: String(offset) });
+      await data(`${path`/topics/${topic}/cancel`}?${query}`, { method: "POST" });
+      reload();
+      return `Job ${offset} was cancelled.`;
+    },
+  });
+}
+
+/** @param {number | null} time */
+const dueIn = (time) => (time && time > Date.now() ? `in ${duration(time - Date.now())}` : "");
+
+/** @param {string} group @param {() => void} reload @returns {import("./table.js").Column<Job>[]} */
+function columns(group, reload) {
+  /** @param {Job} job */
+  const state = ({ state, due_ms }) =>
+    make("span", { className: "badges" }, badge(state, STATES[state]), make("small", {}, dueIn(due_ms)));
+
+  /** @param {Job} job */
+  const action = (job) =>
+    ["running", "failing"].includes(job.state)
+      ? ""
+      : button("Cancel job", () => cancel(group, job, reload), { className: "danger" });
+
+  return [
+    { title: "Job", cell: summary, order: ({ offset }) => offset, className: "job" },
+    { title: "State", cell: state, order: ({ state }) => state, className: "reason" },
+    numeric("Attempts", ({ attempts }) => attempts, number, "attempts"),
+    numeric("Timestamp", ({ timestamp_ms }) => timestamp_ms, (time) => moment(time ?? -1).slice(0, 19), "minor"),
+    { title: "", cell: action, className: "controls" },
+  ];
+}
+
+/** @param {AbortSignal} signal @param {Group} group @param {() => void} onChange @returns {View<Group>} */
+export function jobsTab(signal, { group, partitions }, onChange) {
+  const topics = [...new Set(partitions.map(({ topic }) => topic))];
+  if (!topics.length) return { content: [hint("The group reads no topic yet.")] };
+
+  /** @type {(name: string) => [string, string]} */
+  const option = (name) => [name, name];
+  const topic = select("topic", topics.map(option));
+  const state = select("state", [["", "All states"], ...Object.keys(STATES).map(option)]);
+  Object.assign(topic, { ariaLabel: "Topic", hidden: topics.length === 1, onchange: () => reload() });
+  Object.assign(state, { ariaLabel: "State", onchange: () => reload() });
+
+  function refresh() {
+    reload();
+    onChange();
+  }
+
+  /** @type {Table<Job>} */
+  const table = new Table("Jobs", (job) => `${job.partition}/${job.offset}/${job.topic}`, columns(group, refresh));
+  const problem = notice();
+  const partial = hint("");
+
+  const reload = poll(signal, INTERVAL_MS, problem.report, async () => {
+    const chosen = topic.value;
+    const query = new URLSearchParams({ consumer: group, max: String(MAX_JOBS) });
+    if (state.value) query.set("state", state.value);
+
+    /** @type {{jobs: Job[], more: boolean}} */
+    const { jobs, more } = await data(`${path`/topics/${chosen}/jobs`}?${query}`, { signal });
+    const rows = jobs.map((job) => ({ ...job, topic: chosen }));
+    table.update(rows, more ? "" : `No job is ${query.get("state") ?? "unfinished"}.`);
+    write(partial, more ? "The queue has more jobs than this list shows." : "");
+  });
+
+  table.element.classList.add("jobs");
+  return { content: [problem.element, bar("", topic, state), table.element, partial] };
+}
