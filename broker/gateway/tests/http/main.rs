@@ -221,7 +221,7 @@ async fn groups_are_listed_with_the_records_that_they_have_not_read() {
     let group = |name, lag| {
         json!({
             "group": name, "group_type": "classic", "state": "Empty", "members": 0, "lag": lag, "records": null,
-            "topics": { "lines": lag },
+            "topics": { "lines": lag }, "awaiting_redrive": null, "redrive_position": false,
         })
     };
     assert_eq!(
