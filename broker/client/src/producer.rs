@@ -73,6 +73,15 @@ impl Producer {
         Self { topic, identity: None, refusal: None }
     }
 
+    /// Continues in one partition where a producer that has ended would have sent its next batch. If that batch is still on its
+    /// way, the broker stores only one of the two.
+    #[must_use]
+    pub fn continuing(self, partition: i32, next: Sequence) -> Self {
+        let identity =
+            Identity { id: next.producer, epoch: next.epoch, next: [(partition, next.first)].into() };
+        Self { identity: Some(identity), ..self }
+    }
+
     /// The topic.
     pub fn topic(&self) -> &Topic {
         &self.topic

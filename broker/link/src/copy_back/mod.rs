@@ -109,9 +109,9 @@ impl Link {
         is_dry_run: bool,
         result: &mut CopiedBack,
     ) {
-        let jobs = partitions.iter().filter_map(|it| Some((it, matched.get(&it.partition)?.next)));
+        let jobs = partitions.iter().filter_map(|it| Some((it, matched.get(&it.partition)?)));
         let appends =
-            stream::iter(jobs).map(async |(it, from)| (it, self.append(it, from, is_dry_run).await));
+            stream::iter(jobs).map(async |(it, matched)| (it, self.append(it, matched, is_dry_run).await));
 
         for (it, outcome) in appends.buffered(PARTITIONS_AT_ONCE).collect::<Vec<_>>().await {
             let (name, number) = &it.partition;

@@ -6,6 +6,7 @@ use std::ops::Range;
 use broker_client::producer::{Outcome, Producer};
 use broker_client::{Error, IfAbsent};
 use broker_core::link::RecordDigest;
+use broker_core::record::builder::Sequence;
 use broker_core::record::{DEFAULT_MAX_BATCH_BYTES, DecodedBatch, HEADER_BYTES, Isolation, Offset, Repacker};
 use manager_metadata::configs::table::MAX_MESSAGE_BYTES;
 
@@ -31,12 +32,16 @@ pub(super) enum Failure {
     OpenTransaction(i64),
     #[error("the source has refused the records after offset {at}: {why}")]
     Refused { at: Offset, why: String },
+    #[error("the leader at the source has not confirmed the records after offset {at}")]
+    Unanswered { at: Offset },
 }
 
 /// How the records since the cutover correspond.
 pub(super) struct Matched {
     /// The offset of the destination after the last record that the source has.
     pub(super) next: Offset,
+    /// The sequence with which an earlier run would have sent the record at `next`.
+    sequence: Option<Sequence>,
     /// Whether the source has all records.
     pub(super) is_complete: bool,
     /// The first offset and the number of the records that only the source has.
@@ -45,11 +50,12 @@ pub(super) struct Matched {
     pub(super) translated: BTreeMap<i64, i64>,
 }
 
-/// A record, and the producer id of its batch.
+/// A record, and the sequence that its producer uses after the record's batch.
 #[derive(Clone, Copy)]
 struct Written {
     record: RecordDigest,
-    producer_id: i64,
+    sequence: Sequence,
+    is_transactional: bool,
 }
 
 /// The committed records of a range, one at a time.
@@ -71,9 +77,15 @@ impl Records {
             let (batches, end) = self.reader.batches(from).await?;
             for batch in &batches {
                 let records = RecordDigest::of_batch(batch).map_err(|why| self.reader.damaged(from, why))?;
-                let producer_id = batch.header().producer_id;
+                let header = batch.header();
+                let sequence = Sequence {
+                    producer: header.producer_id,
+                    epoch: header.producer_epoch,
+                    first: header.base_sequence.saturating_add(header.last_offset_delta).saturating_add(1),
+                };
+                let is_transactional = header.is_transactional();
                 let in_range = records.into_iter().filter(|record| record.offset < self.unread.end);
-                self.ahead.extend(in_range.map(|record| Written { record, producer_id }));
+                self.ahead.extend(in_range.map(|record| Written { record, sequence, is_transactional }));
             }
             self.unread.start = end;
         }
@@ -108,6 +120,7 @@ impl Link {
         let mut ours = Records::new(self.destination_reader(it), it.offsets.clone());
         let mut matched = Matched {
             next: ours.unread.start,
+            sequence: None,
             is_complete: false,
             foreign: None,
             translated: BTreeMap::new(),
@@ -120,7 +133,7 @@ impl Link {
         let mut own_producers = BTreeSet::new();
         if let Some(mut theirs) = self.since_cutover(it).await? {
             let end = theirs.unread.end.as_i64();
-            while let Some(Written { record, producer_id }) = theirs.find(1, |_| true).await? {
+            while let Some(Written { record, sequence, is_transactional }) = theirs.find(1, |_| true).await? {
                 let removed =
                     usize::try_from(record.offset.as_i64() - expected).unwrap_or(0).min(MAX_REMOVED);
                 expected = record.offset.as_i64() + 1;
@@ -130,10 +143,11 @@ impl Link {
                 };
 
                 let Some(Written { record: same, .. }) = ours.find(1 + removed, is_same).await? else {
-                    unmatched.entry(producer_id).or_insert((record.offset.as_i64(), 0)).1 += 1;
+                    unmatched.entry(sequence.producer).or_insert((record.offset.as_i64(), 0)).1 += 1;
                     continue;
                 };
-                own_producers.insert(producer_id);
+                own_producers.insert(sequence.producer);
+                matched.sequence = Some(sequence).filter(|it| it.producer >= 0 && !is_transactional);
                 matched.next = same.offset.plus(1);
                 while let Some(offset) =
                     later.first().copied().filter(|offset| *offset <= same.offset.as_i64())
@@ -160,11 +174,31 @@ impl Link {
         Ok(matched)
     }
 
-    /// Appends the committed records from `from` on. Returns their number.
+    /// Appends the committed records that the source lacks. Returns their number.
+    ///
+    /// A batch of an interrupted run can still arrive, for example after a quota has delayed it. This run therefore continues with
+    /// the producer id and the sequence of that run, so that the source refuses whichever batch comes second.
     pub(super) async fn append(
         &self,
         it: &Returning,
+        matched: &Matched,
+        is_dry_run: bool,
+    ) -> Result<u64, Failure> {
+        let outcome = self.append_from(it, matched.next, matched.sequence, is_dry_run).await;
+        if matched.sequence.is_none() || !matches!(outcome, Err(Failure::Refused { .. })) {
+            return outcome;
+        }
+
+        // Either that batch has arrived, or the source has forgotten the producer. No batch of that producer can follow now.
+        let matched = self.match_records(it, BTreeSet::new()).await?;
+        self.append_from(it, matched.next, None, is_dry_run).await
+    }
+
+    async fn append_from(
+        &self,
+        it: &Returning,
         mut from: Offset,
+        sequence: Option<Sequence>,
         is_dry_run: bool,
     ) -> Result<u64, Failure> {
         let (name, number) = &it.partition;
@@ -188,9 +222,15 @@ impl Link {
                 }
                 let producer = match &mut producer {
                     Some(producer) => producer,
-                    None => producer.insert(Producer::new(
-                        self.source.with_retry(LEADER_RETRY).topic(name, IfAbsent::Fail).await?,
-                    )),
+                    None => {
+                        let new = Producer::new(
+                            self.source.with_retry(LEADER_RETRY).topic(name, IfAbsent::Fail).await?,
+                        );
+                        producer.insert(match sequence {
+                            Some(sequence) => new.continuing(*number, sequence),
+                            None => new,
+                        })
+                    }
                 };
 
                 let why = match producer
@@ -203,7 +243,7 @@ impl Link {
                     Some(Outcome::Refused(error)) => {
                         producer.refusal().map_or_else(|| error.to_string(), str::to_owned)
                     }
-                    _ => "its leader does not answer".to_owned(),
+                    _ => return Err(Failure::Unanswered { at: from }),
                 };
                 return Err(Failure::Refused { at: from, why });
             }
